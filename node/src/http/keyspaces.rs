@@ -2,21 +2,19 @@
 //!
 //! * `GET /v1/keyspaces`: which there are, and how each is ([`Shown`])
 //! * `POST /v1/keyspaces`: creates, moves, deletes one, or has it back ([`Wish`]); twice is once
-//! * `/keyspaces/NAME/…`: what a node has at its port for one log, for this one: `/keyspaces/orders/v1/status`
 
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::extract::{Path, Request, State};
-use axum::http::{StatusCode, Uri};
+use axum::extract::State;
+use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use axum::routing::{any, get, post};
+use axum::routing::{get, post};
 use axum::{Json, Router, middleware};
 use quorum::{Configuration, Epoch, Proposal};
 use serde::{Deserialize, Serialize};
 use storage::machine::{Command, Keyspace, KeyspaceChange, Keyspaces, Reply};
-use tonic::codegen::Service as _;
 use tracing::info;
 
 use super::reconfigure::older;
@@ -111,30 +109,7 @@ pub(super) fn router(pages: Arc<Pages>, catalogue: Catalogue) -> Router {
         .route("/v1/keyspaces", post(change))
         .route_layer(admit)
         .route("/v1/keyspaces", get(list))
-        .route("/keyspaces/{name}/{*page}", any(visit))
         .with_state((pages, Arc::new(catalogue)))
-}
-
-/// Takes a request to the pages of a keyspace.
-async fn visit(
-    State((_, catalogue)): State<Shared>,
-    Path((name, page)): Path<(String, String)>,
-    mut request: Request,
-) -> Response {
-    let mut open = match catalogue.directory.open(&name) {
-        Ok(open) => open,
-        Err(reason) => return (StatusCode::NOT_FOUND, format!("{reason}\n")).into_response(),
-    };
-    let query = request
-        .uri()
-        .query()
-        .map(|query| format!("?{query}"))
-        .unwrap_or_default();
-    let Ok(inner) = format!("/{page}{query}").parse::<Uri>() else {
-        return StatusCode::BAD_REQUEST.into_response();
-    };
-    *request.uri_mut() = inner;
-    open.pages.call(request).await.unwrap_or_else(|never| match never {})
 }
 
 async fn list(State((pages, catalogue)): State<Shared>) -> Json<Vec<Shown>> {

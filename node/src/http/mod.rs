@@ -7,7 +7,8 @@
 //! * `/console/`: the console and its API (`console`).
 //! * `POST /v1/reconfigure`: changes the configuration ([`reconfigure`]).
 //! * `POST /v1/drain`: drains this node ([`drain`]).
-//! * `/v1/keyspaces`, `/keyspaces/NAME/…`: other keyspaces than `default` ([`keyspaces`]).
+//! * `/v1/keyspaces`: other keyspaces than `default` ([`keyspaces`]).
+//! * `/keyspaces/NAME/…`: the pages of one keyspace (`visit`).
 //!
 //! All clients that reach the port may read the cluster's state; only operators may read keys and make changes ([`operators`]).
 
@@ -17,6 +18,7 @@ pub mod keyspaces;
 mod operators;
 mod others;
 pub mod reconfigure;
+mod visit;
 
 pub use console::Console;
 pub use keyspaces::Catalogue;
@@ -82,7 +84,8 @@ pub struct Pages {
 
 /// Serves the pages until `stop` turns true.
 pub async fn serve(pages: Arc<Pages>, keyspaces: Catalogue, port: Port, stop: watch::Receiver<bool>) {
-    let router = router(pages.clone()).merge(keyspaces::router(pages.clone(), keyspaces));
+    let router = router(pages.clone()).merge(visit::router(&pages, &keyspaces));
+    let router = router.merge(keyspaces::router(pages.clone(), keyspaces));
     let (clients, stopping) = (pages.listen.clients, stop.clone());
     let serve = move |guest: Guest| {
         let (router, stop) = (router.clone(), listen::stopped(stopping.clone()));
