@@ -8,7 +8,7 @@ use quorum::NodeId;
 use storage::machine::Keyspace;
 
 use super::{Pages, gathered};
-use crate::keyspaces::{Directory, Entry};
+use crate::keyspaces::{Directory, Entry, Unserved};
 use crate::metrics::keyspaces::{MOST, add};
 use crate::present::Present;
 
@@ -42,7 +42,7 @@ impl Others {
         let mut entries = self.directory.all();
         for name in known.catalogue.keys() {
             let entry = entries.entry(name.clone());
-            entry.or_insert_with(|| Err("it is not open yet".to_owned()));
+            entry.or_insert(Err(Unserved::Opening));
         }
         let others = entries.into_iter().filter_map(|(name, entry)| {
             let row = known.catalogue.get(&name);

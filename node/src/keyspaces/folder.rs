@@ -9,6 +9,7 @@ use storage::machine::{FoundKeyspace, Keyspace, Place};
 use storage::{Found, Store};
 use tracing::{info, warn};
 
+use super::Unserved;
 use crate::failure::{Failure, during};
 use crate::group::options::identity;
 use crate::settings::Settings;
@@ -19,7 +20,12 @@ use crate::settings::keyspace::Record;
 ///
 /// # Errors
 /// Why this node does not take part, in words for operators.
-pub(super) fn find(settings: &Settings, keyspace: &Keyspace, disk: MemberId, trusted: bool) -> Result<Record, Failure> {
+pub(super) fn find(
+    settings: &Settings,
+    keyspace: &Keyspace,
+    disk: MemberId,
+    trusted: bool,
+) -> Result<Record, Unserved> {
     let (data_dir, name, node) = (&settings.data_dir, &keyspace.name, disk.node);
     let dir = Record::dir(data_dir, keyspace.number);
     let folder = Store::found(&dir) == Found::Something;
@@ -47,7 +53,7 @@ pub(super) fn find(settings: &Settings, keyspace: &Keyspace, disk: MemberId, tru
     match keyspace.place(disk, trusted, FoundKeyspace { begun, folder }) {
         Place::Continues => match record {
             Some(record) => Ok(record),
-            None => write_down(data_dir, record_of(keyspace, node, begun)?),
+            None => Ok(write_down(data_dir, record_of(keyspace, node, begun)?)?),
         },
         Place::Begins(member) => {
             let record = record_of(keyspace, node, Some(member))?;
@@ -56,15 +62,13 @@ pub(super) fn find(settings: &Settings, keyspace: &Keyspace, disk: MemberId, tru
             info!(keyspace = %name, number = keyspace.number, "this node takes part in a keyspace");
             Ok(record)
         }
-        Place::Outside => Err(Failure("this node is not among its members".to_owned())),
-        Place::FolderLost => Err(Failure(missing(&dir, node, name))),
-        Place::DiskReplaced => Err(Failure(format!(
+        Place::Outside => Err(Unserved::Outside),
+        Place::FolderLost => Err(Unserved::Failed(missing(&dir, node, name))),
+        Place::DiskReplaced => Err(Unserved::Failed(format!(
             "this node has another disk than when it became a member. {}",
             readmission()
         ))),
-        Place::Unproven => Err(Failure(
-            "this node does not know yet whether its disk is whole".to_owned(),
-        )),
+        Place::Unproven => Err(Unserved::Opening),
     }
 }
 

@@ -15,7 +15,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval};
 use tracing::{Instrument, debug, error, info, info_span, warn};
 
 use super::serving::{AGAIN, Offer, SharedParts, serve};
-use super::{Directory, folder};
+use super::{Directory, Unserved, folder};
 use crate::clock::since_1970;
 use crate::group::{Common, Handles};
 use crate::settings::Settings;
@@ -133,7 +133,7 @@ impl Keeper {
         for keyspace in known.catalogue.values() {
             if let Some(at) = keyspace.deleted {
                 if self.end(keyspace.number) {
-                    self.shared.directory.refuse(&keyspace.name, "it is deleted");
+                    self.shared.directory.refuse(&keyspace.name, Unserved::Deleted);
                 }
                 self.purge(keyspace.number, at);
                 continue;
@@ -180,7 +180,7 @@ impl Keeper {
                 if trusted {
                     self.without.insert(keyspace.number, (keyspace.clone(), Instant::now()));
                 }
-                self.shared.directory.refuse(&keyspace.name, &reason.to_string());
+                self.shared.directory.refuse(&keyspace.name, reason);
             }
         }
     }
@@ -208,7 +208,7 @@ impl Keeper {
     }
 
     fn begin(&mut self, record: Record) {
-        self.shared.directory.refuse(record.name(), "it is being opened");
+        self.shared.directory.refuse(record.name(), Unserved::Opening);
         let (halt, halting) = watch::channel(false);
         // Every line in the log says which keyspace it is about.
         let span = info_span!("keyspace", name = record.name());

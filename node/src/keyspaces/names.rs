@@ -119,7 +119,7 @@ mod tests {
         let reason = sentence(None);
         assert_eq!(reason, "this node does not serve the keyspace orders yet");
         // Its folder is there, and the catalogue is older.
-        keyspaces.refuse("orders", "it is being opened");
+        keyspaces.refuse("orders", crate::keyspaces::Unserved::Opening);
         let reason = sentence(Some(Keyspaces::default()));
         assert_eq!(
             reason,

@@ -13,7 +13,7 @@ use tracing::{error, info};
 
 use super::folder;
 use super::members::Follower;
-use super::{Directory, Open};
+use super::{Directory, Open, Unserved};
 use crate::api::listen::stopped;
 use crate::drain::{keep_from_leading, leave_to_another};
 use crate::failure::Failure;
@@ -53,20 +53,20 @@ pub(super) async fn serve(shared: Arc<SharedParts>, record: Record, mut halt: wa
                     () = follower.run() => Ok(()),
                 };
                 let reason = match &ended {
-                    Ok(()) => "it is being closed".to_owned(),
-                    Err(failure) => failure.to_string(),
+                    Ok(()) => Unserved::Closing,
+                    Err(failure) => Unserved::Failed(failure.to_string()),
                 };
-                shared.directory.refuse(name, &reason);
+                shared.directory.refuse(name, reason.clone());
                 serving.close(ended.is_err()).await;
                 reason
             }
-            Err(failure) => failure.to_string(),
+            Err(failure) => failure.into(),
         };
         if *halt.borrow() {
             return;
         }
         error!(keyspace = name, %reason, "a keyspace is not served here; it will be tried again");
-        shared.directory.refuse(name, &reason);
+        shared.directory.refuse(name, reason);
         tokio::select! {
             _ = halt.wait_for(|halt| *halt) => return,
             () = sleep(AGAIN) => {}

@@ -37,7 +37,7 @@ pub(super) fn list(pages: &Pages) -> Vec<Keyspace> {
     }
     let others = others.into_iter().map(|other| match other.entry {
         Ok(open) => Keyspace::of(&other.name, &open.shown),
-        Err(reason) => Keyspace::closed(other.name, reason),
+        Err(reason) => Keyspace::closed(other.name, reason.to_string()),
     });
     std::iter::once(Keyspace::of(DEFAULT, pages)).chain(others).collect()
 }
