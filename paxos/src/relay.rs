@@ -145,7 +145,7 @@ impl Replica {
         let Role::Leading(leading) = &mut self.role else {
             return;
         };
-        // The region that sends most values to the leader had better not send them on as well. Once it does, it takes more to end it.
+        // The region that sends the leader most values should not also relay them. Two thresholds keep the plan from flapping.
         let part = if leading.onward.to.is_empty() { 4 } else { 2 };
         let source = leading.onward.sources.relay_exceeds(part);
         leading.onward.sources.all /= 2;
