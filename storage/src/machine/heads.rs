@@ -50,9 +50,8 @@ fn weight(key: usize) -> u64 {
 impl Heads {
     /// A cache of about this size, for a store that is `new`, or may have keys already.
     pub(super) fn new(bytes: usize, new: bool) -> Heads {
-        let typical = (bytes as u64 / weight(24)) as usize;
         Heads {
-            cache: Cache::with(typical, bytes as u64, Bytes, DefaultHashBuilder::default(), Losses),
+            cache: Cache::with(bytes as u64, Bytes, DefaultHashBuilder::default(), Losses),
             whole: new,
         }
     }

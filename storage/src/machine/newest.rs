@@ -19,9 +19,6 @@ const PARTS: usize = 16;
 /// Larger versions take less time to find than to send, and would displace many others.
 const LARGEST: usize = 16 << 10;
 
-/// The length of a typical version.
-const TYPICAL: usize = 512;
-
 /// The record of a version, and the revision that made it.
 type Version = (i64, Arc<[u8]>);
 
@@ -49,7 +46,7 @@ impl Newest {
     /// An empty cache for a store at `revision`.
     pub(super) fn new(revision: i64) -> Newest {
         let part = || Part {
-            kept: Cache::with_weighter(BYTES as usize / PARTS / TYPICAL, BYTES / PARTS as u64, Bytes),
+            kept: Cache::with_weighter(BYTES / PARTS as u64, Bytes),
             changed: revision,
         };
         Newest {
