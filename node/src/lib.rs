@@ -14,6 +14,7 @@
 pub mod api;
 pub mod archive;
 pub mod bench;
+pub mod builds;
 pub mod cli;
 pub mod clock;
 pub mod drain;

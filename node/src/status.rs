@@ -195,7 +195,7 @@ pub struct MemberStatus {
     /// The wire version of the connection to it, if there is one: during an upgrade it shows which members support only the old one.
     #[serde(default)]
     pub wire_version: Option<u16>,
-    /// The wire version of the last connection since this process started.
+    /// The wire version of the last connection, even if that was before this process started.
     #[serde(default)]
     pub spoke: Option<u16>,
 }

@@ -9,6 +9,7 @@ use storage::machine::{Alarm, Alarms, Reader};
 use storage::tables::RocksTables;
 use tokio::sync::watch;
 
+use crate::builds::Builds;
 use crate::clock::Clock;
 use crate::requests::Waiters;
 use crate::scrub::ScrubProgress;
@@ -37,6 +38,8 @@ pub struct Publisher {
     pub space: watch::Receiver<Space>,
     /// Whether the node is drained.
     pub draining: watch::Receiver<bool>,
+    /// The builds of the peers.
+    pub builds: Builds,
     /// Knows the first home region of the log.
     pub settings: Arc<Settings>,
 }
@@ -79,7 +82,7 @@ impl Publisher {
                 kept: progress_of(member).map(|progress| progress.kept.0),
                 clock_difference_ppm: progress_of(member).map(|progress| progress.clock),
                 wire_version: transport.wire_version(member.node),
-                spoke: transport.last_wire_version(member.node),
+                spoke: self.builds.last(member.node, transport.last_wire_version(member.node)),
             })
             .collect();
         let progress = self.reader.progress();

@@ -42,6 +42,7 @@ use tracing::info;
 pub use handles::Handles;
 pub use running::{Common, Running};
 
+use crate::builds::Builds;
 use crate::clock::Clock;
 use crate::driver::{CoreSender, Ended, Ending, Neighbours};
 use crate::failure::{Failure, during};
@@ -72,6 +73,8 @@ pub struct Ground {
     pub transport: Transport,
     /// The transport's peers.
     pub neighbours: Neighbours,
+    /// Their builds.
+    pub builds: Builds,
     /// The scrub's progress and faults.
     pub scrub: Arc<ScrubProgress>,
     /// The room on the disk, in numbers.

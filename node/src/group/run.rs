@@ -123,6 +123,7 @@ impl Run {
                 scrub: ground.scrub.clone(),
                 space: ground.space.clone(),
                 draining: ground.draining.clone(),
+                builds: ground.builds.clone(),
                 settings: settings.clone(),
             },
             metrics: frame.metrics.consensus.clone(),

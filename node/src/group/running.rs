@@ -13,6 +13,7 @@ use tracing::{Instrument, warn};
 
 use super::space::{self, Watchman};
 use super::{Ground, Group, Handles, disk};
+use crate::builds::Builds;
 use crate::clock::Clock;
 use crate::driver::{CoreSender, Neighbours, Outbound};
 use crate::failure::{Failure, during};
@@ -36,6 +37,8 @@ pub struct Common {
     pub transport: Transport,
     /// Its peers.
     pub neighbours: Neighbours,
+    /// Their builds.
+    pub builds: Builds,
     /// Where the frames of peers come out.
     pub switch: Switch,
     /// Whether the node is drained.
@@ -96,6 +99,7 @@ impl Running {
             journal_guard: journal_guard.clone(),
             transport: common.transport.clone(),
             neighbours: common.neighbours.clone(),
+            builds: common.builds.clone(),
             scrub: scrubbed.clone(),
             space,
             space_level,

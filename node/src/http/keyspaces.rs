@@ -17,8 +17,8 @@ use serde::{Deserialize, Serialize};
 use storage::machine::{Command, Keyspace, KeyspaceChange, Keyspaces, Reply};
 use tracing::info;
 
-use super::reconfigure::older;
 use super::{Pages, operators};
+use crate::builds;
 use crate::clock::since_1970;
 use crate::keyspaces::{DEFAULT, Directory};
 use crate::present::Present;
@@ -363,14 +363,7 @@ async fn propose(
 
 /// A log that a member cannot read stops it for good, so all must know keyspaces before there is one.
 fn check_builds(status: &NodeStatus) -> Result<(), Refused> {
-    let old = older(status, KEYSPACES_SINCE, |member| member.spoke);
-    if old.is_empty() {
-        return Ok(());
-    }
-    Err(Refused::for_now(format!(
-        "nodes of older builds know no keyspaces, and would stop for good: {}. Upgrade every node first",
-        old.join(", ")
-    )))
+    builds::check(status, KEYSPACES_SINCE, "keyspaces").map_err(Refused::for_now)
 }
 
 /// The members are the cluster's, on the disks of today, and one of them can lead at home.

@@ -20,6 +20,7 @@ use prometheus::Registry;
 use tokio::sync::watch;
 use tracing::{info, warn};
 
+use crate::builds::Builds;
 use crate::clock::Clock;
 use crate::drain::{Drain, HAND_OVER, Terms};
 use crate::driver::Neighbours;
@@ -94,6 +95,7 @@ async fn serve(settings: Arc<Settings>, start: Start, wish: stop::Wish) -> Resul
         clock,
         transport: transport.clone(),
         neighbours: Neighbours::default(),
+        builds: Builds::kept_in(&settings.data_dir),
         switch,
         draining: signs.begun.clone(),
         shut: signs.shut.clone(),

@@ -117,7 +117,7 @@ impl Joining {
 }
 
 /// Writes a file in the data folder, atomically and durably.
-pub(super) fn keep_text(data_dir: &Path, name: &str, text: &str) -> std::io::Result<()> {
+pub(crate) fn keep_text(data_dir: &Path, name: &str, text: &str) -> std::io::Result<()> {
     let fresh = data_dir.join(format!("{name}.new"));
     let mut file = File::create(&fresh)?;
     file.write_all(text.as_bytes())?;
