@@ -74,6 +74,10 @@ pub struct Status {
     pub reluctance: u32,
     /// A10: whether its disk may speak for it.
     pub trusted: bool,
+    /// E5: whether its disk is so slow that its votes do not come.
+    pub stalled: bool,
+    /// A10: the members whose disks it has heard of, itself included. So each of them has run.
+    pub remembered: Vec<MemberId>,
 }
 
 /// A leader's knowledge of another member.
@@ -129,6 +133,8 @@ impl Replica {
             may_stop: self.reconfiguration.may_stop(),
             reluctance: self.options.reluctance,
             trusted: self.is_trusted(),
+            stalled: self.is_stalled(),
+            remembered: self.all_remembered().into_iter().map(|(member, _)| member).collect(),
         }
     }
 
