@@ -11,6 +11,7 @@
 //! | messages between nodes | [`transport`] |
 //! | operators | [`http`], [`cli`] |
 
+mod allowance;
 pub mod api;
 pub mod archive;
 pub mod bench;

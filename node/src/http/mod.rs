@@ -252,6 +252,7 @@ async fn readyz(State(pages): State<Arc<Pages>>, only: Only, query: UrlQuery) ->
     let status = pages.requests.status();
     let mut checks = live_checks(&status);
     checks.extend(ready_checks(&status, pages.ready_lag));
+    checks.extend(pages.others.as_ref().map(|others| others.directory.awaited().check()));
     Asked::new(only, query).answer(checks)
 }
 

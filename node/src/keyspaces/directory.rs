@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError, RwLock};
 
 use axum::Router;
+use tracing::error;
 
+use super::Awaited;
 use crate::api::Served;
 use crate::failure::Failure;
 use crate::http::Pages;
@@ -54,20 +56,23 @@ pub type Entry = Result<Open, Unserved>;
 
 /// All keyspaces of the cluster but `default`, by name. Clones share it.
 #[derive(Clone, Default)]
-pub struct Directory(Arc<RwLock<BTreeMap<String, Entry>>>);
+pub struct Directory {
+    entries: Arc<RwLock<BTreeMap<String, Entry>>>,
+    awaited: Awaited,
+}
 
 impl Directory {
     /// The keyspace with this name; `None` if this node does not know it.
     #[must_use]
     pub fn find(&self, name: &str) -> Option<Entry> {
-        let entries = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        let entries = self.entries.read().unwrap_or_else(PoisonError::into_inner);
         entries.get(name).cloned()
     }
 
     /// Each of which this node knows.
     #[must_use]
     pub fn all(&self) -> BTreeMap<String, Entry> {
-        self.0.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.entries.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// The keyspace with this name, for a client or an operator.
@@ -82,23 +87,32 @@ impl Directory {
         }
     }
 
-    /// Notes why this node does not serve a keyspace.
+    /// The keyspaces for which the readiness of a starting node waits.
+    pub(crate) fn awaited(&self) -> &Awaited {
+        &self.awaited
+    }
+
+    /// Notes why this node does not serve a keyspace. A new failure is logged.
     pub(super) fn refuse(&self, name: &str, reason: Unserved) {
-        let entries = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        let entries = self.entries.read().unwrap_or_else(PoisonError::into_inner);
         let is_known = matches!(entries.get(name), Some(Err(known)) if *known == reason);
         drop(entries);
         if !is_known {
+            if let Unserved::Failed(reason) = &reason {
+                error!(keyspace = name, %reason, "a keyspace is not served here; it will be tried again");
+            }
             self.put(name, Err(reason));
         }
     }
 
     pub(super) fn put(&self, name: &str, entry: Entry) {
-        let mut entries = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        let mut entries = self.entries.write().unwrap_or_else(PoisonError::into_inner);
         entries.insert(name.to_owned(), entry);
     }
 
-    pub(super) fn remove(&self, name: &str) {
-        let mut entries = self.0.write().unwrap_or_else(PoisonError::into_inner);
-        entries.remove(name);
+    /// Forgets all keyspaces but those whose names `stay`.
+    pub(super) fn retain(&self, stays: impl Fn(&str) -> bool) {
+        let mut entries = self.entries.write().unwrap_or_else(PoisonError::into_inner);
+        entries.retain(|name, _| stays(name));
     }
 }

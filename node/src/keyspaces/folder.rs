@@ -9,7 +9,7 @@ use storage::machine::{FoundKeyspace, Keyspace, Place};
 use storage::{Found, Store};
 use tracing::{info, warn};
 
-use super::Unserved;
+use super::{Roster, Unserved};
 use crate::failure::{Failure, during};
 use crate::group::options::identity;
 use crate::settings::Settings;
@@ -19,54 +19,60 @@ use crate::settings::keyspace::Record;
 /// whether its disk has passed the check of its extent there (A10).
 ///
 /// # Errors
-/// Why this node does not take part, in words for operators.
+/// Why this node does not take part.
 pub(super) fn find(
     settings: &Settings,
+    roster: &mut Roster,
     keyspace: &Keyspace,
     disk: MemberId,
     trusted: bool,
 ) -> Result<Record, Unserved> {
     let (data_dir, name, node) = (&settings.data_dir, &keyspace.name, disk.node);
     let dir = Record::dir(data_dir, keyspace.number);
-    let folder = Store::found(&dir) == Found::Something;
-    let (record, begun) = match Record::find(data_dir, keyspace.number) {
-        Ok(record) => {
-            let begun = record.as_ref().and_then(|record| record.member(node));
-            (record, begun)
-        }
-        // The record is damaged or missing. The folder knows as well which member has begun.
-        Err(reason) => {
-            let owner = Store::owner(&dir).map_err(during(format!(
-                "{reason}, and the folder {} does not say who began there. {}; only then remove that folder",
-                dir.display(),
-                readmission(node, name)
-            )))?;
-            warn!(keyspace = %name, %reason, "the record of a keyspace is written anew");
-            let owner = MemberId {
+    let enrolled = roster.member(keyspace.number);
+    // A record that is damaged, or of an earlier member, says nothing about the folder.
+    let record = Record::find(data_dir, keyspace.number).filter(|record| record.member(node) >= enrolled);
+    let recorded = record.as_ref().and_then(|record| record.member(node));
+    let owner = match (Store::found(&dir), recorded) {
+        (Found::Something, Some(member)) => Some(member),
+        (Found::Something, None) => match Store::owner(&dir) {
+            Ok(owner) => Some(MemberId {
                 node: owner.node,
                 incarnation: owner.incarnation,
-            };
-            (None, Some(owner))
-        }
+            }),
+            Err(_) if enrolled.is_some() => None,
+            Err(error) => {
+                return Err(Unserved::Failed(format!(
+                    "the folder {} does not say who began there ({error}). Run {}, and only then remove that folder",
+                    dir.display(),
+                    readmission(node, name)
+                )));
+            }
+        },
+        _ => None,
     };
-    let readmission = || readmission(node, name);
+    let begun = enrolled.max(recorded).max(owner);
+    let folder = owner.is_some() && owner == begun;
     match keyspace.place(disk, trusted, FoundKeyspace { begun, folder }) {
         Place::Continues => match record {
             Some(record) => Ok(record),
-            None => Ok(write_down(data_dir, record_of(keyspace, node, begun)?)?),
+            None => {
+                warn!(keyspace = %name, "the record of a keyspace is missing or damaged, and is written anew");
+                Ok(write_down(settings, roster, record_of(keyspace, node, begun)?)?)
+            }
         },
         Place::Begins(member) => {
             let record = record_of(keyspace, node, Some(member))?;
             make(settings, &record, &dir, member)?;
-            let record = write_down(data_dir, record)?;
+            let record = write_down(settings, roster, record)?;
             info!(keyspace = %name, number = keyspace.number, "this node takes part in a keyspace");
             Ok(record)
         }
         Place::Outside => Err(Unserved::Outside),
         Place::FolderLost => Err(Unserved::Failed(missing(&dir, node, name))),
         Place::DiskReplaced => Err(Unserved::Failed(format!(
-            "this node has another disk than when it became a member. {}",
-            readmission()
+            "this node has another disk than when it became a member, and comes back as another member: {}",
+            readmission(node, name)
         ))),
         Place::Unproven => Err(Unserved::Opening),
     }
@@ -75,14 +81,15 @@ pub(super) fn find(
 /// S2: why a node does not begin anew in an empty folder.
 pub(super) fn missing(dir: &Path, node: NodeId, name: &str) -> String {
     format!(
-        "its folder {} is missing, and with it what this node has promised. {}",
+        "its folder {} is missing, and with it what this node has promised. If a volume is not mounted, mount it. If the folder is \
+         lost, the node comes back as another member: {}",
         dir.display(),
         readmission(node, name)
     )
 }
 
 fn readmission(node: NodeId, name: &str) -> String {
-    format!("It comes back as another member: synod member replace {node} --endpoint HOST:PORT/keyspaces/{name}")
+    format!("synod member replace {node} --keyspace {name}")
 }
 
 /// The record of this node as `member`.
@@ -92,11 +99,15 @@ fn record_of(keyspace: &Keyspace, node: NodeId, member: Option<MemberId>) -> Res
 }
 
 /// S2: from now on this disk has taken part.
-fn write_down(data_dir: &Path, record: Record) -> Result<Record, Failure> {
-    record.keep(data_dir).map_err(during(format!(
-        "cannot write down that this node takes part in keyspace {}",
-        record.name()
-    )))?;
+fn write_down(settings: &Settings, roster: &mut Roster, record: Record) -> Result<Record, Failure> {
+    let member = record.member(settings.node);
+    let enrolled = member.map_or(Ok(()), |member| roster.enrol(record.number(), member));
+    enrolled
+        .and_then(|()| record.keep(&settings.data_dir))
+        .map_err(during(format!(
+            "cannot write down that this node takes part in keyspace {}",
+            record.name()
+        )))?;
     Ok(record)
 }
 
@@ -139,22 +150,75 @@ mod tests {
         machine.reader().keyspaces().catalogue["orders"].clone()
     }
 
+    /// A node that has begun in a keyspace.
+    struct Node {
+        _dir: tempfile::TempDir,
+        settings: Settings,
+        roster: Roster,
+        keyspace: Keyspace,
+    }
+
+    impl Node {
+        fn new() -> Node {
+            let dir = tempfile::tempdir().expect("a folder");
+            let layers = Layers::new().with_text("synod.toml", dir.path().to_owned(), MINIMAL.to_owned());
+            let settings = Settings::resolve(&layers).unwrap_or_else(|faults| panic!("{faults}"));
+            let mut node = Node {
+                _dir: dir,
+                roster: Roster::empty(&settings.data_dir, settings.node),
+                keyspace: created(&settings.genesis),
+                settings,
+            };
+            node.find().expect("it takes part");
+            node
+        }
+
+        fn find(&mut self) -> Result<Record, Unserved> {
+            let me = self.settings.member().map(MemberId::of).expect("it is a member");
+            find(&self.settings, &mut self.roster, &self.keyspace, me, true)
+        }
+
+        fn path(&self, name: &str) -> std::path::PathBuf {
+            self.settings.data_dir.join(name)
+        }
+
+        fn misses_its_folder(&mut self) -> bool {
+            matches!(self.find(), Err(Unserved::Failed(reason)) if reason.contains("is missing"))
+        }
+    }
+
     /// S2: its folder has the promises.
     #[test]
     fn a_node_that_has_lost_only_the_record_goes_on_with_its_folder() {
-        let dir = tempfile::tempdir().expect("a folder");
-        let layers = Layers::new().with_text("synod.toml", dir.path().to_owned(), MINIMAL.to_owned());
-        let settings = Settings::resolve(&layers).unwrap_or_else(|faults| panic!("{faults}"));
-        let me = settings.member().map(MemberId::of).expect("it is a member");
-        let keyspace = created(&settings.genesis);
-        let find = || find(&settings, &keyspace, me, true).expect("it takes part");
-        let record = find();
-        let mark = Record::dir(&settings.data_dir, record.number()).join("mark");
+        let mut node = Node::new();
+        let (record, mark) = (node.find(), node.path("keyspaces/1/mark"));
         std::fs::write(&mark, "").expect("it is writable");
-        record.forget(&settings.data_dir).expect("it was written");
-        assert_eq!(find(), record);
+        std::fs::remove_file(node.path("keyspaces/1.toml")).expect("it was written");
+        assert_eq!(node.find(), record);
         assert!(mark.exists(), "the folder was made anew");
-        let written = Record::find(&settings.data_dir, record.number());
-        assert!(matches!(written, Ok(Some(_))), "{written:?}");
+        assert_eq!(Record::find(&node.settings.data_dir, 1), record.ok());
+    }
+
+    #[test]
+    fn a_node_without_its_keyspaces_waits_until_they_are_back() {
+        let mut node = Node::new();
+        let (there, away) = (node.path("keyspaces"), node.path("away"));
+        std::fs::rename(&there, &away).expect("it was made");
+        assert!(node.misses_its_folder());
+        assert!(!there.exists(), "it began anew");
+        std::fs::rename(&away, &there).expect("it is put back");
+        assert!(node.find().is_ok());
+    }
+
+    /// A volume that was thought lost is mounted again, over the folder of the later member.
+    #[test]
+    fn the_folder_of_an_earlier_member_does_not_pass_for_that_of_a_later_one() {
+        let mut node = Node::new();
+        let later = MemberId {
+            node: node.settings.node,
+            incarnation: quorum::Incarnation(7),
+        };
+        node.roster.enrol(1, later).expect("it is writable");
+        assert!(node.misses_its_folder());
     }
 }

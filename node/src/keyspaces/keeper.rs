@@ -2,20 +2,19 @@
 //!
 //! Folders come first: a node serves what it has although the log of `default`, with the catalogue, may be damaged or without a quorum.
 
-use std::collections::BTreeMap;
-use std::io::ErrorKind;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use paxos::MemberId;
 use storage::machine::{Command, Keyspace, KeyspaceChange, Keyspaces};
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
 use tokio::task::{JoinHandle, block_in_place};
-use tokio::time::{Instant, MissedTickBehavior, interval};
+use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 use tracing::{Instrument, debug, error, info, info_span, warn};
 
-use super::serving::{AGAIN, Offer, SharedParts, serve};
-use super::{Directory, Unserved, folder};
+use super::serving::{AGAIN, AT_ONCE, Offer, SharedParts, serve};
+use super::{Directory, Roster, Unserved, folder};
 use crate::clock::since_1970;
 use crate::group::{Common, Handles};
 use crate::settings::Settings;
@@ -25,12 +24,16 @@ use crate::status::Role;
 /// How often it looks at the catalogue.
 const ROUND: Duration = Duration::from_millis(200);
 
+/// How often it looks whether `default` has applied its journal.
+const NAP: Duration = Duration::from_millis(5);
+
 /// How long a deleted keyspace can be had back.
 const KEPT: Duration = Duration::from_secs(24 * 3600);
 
 /// Keeps the keyspaces of a node.
 pub struct Keeper {
     shared: Arc<SharedParts>,
+    roster: Roster,
     /// Those that are served, or are being closed.
     tasks: BTreeMap<u64, Task>,
     /// Those that are not served any more, and have a folder still.
@@ -54,11 +57,12 @@ struct Task {
 }
 
 impl Keeper {
-    /// For the node whose log of `default` these `handles` lead to. `disk` is the node there.
+    /// Begins to open the keyspaces that have a folder. `default` leads to that log, and `disk` is the node there. Needs the runtime.
     #[must_use]
     pub fn new(
         settings: Arc<Settings>,
         disk: MemberId,
+        roster: Roster,
         common: Common,
         default: Handles,
         directory: Directory,
@@ -71,9 +75,11 @@ impl Keeper {
             disk,
             directory,
             offer,
+            openings: Semaphore::new(AT_ONCE),
         };
-        Keeper {
+        let mut keeper = Keeper {
             shared: Arc::new(shared),
+            roster,
             tasks: BTreeMap::new(),
             closed: BTreeMap::new(),
             without: BTreeMap::new(),
@@ -81,28 +87,38 @@ impl Keeper {
             members: BTreeMap::new(),
             deleted: BTreeMap::new(),
             purging: None,
+        };
+        keeper.open_folders();
+        keeper
+    }
+
+    fn open_folders(&mut self) {
+        let known = self.shared.default.present.keyspaces().unwrap_or_default();
+        for record in Record::all(&self.shared.settings.data_dir) {
+            let record = match record {
+                Ok(record) => record,
+                Err(reason) => {
+                    error!(%reason, "a keyspace is not served until the catalogue names it");
+                    continue;
+                }
+            };
+            let number = record.number();
+            let row = known.catalogue.values().find(|row| row.number == number);
+            let is_deleted = row.map_or(number <= known.issued, |row| row.deleted.is_some());
+            if is_deleted || record.member(self.shared.disk.node) < self.roster.member(number) {
+                self.closed.insert(number, record);
+            } else {
+                self.shared.directory.awaited().add(record.name());
+                self.begin(record);
+            }
         }
     }
 
     /// Runs until `halt` turns true; then every keyspace is closed in order.
     pub async fn run(mut self, mut halt: watch::Receiver<bool>) {
-        for record in Record::all(&self.shared.settings.data_dir) {
-            match record {
-                Ok(record) => self.begin(record),
-                Err(reason) => error!(%reason, "a keyspace is not served until the catalogue names it"),
-            }
-        }
-        let mut rounds = interval(ROUND);
-        rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        loop {
-            tokio::select! {
-                _ = halt.wait_for(|halt| *halt) => break,
-                _ = rounds.tick() => {}
-            }
-            // While the state of `default` is being replaced there is no catalogue, so nothing changes.
-            if let Some(known) = self.shared.default.present.keyspaces() {
-                self.follow(known);
-            }
+        tokio::select! {
+            _ = halt.wait_for(|halt| *halt) => {}
+            () = self.keep() => {}
         }
         for task in self.tasks.values() {
             task.halt.send_replace(true);
@@ -111,6 +127,54 @@ impl Keeper {
             // A panic has been reported.
             let _ = task.handle.await;
         }
+    }
+
+    /// Never ends by itself.
+    async fn keep(&mut self) {
+        self.complete_roster().await;
+        let mut rounds = interval(ROUND);
+        rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            rounds.tick().await;
+            // While the state of `default` is being replaced there is no catalogue, so nothing changes.
+            if let Some(known) = self.shared.default.present.keyspaces() {
+                self.follow(known);
+            }
+            self.await_the_rest();
+        }
+    }
+
+    /// S2: the roster has every folder that is served, whichever build has made it.
+    async fn complete_roster(&mut self) {
+        let present = self.shared.default.present.clone();
+        while !self.roster.is_known() {
+            sleep(NAP).await;
+            self.await_the_rest();
+            let applied = present.applied();
+            if let Some(known) = present.keyspaces() {
+                self.roster.assume_the_worst(applied, &known);
+            }
+        }
+        for (number, task) in &self.tasks {
+            if let Some(member) = task.record.member(self.shared.disk.node)
+                && let Err(error) = block_in_place(|| self.roster.enrol(*number, member))
+            {
+                warn!(keyspace = task.record.name(), %error, "the roster of keyspaces could not be written");
+            }
+        }
+    }
+
+    /// Has readiness wait only for the keyspaces that will vote and serve here soon, and do not yet.
+    fn await_the_rest(&self) {
+        let (directory, tolerated) = (&self.shared.directory, self.shared.settings.limits.ready_lag);
+        directory.awaited().retain(|name| match directory.find(name) {
+            Some(Ok(open)) => {
+                let status = open.requests.status();
+                !status.recovered || status.catching_up.is_some() || status.lag() > tolerated
+            }
+            Some(Err(reason)) => reason == Unserved::Opening,
+            None => false,
+        });
     }
 
     /// Applies the catalogue. Long tasks are finished in a later round.
@@ -124,12 +188,7 @@ impl Keeper {
                 .collect();
             self.known = known.clone();
         }
-        let there = |number: &u64| known.catalogue.values().any(|keyspace| keyspace.number == *number);
-        let present = self.tasks.keys().chain(self.closed.keys());
-        let gone = present.filter(|number| **number <= known.issued && !there(number));
-        for number in gone.copied().collect::<Vec<_>>() {
-            self.erase(number);
-        }
+        self.erase_purged(&known);
         for keyspace in known.catalogue.values() {
             if let Some(at) = keyspace.deleted {
                 if self.end(keyspace.number) {
@@ -145,6 +204,22 @@ impl Keeper {
         }
     }
 
+    /// Erases the keyspaces that the catalogue has no more.
+    fn erase_purged(&mut self, known: &Keyspaces) {
+        let there: BTreeSet<u64> = known.catalogue.values().map(|keyspace| keyspace.number).collect();
+        let present = self.tasks.keys().chain(self.closed.keys()).copied();
+        let present = present.chain(self.roster.numbers());
+        let gone = present.filter(|number| *number <= known.issued && !there.contains(number));
+        for number in gone.collect::<BTreeSet<_>>() {
+            self.erase(number);
+        }
+        self.without.retain(|number, _| there.contains(number));
+        self.deleted.retain(|number, _| there.contains(number));
+        let is_served = |name: &str| self.tasks.values().any(|task| task.record.name() == name);
+        let directory = &self.shared.directory;
+        directory.retain(|name| known.catalogue.contains_key(name) || is_served(name));
+    }
+
     /// Whether it is served, and this node is the same member by what the catalogue knows.
     fn is_served(&self, number: u64) -> bool {
         let Some(task) = self.tasks.get(&number).filter(|task| !*task.halt.borrow()) else {
@@ -155,11 +230,10 @@ impl Keeper {
         known.is_some_and(|known| task.record.member(known.node) >= Some(*known))
     }
 
-    /// Whether an earlier keyspace of this name is still to be erased, and with it what the directory says of the name.
+    /// Whether an earlier keyspace of this name is still being closed, and so decides what the directory says of the name.
     fn has_namesake(&self, keyspace: &Keyspace) -> bool {
-        let served = self.tasks.values().map(|task| &task.record);
-        let mut present = served.chain(self.closed.values());
-        present.any(|record| record.name() == keyspace.name && record.number() != keyspace.number)
+        let mut served = self.tasks.values().map(|task| &task.record);
+        served.any(|record| record.name() == keyspace.name && record.number() != keyspace.number)
     }
 
     /// Finds a place for a keyspace that has none here.
@@ -170,7 +244,7 @@ impl Keeper {
         }
         let trusted = self.shared.default.requests.status().trusted;
         let (settings, disk) = (&self.shared.settings, self.shared.disk);
-        match block_in_place(|| folder::find(settings, keyspace, disk, trusted)) {
+        match block_in_place(|| folder::find(settings, &mut self.roster, keyspace, disk, trusted)) {
             Ok(record) => {
                 self.without.remove(&keyspace.number);
                 self.begin(record);
@@ -238,23 +312,16 @@ impl Keeper {
         if !self.end(number) {
             return;
         }
-        let Some(record) = self.closed.remove(&number) else {
-            return;
-        };
-        self.deleted.remove(&number);
+        self.closed.remove(&number);
         let data_dir = &self.shared.settings.data_dir;
         let erased = block_in_place(|| {
-            match std::fs::remove_dir_all(Record::dir(data_dir, number)) {
-                Err(error) if error.kind() == ErrorKind::NotFound => {}
-                removed => removed?,
-            }
-            record.forget(data_dir)
+            // The roster first: what cannot be removed is tried again at the next start, not in every round.
+            self.roster.strike(number)?;
+            Record::erase(data_dir, number)
         });
-        let keyspace = record.name();
-        self.shared.directory.remove(keyspace);
         match erased {
-            Ok(()) => info!(keyspace, number, "a keyspace that was deleted is erased"),
-            Err(error) => warn!(keyspace, number, %error, "the data of a deleted keyspace could not be erased"),
+            Ok(()) => info!(number, "a keyspace that was deleted is erased"),
+            Err(error) => warn!(number, %error, "the data of a deleted keyspace could not be erased"),
         }
     }
 }

@@ -12,22 +12,28 @@
 //!
 //! * [`Switch`]: takes the frames of peers to their log
 //! * `folder`: when a node may begin, and where
+//! * [`Roster`]: where it has begun
 //! * `keeper`: serves what the catalogue has, and the folders that are there; `serving` is one of them at work
 //! * `members`: has the members of a keyspace follow those of the cluster
 //! * [`Directory`]: finds a keyspace by its name
+//! * [`Awaited`]: the keyspaces for which a starting node is not ready
 //! * `names`: the keyspace that a client means
 
+mod awaited;
 mod directory;
 mod folder;
 mod keeper;
 mod members;
 mod names;
+mod roster;
 mod serving;
 mod switch;
 
+pub use awaited::Awaited;
 pub use directory::{Directory, Entry, Open, Unserved};
 pub use keeper::Keeper;
 pub use names::{ByHost, ByPort};
+pub use roster::Roster;
 pub use switch::Switch;
 
 /// The keyspace of every cluster. Requests without the name of a keyspace go there.

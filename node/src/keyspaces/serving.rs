@@ -6,14 +6,15 @@ use std::time::Duration;
 use paxos::MemberId;
 use prometheus::Registry;
 use storage::{Found, Store};
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
 use tokio::task::block_in_place;
 use tokio::time::sleep;
-use tracing::{error, info};
+use tracing::info;
 
 use super::folder;
 use super::members::Follower;
 use super::{Directory, Open, Unserved};
+use crate::allowance::{admits_keyspaces, entries};
 use crate::api::listen::stopped;
 use crate::drain::{keep_from_leading, leave_to_another};
 use crate::failure::Failure;
@@ -23,6 +24,9 @@ use crate::settings::keyspace::Record;
 
 /// Pause before a keyspace that could not start, or has failed, is started again.
 pub(super) const AGAIN: Duration = Duration::from_secs(5);
+
+/// Keyspaces that are opened at the same time: each needs many files and threads meanwhile.
+pub(super) const AT_ONCE: usize = 4;
 
 /// The services for clients and operators of a log. `stop` turns true when it is about to stop.
 pub(super) type Offer = dyn Fn(&Settings, Handles, Registry, &watch::Receiver<bool>) -> Open + Send + Sync;
@@ -38,13 +42,21 @@ pub(super) struct SharedParts {
     pub(super) disk: MemberId,
     pub(super) directory: Directory,
     pub(super) offer: Box<Offer>,
+    /// Has [`AT_ONCE`] permits.
+    pub(super) openings: Semaphore,
 }
 
 /// Serves one keyspace until `halt` turns true, and begins again when it fails.
 pub(super) async fn serve(shared: Arc<SharedParts>, record: Record, mut halt: watch::Receiver<bool>) {
     let name = record.name();
     loop {
-        let reason = match block_in_place(|| open(&shared, &record)) {
+        let turn = tokio::select! {
+            _ = halt.wait_for(|halt| *halt) => return,
+            turn = shared.openings.acquire() => turn,
+        };
+        let opened = block_in_place(|| open(&shared, &record));
+        drop(turn);
+        let reason = match opened {
             Ok(mut serving) => {
                 shared.directory.put(name, Ok(serving.open.clone()));
                 let follower = shared.follower(record.number(), &serving.open);
@@ -65,7 +77,6 @@ pub(super) async fn serve(shared: Arc<SharedParts>, record: Record, mut halt: wa
         if *halt.borrow() {
             return;
         }
-        error!(keyspace = name, %reason, "a keyspace is not served here; it will be tried again");
         shared.directory.refuse(name, reason);
         tokio::select! {
             _ = halt.wait_for(|halt| *halt) => return,
@@ -104,6 +115,8 @@ fn open(shared: &SharedParts, record: &Record) -> Result<Serving, Failure> {
     if Store::found(&settings.data_dir) != Found::Something {
         return Err(Failure(folder::missing(&settings.data_dir, me.node, record.name())));
     }
+    let opening = AT_ONCE - shared.openings.available_permits();
+    admits_keyspaces(opening, entries(&settings.data_dir.join("state"))).map_err(Failure)?;
     let (shut, shutting) = watch::channel(false);
     let (stop, stopping) = watch::channel(false);
     let common = Common {

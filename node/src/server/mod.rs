@@ -27,7 +27,7 @@ use crate::driver::Neighbours;
 use crate::failure::during;
 use crate::group::options::draw;
 use crate::group::{Common, Running, disk};
-use crate::keyspaces::{Directory, Keeper, Switch};
+use crate::keyspaces::{Directory, Keeper, Roster, Switch};
 use crate::metrics::RenewalMetrics;
 use crate::settings::Settings;
 use crate::transport::wire::Versions;
@@ -101,8 +101,14 @@ async fn serve(settings: Arc<Settings>, start: Start, wish: stop::Wish) -> Resul
         shut: signs.shut.clone(),
         stopping: stopping.clone(),
     };
-    let found = |hooks| disk::open(&settings, me, start.bootstrap, hooks, &registry);
+    let mut roster = None;
+    let found = |hooks| {
+        let store = disk::open(&settings, me, start.bootstrap, hooks, &registry)?;
+        roster = Some(Roster::open(&settings.data_dir, me.node, &store));
+        Ok(store)
+    };
     let mut running = Running::begin(common.clone(), settings.clone(), me, &registry, found)?;
+    let roster = roster.expect("the store was opened");
     wish.is_heard();
     let renewals = RenewalMetrics::new(&registry);
     tokio::spawn(renewal::run(
@@ -119,7 +125,7 @@ async fn serve(settings: Arc<Settings>, start: Start, wish: stop::Wish) -> Resul
         keyspaces: Directory::default(),
     };
     let (halt, halting) = watch::channel(false);
-    let others = tokio::spawn(keeper(&settings, me, common, &running, edges.clone()).run(halting));
+    let others = tokio::spawn(keeper(&settings, me, roster, common, &running, edges.clone()).run(halting));
     let requests = running.handles.requests.clone();
     let edges = edges.open(&settings, running.handles.clone(), registry, ports, signs, &stopping);
     info!(
@@ -161,13 +167,20 @@ async fn serve(settings: Arc<Settings>, start: Start, wish: stop::Wish) -> Resul
 }
 
 /// Runs the other keyspaces than `default`.
-fn keeper(settings: &Arc<Settings>, me: MemberId, common: Common, default: &Running, edges: Edges) -> Keeper {
+fn keeper(
+    settings: &Arc<Settings>,
+    me: MemberId,
+    roster: Roster,
+    common: Common,
+    default: &Running,
+    edges: Edges,
+) -> Keeper {
     let directory = edges.keyspaces.clone();
     let offer = move |settings: &Settings, handles, registry, stop: &watch::Receiver<bool>| {
         edges.open_keyspace(settings, handles, registry, stop)
     };
     let (settings, handles) = (settings.clone(), default.handles.clone());
-    Keeper::new(settings, me, common, handles, directory, Box::new(offer))
+    Keeper::new(settings, me, roster, common, handles, directory, Box::new(offer))
 }
 
 async fn open_transport(

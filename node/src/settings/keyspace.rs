@@ -1,8 +1,7 @@
 //! The settings of a further keyspace: those of its node, except for the values that each log has for itself.
 //!
 //! Beside the folder of each keyspace lies a file that says which one it is, so that a node serves its keyspaces while the log of
-//! `default`, which has their catalogue, cannot be read. The file is also the record that this disk has taken part: a folder that is missing
-//! although there is a file was lost, with the promises in it (A6).
+//! `default`, which has their catalogue, cannot be read.
 
 use std::fs;
 use std::io::ErrorKind;
@@ -13,7 +12,6 @@ use paxos::{ClusterId, MemberId};
 use quorum::{Configuration, Proposal};
 use serde::{Deserialize, Serialize};
 use storage::machine::Keyspace;
-use storage::{Found, Store};
 
 use super::Settings;
 use super::join::keep_text;
@@ -102,17 +100,10 @@ impl Record {
         records
     }
 
-    /// That of the keyspace with this number; nothing if this disk has never taken part in it.
-    ///
-    /// # Errors
-    /// A sentence about the file: it cannot be read, or is missing beside a complete folder.
-    pub fn find(data_dir: &Path, number: u64) -> Result<Option<Record>, String> {
-        let path = data_dir.join(FOLDER).join(file_name(number));
-        let has_folder = Store::found(&Record::dir(data_dir, number)) == Found::Something;
-        if !has_folder && matches!(path.try_exists(), Ok(false)) {
-            return Ok(None);
-        }
-        Record::load(&path).map(Some)
+    /// That of the keyspace with this number; nothing if it is missing or damaged.
+    #[must_use]
+    pub fn find(data_dir: &Path, number: u64) -> Option<Record> {
+        Record::load(&data_dir.join(FOLDER).join(file_name(number))).ok()
     }
 
     fn load(path: &Path) -> Result<Record, String> {
@@ -122,7 +113,7 @@ impl Record {
             .map_err(|error| format!("{shown} was changed since the node wrote it: {}", error.message()))
     }
 
-    /// Writes it down, durably: from now on this disk has taken part.
+    /// Writes it down, durably.
     ///
     /// # Errors
     /// The data folder cannot be written.
@@ -136,12 +127,17 @@ impl Record {
         )
     }
 
-    /// Takes it away: the keyspace is gone, and its folder with it.
+    /// Removes folder and record of the keyspace with this number, as far as they are there.
     ///
     /// # Errors
     /// The data folder cannot be written.
-    pub fn forget(&self, data_dir: &Path) -> std::io::Result<()> {
-        fs::remove_file(data_dir.join(FOLDER).join(file_name(self.number)))
+    pub fn erase(data_dir: &Path, number: u64) -> std::io::Result<()> {
+        let gone = |removed: std::io::Result<()>| match removed {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+            removed => removed,
+        };
+        gone(fs::remove_dir_all(Record::dir(data_dir, number)))?;
+        gone(fs::remove_file(data_dir.join(FOLDER).join(file_name(number))))
     }
 
     /// The folder of the keyspace with this number.
@@ -274,19 +270,6 @@ mod tests {
         for name in ["", "Orders", "a.b", "-a", "a-", "a_b", "default", &"a".repeat(64)] {
             assert!(check_name(name).is_err(), "{name}");
         }
-    }
-
-    /// S2: a folder may hold promises, whether its record is there or not.
-    #[test]
-    fn a_missing_record_means_a_new_keyspace_only_without_a_complete_folder() {
-        let dir = tempfile::tempdir().expect("a folder");
-        let make = |part| fs::create_dir_all(Record::dir(dir.path(), 3).join(part)).expect("it is writable");
-        assert_eq!(Record::find(dir.path(), 3), Ok(None));
-        make("making");
-        assert_eq!(Record::find(dir.path(), 3), Ok(None), "no node has run on it");
-        make("journal");
-        let lost = Record::find(dir.path(), 3).expect_err("its record is missing");
-        assert!(lost.contains("3.toml"), "{lost}");
     }
 
     #[test]

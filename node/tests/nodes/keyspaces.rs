@@ -1,5 +1,8 @@
 //! Several keyspaces on the same nodes, each an independent store with a home region.
 
+mod folders;
+mod start;
+
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Instant;
@@ -313,51 +316,4 @@ async fn a_certificate_for_one_keyspace_opens_no_other() {
     assert_ne!(default, orders, "each keyspace is a cluster to its clients");
     assert!(ask("orders.synod.example", &ours).await.is_err());
     assert!(ask("n1.example", &theirs).await.is_err());
-}
-
-/// S2: what it promised there is lost, so it takes part again as another member only. Other keyspaces do not mind, even if their own record is
-/// damaged.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_whose_keyspace_lost_its_folder_votes_there_only_as_another_member() {
-    let (mut cluster, ports) = prepare();
-    cluster.members.iter_mut().for_each(|member| member.start(true));
-    cluster.leader().await;
-    done(&cluster, &["keyspace", "create", "orders", "--home", "region-1"]).await;
-    done(&cluster, &["keyspace", "create", "billing", "--home", "region-1"]).await;
-    put_soon(&cluster, ports[0], put("k", "v")).await;
-    cluster.members[2].stop();
-    let keyspaces = cluster.members[2].data().join("keyspaces");
-    let folder = keyspaces.join("1");
-    std::fs::remove_dir_all(&folder).expect("it was there");
-    let record = keyspaces.join("2.toml");
-    let before = std::fs::read(&record).expect("it was there");
-    std::fs::write(&record, "name = ").expect("written");
-    cluster.members[2].start(false);
-    let begin = Instant::now();
-    let reason = loop {
-        let page = cluster.members[2].get("/v1/keyspaces").await.unwrap_or_default();
-        let all: Vec<Shown> = serde_json::from_str(&page).unwrap_or_default();
-        let unserved = all.into_iter().find_map(|shown| shown.unserved);
-        if let Some(reason) = unserved.filter(|reason| reason.contains("is missing")) {
-            break reason;
-        }
-        assert!(begin.elapsed() < PATIENCE, "{page}\n{}", cluster.logs());
-        tokio::time::sleep(std::time::Duration::from_millis(50)).await;
-    };
-    assert!(reason.contains("synod member replace 3"), "{reason}");
-    assert!(!folder.exists(), "it did not begin anew");
-    let endpoint = format!("127.0.0.1:{}/keyspaces/orders", cluster.members[0].http);
-    done(
-        &cluster,
-        &["member", "replace", "3", "--endpoint", &endpoint, "--patience", "60s"],
-    )
-    .await;
-    assert_eq!(value_soon(&cluster, ports[2], "k").await, "v");
-    let page = cluster.members[2].get("/keyspaces/billing/v1/status").await;
-    assert!(page.is_some(), "{page:?}\n{}", cluster.logs());
-    assert_eq!(
-        std::fs::read(&record).expect("it is there"),
-        before,
-        "its record is mended"
-    );
 }

@@ -6,7 +6,7 @@
 //! ```
 //!
 //! One port accepts all protocols of etcd's clients. The first bytes identify the protocol: TLS, the preface of HTTP/2, or a
-//! request of HTTP/1.1. They must arrive soon, and the number of connections is limited ([`MARGIN`]).
+//! request of HTTP/1.1. They must arrive soon, and the number of connections is limited ([`allowance`]).
 //!
 //! * [`authority`]: the host names that Go's clients send
 //! * [`http`]: HTTP pages, and refusals that a client can read
@@ -42,6 +42,7 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tracing::{debug, warn};
 
+use crate::allowance;
 use crate::api::{CertificateName, Names};
 
 pub use host::label;
@@ -62,10 +63,6 @@ const FIRST: usize = 1024;
 const HANDSHAKE: u8 = 0x16;
 /// The error for a client without TLS at a port with TLS.
 pub(crate) const PLAIN: &str = "synod: this port speaks TLS only: name the endpoint https://HOST:PORT and the authority of its certificate (--cacert)";
-/// Open files reserved for the disk and for peers.
-const MARGIN: usize = 1024;
-/// Maximum number of connections at one port, for systems without a limit of open files.
-const MOST: usize = 1 << 20;
 
 /// A port, and the clients that it accepts.
 pub struct Port {
@@ -163,22 +160,34 @@ where
         pages: _,
         names: _,
     } = port;
-    let most = most_connections();
     let mut connections = JoinSet::new();
-    // Until a tenth is free again, so that the log has one line, not one for each client.
-    let mut was_full = false;
+    // The connections when the port became full. Until a tenth of them has ended, so that the log has one line, not one for each client.
+    let mut full = None;
     let mut stopping = pin!(stopped(stop.clone()));
     loop {
+        let has_room = allowance::admits_connection(connections.len());
+        if !has_room && full.is_none() {
+            let connections = *full.insert(connections.len());
+            warn!(
+                connections,
+                "no more connections are accepted until some end: the limit of open files is near"
+            );
+        }
+        full = full.filter(|most| !has_room || connections.len() > most - most / 10);
         tokio::select! {
             () = &mut stopping => break,
-            accepted = listener.accept(), if connections.len() < most => match accepted {
+            // Files may be closed elsewhere.
+            () = tokio::time::sleep(PAUSE), if !has_room => {}
+            accepted = listener.accept(), if has_room => match accepted {
                 Ok((stream, from)) => {
                     // Without Nagle's algorithm: answers are written as a whole, so delaying them gains nothing.
                     let _ = stream.set_nodelay(true);
                     let (tls, turned_away, serve) = (tls.clone(), turned_away.clone(), serve.clone());
                     let traffic = traffic.clone();
                     let stop = stopped(stop.clone());
+                    let counted = allowance::Connection::count();
                     connections.spawn(async move {
+                        let _counted = counted;
                         // On the heap, so that the memory for the handshake is freed afterwards.
                         let greeting = timeout(GREETING, Box::pin(greet(stream, from, tls.as_ref())));
                         let greeted = tokio::select! {
@@ -198,11 +207,6 @@ where
                             Err(turned) => turned.tell(from, &turned_away),
                         }
                     });
-                    let is_full = connections.len() == most;
-                    if is_full && !was_full {
-                        warn!(connections = most, "no more connections are accepted until some end: the limit of open files is near");
-                    }
-                    was_full = is_full || (was_full && connections.len() > most - most / 10);
                 }
                 Err(error) => {
                     warn!(%error, "could not accept a client");
@@ -307,12 +311,3 @@ async fn greet(stream: TcpStream, from: SocketAddr, tls: Option<&Tls>) -> Result
 
 /// The part of the HTTP/2 preface that differs from all HTTP/1.1 requests.
 const PREFACE: &[u8] = b"PRI";
-
-/// Number of connections for which there are open files.
-fn most_connections() -> usize {
-    let limits = std::fs::read_to_string("/proc/self/limits").unwrap_or_default();
-    let files = limits.lines().find_map(|line| line.strip_prefix("Max open files"));
-    let files = files.and_then(|files| files.split_whitespace().next()?.parse::<usize>().ok());
-    let files = files.unwrap_or(64 * MARGIN);
-    files.saturating_sub(MARGIN).max(files / 2).clamp(1, MOST)
-}

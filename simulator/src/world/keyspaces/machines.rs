@@ -10,7 +10,7 @@ use crate::world::node::DiskCopy;
 
 use super::{DEFAULT, World};
 
-/// A copy of a whole disk: of each log what it held, and the record beside the folder.
+/// A copy of a whole disk: of each log what it held, and the roster.
 pub(super) struct MachineCopy(Vec<(Option<DiskCopy>, Option<MemberId>)>);
 
 /// One in so many rounds has a machine that fails, and so on.
@@ -96,7 +96,7 @@ impl World {
         Ok(())
     }
 
-    /// The folder of one keyspace is lost. What is written beside it is not (S2).
+    /// The folder of one keyspace is lost. The roster is not (S2).
     fn lose_folder(&mut self, seat: Seat, random: &mut Random) -> Verdict {
         let log = DEFAULT + 1 + random.index(self.logs.len() - 1);
         let cluster = &self.logs[log];

@@ -43,7 +43,7 @@ const EVENTS: u64 = 600_000;
 pub(crate) struct World {
     plan: Plan,
     logs: Vec<Cluster>,
-    /// S2: as which member each node has begun in each log, by what is written beside the folder. That of `default` has no such record.
+    /// S2: as which member each node has begun in each log, by its roster. `default` is not on it.
     records: Vec<Vec<Option<MemberId>>>,
     /// What leaders of keyspaces wait for.
     steps: BTreeMap<(usize, Seat), Step>,

@@ -5,7 +5,7 @@
 //! | rule | else |
 //! |---|---|
 //! | S1: it begins on the disk that it had when it became a member | a lost disk takes promises along, and its successor votes against them |
-//! | S2: a record beside the folder says that it has begun, before it says anything to others | a lost folder passes for a new one |
+//! | S2: a roster beside the journal of `default` says that it has begun, before it says anything to others | a lost folder passes for a new one |
 //! | S3: its disk may speak for it in the log of `default` (A10) | the whole disk is an old copy, from before it began |
 
 use paxos::MemberId;
@@ -17,9 +17,9 @@ use crate::machine::slip::{Slip, slips};
 /// What the disk of a node has of a keyspace.
 #[derive(Copy, Clone, PartialEq, Eq, Debug, Default)]
 pub struct Found {
-    /// The member as which the node has begun, by the record beside the folder.
+    /// The member as which the node has begun, by its roster.
     pub begun: Option<MemberId>,
-    /// Whether the folder is there.
+    /// Whether the folder of that member is there.
     pub folder: bool,
 }
 
@@ -49,7 +49,7 @@ impl Keyspace {
             return Place::Outside;
         };
         let member = MemberId::of(member);
-        // Its record may be newer than the catalogue.
+        // Its roster may be newer than the catalogue.
         if found.begun >= Some(member) {
             if found.folder {
                 return Place::Continues;

@@ -1,0 +1,96 @@
+//! S2: a node whose folders are lost has forgotten its promises, and must know that.
+
+use node::http::keyspaces::Shown;
+use tonic::Status;
+
+use super::{prepare, put_soon, soon, value, value_soon};
+use crate::support::operator::done;
+use crate::support::{Cluster, put};
+
+/// Waits until the node says so about `orders`; returns its sentence.
+async fn misses_its_folder(cluster: &Cluster, index: usize) -> String {
+    soon(cluster, async || {
+        let page = cluster.members[index].get("/v1/keyspaces").await.unwrap_or_default();
+        let all: Vec<Shown> = serde_json::from_str(&page).unwrap_or_default();
+        let orders = all.into_iter().find(|shown| shown.name == "orders");
+        let reason = orders.and_then(|orders| orders.unserved);
+        reason
+            .filter(|reason| reason.contains("is missing"))
+            .ok_or_else(|| Status::unavailable(page))
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_majority_without_its_folders_does_not_found_the_keyspace_anew() {
+    let (mut cluster, ports) = prepare();
+    cluster.members.iter_mut().for_each(|member| member.start(true));
+    cluster.leader().await;
+    done(&cluster, &["keyspace", "create", "orders", "--home", "region-1"]).await;
+    put_soon(&cluster, ports[0], put("k", "v")).await;
+    for port in &ports {
+        assert_eq!(value_soon(&cluster, *port, "k").await, "v");
+    }
+    cluster.members.iter_mut().for_each(|member| member.kill());
+    let places = [1, 2].map(|index| {
+        let data = cluster.members[index].data();
+        (data.join("keyspaces"), data.with_extension("volume"))
+    });
+    for (there, away) in &places {
+        std::fs::rename(there, away).expect("it was there");
+    }
+    // As after an upgrade from a build without a roster.
+    std::fs::remove_file(cluster.members[2].data().join("journal/KEYSPACES")).expect("it was there");
+    for index in [1, 2] {
+        cluster.members[index].start(false);
+    }
+    cluster.leader().await;
+    for index in [1, 2] {
+        misses_its_folder(&cluster, index).await;
+        let refused = value(ports[index], "k").await.expect_err("it is not served");
+        assert!(refused.message().contains("is missing"), "{refused}");
+    }
+
+    // The volumes are mounted at last, and no node is restarted.
+    for (there, away) in &places {
+        std::fs::rename(away, there).expect("the node has made nothing there");
+    }
+    assert_eq!(value_soon(&cluster, ports[2], "k").await, "v");
+}
+
+/// S2: what it promised there is lost, so it takes part again as another member only. Other keyspaces do not mind, even if their own record is
+/// damaged.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_whose_keyspace_lost_its_folder_votes_there_only_as_another_member() {
+    let (mut cluster, ports) = prepare();
+    cluster.members.iter_mut().for_each(|member| member.start(true));
+    cluster.leader().await;
+    done(&cluster, &["keyspace", "create", "orders", "--home", "region-1"]).await;
+    done(&cluster, &["keyspace", "create", "billing", "--home", "region-1"]).await;
+    put_soon(&cluster, ports[0], put("k", "v")).await;
+    cluster.members[2].stop();
+    let keyspaces = cluster.members[2].data().join("keyspaces");
+    let folder = keyspaces.join("1");
+    std::fs::remove_dir_all(&folder).expect("it was there");
+    let record = keyspaces.join("2.toml");
+    let before = std::fs::read(&record).expect("it was there");
+    std::fs::write(&record, "name = ").expect("written");
+    cluster.members[2].start(false);
+    let reason = misses_its_folder(&cluster, 2).await;
+    assert!(reason.contains("synod member replace 3"), "{reason}");
+    assert!(!folder.exists(), "it did not begin anew");
+    let advised = reason.split_once("synod ").expect("a command").1;
+    done(
+        &cluster,
+        &advised.split(' ').chain(["--patience", "60s"]).collect::<Vec<_>>(),
+    )
+    .await;
+    assert_eq!(value_soon(&cluster, ports[2], "k").await, "v");
+    let page = cluster.members[2].get("/keyspaces/billing/v1/status").await;
+    assert!(page.is_some(), "{page:?}\n{}", cluster.logs());
+    assert_eq!(
+        std::fs::read(&record).expect("it is there"),
+        before,
+        "its record is mended"
+    );
+}

@@ -1,0 +1,84 @@
+//! A node that starts with many keyspaces: when it is ready, and what it does at its limit of open files.
+
+use std::os::unix::fs::PermissionsExt;
+
+use node::http::keyspaces::Shown;
+use tokio::net::TcpStream;
+use tonic::Status;
+
+use super::soon;
+use crate::support::operator::done;
+use crate::support::{Cluster, put};
+
+const KEYSPACES: usize = 10;
+/// Enough for some of them.
+const FILES: usize = 190;
+
+/// The reasons for all keyspaces that the node does not serve, as soon as it is ready.
+async fn unserved_when_ready(cluster: &Cluster) -> Vec<String> {
+    let node = &cluster.members[0];
+    soon(cluster, async || match node.get("/readyz").await {
+        Some(page) if page == "ok\n" => Ok(()),
+        page => Err(Status::unavailable(format!("{page:?}"))),
+    })
+    .await;
+    let page = node.get("/v1/keyspaces").await.expect("it answers");
+    let all: Vec<Shown> = serde_json::from_str(&page).expect("a list");
+    assert_eq!(all.len(), KEYSPACES + 1, "{page}");
+    all.into_iter().filter_map(|shown| shown.unserved).collect()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_is_ready_when_each_keyspace_is_served_or_refused_and_no_limit_ends_it() {
+    let mut cluster = Cluster::start(1, "majority").await;
+    for number in 0..KEYSPACES {
+        let name = format!("tenant-{number}");
+        done(&cluster, &["keyspace", "create", &name, "--home", "region-1"]).await;
+    }
+    let node = &mut cluster.members[0];
+    node.stop();
+    // Opening takes long then.
+    node.arguments = ["--set", "sync_delay=100ms"].map(str::to_owned).to_vec();
+    node.start(false);
+    assert_eq!(unserved_when_ready(&cluster).await, Vec::<String>::new());
+
+    let (limited, node) = (cluster.folder.path().join("limited"), &mut cluster.members[0]);
+    node.stop();
+    let script = format!(
+        "#!/bin/sh\nulimit -n {FILES}\nexec '{}' \"$@\"\n",
+        node.binary.display()
+    );
+    std::fs::write(&limited, script).expect("written");
+    std::fs::set_permissions(&limited, PermissionsExt::from_mode(0o700)).expect("it is ours");
+    (node.binary, node.arguments) = (limited, Vec::new());
+    node.start(false);
+    let refused = unserved_when_ready(&cluster).await;
+    assert!((1..KEYSPACES).contains(&refused.len()), "{refused:?}");
+    let limit = format!("may open {FILES} files");
+    assert!(refused.iter().all(|reason| reason.contains(&limit)), "{refused:?}");
+
+    // Clients take all that is left for them. The disk and operators still have theirs.
+    let node = &cluster.members[0];
+    let mut client = node.client().await.expect("it listens");
+    soon(&cluster, async || client.put(put("k", "before")).await).await;
+    let mut crowd = Vec::new();
+    for _ in 0..FILES {
+        crowd.push(
+            TcpStream::connect(("127.0.0.1", node.clients))
+                .await
+                .expect("it queues"),
+        );
+    }
+    soon(&cluster, async || {
+        let is_full = node.logged().contains("no more connections are accepted");
+        is_full
+            .then_some(())
+            .ok_or_else(|| Status::unavailable("it accepts more"))
+    })
+    .await;
+    assert!(node.status().await.is_some());
+    client.put(put("k", "after")).await.expect("it writes");
+    assert!(!node.logged().contains("Too many open files"), "{}", node.logged());
+    drop(crowd);
+    cluster.members[0].stop();
+}
