@@ -4,9 +4,11 @@
 //! |---|---|---|
 //! | `b2ec926.tar.xz` | build b2ec926: three nodes, of which the third was killed | journal 3, state 4, commands 1 and 2, backups 1 |
 //! | `08cf655.tar.xz` | build 08cf655, likewise | state 5, commands 3 |
+//! | `3a7ed714.tar.xz` | build 3a7ed714, likewise | the same |
+//! | `3a7ed714-keyspaces.tar.xz` | the sources of 3a7ed714, on those folders: a keyspace that was moved, and a deleted one | state 6, commands 4, no roster |
 //!
-//! The first log holds a change of the quorum system and one of a role, and its store is compacted at revision 77; the second log holds leases, users,
-//! a role and a change of the quorum system. `all.json` and `revision-80.json` are the answers of those builds; of a long value they hold the
+//! The first log holds a change of the quorum system and one of a role, and its store is compacted at revision 77; the others hold leases, users,
+//! a role and a change of the quorum system. The files `*.json` are the answers of those builds; of a long value they hold the
 //! SHA-256. Never regenerate these files: a build that cannot read them cannot read users' data.
 
 use std::collections::BTreeMap;
@@ -20,7 +22,8 @@ use serde_json::Value;
 use tonic::transport::Endpoint;
 
 use crate::backup::{facts, keys, synod};
-use crate::support::{Cluster, put};
+use crate::support::operator::done;
+use crate::support::{Cluster, free_tcp_port, put};
 
 type Keys = BTreeMap<Vec<u8>, (Vec<u8>, i64, i64, i64)>;
 
@@ -82,7 +85,10 @@ fn shortened(mut keys: Keys) -> Keys {
 
 /// Starts the nodes of a release on their data folders, which are in the returned folder with all other files.
 fn open(release: &str, name: &str) -> (Cluster, PathBuf) {
-    let mut cluster = Cluster::prepare_as(name, 3, "majority");
+    open_as(release, Cluster::prepare_as(name, 3, "majority"))
+}
+
+fn open_as(release: &str, mut cluster: Cluster) -> (Cluster, PathBuf) {
     unpack(release, cluster.folder.path());
     let released = cluster.folder.path().join(release);
     // The members' addresses in the log are old ones.
@@ -108,7 +114,32 @@ fn open(release: &str, name: &str) -> (Cluster, PathBuf) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn leases_and_users_of_a_release_are_there() {
-    let (cluster, released) = open("08cf655", "kept");
+    has_leases_and_users("08cf655", [0x359d_c48a_8851_fcbc, 0x6849_16c2_19cc_3fac]).await;
+    has_leases_and_users("3a7ed714", [0x175b_186f_5873_0151, 0x6747_3a92_26df_bb2c]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn the_keyspaces_of_a_release_are_there() {
+    let mut cluster = Cluster::prepare_as("kept", 3, "majority");
+    let ports = [(); 3].map(|()| free_tcp_port());
+    for (member, port) in cluster.members.iter_mut().zip(ports) {
+        member.arguments = vec!["--set".to_owned(), format!("listen.keyspaces=orders=127.0.0.1:{port}")];
+    }
+    let (mut cluster, released) = open_as("3a7ed714-keyspaces", cluster);
+    cluster.leader().await;
+    let (revision, all) = recorded(&released.join("orders.json"));
+    assert_eq!((revision, all.len()), (8, 4), "the archive is as it was");
+    // It waits for the keyspace's leader.
+    done(&cluster, &["keyspace", "move", "orders", "--home", "r2"]).await;
+    done(&cluster, &["keyspace", "undelete", "gone"]).await;
+    for (member, port) in cluster.members.iter_mut().zip(ports) {
+        member.clients = port;
+        assert_eq!(keys(member, 0).await, all, "node {}", member.node);
+    }
+}
+
+async fn has_leases_and_users(release: &str, granted: [i64; 2]) {
+    let (cluster, released) = open(release, "kept");
     let leader = cluster.leader().await;
     let (revision, all) = recorded(&released.join("all.json"));
     assert_eq!((revision, all.len()), (56, 23), "the archive is as it was");
@@ -129,7 +160,7 @@ async fn leases_and_users_of_a_release_are_there() {
         .map(|lease| lease.id)
         .collect();
     leases.sort_unstable();
-    assert_eq!(leases, [0x359d_c48a_8851_fcbc, 0x6849_16c2_19cc_3fac]);
+    assert_eq!(leases, granted);
     let users = AuthClient::new(channel).user_list(AuthUserListRequest {}).await;
     assert_eq!(users.expect("a leader").into_inner().users, ["ann", "root"]);
 }
