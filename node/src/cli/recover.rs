@@ -7,6 +7,7 @@ use std::process::ExitCode;
 
 use clap::Args;
 use indicatif::{ProgressBar, ProgressStyle};
+use storage::{Found, Store};
 
 use super::environment::environment;
 use crate::keyspaces::DEFAULT;
@@ -27,6 +28,12 @@ Example, with nodes 2 and 3 of three gone:
   synod recover --unsafe --settings node-1.toml --from /var/lib/synod --to rescued.snap
   less rescued.snap.report
   synod snapshot restore rescued.snap --settings new-1.toml --data-dir /var/lib/synod-new
+
+If only one keyspace has lost its quorum, no node need stop: nodes close the folder of a deleted keyspace.
+  synod keyspace delete orders --accept-risk lost-writes
+  synod recover --unsafe --keyspace orders --settings node-1.toml --from /var/lib/synod --to orders.snap
+  synod keyspace purge orders
+  synod snapshot restore orders.snap --keyspace orders --home us-east-1 --bump-revision 1000000000 --mark-compacted
 
 Exit codes: 0 the files are written; 1 not; 2 the command itself was wrong.")]
 pub(super) struct Arguments {
@@ -58,10 +65,18 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
         );
         return ExitCode::from(2);
     }
+    let (keyspace, is_further) = (&arguments.keyspace, arguments.keyspace != DEFAULT);
     eprintln!(
-        "synod recover: UNSAFE. Writes may be lost that are only on disks which are not named here. No disk is changed.\n\
-         synod recover: No node of this cluster may run, now or later."
+        "synod recover: UNSAFE. Writes may be lost that are only on disks which are not named here. No disk is changed."
     );
+    if is_further {
+        eprintln!(
+            "synod recover: No node may serve {keyspace}, now or later. If the cluster runs, this has its nodes close the folders: \
+             synod keyspace delete {keyspace} --accept-risk lost-writes"
+        );
+    } else {
+        eprintln!("synod recover: No node of this cluster may run, now or later.");
+    }
     match work(arguments) {
         Ok((recovered, report)) => {
             print!("{}", recovered.report.text());
@@ -70,7 +85,7 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
         }
         Err(reason) => {
             eprintln!("synod recover: {reason}");
-            if let Some(others) = others(arguments) {
+            if let Some(others) = others(arguments).filter(|_| !is_further) {
                 eprintln!("synod recover: {others}");
             }
             ExitCode::FAILURE
@@ -91,6 +106,7 @@ fn work(arguments: &Arguments) -> Result<(Recovered, PathBuf), String> {
     if arguments.keyspace != DEFAULT {
         let records = arguments.from.iter().map(|disk| record(disk, &arguments.keyspace));
         let records: Vec<Record> = records.collect::<Result<_, _>>()?;
+        check_alike(&arguments.from, &records)?;
         settings = settings.of_keyspace(&records[0])?;
         folders = arguments
             .from
@@ -134,36 +150,63 @@ fn work(arguments: &Arguments) -> Result<(Recovered, PathBuf), String> {
 }
 
 fn next_steps(arguments: &Arguments, report: &Path) -> String {
-    let to = arguments.to.display();
+    let (to, report, name) = (arguments.to.display(), report.display(), &arguments.keyspace);
+    if name != DEFAULT {
+        return format!(
+            "The report is in {report}. Next, while the cluster runs, found {name} anew. The second command erases what is left of the \
+             old one; in a new cluster, only the third is needed:\n  \
+             synod keyspace delete {name} --accept-risk lost-writes\n  \
+             synod keyspace purge {name}\n  \
+             synod snapshot restore {to} --keyspace {name} --home REGION --bump-revision 1000000000 --mark-compacted"
+        );
+    }
     let others = others(arguments).map_or(String::new(), |others| format!("{others}\n"));
     format!(
-        "{others}The report is in {}. Next, for each node of a NEW cluster (another `cluster` name, new certificates):\n  \
+        "{others}The report is in {report}. Next, for each node of a NEW cluster (another `cluster` name, new certificates):\n  \
          synod snapshot restore {to} --settings NEW.toml --bump-revision 1000000000 --mark-compacted\n  \
-         synod start --settings NEW.toml",
-        report.display()
+         synod start --settings NEW.toml"
     )
 }
 
-/// The record of this keyspace on a disk.
+/// The record of this keyspace on a disk that has its folder.
 fn record(disk: &Path, keyspace: &str) -> Result<Record, String> {
-    let mut known = Record::all(disk).into_iter().flatten();
-    let found = known.find(|record| record.name() == keyspace);
-    found.ok_or_else(|| format!("{} has no keyspace \"{keyspace}\"", disk.display()))
+    let known: Vec<Record> = Record::all(disk).into_iter().flatten().collect();
+    let shown = disk.display();
+    let Some(record) = known.iter().rfind(|record| record.name() == keyspace) else {
+        let names: Vec<&str> = [DEFAULT].into_iter().chain(known.iter().map(Record::name)).collect();
+        return Err(format!(
+            "{shown} has no keyspace \"{keyspace}\", only {}. --from takes the data folder of a node; leave out those without it",
+            names.join(", ")
+        ));
+    };
+    if Store::found(&Record::dir(disk, record.number())) != Found::Something {
+        return Err(format!("{shown} has lost the folder of {keyspace}: leave it out"));
+    }
+    Ok(record.clone())
+}
+
+/// A disk that was away may have a keyspace that was purged, and whose name another one has now.
+fn check_alike(disks: &[PathBuf], records: &[Record]) -> Result<(), String> {
+    let newest = records.iter().map(Record::number).max();
+    let mut all = disks.iter().zip(records);
+    match all.find(|(_, record)| Some(record.number()) != newest) {
+        None => Ok(()),
+        Some((disk, record)) => Err(format!(
+            "{} has an earlier keyspace of the name {} than the other disks: leave it out",
+            disk.display(),
+            record.name()
+        )),
+    }
 }
 
 /// A sentence about the other keyspaces on the disks, if there are any.
 fn others(arguments: &Arguments) -> Option<String> {
     let records = arguments.from.iter().flat_map(|disk| Record::all(disk)).flatten();
-    let names: BTreeSet<String> = records
-        .map(|record| record.name().to_owned())
-        .chain([DEFAULT.to_owned()])
-        .filter(|name| *name != arguments.keyspace)
-        .collect();
+    let names: BTreeSet<String> = records.map(|record| record.name().to_owned()).collect();
     let names: Vec<String> = names.into_iter().collect();
     (!names.is_empty()).then(|| {
         format!(
-            "This is the keyspace {} alone. These have logs of their own, and need the same command with --keyspace: {}",
-            arguments.keyspace,
+            "This is the keyspace default alone. These have logs of their own, and need the same command with --keyspace: {}",
             names.join(", ")
         )
     })

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use paxos::Input;
 use quorum::NodeId;
-use storage::machine::Reader;
+use storage::machine::{Command, KeyspaceChange, Reader};
 use storage::tables::RocksTables;
 use tokio::sync::mpsc;
 use tokio::time::{MissedTickBehavior, interval};
@@ -14,7 +14,7 @@ use tracing::{info, warn};
 use crate::drain::HAND_OVER;
 use crate::requests::Requests;
 use crate::settings::Settings;
-use crate::status::{MemberStatus, Role};
+use crate::status::{MemberStatus, NodeStatus, Role};
 
 /// How often it looks.
 const ROUND: Duration = Duration::from_secs(1);
@@ -34,6 +34,9 @@ pub(super) async fn run(
         let known = reader.keyspaces();
         let now = settings.home(&known.home);
         if now == home {
+            if is_homeless(&requests.status(), &home) {
+                settle_here(&settings, &reader, &requests).await;
+            }
             continue;
         }
         now.clone_into(&mut home);
@@ -42,6 +45,37 @@ pub(super) async fn run(
             return;
         }
         hand_over(&requests, &home).await;
+    }
+}
+
+/// Whether this node leads a log whose home has no member any more.
+fn is_homeless(status: &NodeStatus, home: &str) -> bool {
+    let mut members = status
+        .configurations
+        .iter()
+        .flat_map(|known| &known.configuration.members);
+    !home.is_empty() && status.role == Role::Leader && status.healthy && members.all(|member| member.region != home)
+}
+
+/// A keyspace is at home from now on where it is led, and `default` nowhere, as at first. What fails is tried again in the next round.
+async fn settle_here(settings: &Settings, reader: &Reader<RocksTables>, requests: &Requests) {
+    let patience = settings.timing.request_timeout;
+    // An operator may just have moved it.
+    let is_current = requests.read_barrier(patience).await.is_ok();
+    let (status, known) = (requests.status(), reader.keyspaces());
+    let left = settings.home(&known.home);
+    if !is_current || !is_homeless(&status, left) {
+        return;
+    }
+    let here = status.member(status.node).filter(|_| settings.keyspace.is_some());
+    let region = here.map(|here| here.region.clone()).unwrap_or_default();
+    let change = Command::Keyspace(KeyspaceChange::Home { region: region.clone() });
+    if requests.propose(change.encode(), patience).await.is_ok() {
+        warn!(
+            left,
+            home = region,
+            "the home of this log has no member any more; `synod keyspace move` chooses another"
+        );
     }
 }
 

@@ -72,7 +72,7 @@ pub fn recover(wreck: &Wreck<'_>, to: &Path, looked: &mut dyn FnMut(&Path, Looke
     if hold(&governing, Phase::One) && hold(&governing, Phase::Two) {
         return Err(
             "these disks hold a phase-1 quorum and a phase-2 quorum, and their journals are whole: nothing is lost. \
-             Start their nodes; the cluster continues by itself"
+             Start their nodes; the cluster continues by itself. A deleted keyspace comes back with synod keyspace undelete"
                 .to_owned(),
         );
     }

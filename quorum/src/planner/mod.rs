@@ -13,6 +13,7 @@
 mod choice;
 mod families;
 mod field;
+mod home;
 mod load;
 mod outage;
 mod shapes;
@@ -20,6 +21,7 @@ mod simplex;
 mod wish;
 
 pub use choice::{Choice, Plan, Reason, Wait};
+pub use home::at_home;
 pub use load::{Capacity, capacity};
 pub use outage::{Outage, outage};
 pub use wish::{Clients, Losses, Wish};

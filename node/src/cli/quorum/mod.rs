@@ -5,7 +5,7 @@ mod check;
 pub(in crate::cli) mod comparison;
 pub(in crate::cli) mod danger;
 mod describe;
-pub(in crate::cli) mod plan;
+mod plan;
 mod plan_table;
 mod show;
 pub(in crate::cli) mod steps;

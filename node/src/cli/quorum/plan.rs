@@ -194,28 +194,6 @@ impl Plan {
     }
 }
 
-/// The quorum system of the cluster's nodes with the fastest writes for clients in `home`, among those that survive the usual losses.
-///
-/// # Errors
-/// A sentence: there is none, or a round trip is not known.
-pub(in crate::cli) fn fastest_at(home: &str, live: &Live) -> Result<SystemSpec, String> {
-    let members = live.newest().members().to_vec();
-    let mut regions: Vec<String> = members.iter().map(|member| member.region.clone()).collect();
-    regions.sort_unstable();
-    regions.dedup();
-    let round_trips = trips_measured(&regions, &members, &live.round_trips())?;
-    let wish = Wish {
-        clients: vec![Clients {
-            region: home.to_owned(),
-            share: 1,
-        }],
-        ..Wish::usual(members, regions, round_trips)
-    };
-    let planned = plan(&wish).map_err(|reason| reason.to_string())?;
-    let best = planned.choices.into_iter().next();
-    best.map(|best| best.system).ok_or_else(|| "there is none".to_owned())
-}
-
 /// The cost of a system led from `region`, otherwise from the best region.
 fn appraised(wish: &Wish, text: &str, region: Option<&String>) -> Result<Choice, String> {
     let system = SystemSpec::read(text, &wish.members).map_err(|error| error.to_string())?;

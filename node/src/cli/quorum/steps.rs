@@ -3,19 +3,20 @@
 //! This process keeps no state of its own. The nodes report the progress of a change, so the
 //! same command, started again, continues from there.
 
+use std::collections::BTreeSet;
 use std::io::{IsTerminal, Write};
 use std::time::{Duration, Instant};
 
 use indicatif::ProgressBar;
-use quorum::{Configuration, Member, NodeId};
+use quorum::{Configuration, Member};
 use serde_json::{Value, json};
 
 use super::danger::Accepted;
 use super::live::{Endpoints, Live};
 use crate::cli::Format;
-use crate::cli::keyspace::changes_left;
+use crate::cli::keyspace::{Following, Stuck};
 use crate::http::reconfigure::{Said, Wish};
-use crate::status::{self, NodeStatus};
+use crate::status::NodeStatus;
 use crate::survey::get::{Operator, parted, post};
 
 /// Interval of requests to the nodes.
@@ -47,6 +48,7 @@ struct Told {
     bar: ProgressBar,
     chosen: Option<u64>,
     in_force: bool,
+    retired: Option<u64>,
     last_wait: String,
 }
 
@@ -71,6 +73,7 @@ impl Told {
             bar,
             chosen: None,
             in_force: false,
+            retired: None,
             last_wait: String::new(),
         }
     }
@@ -117,7 +120,7 @@ impl Way<'_> {
         goal: &Configuration,
     ) -> Result<(), String> {
         let begun = Instant::now();
-        let mut told = Told::new(self.output);
+        let (mut told, mut following) = (Told::new(self.output), Following::default());
         let mut expected = before.clone();
         // The last request: it may be chosen long after its answer was lost.
         let mut asked: Option<Configuration> = None;
@@ -146,9 +149,10 @@ impl Way<'_> {
                     ));
                 }
                 Ok(live) if live.newest().is_same(goal) => {
-                    if self.watch(&live, &mut told) && self.keyspaces_follow(&live, &mut told) {
-                        tell_who_left(&told, oldest, live.newest());
-                        return Ok(());
+                    if self.watch(&live, &mut told)
+                        && let Some(stuck) = self.keyspaces_follow(&live, &mut following, &mut told)
+                    {
+                        return conclude(&told, oldest, live.newest(), &stuck);
                     }
                 }
                 Ok(live) if is_changing(&live) => {
@@ -169,28 +173,16 @@ impl Way<'_> {
         }
     }
 
-    /// Whether the members of every keyspace are those of the cluster. Before, a node that was removed must not be switched off.
-    fn keyspaces_follow(&self, live: &Live, told: &mut Told) -> bool {
-        if self
-            .whom
-            .endpoints
-            .iter()
-            .any(|endpoint| !parted(endpoint).1.is_empty())
-        {
-            return true;
+    /// Once the members of every keyspace are those of the cluster, or cannot become so: the keyspaces that cannot.
+    fn keyspaces_follow(&self, live: &Live, following: &mut Following, told: &mut Told) -> Option<Vec<Stuck>> {
+        let mut endpoints = self.whom.endpoints.iter();
+        if endpoints.any(|endpoint| !parted(endpoint).1.is_empty()) {
+            return Some(Vec::new());
         }
-        // The leader knows best; a node that was removed hears no more of them.
-        let best = live.nodes.iter().min_by_key(|(_, status)| {
-            let is_member = live.newest().member(NodeId(status.node)).is_some();
-            (status.role != status::Role::Leader, !is_member)
-        });
-        let left = match best.map(|(endpoint, _)| changes_left(endpoint, self.whom.timeout)) {
-            None | Some(Ok(None)) => return true,
-            Some(Ok(Some(left))) => left,
-            Some(Err(reason)) => reason,
-        };
-        told.waiting(&format!("the keyspaces follow: {left}"));
-        false
+        let looked = following.look(live, self.whom.timeout);
+        looked
+            .inspect_err(|left| told.waiting(&format!("the keyspaces follow: {left}")))
+            .ok()
     }
 
     /// Requests a configuration. Returns whether it may be chosen; if not, request it again.
@@ -308,7 +300,7 @@ impl Way<'_> {
             ));
             return false;
         }
-        if epoch > 1 {
+        if epoch > 1 && told.retired.replace(epoch) != Some(epoch) {
             let facts = json!({ "epoch": epoch - 1 });
             told.step("retired", facts, &format!("epoch {} is retired", epoch - 1));
         }
@@ -316,9 +308,33 @@ impl Way<'_> {
     }
 }
 
-fn tell_who_left(told: &Told, before: &Configuration, after: &Configuration) {
+/// Names the keyspaces that cannot follow, and the nodes that may be switched off. Fails if a keyspace still counts on a node that has
+/// left, unless the change takes in a node: the command must go on, and write the document with which that one starts.
+fn conclude(told: &Told, before: &Configuration, after: &Configuration, stuck: &[Stuck]) -> Result<(), String> {
+    for Stuck { name, reason, .. } in stuck {
+        let words = format!("WARNING: the keyspace {name} cannot follow: {reason}");
+        told.step("keyspace_stuck", json!({ "keyspace": name }), &words);
+    }
+    let needed: BTreeSet<&str> = stuck.iter().flat_map(|it| &it.leaving).map(String::as_str).collect();
+    tell_who_left(told, before, after, &needed);
+    let is_new = |member: &Member| before.index_of(member.node, member.incarnation).is_none();
+    if needed.is_empty() || after.members().iter().any(is_new) {
+        return Ok(());
+    }
+    let holding = stuck.iter().filter(|stuck| !stuck.leaving.is_empty());
+    let holding: Vec<&str> = holding.map(|stuck| stuck.name.as_str()).collect();
+    Err(format!(
+        "the cluster has changed, but these keyspaces cannot follow: {}. Take the steps above; each then follows by itself. \
+         Until `synod keyspace list` shows no more changes, do not switch off or wipe {}",
+        holding.join(", "),
+        Vec::from_iter(needed).join(", ")
+    ))
+}
+
+/// `needed` are the names of nodes on which a keyspace still counts.
+fn tell_who_left(told: &Told, before: &Configuration, after: &Configuration, needed: &BTreeSet<&str>) {
     for member in before.members() {
-        if after.index_of(member.node, member.incarnation).is_none() {
+        if after.index_of(member.node, member.incarnation).is_none() && !needed.contains(member.name.as_str()) {
             let facts = json!({ "node": member.node, "incarnation": member.incarnation, "name": member.name });
             let life = match after.member(member.node) {
                 Some(_) => format!("the earlier life (incarnation {}) of ", member.incarnation),

@@ -1,0 +1,157 @@
+//! `synod keyspace create`, also for commands that need a keyspace.
+
+use clap::Args;
+use quorum::planner::at_home;
+use quorum::{Configuration, Proposal};
+
+use super::Whom;
+use crate::cli::quorum::apply::object;
+use crate::cli::quorum::comparison::Comparison;
+use crate::cli::quorum::danger::Accepted;
+use crate::cli::quorum::target::target;
+use crate::http::keyspaces::{Shown, Wish};
+use crate::keyspaces::DEFAULT;
+use crate::survey::live::Live;
+use crate::survey::now::Now;
+
+#[derive(Debug, Args)]
+pub(super) struct Create {
+    /// Its name: small letters, digits and -
+    pub(super) name: String,
+    /// The region where it is led
+    #[arg(long, value_name = "REGION")]
+    home: String,
+    /// Its quorum system [default: that of `default`, unless another has noticeably faster writes at home; it survives the loss of a
+    /// node, and of a region if there are three]
+    #[arg(long, value_name = "SYSTEM")]
+    system: Option<String>,
+    /// Shows what it costs and survives, and creates nothing
+    #[arg(long)]
+    dry_run: bool,
+    /// Accepts a risk; may be repeated
+    #[arg(long = "accept-risk", value_name = "RISK", value_enum)]
+    accept: Vec<Accepted>,
+    #[command(flatten)]
+    whom: Whom,
+}
+
+impl Create {
+    pub(super) fn run(&self) -> Result<(), String> {
+        let wanted = Wanted {
+            name: &self.name,
+            home: Some(&self.home),
+            system: self.system.as_deref(),
+            accept: &self.accept,
+            dry_run: self.dry_run,
+        };
+        wanted.create(&self.whom)
+    }
+}
+
+/// Has a keyspace exist, with a leader. A missing one is created as by `synod keyspace create` without further options.
+pub(in crate::cli) fn create_for_restore(name: &str, home: Option<&str>, whom: &Whom) -> Result<(), String> {
+    if name == DEFAULT {
+        return Ok(());
+    }
+    let wanted = Wanted {
+        name,
+        home,
+        ..Wanted::default()
+    };
+    wanted.create(whom).map_err(|reason| {
+        format!("{reason}\nFor a quorum system or a risk of your choice, run `synod keyspace create {name}` first")
+    })
+}
+
+/// A keyspace that is to exist.
+#[derive(Default)]
+struct Wanted<'a> {
+    name: &'a str,
+    /// Without one, any home will do; a new keyspace gets the region from which `default` is led.
+    home: Option<&'a str>,
+    /// Without one, any quorum system will do; a new keyspace gets the planner's choice.
+    system: Option<&'a str>,
+    accept: &'a [Accepted],
+    dry_run: bool,
+}
+
+impl Wanted<'_> {
+    /// Creates it unless it is there, and returns when it has a leader. Prints what it does.
+    fn create(&self, whom: &Whom) -> Result<(), String> {
+        let (name, nodes) = (self.name, whom.nodes());
+        let present = nodes.find(name);
+        if let Some(present) = present.as_ref().filter(|present| self.is_met_by(present)) {
+            println!(
+                "{name} is there already, at home in {}, with the quorum system {}",
+                present.home, present.quorum_system
+            );
+        } else {
+            let live = Live::ask_all(&nodes.whom)?;
+            let home = self.home.map_or_else(|| led_from(&live), Ok)?;
+            let configuration = self.configuration(&live, home)?;
+            // If the name is taken, the nodes create nothing, and say what to do.
+            if present.is_none() || self.dry_run {
+                self.show(&live, &configuration)?;
+            }
+            if !self.dry_run {
+                nodes.ask(&Wish::Create {
+                    name: name.to_owned(),
+                    home: home.to_owned(),
+                    configuration: configuration.proposal().clone(),
+                })?;
+            }
+        }
+        if self.dry_run {
+            return Ok(());
+        }
+        nodes.wait_for_leader(name, None)
+    }
+
+    fn is_met_by(&self, present: &Shown) -> bool {
+        present.deleted.is_none()
+            && self.home.is_none_or(|home| home == present.home)
+            && self.system.is_none_or(|system| system == present.quorum_system)
+    }
+
+    /// The members of the cluster, with its quorum system.
+    fn configuration(&self, live: &Live, home: &str) -> Result<Configuration, String> {
+        let now = live.newest();
+        if let Some(system) = self.system {
+            let text = format!("system = {}\n", toml::Value::from(system));
+            return target("--system", &text, now).map_err(|faults| {
+                let faults: Vec<String> = faults.iter().map(ToString::to_string).collect();
+                faults.join("\n")
+            });
+        }
+        let system = at_home(now, home, &live.round_trips()).unwrap_or_else(|reason| {
+            println!("the quorum system is that of default, because {reason}");
+            now.spec().clone()
+        });
+        let proposal = Proposal {
+            system,
+            ..now.proposal().clone()
+        };
+        now.followed_by(proposal).map_err(|faults| faults.to_string())
+    }
+
+    /// Beside the keyspace `default`, with the risks that are to be accepted.
+    fn show(&self, live: &Live, wanted: &Configuration) -> Result<(), String> {
+        let round_trips = live.round_trips();
+        let comparison = Comparison {
+            before: live.newest(),
+            after: wanted,
+            round_trips: &round_trips,
+            down: &Now::of(live).down,
+        };
+        print!("{}", comparison.table_of(["default", self.name]));
+        object(&comparison, self.accept, self.dry_run)
+    }
+}
+
+/// The region of the leader of `default`.
+fn led_from(live: &Live) -> Result<&str, String> {
+    let mut statuses = live.nodes.iter().map(|(_, status)| status);
+    let leader = statuses.find_map(|status| status.member(status.leader?));
+    let region = leader.map(|leader| leader.region.as_str());
+    region.ok_or_else(|| "the keyspace default has no leader: `synod status` shows why".to_owned())
+}

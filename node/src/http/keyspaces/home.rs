@@ -1,0 +1,121 @@
+//! Gives a keyspace a home: its first, or another.
+
+use std::hash::{BuildHasher, RandomState};
+
+use quorum::{Configuration, Epoch, Member, Proposal};
+use storage::machine::{Keyspace, KeyspaceChange, Keyspaces};
+
+use super::{Desk, Refused, row_in};
+use crate::builds;
+use crate::keyspaces::DEFAULT;
+use crate::settings::keyspace::check_name;
+use crate::status::NodeStatus;
+use crate::transport::wire::KEYSPACES_SINCE;
+
+impl Desk {
+    pub(super) async fn create(&self, name: String, home: String, mut proposal: Proposal) -> Result<(), Refused> {
+        check_name(&name).map_err(Refused::for_good)?;
+        proposal.epoch = Epoch(1);
+        for member in &mut proposal.members {
+            // Clients that read the list of members must get addresses of this keyspace.
+            let url = self.catalogue.url.as_ref().map(|url| url.replace('*', &name));
+            member.client_url = url.unwrap_or_default();
+        }
+        let genesis = Configuration::new(proposal).map_err(Refused::for_good)?;
+        let known = self.current().await?;
+        if let Some(row) = known.catalogue.get(&name) {
+            return self.check_same(row, &home, &genesis);
+        }
+        self.check_builds(&known)?;
+        let status = self.pages.requests.status();
+        check_members(genesis.members(), members_of(&status)?)?;
+        check_home(genesis.members(), &home)?;
+        let id = RandomState::new().hash_one(&name);
+        let keyspace = Keyspace::new(name, id, home, genesis);
+        self.enter(KeyspaceChange::Create(keyspace)).await
+    }
+
+    /// Needs no quorum of `default`, unless that is the one to move.
+    pub(super) async fn move_home(&self, name: &str, home: String) -> Result<(), Refused> {
+        let known = self.known();
+        let log = if name == DEFAULT {
+            self.check_builds(&known)?;
+            self.pages.requests.clone()
+        } else {
+            let row = row_in(&known, name)?;
+            if row.deleted.is_some() {
+                return Err(Refused::deleted(name));
+            }
+            self.log_of(row).map_err(|reason| Refused::unserved(name, &reason))?
+        };
+        check_home(members_of(&log.status())?, &home)?;
+        self.write(name, &log, KeyspaceChange::Home { region: home }).await
+    }
+
+    /// Checks that a keyspace is the requested one, as it was created or as it is now.
+    fn check_same(&self, row: &Keyspace, home: &str, wanted: &Configuration) -> Result<(), Refused> {
+        let name = &row.name;
+        if row.deleted.is_some() {
+            return Err(Refused::deleted(name));
+        }
+        let shown = self.show(row, None);
+        if home != row.home && home != shown.home {
+            return Err(Refused::for_good(format!(
+                "{name} exists already, at home in {}. Take another name, or move it: synod keyspace move {name} --home {home}",
+                shown.home
+            )));
+        }
+        let mut had = row.genesis().into_iter().chain(row.newest());
+        if had.any(|had| had.spec() == wanted.spec()) {
+            return Ok(());
+        }
+        Err(Refused::for_good(format!(
+            "{name} exists already, with the quorum system {}. Take another name, or change it: \
+             synod quorum apply --keyspace {name} --system '{}'",
+            shown.quorum_system,
+            wanted.spec()
+        )))
+    }
+
+    /// All members must know keyspaces before the log of `default` tells of any. After that, one that is away is no obstacle.
+    fn check_builds(&self, known: &Keyspaces) -> Result<(), Refused> {
+        if *known != Keyspaces::default() {
+            return Ok(());
+        }
+        builds::check(&self.pages.requests.status(), KEYSPACES_SINCE, "keyspaces").map_err(Refused::for_now)
+    }
+}
+
+/// The members of the newest configuration.
+fn members_of(status: &NodeStatus) -> Result<&[Member], Refused> {
+    let members = status.newest().map(|newest| &newest.configuration.members[..]);
+    members.ok_or_else(|| Refused::for_now("this node is starting, and knows no members yet: ask again"))
+}
+
+/// The members are the cluster's, on the disks of today.
+fn check_members(members: &[Member], cluster: &[Member]) -> Result<(), Refused> {
+    let life = |member: &Member| (member.node, member.incarnation);
+    let is_stranger = |member: &&Member| cluster.iter().all(|known| life(known) != life(member));
+    match members.iter().find(is_stranger) {
+        None => Ok(()),
+        Some(stranger) => Err(Refused::for_good(format!(
+            "{} (node {}) is no member of this cluster as it is now: see `synod member list`, and repeat the command",
+            stranger.name, stranger.node
+        ))),
+    }
+}
+
+/// One of the members can lead at home.
+fn check_home(members: &[Member], home: &str) -> Result<(), Refused> {
+    let leaders = members.iter().filter(|member| member.role.leads());
+    let mut regions: Vec<&str> = leaders.map(|member| member.region.as_str()).collect();
+    if regions.contains(&home) {
+        return Ok(());
+    }
+    regions.sort_unstable();
+    regions.dedup();
+    Err(Refused::for_good(format!(
+        "no member that may lead is in \"{home}\": take one of {} for --home",
+        regions.join(", ")
+    )))
+}

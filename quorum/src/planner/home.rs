@@ -1,0 +1,109 @@
+//! The quorum system for a log whose leader and clients are in one region.
+//!
+//! Measured round trips change from moment to moment, and the choice should not. So the search sees no measurement: only the order of
+//! the regions by their distance from home, in steps that a user notices.
+
+use super::{Choice, Clients, Impossible, Losses, Wish, appraise, plan};
+use crate::latency::RoundTrips;
+use crate::resilience::Domain;
+use crate::{Configuration, SystemSpec};
+use alloc::format;
+use alloc::string::{String, ToString};
+use alloc::vec;
+use alloc::vec::Vec;
+
+/// A user notices a round trip that is longer by this many microseconds, and by a fifth.
+const NOTICEABLE: u64 = 5_000;
+
+/// What the search takes for the round trip within a region, and for each step of distance.
+const NEAR: u64 = 1_000;
+const STEP: u64 = 10_000;
+
+/// The system with the fastest commits in `home`, among those that survive the [usual losses](Losses::usual). Of those that are about
+/// as fast: the cluster's own, otherwise one that survives as much, if there is any.
+///
+/// # Errors
+/// [`Impossible`]: a round trip from home is not known, or no system survives the usual losses.
+pub fn at_home(cluster: &Configuration, home: &str, measured: &RoundTrips) -> Result<SystemSpec, Impossible> {
+    let usual = wish(cluster, home, measured)?;
+    let from_home = |choices: Vec<Choice>| choices.into_iter().find(|choice| choice.region == home);
+    let nobody = || Impossible(format!("no member in {home} may lead"));
+    let own = from_home(appraise(&usual, cluster.spec())?).ok_or_else(nobody)?;
+    let fastest = from_home(plan(&usual)?.choices).ok_or_else(nobody)?;
+    let is_as_fast = |choice: &Choice| choice.commit / STEP <= fastest.commit / STEP;
+    if is_as_fast(&own) && own.electing.covers(usual.electing) && own.committing.covers(usual.committing) {
+        return Ok(own.system);
+    }
+    // The cluster survives what both of its phases do.
+    let most = |domain| (own.electing.of(domain).min(own.committing.of(domain))).max(usual.electing.of(domain));
+    let losses = Losses {
+        nodes: most(Domain::Node),
+        zones: most(Domain::Zone),
+        regions: most(Domain::Region),
+    };
+    let strong = plan(&Wish {
+        electing: losses,
+        committing: losses,
+        ..usual
+    });
+    let strong = strong.ok().and_then(|plan| from_home(plan.choices)).filter(is_as_fast);
+    Ok(strong.unwrap_or(fastest).system)
+}
+
+/// The usual wish for clients at home, with distances in steps.
+fn wish(cluster: &Configuration, home: &str, measured: &RoundTrips) -> Result<Wish, Impossible> {
+    let mut regions: Vec<String> = cluster.members().iter().map(|member| member.region.clone()).collect();
+    regions.sort_unstable();
+    regions.dedup();
+    let Some(place) = regions.iter().position(|region| region == home) else {
+        return Err(Impossible(format!("no member is in {home}")));
+    };
+    let distances = regions.iter().map(|region| distance(cluster, home, region, measured));
+    let steps = steps(&distances.collect::<Result<Vec<u64>, _>>()?);
+    let farthest = steps.iter().copied().max().unwrap_or(0);
+    let trip = |from: usize, to: usize| {
+        let steps = match (from, to) {
+            _ if from == to => 0,
+            (one, other) | (other, one) if one == place => steps[other],
+            _ => farthest,
+        };
+        NEAR + steps * STEP
+    };
+    let all = || 0..regions.len();
+    let round_trips = all().map(|from| all().map(|to| trip(from, to)).collect()).collect();
+    Ok(Wish {
+        clients: vec![Clients {
+            region: home.to_string(),
+            share: 1,
+        }],
+        ..Wish::usual(cluster.members().to_vec(), regions, round_trips)
+    })
+}
+
+/// The shortest measured round trip between home and a region; 0 for home itself, and for one without voters.
+fn distance(cluster: &Configuration, home: &str, region: &str, measured: &RoundTrips) -> Result<u64, Impossible> {
+    let members = || cluster.members().iter();
+    let theirs = || members().filter(|member| member.region == region && member.role.votes());
+    if region == home || theirs().next().is_none() {
+        return Ok(0);
+    }
+    let ours = members().filter(|member| member.region == home);
+    let pairs = ours.flat_map(|one| theirs().flat_map(move |other| [(one, other), (other, one)]));
+    let known = pairs.filter_map(|(from, to)| measured.between(from, to)).min();
+    known.ok_or_else(|| Impossible(format!("the round trip between {home} and {region} is not known")))
+}
+
+/// For each distance, the number of noticeable steps that lead to it from 0.
+fn steps(distances: &[u64]) -> Vec<u64> {
+    let mut sorted = distances.to_vec();
+    sorted.sort_unstable();
+    let mut edges: Vec<u64> = Vec::new();
+    for distance in sorted {
+        let last = edges.last().copied().unwrap_or(0);
+        if distance - last >= NOTICEABLE.max(last / 5) {
+            edges.push(distance);
+        }
+    }
+    let reached = |distance: &u64| edges.iter().filter(|edge| *edge <= distance).count() as u64;
+    distances.iter().map(reached).collect()
+}

@@ -1,0 +1,78 @@
+//! The planner's choice for a keyspace: the same whatever the noise, and the cluster's own unless another is noticeably faster.
+
+mod common;
+
+use common::{configuration, try_spec};
+use quorum::latency::{RoundTrips, commit_cost};
+use quorum::planner::at_home;
+use quorum::resilience::Domain;
+use quorum::{Configuration, Phase};
+
+/// Regions are places on a line, `apart` microseconds from one letter to the next. Each measurement is up to 3 ms too long.
+fn measured(cluster: &Configuration, apart: u64, mut seed: u64) -> RoundTrips {
+    let mut trips = RoundTrips::default();
+    for from in cluster.members() {
+        for to in cluster.members().iter().filter(|to| to.node != from.node) {
+            seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+            let letters = from.region.as_bytes()[0].abs_diff(to.region.as_bytes()[0]);
+            trips.note(from, to, u64::from(letters) * apart + (seed >> 33) % 3_000);
+        }
+    }
+    trips
+}
+
+/// The one choice for a home in region `a`.
+fn chosen(regions: &[&str], system: &str, apart: u64) -> Configuration {
+    let cluster = configuration(regions, system);
+    let choice = |seed| at_home(&cluster, "a", &measured(&cluster, apart, seed)).expect("there is one");
+    let first = choice(0);
+    for seed in 1..5 {
+        assert_eq!(choice(seed), first, "{regions:?}, {apart} apart, seed {seed}");
+    }
+    try_spec(regions, first).expect("safe")
+}
+
+fn survives(configuration: &Configuration, domain: Domain) -> u32 {
+    let [one, two] = Phase::BOTH.map(|phase| configuration.tolerance(phase, domain).expect("few").survives);
+    one.min(two)
+}
+
+#[test]
+fn the_system_of_the_cluster_stays_unless_another_is_noticeably_faster() {
+    for (regions, apart) in [
+        (&["a", "a", "b", "b", "c"][..], 0),
+        (&["a", "a", "b", "b", "c"], 70_000),
+        (&["a", "b", "b", "c", "c"], 70_000),
+        (&["a", "a", "b", "b"], 0),
+        (&["a", "b", "c", "d", "e"], 0),
+        (&["a", "a", "a"], 0),
+        (&["a"], 0),
+    ] {
+        let system = chosen(regions, "majority", apart).spec().to_string();
+        assert_eq!(system, "majority", "{regions:?}, {apart} apart");
+    }
+}
+
+#[test]
+fn a_faster_system_still_survives_the_usual_losses() {
+    // A majority would wait for the second nearest region.
+    let five = chosen(&["a", "b", "c", "d", "e"], "majority", 40_000);
+    assert_eq!(commit_cost(&five, Phase::Two, 0, &[0, 40, 80, 120, 160]), Some(40));
+    assert!(survives(&five, Domain::Region) >= 1, "{five:?}");
+    let two = chosen(&["a", "a", "b", "b"], "majority", 40_000);
+    assert_eq!(commit_cost(&two, Phase::Two, 0, &[0, 1, 40, 40]), Some(1));
+    assert!(survives(&two, Domain::Node) >= 1, "{two:?}");
+}
+
+#[test]
+fn a_risk_of_the_cluster_is_not_passed_on() {
+    let safe = chosen(&["a", "a", "b", "b", "c"], "counts 4/2", 70_000);
+    assert!(survives(&safe, Domain::Region) >= 1, "{safe:?}");
+}
+
+#[test]
+fn a_round_trip_that_is_not_known_is_named() {
+    let cluster = configuration(&["a", "b", "c"], "majority");
+    let refused = at_home(&cluster, "a", &RoundTrips::default()).expect_err("nothing is measured");
+    assert_eq!(refused.to_string(), "the round trip between a and b is not known");
+}
