@@ -5,16 +5,13 @@
 use std::convert::Infallible;
 use std::future::ready;
 use std::pin::Pin;
-use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
-use axum::Router;
-use http::uri::Authority;
 use http::{Extensions, HeaderMap, HeaderValue, header};
 use hyper::body::Incoming;
 use hyper::service::Service;
 use tonic::body::Body;
-use tonic::codegen::{BoxFuture, Service as _};
+use tonic::codegen::BoxFuture;
 use tonic::metadata::MetadataMap;
 use tonic::{Request, Status};
 
@@ -25,44 +22,16 @@ use super::dispatch::Dispatch;
 use super::fast_path::call::{Calls, Message, Reply, Replying};
 use super::fast_path::{Call, Serves};
 use super::intake::{Arrival, larger_than_max};
-use super::listen::{Guest, Reached};
+use super::listen::{Guest, Reached, hosts};
 use super::reflection;
-use super::serve::{Meant, Names, host_of};
+use super::serve::Reception;
 
-/// Serves all that comes over HTTP/2.
+/// Serves all that one client sends over HTTP/2.
 #[derive(Clone)]
 pub(super) struct Http2Service {
-    calls: Dispatch,
-    pages: Router,
-    reached: Option<Reached>,
+    reception: Reception,
+    reached: Reached,
     name: Option<CertificateName>,
-    /// Other keyspaces, if a request may name one.
-    names: Option<Arc<dyn Names>>,
-}
-
-impl Http2Service {
-    pub(super) fn new(calls: Dispatch, pages: Router) -> Http2Service {
-        Http2Service {
-            calls,
-            pages,
-            reached: None,
-            name: None,
-            names: None,
-        }
-    }
-
-    /// The same, but a request may name another keyspace.
-    pub(super) fn unless_named(self, names: Arc<dyn Names>) -> Http2Service {
-        let names = Some(names);
-        Http2Service { names, ..self }
-    }
-
-    /// The same for one client.
-    pub(super) fn to(mut self, guest: &Guest) -> Http2Service {
-        self.reached = Some(guest.reached);
-        self.name.clone_from(&guest.name);
-        self
-    }
 }
 
 impl Service<http::Request<Incoming>> for Http2Service {
@@ -70,38 +39,44 @@ impl Service<http::Request<Incoming>> for Http2Service {
     type Error = Infallible;
     type Future = Answer;
 
-    fn call(&self, request: http::Request<Incoming>) -> Answer {
-        match self.meant(host_of(&request)) {
-            Meant::Default => self.answer(request, self),
-            Meant::Other(served) => served.calls().answer(request, self),
-            Meant::Unserved(reason) => Answer::refusal(unserved(&reason)),
-            Meant::Unknown(reason) => Answer::refusal(unknown(&reason)),
+    fn call(&self, mut request: http::Request<Incoming>) -> Answer {
+        if !is_call(request.headers()) || request.uri().path().starts_with(reflection::PREFIX) {
+            request.extensions_mut().insert(self.reached);
+            let page = self.reception.page(request.map(axum::body::Body::new));
+            return Answer::plain(Box::pin(async move { Ok(page.await?.map(Body::new)) }));
+        }
+        match self.reception.served(hosts(&request)) {
+            Ok(served) => self.answer(&served.calls, request),
+            Err(refusal) => Answer::refusal(refusal.status()),
         }
     }
 }
 
 impl Calls for Http2Service {
     fn begin(&self, call: &Call, message: Message) -> Replying {
-        match self.meant(call.host.as_ref().map_or("", Authority::as_str)) {
-            Meant::Default => self.begin_met(call, message, self),
-            Meant::Other(served) => served.calls().begin_met(call, message, self),
-            Meant::Unserved(reason) => Box::pin(ready(Reply::Error(unserved(&reason)))),
-            Meant::Unknown(reason) => Box::pin(ready(Reply::Error(unknown(&reason)))),
+        let refuse = |status| -> Replying { Box::pin(ready(Reply::Error(status))) };
+        let served = match self
+            .reception
+            .served(call.host.iter().map(|host| host.as_str().as_bytes()))
+        {
+            Ok(served) => served,
+            Err(refusal) => return refuse(refusal.status()),
+        };
+        if deadline::is_over(&call.metadata) {
+            return refuse(too_late());
         }
+        let mut extensions = Extensions::new();
+        if let Some(name) = &self.name {
+            extensions.insert(name.clone());
+        }
+        let metadata = MetadataMap::from_headers(call.metadata.clone());
+        served
+            .calls
+            .answer_kv(Request::from_parts(metadata, extensions, message))
     }
 }
 
 impl Serves for Http2Service {}
-
-/// Clients try again, here or at another node.
-fn unserved(reason: &str) -> Status {
-    Status::unavailable(format!("synod: {reason}"))
-}
-
-/// Clients give up.
-fn unknown(reason: &str) -> Status {
-    Status::not_found(format!("synod: {reason}"))
-}
 
 /// The client's deadline has passed, so the request is not executed.
 fn too_late() -> Status {
@@ -109,59 +84,36 @@ fn too_late() -> Status {
 }
 
 impl Http2Service {
-    /// The keyspace of a client that uses the host name `host` for its node.
-    fn meant(&self, host: &str) -> Meant {
-        self.names.as_ref().map_or(Meant::Default, |names| names.find(host))
+    pub(super) fn new(reception: Reception, guest: &Guest) -> Http2Service {
+        Http2Service {
+            reception,
+            reached: guest.reached,
+            name: guest.name.clone(),
+        }
     }
 
-    /// Begins a call. `met` is the service at which the client has connected; it knows the client.
-    fn begin_met(&self, call: &Call, message: Message, met: &Http2Service) -> Replying {
-        if deadline::is_over(&call.metadata) {
-            return Box::pin(ready(Reply::Error(too_late())));
-        }
-        let mut extensions = Extensions::new();
-        if let Some(name) = &met.name {
-            extensions.insert(name.clone());
-        }
-        let metadata = MetadataMap::from_headers(call.metadata.clone());
-        self.calls.answer_kv(Request::from_parts(metadata, extensions, message))
-    }
-
-    /// Answers a request. `met` is the service at which the client has connected; it knows the client.
-    pub(super) fn answer(&self, mut request: http::Request<Incoming>, met: &Http2Service) -> Answer {
-        if !is_call(request.headers()) || request.uri().path().starts_with(reflection::PREFIX) {
-            let mut pages = self.pages.clone();
-            if let Some(reached) = met.reached {
-                request.extensions_mut().insert(reached);
-            }
-            return Answer::plain(Box::pin(async move {
-                let answer = pages.call(request.map(axum::body::Body::new)).await?;
-                Ok(answer.map(Body::new))
-            }));
-        }
+    /// Answers a call that the library has read.
+    fn answer(&self, calls: &Dispatch, mut request: http::Request<Incoming>) -> Answer {
         if deadline::is_over(request.headers()) {
             return Answer::refusal(too_late());
         }
         // Only these services need it, and it costs time.
         let path = request.uri().path();
-        if let Some(reached) = met.reached
-            && (path.starts_with("/etcdserverpb.Cluster/") || path.starts_with("/etcdserverpb.Auth/"))
-        {
-            request.extensions_mut().insert(reached);
+        if path.starts_with("/etcdserverpb.Cluster/") || path.starts_with("/etcdserverpb.Auth/") {
+            request.extensions_mut().insert(self.reached);
         }
-        if let Some(name) = &met.name {
+        if let Some(name) = &self.name {
             request.extensions_mut().insert(name.clone());
         }
         Answer {
             compressed: compression::is_used(request.headers()),
-            made: self
-                .calls
-                .call(request.map(|body| Arrival::new(body, self.calls.intake().clone()))),
+            made: calls.call(request.map(|body| Arrival::new(body, calls.intake().clone()))),
         }
     }
 }
 
-fn is_call(headers: &HeaderMap) -> bool {
+/// Whether a request is one of gRPC.
+pub(super) fn is_call(headers: &HeaderMap) -> bool {
     let kind = headers.get(header::CONTENT_TYPE).map(HeaderValue::as_bytes);
     kind.is_some_and(|kind| kind.starts_with(b"application/grpc"))
 }

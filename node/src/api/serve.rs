@@ -1,57 +1,41 @@
 //! Serving clients.
 
+use std::borrow::Cow;
+use std::convert::Infallible;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
-use axum::extract::{Request, State};
-use axum::middleware::{self, Next};
-use axum::response::{IntoResponse, Response};
-use http::StatusCode;
+use axum::extract::Request;
+use axum::middleware;
+use axum::response::Response;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
-use tonic::codegen::Service as _;
+use tonic::codegen::{BoxFuture, Service as _};
 use tracing::{debug, warn};
 
 use super::Api;
 use super::dispatch::Dispatch;
+use super::entrance::Entrance;
 use super::fast_path::FastPath;
 use super::http2::Http2Service;
-use super::listen::{self, Guest, Port, Speaks};
+use super::listen::{self, Guest, Port, Refusal, Speaks, hosts};
 use super::{gateway, health_page, reflection};
+use crate::keyspaces::DEFAULT;
 
 /// After this time without data, the system checks whether the client still exists (TCP keep-alive), and then at the second interval.
 const SILENCE: Duration = Duration::from_secs(30);
 const AGAIN: Duration = Duration::from_secs(10);
 
-/// What the clients of a keyspace are served. Cheap to clone.
-#[derive(Clone)]
+/// What the clients of a keyspace are served.
 pub struct Served {
-    calls: Http2Service,
+    pub(super) calls: Dispatch,
     pages: Router,
     /// Turns true when its clients must be disconnected.
     stop: watch::Receiver<bool>,
-}
-
-/// The keyspace that a client means.
-pub enum Meant {
-    /// It names none.
-    Default,
-    /// This one.
-    Other(Arc<Served>),
-    /// One that is not served here now, and why.
-    Unserved(String),
-    /// One that does not exist, and a sentence that says so.
-    Unknown(String),
-}
-
-/// Finds a keyspace by the name of the host that a client calls.
-pub trait Names: Send + Sync {
-    /// `host` may have a port behind it, and is empty if the client does not say.
-    fn find(&self, host: &str) -> Meant;
 }
 
 impl Served {
@@ -65,38 +49,37 @@ impl Served {
         let pages = pages.merge(more).merge(reflection::router(api));
         let pages = pages.layer(middleware::from_fn_with_state(origins, gateway::origin::share));
         Served {
-            calls: Http2Service::new(calls, pages.clone()),
+            calls,
             pages,
             stop: stop.clone(),
         }
     }
-
-    /// What answers calls.
-    pub(super) fn calls(&self) -> &Http2Service {
-        &self.calls
-    }
-
-    /// The same for clients that may name another keyspace in each request.
-    fn unless_named(&self, names: &Arc<dyn Names>) -> Served {
-        let named = middleware::from_fn_with_state(names.clone(), visit);
-        Served {
-            calls: self.calls.clone().unless_named(names.clone()),
-            pages: self.pages.clone().layer(named),
-            stop: self.stop.clone(),
-        }
-    }
 }
 
-/// Takes a request for a page to the keyspace that it names.
-async fn visit(State(names): State<Arc<dyn Names>>, request: Request, next: Next) -> Response {
-    match names.find(host_of(&request)) {
-        Meant::Default => next.run(request).await,
-        Meant::Other(served) => {
-            let mut pages = served.pages.clone();
-            pages.call(request).await.unwrap_or_else(|never| match never {})
+/// The keyspaces that one connection reaches. Cheap to clone.
+#[derive(Clone)]
+pub(super) struct Reception {
+    entrance: Arc<Entrance>,
+    /// The keyspace of requests that name none.
+    own: Arc<Served>,
+}
+
+impl Reception {
+    /// The keyspace of a request with these hosts.
+    pub(super) fn served<'h>(&self, hosts: impl Iterator<Item = &'h [u8]>) -> Result<Cow<'_, Arc<Served>>, Refusal> {
+        match self.entrance.other(hosts)? {
+            None => Ok(Cow::Borrowed(&self.own)),
+            Some(name) => self.entrance.served(&name).map(Cow::Owned),
         }
-        Meant::Unserved(reason) => (StatusCode::SERVICE_UNAVAILABLE, format!("synod: {reason}\n")).into_response(),
-        Meant::Unknown(reason) => (StatusCode::NOT_FOUND, format!("synod: {reason}\n")).into_response(),
+    }
+
+    /// Answers a request for a page, for the gateway or for gRPC's own services.
+    pub(super) fn page(&self, mut request: Request) -> BoxFuture<Response, Infallible> {
+        request.extensions_mut().insert(self.entrance.clone());
+        match self.served(hosts(&request)) {
+            Ok(served) => Box::pin(served.pages.clone().call(request)),
+            Err(refusal) => Box::pin(async move { Ok(refusal.answer(request).await) }),
+        }
     }
 }
 
@@ -113,40 +96,37 @@ pub async fn serve(api: Api, port: impl Into<Port>, stop: watch::Receiver<bool>)
     if let Ok(at) = port.listener.local_addr() {
         tokio::spawn(warn_of_open_door(api.clone(), at, stop.clone()));
     }
-    let own = Served::new(api, port.pages.clone(), &stop);
-    let names = port.names.clone();
-    let by_request = names
-        .as_ref()
-        .map_or_else(|| own.clone(), |names| own.unless_named(names));
+    let (default, names) = (
+        Arc::new(Served::new(api, port.pages.clone(), &stop)),
+        port.names.clone(),
+    );
     serve_each(port, stop, move |guest| {
-        let Some(names) = names.as_ref().filter(|_| guest.reached.encrypted) else {
-            return Ok(by_request.clone());
+        let entrance = Arc::new(Entrance::new(names.clone(), None, guest.handshake.as_ref())?);
+        let own = match entrance.keyspace() {
+            DEFAULT => default.clone(),
+            name => entrance.served(name)?,
         };
-        // The name in the TLS handshake is valid for the whole connection, because the client's certificate was checked for this name.
-        match names.find(guest.called.as_deref().unwrap_or_default()) {
-            Meant::Default => Ok(own.clone()),
-            Meant::Other(served) => Ok(Served::clone(&served)),
-            Meant::Unserved(reason) | Meant::Unknown(reason) => Err(reason),
-        }
+        Ok(Reception { entrance, own })
     })
     .await;
 }
 
-/// Serves the clients of a port at which all mean the same keyspace.
-pub async fn serve_one(port: Port, names: Arc<dyn Names>, stop: watch::Receiver<bool>) {
-    serve_each(port, stop, move |_| match names.find("") {
-        Meant::Other(served) => Ok(Served::clone(&served)),
-        Meant::Default => Err("this port is for no keyspace".to_owned()),
-        Meant::Unserved(reason) | Meant::Unknown(reason) => Err(reason),
+/// Serves the clients at the port of one keyspace.
+pub async fn serve_one(keyspace: String, port: Port, stop: watch::Receiver<bool>) {
+    let names = port.names.clone();
+    serve_each(port, stop, move |guest| {
+        let entrance = Arc::new(Entrance::new(names.clone(), Some(&keyspace), guest.handshake.as_ref())?);
+        let own = entrance.served(&keyspace)?;
+        Ok(Reception { entrance, own })
     })
     .await;
 }
 
-/// Serves each client with the services that `choose` returns.
+/// Serves each client with the keyspaces that `choose` returns.
 async fn serve_each(
     port: Port,
     stop: watch::Receiver<bool>,
-    choose: impl Fn(&Guest) -> Result<Served, String> + Send + Sync + 'static,
+    choose: impl Fn(&Guest) -> Result<Reception, Refusal> + Send + Sync + 'static,
 ) {
     if let Err(error) = notice_who_vanishes(&port.listener) {
         warn!(%error, "TCP keep-alive cannot be switched on: the node may keep connections whose clients are gone");
@@ -156,10 +136,10 @@ async fn serve_each(
         let (chosen, stopping) = (choose(&guest), stopping.clone());
         async move {
             let client = guest.reached.from;
-            let served = match chosen {
-                Ok(served) => served,
-                Err(reason) => {
-                    let refused = Box::pin(listen::http::refuse(guest, format!("synod: {reason}")));
+            let reception = match chosen {
+                Ok(reception) => reception,
+                Err(refusal) => {
+                    let refused = Box::pin(listen::http::refuse(guest, refusal));
                     // This client has nothing in flight that a stop would have to wait for.
                     tokio::select! {
                         () = refused => {}
@@ -169,16 +149,19 @@ async fn serve_each(
                 }
             };
             // When a keyspace restarts, its clients must connect again.
+            let closed = listen::stopped(reception.own.stop.clone());
             let stop = async move {
                 tokio::select! {
                     () = listen::stopped(stopping) => {}
-                    () = listen::stopped(served.stop) => {}
+                    () = closed => {}
                 }
             };
             match guest.speaks {
-                Speaks::Http1 => Box::pin(listen::http::serve(guest, served.pages, stop)).await,
+                Speaks::Http1 => {
+                    Box::pin(listen::http::serve(guest, move |request| reception.page(request), stop)).await
+                }
                 Speaks::Http2 => {
-                    let service = served.calls.to(&guest);
+                    let service = Http2Service::new(reception, &guest);
                     if let Err(error) = FastPath::new(guest.socket, guest.read, service, stop).await {
                         debug!(%client, %error, "a client's connection broke");
                     }

@@ -38,9 +38,10 @@ use prometheus::{Registry, TextEncoder};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tokio::sync::watch;
+use tonic::codegen::Service as _;
 
 use crate::api::ETCD_VERSION;
-use crate::api::listen::{self, Guest, Port, Speaks};
+use crate::api::listen::{self, Guest, Port, Refusal, Speaks};
 use crate::drain::Drain;
 use crate::metrics::{
     Commits, LastCommit, NodeGauges, Outlook, QuorumGauges, Quorums, Recent, Summary, etcd, openmetrics,
@@ -84,19 +85,20 @@ pub struct Pages {
 
 /// Serves the pages until `stop` turns true.
 pub async fn serve(pages: Arc<Pages>, keyspaces: Catalogue, port: Port, stop: watch::Receiver<bool>) {
-    let router = router(pages.clone()).merge(visit::router(&pages, &keyspaces));
-    let router = router.merge(keyspaces::router(pages.clone(), keyspaces));
+    let directory = keyspaces.directory.clone();
+    let own = router(pages.clone()).merge(keyspaces::router(pages.clone(), keyspaces));
+    let router = visit::router(own, directory, port.names.clone());
     let (clients, stopping) = (pages.listen.clients, stop.clone());
     let serve = move |guest: Guest| {
         let (router, stop) = (router.clone(), listen::stopped(stopping.clone()));
         async move {
             match guest.speaks {
-                Speaks::Http1 => listen::http::serve(guest, router, stop).await,
+                Speaks::Http1 => listen::http::serve(guest, move |request| router.clone().call(request), stop).await,
                 Speaks::Http2 => {
                     let reason = format!(
-                        "synod: this is the port for operators (listen.http); clients are served at {clients} (listen.clients)"
+                        "this is the port for operators (listen.http); clients are served at {clients} (listen.clients)"
                     );
-                    listen::http::refuse(guest, reason).await;
+                    listen::http::refuse(guest, Refusal::wrong_port(&reason)).await;
                 }
             }
         }

@@ -1,129 +1,96 @@
-//! The keyspace that a client means: by the name of the host that it calls, or by the port.
+//! What the names of hosts and the ports of a node stand for, and what a client is told about a keyspace that is not served.
 
 use std::sync::Arc;
 
-use storage::machine::Keyspaces;
+use super::{Directory, Unserved};
+use crate::api::listen::{Host, Refusal, before};
+use crate::api::{Names, Served};
+use crate::present::Present;
+use crate::requests::Requests;
+use crate::settings::Settings;
+use crate::status::NodeStatus;
 
-use super::{DEFAULT, Directory};
-use crate::api::listen::label;
-use crate::api::{Meant, Names};
-
-/// The list of all keyspaces, as far as this node knows; nothing while it has no state.
-type Catalogue = dyn Fn() -> Option<Arc<Keyspaces>> + Send + Sync;
-
-/// Clients call `orders.synod.example` if the domain is `synod.example`. Clients that use an address, or a
-/// name outside of this domain, get `default`.
-pub struct ByHost {
-    domain: String,
-    keyspaces: Directory,
-    catalogue: Box<Catalogue>,
+/// The keyspaces and nodes that this node has heard of.
+pub struct Lookup {
+    domain: Option<String>,
+    ports: Vec<(String, u16)>,
+    directory: Directory,
+    /// The state of `default`, which has the catalogue.
+    present: Arc<Present>,
+    /// The log of `default`, which has the members.
+    requests: Requests,
 }
 
-impl ByHost {
-    /// For the keyspaces of this domain.
+impl Lookup {
+    /// `present` and `requests` are those of `default`.
     #[must_use]
-    pub fn new(domain: &str, keyspaces: Directory, catalogue: Box<Catalogue>) -> ByHost {
-        ByHost {
-            domain: domain.trim_matches('.').to_ascii_lowercase(),
-            keyspaces,
-            catalogue,
+    pub fn new(settings: &Settings, directory: Directory, present: Arc<Present>, requests: Requests) -> Lookup {
+        let ports = settings.keyspace_ports.iter();
+        Lookup {
+            domain: settings.domain.clone(),
+            ports: ports.map(|(name, at)| (name.clone(), at.port())).collect(),
+            directory,
+            present,
+            requests,
         }
     }
+}
 
-    /// Whether there is no such keyspace. A node that is starting may not know yet.
+impl Names for Lookup {
+    fn domain(&self) -> Option<&str> {
+        self.domain.as_deref()
+    }
+
+    fn at_port(&self, port: u16) -> Option<&str> {
+        let found = self.ports.iter().find(|(_, own)| *own == port);
+        found.map(|(name, _)| name.as_str())
+    }
+
+    fn has(&self, name: &str) -> bool {
+        let known = || self.present.keyspaces();
+        self.directory.find(name).is_some() || known().is_some_and(|known| known.catalogue.contains_key(name))
+    }
+
     fn lacks(&self, name: &str) -> bool {
-        (self.catalogue)().is_some_and(|known| !known.catalogue.contains_key(name))
+        // The catalogue of a node that is behind, or was removed, is an old one.
+        self.requests.status().is_current() && !self.present.is_away() && !self.has(name)
     }
-}
 
-impl Names for ByHost {
-    fn find(&self, host: &str) -> Meant {
-        match label(host, &self.domain).as_deref() {
-            None | Some(DEFAULT) => Meant::Default,
-            Some(name) => match self.keyspaces.open(name) {
-                Ok(open) => Meant::Other(open.clients),
-                Err(reason) if self.keyspaces.find(name).is_some() => Meant::Unserved(reason),
-                Err(reason) if self.lacks(name) => Meant::Unknown(reason),
-                Err(_) => Meant::Unserved(format!("this node does not serve the keyspace {name} yet")),
-            },
+    fn is_node(&self, word: &str) -> bool {
+        node_called(&self.requests.status(), word, self.domain()).is_some()
+    }
+
+    fn served(&self, name: &str) -> Option<Arc<Served>> {
+        Some(self.directory.find(name)?.ok()?.clients)
+    }
+
+    fn refusal(&self, name: &str) -> Refusal {
+        match self.directory.find(name) {
+            Some(Err(Unserved::Deleted)) => Refusal::gone(&format!(
+                "the keyspace {name} is deleted; until it is erased, synod keyspace undelete {name} brings it back"
+            )),
+            Some(Err(reason)) => Refusal::unserved(&format!(
+                "this node does not serve the keyspace {name}, ask another: {reason}"
+            )),
+            None if self.lacks(name) => Refusal::gone(&format!(
+                "there is no keyspace \"{name}\" in this cluster; synod keyspace list shows all"
+            )),
+            None | Some(Ok(_)) => Refusal::unserved(&format!("this node does not serve the keyspace {name} yet")),
         }
     }
 }
 
-/// Every client of a port means the same.
-pub struct ByPort {
-    name: String,
-    keyspaces: Directory,
-}
-
-impl ByPort {
-    /// For the port of this keyspace.
-    #[must_use]
-    pub fn new(name: &str, keyspaces: Directory) -> ByPort {
-        ByPort {
-            name: name.to_owned(),
-            keyspaces,
-        }
-    }
-}
-
-impl Names for ByPort {
-    fn find(&self, _host: &str) -> Meant {
-        match self.keyspaces.open(&self.name) {
-            Ok(open) => Meant::Other(open.clients),
-            Err(reason) => Meant::Unserved(reason),
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn names(keyspaces: &Directory, known: Option<Keyspaces>) -> ByHost {
-        let known = known.map(Arc::new);
-        ByHost::new("synod.example", keyspaces.clone(), Box::new(move || known.clone()))
-    }
-
-    #[test]
-    fn a_name_of_the_domain_means_a_keyspace_and_never_the_default_one_by_mistake() {
-        let names = names(&Directory::default(), Some(Keyspaces::default()));
-        let sentence = |host: &str| match names.find(host) {
-            Meant::Default => None,
-            Meant::Unknown(reason) => Some(reason),
-            Meant::Unserved(_) | Meant::Other(_) => panic!("there is none"),
-        };
-        for host in [
-            "10.1.0.1:2379",
-            "[::1]:2379",
-            "db-1",
-            "synod.example:2379",
-            "notsynod.example",
-            "default.synod.example.",
-        ] {
-            assert_eq!(sentence(host), None, "{host}");
-        }
-        for host in ["orders.synod.example", "ORDERS.synod.example.:2379"] {
-            let reason = sentence(host).expect("it is unknown");
-            assert_eq!(reason, "there is no keyspace \"orders\" in this cluster");
-        }
-    }
-
-    #[test]
-    fn a_keyspace_that_may_be_there_is_not_called_unknown() {
-        let keyspaces = Directory::default();
-        let sentence = |known: Option<Keyspaces>| match names(&keyspaces, known).find("orders.synod.example") {
-            Meant::Unserved(reason) => reason,
-            _ => panic!("this node does not know"),
-        };
-        let reason = sentence(None);
-        assert_eq!(reason, "this node does not serve the keyspace orders yet");
-        // Its folder is there, and the catalogue is older.
-        keyspaces.refuse("orders", crate::keyspaces::Unserved::Opening);
-        let reason = sentence(Some(Keyspaces::default()));
-        assert_eq!(
-            reason,
-            "this node does not serve the keyspace orders: it is being opened"
-        );
-    }
+/// The node that has this host name: in its address, in its URL for clients, or as its name, alone or before `domain`.
+///
+/// Founders that have left count, too, because Go's clients name their first endpoint at every node.
+#[must_use]
+pub fn node_called<'s>(status: &'s NodeStatus, word: &str, domain: Option<&str>) -> Option<&'s quorum::Member> {
+    let label = domain.and_then(|domain| before(word, domain));
+    let is_in = |text: &str| Host::read(text.as_bytes()).words().any(|own| own == word);
+    let configurations = status.configurations.iter().map(|one| &one.configuration);
+    let mut members = configurations.chain(&status.genesis).flat_map(|one| &one.members);
+    members.find(|member| {
+        let is_name = |name: &str| member.name.eq_ignore_ascii_case(name);
+        is_name(word) || label.is_some_and(is_name) || is_in(&member.address) || is_in(&member.client_url)
+    })
 }

@@ -14,7 +14,7 @@ use crate::drain::{Drain, Signs};
 use crate::failure::{Failure, during};
 use crate::group::Handles;
 use crate::http::{self, Catalogue, Console, Others, Pages};
-use crate::keyspaces::{ByHost, ByPort, Directory, Open};
+use crate::keyspaces::{Directory, Lookup, Open};
 use crate::metrics::{ApiMetrics, NodeGauges, QuorumGauges, Quorums, Recent, RenewalMetrics};
 use crate::settings::Settings;
 use crate::transport::Transport;
@@ -38,12 +38,13 @@ pub(super) fn bind(settings: &Settings) -> Result<Ports, Failure> {
         let listener = listener.map_err(during(format!("cannot listen for clients of keyspace {name} on {at}")))?;
         keyspaces.push((name.clone(), listener));
     }
+    let tls = |files: &Option<_>, protocols| Tls::load_if(files.as_ref(), protocols, &settings.data_dir);
     Ok(Ports {
         keyspaces,
         clients: listen::bind(clients).map_err(during(format!("cannot listen for clients on {clients}")))?,
         http: listen::bind(http).map_err(during(format!("cannot listen for HTTP on {http}")))?,
-        client_tls: Tls::load_if(settings.client_tls.as_ref(), &["h2", "http/1.1"]).map_err(during("client_tls"))?,
-        http_tls: Tls::load_if(settings.http_tls.as_ref(), &["http/1.1"]).map_err(during("http_tls"))?,
+        client_tls: tls(&settings.client_tls, &["h2", "http/1.1"]).map_err(during("client_tls"))?,
+        http_tls: tls(&settings.http_tls, &["http/1.1"]).map_err(during("http_tls"))?,
     })
 }
 
@@ -68,21 +69,9 @@ impl Edges {
         stopping: &watch::Receiver<bool>,
     ) -> impl Future<Output = ()> + use<> {
         let (doors, bytes) = (Doors::new(&registry), ByteCounts::new(&registry));
-        for (port, table, tls) in [
-            ("clients", "client_tls", &ports.client_tls),
-            ("http", "http_tls", &ports.http_tls),
-        ] {
-            if let Some(tls) = tls.clone() {
-                let (transport, renewals) = (self.transport.clone(), self.renewals.clone());
-                let told = move |ends: Option<i64>| {
-                    renewals.usable(table, ends.is_some());
-                    if let Some(at) = ends {
-                        transport.show_end(table, at);
-                    }
-                };
-                tokio::spawn(tls.follow(port, told, stopping.clone()));
-            }
-        }
+        let (present, requests) = (handles.present.clone(), handles.requests.clone());
+        let names: Arc<dyn Names> = Arc::new(Lookup::new(settings, self.keyspaces.clone(), present, requests));
+        self.follow_certificates(settings, &ports, &names, stopping);
         let catalogue = Catalogue {
             directory: self.keyspaces.clone(),
             present: handles.present.clone(),
@@ -96,13 +85,7 @@ impl Edges {
             present: handles.present.clone(),
             node: settings.node,
         };
-        let (present, requests) = (handles.present.clone(), handles.requests.clone());
         let (api, pages) = self.offer(settings, handles, registry, Some(others));
-        let names = settings.domain.as_deref().map(|domain| {
-            // The list of a node that is behind, or was removed, is an old one.
-            let catalogue = Box::new(move || present.keyspaces().filter(|_| requests.status().is_current()));
-            Arc::new(ByHost::new(domain, self.keyspaces.clone(), catalogue)) as Arc<dyn Names>
-        });
         let clients = Port {
             listener: ports.clients,
             tls: ports
@@ -112,12 +95,13 @@ impl Edges {
             turned_away: doors.at("clients"),
             traffic: bytes.at("clients"),
             pages: http::for_clients(pages.clone()),
-            names,
+            names: names.clone(),
         };
         let operators = Port {
             tls: ports.http_tls,
             turned_away: doors.at("http"),
             traffic: bytes.at("http"),
+            names: names.clone(),
             ..ports.http.into()
         };
         let Signs { shut, empty, .. } = signs;
@@ -127,10 +111,10 @@ impl Edges {
                 tls: ports.client_tls.as_ref().map(|tls| tls.of_keyspace(&name)),
                 turned_away: doors.at("clients"),
                 traffic: bytes.at("clients"),
+                names: names.clone(),
                 ..listener.into()
             };
-            let names = ByPort::new(&name, self.keyspaces.clone());
-            keyspaces.push(tokio::spawn(api::serve_one(port, Arc::new(names), shut.clone())));
+            keyspaces.push(tokio::spawn(api::serve_one(name, port, shut.clone())));
         }
         let clients = tokio::spawn(async move {
             api::serve(api, clients, shut).await;
@@ -147,6 +131,38 @@ impl Edges {
             }
             if let Err(panic) = pages.await {
                 error!(%panic, "the HTTP pages ended");
+            }
+        }
+    }
+
+    /// Has the ports use renewed files until `stopping` turns true.
+    fn follow_certificates(
+        &self,
+        settings: &Settings,
+        ports: &Ports,
+        names: &Arc<dyn Names>,
+        stopping: &watch::Receiver<bool>,
+    ) {
+        if settings
+            .client_tls
+            .as_ref()
+            .is_none_or(|files| files.keyspaces.is_none())
+        {
+            listen::abandon_tenants(&settings.data_dir);
+        }
+        for (port, table, tls) in [
+            ("clients", "client_tls", &ports.client_tls),
+            ("http", "http_tls", &ports.http_tls),
+        ] {
+            if let Some(tls) = tls.clone() {
+                let (transport, renewals) = (self.transport.clone(), self.renewals.clone());
+                let told = move |ends: Option<i64>, usable: bool| {
+                    renewals.usable(table, usable);
+                    if let Some(at) = ends {
+                        transport.show_end(table, at);
+                    }
+                };
+                tokio::spawn(tls.follow(port, names.clone(), told, stopping.clone()));
             }
         }
     }

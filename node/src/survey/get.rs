@@ -116,7 +116,7 @@ pub(crate) fn post(
 fn ask(endpoint: &Endpoint, request: &str, shown: Option<&Shown>, timeout: Duration) -> Result<(u16, String), String> {
     let mut answer = reach::connect(endpoint, timeout).and_then(|stream| exchange(stream, request, timeout));
     // The node has not read the request.
-    if endpoint.is_here() && matches!(&answer, Ok((400, reason)) if reason.starts_with(PLAIN)) {
+    if endpoint.is_here() && matches!(&answer, Ok((400, reason)) if reason.contains(PLAIN)) {
         let stream = reach::connect_here(endpoint, timeout, shown);
         answer = stream.and_then(|stream| exchange(stream, request, timeout));
     }

@@ -42,6 +42,8 @@ static API: LazyLock<DescriptorPool> =
 
 /// Factor by which a request may be longer in JSON: base64 needs a third more, and the rest is for names and blanks.
 const LONGER: usize = 2;
+/// The first part of the gateway's paths. The last two are those of etcd 3.3 and 3.4.
+const VERSIONS: [&str; 3] = ["v3", "v3beta", "v3alpha"];
 /// Prefix of gRPC metadata in HTTP headers.
 const METADATA: &str = "grpc-metadata-";
 
@@ -53,11 +55,15 @@ pub(super) fn for_clients(calls: Dispatch, origins: Arc<Origins>) -> Router {
 /// The pages of the gateway.
 pub(super) fn router(calls: Dispatch) -> Router {
     let mut router = Router::new();
-    // The last two are the paths of etcd 3.3 and 3.4.
-    for version in ["v3", "v3beta", "v3alpha"] {
+    for version in VERSIONS {
         router = router.route(&format!("/{version}/{{*path}}"), post(answer).get(socket::answer));
     }
     router.with_state(calls)
+}
+
+/// Whether a path is one of the gateway.
+pub(super) fn has(path: &str) -> bool {
+    path.split('/').nth(1).is_some_and(|first| VERSIONS.contains(&first))
 }
 
 async fn answer(
@@ -223,7 +229,7 @@ struct ErrorBody<'a> {
     code: i32,
 }
 
-fn refusal(status: &Status) -> Response {
+pub(super) fn refusal(status: &Status) -> Response {
     let said = ErrorBody {
         error: status.message(),
         message: status.message(),

@@ -1,8 +1,8 @@
 //! Accepts every value of `:authority` from clients.
 //!
 //! Go's clients put the endpoint as it was given to them into `:authority`: `http://10.1.0.1:2379/`, `#initially=[…]`, the path of a
-//! socket. These are no valid authorities, so the HTTP library would reset the stream. etcd ignores the value, and so does a node:
-//! invalid characters are replaced ([`mended`]).
+//! socket. These are no valid authorities, so the HTTP library would reset the stream. etcd ignores the value; a node looks for
+//! the name of a keyspace in it. So invalid characters are replaced, and the words stay ([`mended`]).
 //!
 //! For served clients, the [fast path](super::super::fast_path) does this, because it reads all header fields. Clients that are only refused
 //! have no fast path: there [`Lenient`] changes the bytes before the library reads them.
@@ -18,6 +18,7 @@ use bytes::{Buf, Bytes, BytesMut};
 use http::uri::Authority;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
+use super::host::{GAP, Host};
 use super::hpack;
 
 /// What a connection begins with.
@@ -120,9 +121,9 @@ pub(in crate::api) fn mended(said: &[u8]) -> Option<Vec<u8>> {
     if said.is_empty() || Authority::try_from(said).is_ok() {
         return None;
     }
-    let plain = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'.';
-    let mended = said.iter().map(|byte| if plain(*byte) { *byte } else { b'-' });
-    Some(mended.collect())
+    let mut mended = Host::read(said).into_bytes();
+    mended.resize(said.len(), GAP);
+    Some(mended)
 }
 
 /// A frame of the kind HEADERS with another `:authority`; `None` if it may stay as it is.
@@ -275,11 +276,12 @@ mod tests {
             (&b"10.1.0.1:2379"[..], &b"10.1.0.1:2379"[..]),
             (b"[::1]:2379", b"[::1]:2379"),
             (b"", b""),
-            (b"http://10.1.0.1:2379/", b"http---10.1.0.1-2379-"),
-            (b"10.1.0.1:2379/", b"10.1.0.1-2379-"),
-            (b"#initially=[a:1;b:2]", b"-initially--a-1-b-2-"),
-            (b"/run/etcd.sock", b"-run-etcd.sock"),
-            (b"caf\xc3\xa9 \0", b"caf----"),
+            (b"http://10.1.0.1:2379/", b"http~~~10.1.0.1~2379~"),
+            (b"10.1.0.1:2379/", b"10.1.0.1~2379~"),
+            (b"a-b%2Fc", b"a-b~c~~"),
+            (b"#initially=[a:1;b:2]", b"~initially~~a~1~b~2~"),
+            (b"/run/etcd.sock", b"~run~etcd.sock"),
+            (b"caf\xc3\xa9 \0", b"caf~~~~"),
         ] {
             let data = frame(0, 1, b"\x41\x03a/b");
             let before = stream(&[frame(4, 0, b""), frame(HEADERS, 4, &request(sent)), data.clone()]);
@@ -292,7 +294,7 @@ mod tests {
     fn padding_and_priority_stay() {
         let block = request(b"a/b");
         let sent = [&b"\x03\0\0\0\0\x10"[..], &block, b"\0\0\0"].concat();
-        let expected = [&b"\x03\0\0\0\0\x10"[..], &request(b"a-b"), b"\0\0\0"].concat();
+        let expected = [&b"\x03\0\0\0\0\x10"[..], &request(b"a~b"), b"\0\0\0"].concat();
         let flags = 4 | PADDED | PRIORITY;
         let seen = read(b"", vec![stream(&[frame(HEADERS, flags, &sent)])]);
         assert_eq!(seen, stream(&[frame(HEADERS, flags, &expected)]));

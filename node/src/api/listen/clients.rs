@@ -1,7 +1,10 @@
 //! The check of clients' certificates.
 //!
-//! rustls checks them, with two additions as in etcd. Certificates of X.509 version 1 are accepted, because `openssl
-//! x509 -req` makes them by default. And a list may revoke certificates.
+//! rustls checks them, with additions as in etcd:
+//!
+//! * Certificates of X.509 version 1 are accepted, because `openssl x509 -req` makes them by default.
+//! * A certificate that is itself in the file of authorities is accepted. It vouches for others only if it is one of an authority.
+//! * A list may revoke certificates, and with that of an authority all below it.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -55,16 +58,24 @@ pub(super) fn verifier(
     required: bool,
     revoked: Revoked,
 ) -> Result<Arc<dyn ClientCertVerifier>, String> {
-    let roots = Arc::new(pem::roots(&authorities)?);
-    let verifier = WebPkiClientVerifier::builder_with_provider(roots, provider());
-    let verifier = if required {
-        verifier
-    } else {
-        verifier.allow_unauthenticated()
+    let library = |authorities: &[CertificateDer<'static>]| {
+        let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(pem::roots(authorities)?), provider());
+        let verifier = if required {
+            verifier
+        } else {
+            verifier.allow_unauthenticated()
+        };
+        verifier.build().map_err(|error| error.to_string())
     };
+    let usual = library(&authorities)?;
+    let (listed, fallen) = without_revoked(authorities, &revoked);
+    let issuers: Vec<_> = listed.iter().filter(|one| may_issue(one)).cloned().collect();
     Ok(Arc::new(Clients {
-        usual: verifier.build().map_err(|error| error.to_string())?,
-        authorities,
+        usual,
+        chains: (!issuers.is_empty()).then(|| library(&issuers)).transpose()?,
+        listed,
+        issuers,
+        fallen,
         revoked,
         algorithms: provider().signature_verification_algorithms,
     }))
@@ -72,10 +83,82 @@ pub(super) fn verifier(
 
 #[derive(Debug)]
 struct Clients {
+    /// For all but the check of a chain.
     usual: Arc<dyn ClientCertVerifier>,
-    authorities: Vec<CertificateDer<'static>>,
+    /// For chains that lead to one of the `issuers`, if there is one.
+    chains: Option<Arc<dyn ClientCertVerifier>>,
+    /// The certificates in the file of authorities that are not revoked.
+    listed: Vec<CertificateDer<'static>>,
+    /// Those of them that may sign others.
+    issuers: Vec<CertificateDer<'static>>,
+    /// The revoked ones in that file.
+    fallen: Vec<CertificateDer<'static>>,
     revoked: Revoked,
     algorithms: WebPkiSupportedAlgorithms,
+}
+
+fn parsed<'c>(certificate: &'c CertificateDer<'_>) -> Result<X509Certificate<'c>, CertificateError> {
+    let (_, certificate) = X509Certificate::from_der(certificate).map_err(|_| CertificateError::BadEncoding)?;
+    Ok(certificate)
+}
+
+fn is_revoked(certificate: &X509Certificate<'_>, revoked: &Revoked) -> bool {
+    revoked.contains(&(
+        certificate.issuer().as_raw().to_vec(),
+        certificate.raw_serial().to_vec(),
+    ))
+}
+
+/// Whether one of these authorities has signed a certificate directly.
+fn is_signed(certificate: &X509Certificate<'_>, authorities: &[CertificateDer<'_>]) -> bool {
+    authorities.iter().flat_map(parsed).any(|authority| {
+        authority.subject().as_raw() == certificate.issuer().as_raw()
+            && certificate.verify_signature(Some(authority.public_key())).is_ok()
+    })
+}
+
+/// Divides certificates into the good ones, and those that are revoked or below a revoked one. An authority may have a new certificate for
+/// its old key, and then those below it stay good.
+fn without_revoked(
+    mut good: Vec<CertificateDer<'static>>,
+    revoked: &Revoked,
+) -> (Vec<CertificateDer<'static>>, Vec<CertificateDer<'static>>) {
+    let mut fallen = Vec::new();
+    loop {
+        let falls = |one: &CertificateDer<'_>| {
+            parsed(one)
+                .is_ok_and(|one| is_revoked(&one, revoked) || is_signed(&one, &fallen) && !is_signed(&one, &good))
+        };
+        match good.iter().position(falls) {
+            Some(index) => fallen.push(good.remove(index)),
+            None => return (good, fallen),
+        }
+    }
+}
+
+/// The library takes every listed certificate for an authority, so a listed client could make itself one with any user's name.
+fn may_issue(certificate: &CertificateDer<'_>) -> bool {
+    parsed(certificate).is_ok_and(|certificate| certificate.version() == X509Version::V1 || certificate.is_ca())
+}
+
+fn verify_time(certificate: &X509Certificate<'_>, now: UnixTime) -> Result<(), CertificateError> {
+    let now = ASN1Time::from_timestamp(now.as_secs().cast_signed()).map_err(|_| CertificateError::Expired)?;
+    match certificate.validity() {
+        validity if now < validity.not_before => Err(CertificateError::NotValidYet),
+        validity if now > validity.not_after => Err(CertificateError::Expired),
+        _ => Ok(()),
+    }
+}
+
+/// Checks a certificate that is itself in the file of authorities.
+fn verify_listed(certificate: &X509Certificate<'_>, now: UnixTime) -> Result<(), CertificateError> {
+    let usage = certificate
+        .extended_key_usage()
+        .map_err(|_| CertificateError::BadEncoding)?;
+    if usage.is_some_and(|usage| !usage.value.client_auth && !usage.value.any) {
+        return Err(CertificateError::InvalidPurpose);
+    }
+    verify_time(certificate, now)
 }
 
 impl Clients {
@@ -120,20 +203,26 @@ impl Clients {
         if [OID_PKCS1_SHA1WITHRSA, OID_SHA1_WITH_RSA].contains(algorithm) {
             return Err(CertificateError::BadSignature);
         }
-        let has_signed = |authority: &CertificateDer<'_>| {
-            X509Certificate::from_der(authority).is_ok_and(|(_, authority)| {
-                authority.subject().as_raw() == certificate.issuer().as_raw()
-                    && certificate.verify_signature(Some(authority.public_key())).is_ok()
-            })
-        };
-        if !self.authorities.iter().any(has_signed) {
+        if !is_signed(certificate, &self.issuers) {
             return Err(CertificateError::UnknownIssuer);
         }
-        let now = ASN1Time::from_timestamp(now.as_secs().cast_signed()).map_err(|_| CertificateError::Expired)?;
-        match certificate.validity() {
-            validity if now < validity.not_before => Err(CertificateError::NotValidYet),
-            validity if now > validity.not_after => Err(CertificateError::Expired),
-            _ => Ok(()),
+        verify_time(certificate, now)
+    }
+
+    /// Checks a client's certificate against those that are listed and not revoked.
+    fn verify_chain(
+        &self,
+        shown: &CertificateDer<'_>,
+        between: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<(), Error> {
+        match (parsed(shown), &self.chains) {
+            (Ok(certificate), _) if self.listed.iter().any(|one| one[..] == shown[..]) => {
+                Ok(verify_listed(&certificate, now)?)
+            }
+            (Ok(certificate), _) if certificate.version() == X509Version::V1 => Ok(self.verify_old(&certificate, now)?),
+            (_, Some(chains)) => chains.verify_client_cert(shown, between, now).map(drop),
+            (_, None) => Err(CertificateError::UnknownIssuer.into()),
         }
     }
 }
@@ -157,22 +246,17 @@ impl ClientCertVerifier for Clients {
         between: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        let parsed = X509Certificate::from_der(shown).map(|(_, certificate)| certificate);
-        match &parsed {
-            Ok(certificate) if certificate.version() == X509Version::V1 => self.verify_old(certificate, now)?,
-            _ => _ = self.usual.verify_client_cert(shown, between, now)?,
-        }
+        let verified = self.verify_chain(shown, between, now);
         if !self.revoked.is_empty() {
-            let certificate = parsed.map_err(|_| CertificateError::BadEncoding)?;
-            let known_as = (
-                certificate.issuer().as_raw().to_vec(),
-                certificate.raw_serial().to_vec(),
-            );
-            if self.revoked.contains(&known_as) {
-                return Err(CertificateError::Revoked.into());
+            for certificate in std::iter::once(shown).chain(between) {
+                let certificate = parsed(certificate)?;
+                if is_revoked(&certificate, &self.revoked) || verified.is_err() && is_signed(&certificate, &self.fallen)
+                {
+                    return Err(CertificateError::Revoked.into());
+                }
             }
         }
-        Ok(ClientCertVerified::assertion())
+        verified.map(|()| ClientCertVerified::assertion())
     }
 
     fn verify_tls12_signature(
@@ -205,157 +289,4 @@ impl ClientCertVerifier for Clients {
 }
 
 #[cfg(test)]
-mod tests {
-    use rustls::sign::{CertifiedKey, Signer, SigningKey, SingleCertAndKey};
-    use rustls::{
-        ClientConfig, ClientConnection, ProtocolVersion, RootCertStore, ServerConfig, ServerConnection,
-        SignatureAlgorithm,
-    };
-    use rustls_pki_types::{PrivateKeyDer, ServerName};
-
-    use super::*;
-
-    const OLD: &[u8] = include_bytes!("old_client.pem");
-
-    const OLD_RSA: &[u8] = include_bytes!("old_rsa_client.pem");
-
-    fn certificates(file: &[u8]) -> [CertificateDer<'static>; 2] {
-        let found = pem::certificates("certificate", file).expect("certificates");
-        found.try_into().expect("an authority and a client")
-    }
-
-    /// A key with only one signature scheme, like those of old smart cards.
-    #[derive(Debug)]
-    struct Stubborn(Arc<dyn SigningKey>, SignatureScheme);
-
-    impl SigningKey for Stubborn {
-        fn choose_scheme(&self, offered: &[SignatureScheme]) -> Option<Box<dyn Signer>> {
-            let offered = offered.contains(&self.1).then_some(self.1);
-            self.0.choose_scheme(offered.as_slice())
-        }
-
-        fn algorithm(&self) -> SignatureAlgorithm {
-            self.0.algorithm()
-        }
-    }
-
-    /// A client with the certificate of a file, a key that may belong to another one, and a signature scheme.
-    fn client(file: &[u8], key: &[u8], scheme: Option<SignatureScheme>) -> CertifiedKey {
-        let key = pem::private_key(key).expect("the client's key");
-        let key = provider().key_provider.load_private_key(key).expect("a key");
-        let key: Arc<dyn SigningKey> = match scheme {
-            Some(scheme) => Arc::new(Stubborn(key, scheme)),
-            None => key,
-        };
-        CertifiedKey::new(certificates(file)[1..].to_vec(), key)
-    }
-
-    fn meet(accepted: Arc<dyn ClientCertVerifier>, newest: bool) -> Result<ProtocolVersion, Error> {
-        meet_as(client(OLD, OLD, None), accepted, newest)
-    }
-
-    /// Connects a client to a port that accepts these clients, with TLS 1.3 or 1.2.
-    fn meet_as(
-        shown: CertifiedKey,
-        accepted: Arc<dyn ClientCertVerifier>,
-        newest: bool,
-    ) -> Result<ProtocolVersion, Error> {
-        let versions = [if newest {
-            &rustls::version::TLS13
-        } else {
-            &rustls::version::TLS12
-        }];
-        let own = rcgen::generate_simple_self_signed(["localhost".to_owned()]).expect("a certificate");
-        let key = PrivateKeyDer::try_from(own.signing_key.serialize_der()).expect("a key");
-        let server = ServerConfig::builder_with_provider(provider())
-            .with_protocol_versions(&versions)?
-            .with_client_cert_verifier(accepted)
-            .with_single_cert(vec![own.cert.der().clone()], key)?;
-        let mut roots = RootCertStore::empty();
-        roots.add(own.cert.der().clone())?;
-        let client = ClientConfig::builder_with_provider(provider())
-            .with_protocol_versions(&versions)?
-            .with_root_certificates(roots)
-            .with_client_cert_resolver(Arc::new(SingleCertAndKey::from(shown)));
-        let name = ServerName::try_from("localhost").expect("a name");
-        let mut client = ClientConnection::new(Arc::new(client), name)?;
-        let mut server = ServerConnection::new(Arc::new(server))?;
-        while client.is_handshaking() || server.is_handshaking() {
-            let mut sent = Vec::new();
-            client.write_tls(&mut sent).expect("memory");
-            server.read_tls(&mut sent.as_slice()).expect("memory");
-            server.process_new_packets()?;
-            let mut sent = Vec::new();
-            server.write_tls(&mut sent).expect("memory");
-            client.read_tls(&mut sent.as_slice()).expect("memory");
-            client.process_new_packets()?;
-        }
-        Ok(server.protocol_version().expect("they have met"))
-    }
-
-    #[test]
-    fn a_certificate_of_version_1_is_accepted_if_an_authority_has_signed_it() {
-        let [authority, client] = certificates(OLD);
-        for newest in [true, false] {
-            let accepted = verifier(vec![authority.clone()], true, Revoked::new()).expect("an authority");
-            let met = meet(accepted, newest).expect("they meet");
-            assert_eq!(met == ProtocolVersion::TLSv1_3, newest);
-        }
-        let mut params = rcgen::CertificateParams::default();
-        params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
-        params.distinguished_name.push(rcgen::DnType::CommonName, "authority");
-        let key = rcgen::KeyPair::generate().expect("a key");
-        let namesake = params.self_signed(&key).expect("an authority").der().clone();
-        let stranger = verifier(vec![namesake], true, Revoked::new()).expect("an authority");
-        assert_eq!(
-            meet(stranger, true),
-            Err(Error::InvalidCertificate(CertificateError::UnknownIssuer))
-        );
-        // The connection has ended by then.
-        let accepted = verifier(vec![authority], true, Revoked::new()).expect("an authority");
-        let late = UnixTime::since_unix_epoch(std::time::Duration::from_secs(5_000_000_000));
-        let judged = accepted.verify_client_cert(&client, &[], late);
-        assert_eq!(
-            judged.expect_err("expired"),
-            Error::InvalidCertificate(CertificateError::Expired)
-        );
-    }
-
-    #[test]
-    fn a_client_of_version_1_may_sign_in_every_way_that_tls_1_2_has() {
-        let [authority, _] = certificates(OLD_RSA);
-        let accepted = |authority| verifier(vec![authority], true, Revoked::new()).expect("an authority");
-        for scheme in [
-            SignatureScheme::RSA_PKCS1_SHA256,
-            SignatureScheme::RSA_PKCS1_SHA512,
-            SignatureScheme::RSA_PSS_SHA256,
-        ] {
-            let met = meet_as(
-                client(OLD_RSA, OLD_RSA, Some(scheme)),
-                accepted(authority.clone()),
-                false,
-            );
-            assert_eq!(met, Ok(ProtocolVersion::TLSv1_2), "{scheme:?}");
-        }
-        let met = meet_as(client(OLD_RSA, OLD_RSA, None), accepted(authority.clone()), true);
-        assert_eq!(met, Ok(ProtocolVersion::TLSv1_3));
-        // A client with the certificate but without its key.
-        let thief = client(OLD_RSA, OLD, None);
-        let met = meet_as(thief, accepted(authority), false);
-        assert_eq!(met, Err(CertificateError::BadSignature.into()));
-    }
-
-    #[test]
-    fn a_certificate_on_a_list_is_refused() {
-        let listed = revoked(OLD).expect("a list");
-        assert_eq!(listed.len(), 1);
-        let accepted = verifier(certificates(OLD)[..1].to_vec(), true, listed).expect("an authority");
-        assert_eq!(
-            meet(accepted, true),
-            Err(Error::InvalidCertificate(CertificateError::Revoked))
-        );
-        let list = CertificateRevocationListDer::from_pem_slice(OLD).expect("a list");
-        assert_eq!(revoked(&list).map(|listed| listed.len()), Ok(1), "in DER as well");
-        assert!(revoked(b"nonsense").is_err_and(|reason| reason.contains("no revocation list")));
-    }
-}
+mod tests;

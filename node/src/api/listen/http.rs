@@ -1,27 +1,25 @@
-//! HTTP pages, and refusals that a client can read.
+//! HTTP pages, and connections on which every request is refused.
 
 use std::convert::Infallible;
-use std::future::{Future, ready};
+use std::future::Future;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Router;
+use axum::body::Body;
 use axum::extract::ConnectInfo;
-use http::header::{CONNECTION, CONTENT_TYPE};
-use http::{Request, Response, StatusCode};
+use axum::response::Response;
+use http::Request;
 use hyper::body::Incoming;
 use hyper::server::conn::{http1, http2};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use tokio::sync::{Notify, mpsc};
 use tokio::time::timeout;
-use tonic::Status;
-use tonic::codegen::Service as _;
 use tracing::debug;
 
 use super::authority::Lenient;
-use super::{Guest, Speaks};
+use super::{Guest, Refusal, Speaks};
 
 /// Timeout for the headers of a request, and for an idle connection.
 const HEAD: Duration = Duration::from_secs(60);
@@ -37,22 +35,28 @@ pub struct Visit {
 }
 
 /// Serves pages over HTTP/1.1 until the client disconnects, or until `stop` resolves and its request is answered.
-pub async fn serve(guest: Guest, pages: Router, stop: impl Future<Output = ()>) {
+pub async fn serve<A>(guest: Guest, pages: impl Fn(Request<Body>) -> A, stop: impl Future<Output = ()>)
+where
+    A: Future<Output = Result<Response, Infallible>>,
+{
     let (open, mut visits) = mpsc::channel(1);
     talk(guest, pages, stop, Visit { _open: open }).await;
     // Nothing is ever sent on this channel: it closes with the last connection.
     let _ = visits.recv().await;
 }
 
-async fn talk(guest: Guest, pages: Router, stop: impl Future<Output = ()>, visit: Visit) {
+async fn talk<A>(guest: Guest, pages: impl Fn(Request<Body>) -> A, stop: impl Future<Output = ()>, visit: Visit)
+where
+    A: Future<Output = Result<Response, Infallible>>,
+{
     let reached = guest.reached;
     let from = reached.from;
     let answer = service_fn(move |request: Request<Incoming>| {
-        let mut request = request.map(axum::body::Body::new);
+        let mut request = request.map(Body::new);
         request.extensions_mut().insert(ConnectInfo(from));
         request.extensions_mut().insert(reached);
         request.extensions_mut().insert(visit.clone());
-        pages.clone().call(request)
+        pages(request)
     });
     let socket = TokioIo::new(Lenient::as_it_is(guest.socket, guest.read));
     let mut connection = std::pin::pin!(
@@ -76,36 +80,24 @@ async fn talk(guest: Guest, pages: Router, stop: impl Future<Output = ()>, visit
     }
 }
 
-/// Refuses a client in its own protocol, with the reason.
-pub async fn refuse(guest: Guest, reason: String) {
+/// Refuses a client's first request, and closes the connection: the next one may be served.
+pub async fn refuse(guest: Guest, refusal: Refusal) {
     let from = guest.reached.from;
-    let socket = TokioIo::new(match guest.speaks {
-        Speaks::Http1 => Lenient::as_it_is(guest.socket, guest.read),
-        Speaks::Http2 => Lenient::new(guest.socket, guest.read),
+    let refused = Arc::new(Notify::new());
+    let refusing = refused.clone();
+    let answer = service_fn(move |request: Request<Incoming>| {
+        refusing.notify_one();
+        let answer = refusal.clone().answer(request.map(Body::new));
+        async move { Ok::<_, Infallible>(answer.await) }
     });
     let told = match guest.speaks {
         Speaks::Http1 => {
-            let answer = service_fn(move |_: Request<Incoming>| {
-                let mut response = Response::new(format!("{reason}\n"));
-                *response.status_mut() = StatusCode::BAD_REQUEST;
-                let headers = response.headers_mut();
-                headers.insert(CONNECTION, http::HeaderValue::from_static("close"));
-                headers.insert(
-                    CONTENT_TYPE,
-                    http::HeaderValue::from_static("text/plain; charset=utf-8"),
-                );
-                ready(Ok::<_, Infallible>(response))
-            });
-            timeout(REFUSAL, http1::Builder::new().serve_connection(socket, answer)).await
+            let socket = TokioIo::new(Lenient::as_it_is(guest.socket, guest.read));
+            let served = http1::Builder::new().keep_alive(false).serve_connection(socket, answer);
+            timeout(REFUSAL, served).await
         }
         Speaks::Http2 => {
-            let refused = Arc::new(Notify::new());
-            let refusing = refused.clone();
-            let answer = service_fn(move |_: Request<Incoming>| {
-                refusing.notify_one();
-                let status = Status::unavailable(reason.clone());
-                ready(Ok::<_, Infallible>(status.into_http::<tonic::body::Body>()))
-            });
+            let socket = TokioIo::new(Lenient::new(guest.socket, guest.read));
             let served = async {
                 let connection = http2::Builder::new(TokioExecutor::new()).serve_connection(socket, answer);
                 let mut connection = std::pin::pin!(connection);
@@ -113,14 +105,13 @@ pub async fn refuse(guest: Guest, reason: String) {
                     ended = &mut connection => return ended,
                     () = refused.notified() => {}
                 }
-                // After an error clients keep the connection; the next one may be served.
                 connection.as_mut().graceful_shutdown();
                 connection.await
             };
             timeout(REFUSAL, served).await
         }
     };
-    debug!(client = %from, ?told, "a client has connected to the operators' port, and was told the right one");
+    debug!(client = %from, ?told, "a client was refused");
 }
 
 /// Whether a request's `Host` is an address or `localhost`: no web page can make such a host resolve to this node.
@@ -158,14 +149,15 @@ mod tests {
                 encrypted: false,
             },
             name: None,
-            called: None,
+            handshake: None,
         };
-        tokio::spawn(refuse(guest, "not yet".to_owned()));
+        tokio::spawn(refuse(guest, Refusal::unserved("not yet")));
         let socket = socket.expect("it is accepted");
         let (client, connection) = h2::client::handshake(socket).await.expect("HTTP/2");
         let connection = tokio::spawn(connection);
         let mut client = client.ready().await.expect("ready");
-        let request = Request::post("http://x/").body(()).expect("a request");
+        let request = Request::post("http://x/").header("content-type", "application/grpc");
+        let request = request.body(()).expect("a request");
         let (answer, _) = client.send_request(request, true).expect("sent");
         assert_eq!(answer.await.expect("an answer").headers()["grpc-status"], "14");
         let _ = connection.await.expect("no panic");

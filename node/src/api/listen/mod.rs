@@ -9,9 +9,10 @@
 //! request of HTTP/1.1. They must arrive soon, and the number of connections is limited ([`allowance`]).
 //!
 //! * [`authority`]: the host names that Go's clients send
-//! * [`http`]: HTTP pages, and refusals that a client can read
-//! * [`tls`]: the certificates of a port, and `clients`: the check of clients' certificates
-//! * [`label`]: the keyspace in the name of a host
+//! * [`http`]: HTTP pages
+//! * [`Refusal`]: why a request is not served, in the form of its protocol
+//! * [`tls`]: the certificates of a port, `clients`: the check of clients' certificates, `tenants`: the authorities of keyspaces
+//! * [`Host`]: the names in the host that a client calls
 //! * [`Doors`]: counts refused connections by reason
 //! * [`ByteCounts`]: counts bytes from and to clients
 
@@ -20,7 +21,9 @@ mod clients;
 mod host;
 pub(in crate::api) mod hpack;
 pub mod http;
+mod refusal;
 mod socket;
+mod tenants;
 pub mod tls;
 mod traffic;
 mod turned_away;
@@ -43,10 +46,14 @@ use tokio::time::timeout;
 use tracing::{debug, warn};
 
 use crate::allowance;
+use crate::api::entrance::OnlyDefault;
 use crate::api::{CertificateName, Names};
+use tls::Handshake;
 
-pub use host::label;
+pub use host::{Host, before, hosts, label};
+pub use refusal::Refusal;
 pub use socket::Socket;
+pub use tenants::abandon_tenants;
 pub use tls::Tls;
 pub use traffic::{ByteCounts, Traffic};
 pub use turned_away::{Doors, TurnedAway, Why};
@@ -62,7 +69,8 @@ const FIRST: usize = 1024;
 /// The first byte of a TLS connection.
 const HANDSHAKE: u8 = 0x16;
 /// The error for a client without TLS at a port with TLS.
-pub(crate) const PLAIN: &str = "synod: this port speaks TLS only: name the endpoint https://HOST:PORT and the authority of its certificate (--cacert)";
+pub(crate) const PLAIN: &str =
+    "this port speaks TLS only: name the endpoint https://HOST:PORT and the authority of its certificate (--cacert)";
 
 /// A port, and the clients that it accepts.
 pub struct Port {
@@ -77,7 +85,7 @@ pub struct Port {
     /// The answers to requests for pages.
     pub pages: Router,
     /// Other keyspaces that clients may name.
-    pub names: Option<Arc<dyn Names>>,
+    pub names: Arc<dyn Names>,
 }
 
 impl From<TcpListener> for Port {
@@ -90,7 +98,7 @@ impl From<TcpListener> for Port {
             turned_away: TurnedAway::uncounted(),
             traffic: Traffic::uncounted(),
             pages: Router::new().fallback((StatusCode::NOT_FOUND, elsewhere)),
-            names: None,
+            names: Arc::new(OnlyDefault),
         }
     }
 }
@@ -107,8 +115,8 @@ pub struct Guest {
     pub reached: Reached,
     /// The user that the other end's certificate names.
     pub name: Option<CertificateName>,
-    /// The server name in the client's handshake.
-    pub called: Option<String>,
+    /// Its TLS handshake, if there was one.
+    pub handshake: Option<Handshake>,
 }
 
 /// The addresses of both ends of a client's connection.
@@ -197,7 +205,7 @@ where
                         match greeted.unwrap_or(Err(Turned::Silent)) {
                             Ok(guest) if tls.is_some() && !guest.reached.encrypted => {
                                 Turned::Plain.tell(from, &turned_away);
-                                Box::pin(http::refuse(guest, PLAIN.to_owned())).await;
+                                Box::pin(http::refuse(guest, Refusal::wrong_port(PLAIN))).await;
                             }
                             Ok(mut guest) => {
                                 guest.socket.count(traffic, guest.read.len());
@@ -268,12 +276,12 @@ async fn greet(stream: TcpStream, from: SocketAddr, tls: Option<&Tls>) -> Result
     let mut first = [0];
     let there = stream.peek(&mut first).await.map_err(Turned::Gone)?;
     let encrypted = there > 0 && first[0] == HANDSHAKE;
-    let (mut name, mut called) = (None, None);
+    let (mut name, mut handshake) = (None, None);
     let mut socket = match (tls, encrypted) {
         (Some(tls), true) => {
-            let stream = tls.accept(stream).await.map_err(Turned::Handshake)?;
+            let (stream, said) = tls.accept(stream).await.map_err(Turned::Handshake)?;
             name = tls::name(&stream);
-            called = stream.get_ref().1.server_name().map(str::to_owned);
+            handshake = Some(said);
             Socket::tls(stream)
         }
         (None, true) => {
@@ -305,7 +313,7 @@ async fn greet(stream: TcpStream, from: SocketAddr, tls: Option<&Tls>) -> Result
         speaks,
         reached: Reached { from, at, encrypted },
         name,
-        called,
+        handshake,
     })
 }
 

@@ -12,14 +12,15 @@ use rustls::{AlertDescription, CertificateError, ServerConfig};
 use rustls_pki_types::CertificateDer;
 use tokio::net::TcpStream;
 use tokio::sync::watch;
+use tokio_rustls::LazyConfigAcceptor;
 use tokio_rustls::server::TlsStream;
-use tokio_rustls::{LazyConfigAcceptor, TlsAcceptor};
-use tracing::{info, warn};
+use tracing::{error, info, warn};
 use x509_parser::certificate::X509Certificate;
-use x509_parser::prelude::FromDer;
+use x509_parser::prelude::{FromDer, GeneralName};
 
+use super::tenants::{Found, Tenants};
 use super::{Why, clients, label};
-use crate::api::CertificateName;
+use crate::api::{CertificateName, Names};
 use crate::clock::since_1970;
 use crate::renewed;
 use crate::transport::pem::{self, provider};
@@ -59,34 +60,20 @@ struct Content {
     key: Vec<u8>,
     authority: Vec<u8>,
     revoked: Vec<u8>,
-    /// The authority of each keyspace that has one.
-    keyspaces: Vec<(String, Vec<u8>)>,
+    keyspaces: Found,
 }
 
 impl Files {
-    fn read(&self) -> Result<Content, String> {
+    fn read(&self, tenants: Option<&Tenants>, names: Option<&dyn Names>) -> Result<Content, String> {
         let read = |path: &Path| std::fs::read(path).map_err(|error| format!("{}: {error}", path.display()));
         let read_if = |path: Option<&PathBuf>| path.map_or(Ok(Vec::new()), |path| read(path));
         let authority = self.authority.as_ref();
-        let mut keyspaces = Vec::new();
-        if let Some(folder) = &self.keyspaces {
-            let unreadable = |error: io::Error| format!("{}: {error}", folder.display());
-            for entry in std::fs::read_dir(folder).map_err(unreadable)? {
-                let path = entry.map_err(unreadable)?.path();
-                if path.extension().is_some_and(|extension| extension == "pem")
-                    && let Some(name) = path.file_stem().and_then(|name| name.to_str())
-                {
-                    keyspaces.push((name.to_owned(), read(&path)?));
-                }
-            }
-            keyspaces.sort();
-        }
         Ok(Content {
             certificate: read(&self.certificate)?,
             key: read(&self.key)?,
             authority: read_if(authority.map(|authority| &authority.file))?,
             revoked: read_if(authority.and_then(|authority| authority.revoked.as_ref()))?,
-            keyspaces,
+            keyspaces: tenants.map_or(Ok(Found::default()), |tenants| tenants.read(names))?,
         })
     }
 }
@@ -96,6 +83,31 @@ struct Accepted {
     usual: Arc<ServerConfig>,
     /// For keyspaces with an authority of their own; or the fault of that authority.
     keyspaces: BTreeMap<String, Result<Arc<ServerConfig>, String>>,
+    /// The host names in the node's certificate.
+    certified: Arc<[String]>,
+    /// Its expiry, in seconds since 1970.
+    ends: i64,
+}
+
+/// What a handshake says about the keyspace of a connection.
+#[derive(Clone, Debug)]
+pub struct Handshake {
+    /// The host name that the client has asked for.
+    pub called: Option<String>,
+    /// The keyspace by whose own authority the client was accepted.
+    pub tenant: Option<String>,
+    /// The host names in the node's certificate, in lower case.
+    pub certified: Arc<[String]>,
+}
+
+impl Handshake {
+    /// Whether the node's certificate is good for a host name in lower case.
+    #[must_use]
+    pub fn certifies(&self, host: &str) -> bool {
+        let parent = host.split_once('.').map(|(_, parent)| parent);
+        let covers = |name: &String| name == host || parent.is_some() && name.strip_prefix("*.") == parent;
+        self.certified.iter().any(covers)
+    }
 }
 
 /// How a port knows the keyspace of a client.
@@ -113,11 +125,10 @@ pub struct Tls {
     files: Files,
     protocols: Protocols,
     meaning: Meaning,
+    tenants: Option<Arc<Tenants>>,
     accepted: Arc<Mutex<Arc<Accepted>>>,
     /// The files as they were loaded first.
     first: Arc<Content>,
-    /// The expiry of the certificate in them, in seconds since 1970.
-    ends: i64,
 }
 
 impl fmt::Debug for Tls {
@@ -129,18 +140,22 @@ impl fmt::Debug for Tls {
 }
 
 impl Tls {
-    /// Reads the files of a port, if it has TLS.
+    /// Reads the files of a port, if it has TLS. `data_dir` remembers which keyspaces have had an authority.
     ///
     /// # Errors
     /// A file cannot be read or used; the text names it.
-    pub fn load_if(files: Option<&Files>, protocols: Protocols) -> Result<Option<Tls>, String> {
-        files.cloned().map(|files| Tls::load(files, protocols)).transpose()
+    pub fn load_if(files: Option<&Files>, protocols: Protocols, data_dir: &Path) -> Result<Option<Tls>, String> {
+        files
+            .map(|files| Tls::load(files.clone(), protocols, data_dir))
+            .transpose()
     }
 
-    fn load(files: Files, protocols: Protocols) -> Result<Tls, String> {
-        let first = files.read()?;
-        let (accepted, ends) = accepted(&files, protocols, &first)?;
-        if ends < since_1970().as_secs().cast_signed() {
+    fn load(files: Files, protocols: Protocols, data_dir: &Path) -> Result<Tls, String> {
+        let tenants = files.keyspaces.as_ref().map(|folder| Tenants::open(folder, data_dir));
+        let tenants = tenants.transpose()?.map(Arc::new);
+        let first = files.read(tenants.as_deref(), None)?;
+        let accepted = accepted(&files, protocols, &first)?;
+        if accepted.ends < since_1970().as_secs().cast_signed() {
             // Its peers still need this node, so it starts.
             warn!(certificate = %files.certificate.display(), "the certificate for clients has expired: they will refuse it");
         }
@@ -148,9 +163,9 @@ impl Tls {
             files,
             protocols,
             meaning: Meaning::Domain(None),
-            accepted: Arc::new(Mutex::new(accepted)),
+            tenants,
+            accepted: Arc::new(Mutex::new(Arc::new(accepted))),
             first: Arc::new(first),
-            ends,
         })
     }
 
@@ -173,58 +188,90 @@ impl Tls {
 
     /// Uses renewed files for every new connection, until `stop` is true. Files that do not fit together are ignored.
     ///
-    /// `told` gets the expiry of the new certificate, in seconds since 1970, or nothing if the files are unusable.
-    pub async fn follow(self, port: &'static str, told: impl Fn(Option<i64>) + Send, stop: watch::Receiver<bool>) {
-        told(Some(self.ends));
+    /// `told` gets the expiry of a new certificate, in seconds since 1970, and whether all files are as they should be.
+    pub async fn follow(
+        self,
+        port: &'static str,
+        names: Arc<dyn Names>,
+        told: impl Fn(Option<i64>, bool) + Send + Sync,
+        stop: watch::Receiver<bool>,
+    ) {
+        let take = |accepted: Arc<Accepted>, content: &Content| {
+            let remarks = &content.keyspaces.remarks;
+            let (ends, is_sound) = (
+                accepted.ends,
+                remarks.is_empty() && accepted.keyspaces.values().all(Result::is_ok),
+            );
+            *self.accepted.lock().unwrap_or_else(PoisonError::into_inner) = accepted;
+            told(Some(ends), is_sound);
+            for remark in remarks {
+                warn!("client_tls.keyspace_ca_dir: {remark}");
+            }
+        };
+        take(self.accepted(), &self.first);
         let renew = |content: Result<Content, String>| match content
-            .and_then(|content| accepted(&self.files, self.protocols, &content))
+            .and_then(|content| Ok((accepted(&self.files, self.protocols, &content)?, content)))
         {
-            Ok((accepted, ends)) => {
-                told(Some(ends));
-                *self.accepted.lock().unwrap_or_else(PoisonError::into_inner) = accepted;
-                info!(port, "the certificate was renewed: new connections use the new one");
+            Ok((accepted, content)) => {
+                take(Arc::new(accepted), &content);
+                info!(
+                    port,
+                    "the certificate was renewed, or its authorities have changed: new connections use the new files"
+                );
             }
             Err(reason) => {
-                told(None);
+                told(None, false);
                 warn!(port, %reason, "the certificate's files have changed and cannot be used: the old certificate stays in use");
             }
         };
-        renewed::follow(Ok(Content::clone(&self.first)), || self.read(), renew, stop).await;
+        renewed::follow(
+            Ok(Content::clone(&self.first)),
+            || self.read(names.clone()),
+            renew,
+            stop,
+        )
+        .await;
     }
 
-    async fn read(&self) -> Result<Content, String> {
-        let files = self.files.clone();
-        let read = tokio::task::spawn_blocking(move || files.read()).await;
+    async fn read(&self, names: Arc<dyn Names>) -> Result<Content, String> {
+        let (files, tenants) = (self.files.clone(), self.tenants.clone());
+        let read = tokio::task::spawn_blocking(move || files.read(tenants.as_deref(), Some(&*names))).await;
         read.map_err(|panic| panic.to_string())?
     }
 
-    /// Does the TLS handshake with a client.
-    pub(super) async fn accept(&self, stream: TcpStream) -> io::Result<TlsStream<TcpStream>> {
+    fn accepted(&self) -> Arc<Accepted> {
         // The value is replaced as a whole, so it stays valid after a panic.
-        let accepted = self.accepted.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        if accepted.keyspaces.is_empty() {
-            return TlsAcceptor::from(accepted.usual.clone()).accept(stream).await;
-        }
+        self.accepted.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// Does the TLS handshake with a client.
+    pub(super) async fn accept(&self, stream: TcpStream) -> io::Result<(TlsStream<TcpStream>, Handshake)> {
         let greeted = LazyConfigAcceptor::new(Acceptor::default(), stream).await?;
+        let called = greeted.client_hello().server_name().map(str::to_owned);
         let keyspace = match &self.meaning {
             Meaning::Keyspace(name) => Some(name.clone()),
-            Meaning::Domain(domain) => {
-                let hello = greeted.client_hello();
-                hello
-                    .server_name()
-                    .zip(domain.as_ref())
-                    .and_then(|(host, domain)| label(host, domain))
-            }
+            Meaning::Domain(domain) => called
+                .as_ref()
+                .zip(domain.as_ref())
+                .and_then(|(host, domain)| label(host, domain)),
         };
-        let own = keyspace.and_then(|name| accepted.keyspaces.get(&name));
-        let config = own.map_or(Ok(&accepted.usual), Result::as_ref);
+        let accepted = self.accepted();
+        let tenant = keyspace.filter(|name| accepted.keyspaces.contains_key(name));
+        let config = tenant
+            .as_ref()
+            .map_or(Ok(&accepted.usual), |name| accepted.keyspaces[name].as_ref());
         let config = config.map_err(|reason| io::Error::other(reason.clone()))?;
-        greeted.into_stream(config.clone()).await
+        let handshake = Handshake {
+            called,
+            tenant,
+            certified: accepted.certified.clone(),
+        };
+        Ok((greeted.into_stream(config.clone()).await?, handshake))
     }
 }
 
-/// The TLS configurations with these files, and the expiry of the certificate.
-fn accepted(files: &Files, protocols: Protocols, content: &Content) -> Result<(Arc<Accepted>, i64), String> {
+/// The TLS configurations with these files.
+fn accepted(files: &Files, protocols: Protocols, content: &Content) -> Result<Accepted, String> {
     let of = |path: &Path| {
         let path = path.display().to_string();
         move |reason: String| format!("{path}: {reason}")
@@ -248,15 +295,31 @@ fn accepted(files: &Files, protocols: Protocols, content: &Content) -> Result<(A
         }
         None => configure(None)?,
     };
-    let keyspaces = content.keyspaces.iter().map(|(name, authorities)| {
-        let config = judge(authorities, true).and_then(|verifier| configure(Some(verifier)));
+    let keyspaces = content.keyspaces.authorities.iter().map(|(name, authorities)| {
+        let verifier = authorities.clone().and_then(|authorities| judge(&authorities, true));
+        let config = verifier.and_then(|verifier| configure(Some(verifier)));
         let config = config.inspect_err(|reason| {
-            warn!(keyspace = %name, %reason, "the authority of a keyspace cannot be used: its clients are turned away");
+            error!(keyspace = %name, %reason, "the authority of a keyspace cannot be used: its clients are turned away");
         });
         (name.clone(), config)
     });
-    let keyspaces = keyspaces.collect();
-    Ok((Arc::new(Accepted { usual, keyspaces }), ends))
+    Ok(Accepted {
+        usual,
+        keyspaces: keyspaces.collect(),
+        certified: host_names(&chain[0]).unwrap_or_default().into(),
+        ends,
+    })
+}
+
+/// The host names in a certificate, in lower case.
+fn host_names(certificate: &CertificateDer<'_>) -> Option<Vec<String>> {
+    let (_, certificate) = X509Certificate::from_der(certificate).ok()?;
+    let names = &certificate.subject_alternative_name().ok()??.value.general_names;
+    let hosts = names.iter().filter_map(|name| match name {
+        GeneralName::DNSName(host) => Some(host.to_ascii_lowercase()),
+        _ => None,
+    });
+    Some(hosts.collect())
 }
 
 fn configuration(
@@ -316,7 +379,9 @@ pub(super) fn explain(error: &io::Error) -> (Why, String) {
             CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => {
                 of_client("its certificate is not valid yet: is a clock wrong?")
             }
-            CertificateError::Revoked => of_client("its certificate was revoked (client_crl_file)"),
+            CertificateError::Revoked => {
+                of_client("its certificate was revoked, or that of its authority (client_crl_file)")
+            }
             CertificateError::UnknownIssuer => {
                 of_client("its certificate is of an authority that this port does not know (trusted_ca_file)")
             }

@@ -1,0 +1,247 @@
+use rcgen::{
+    BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, date_time_ymd,
+};
+use rustls::sign::{CertifiedKey, Signer, SigningKey, SingleCertAndKey};
+use rustls::{
+    ClientConfig, ClientConnection, ProtocolVersion, RootCertStore, ServerConfig, ServerConnection, SignatureAlgorithm,
+};
+use rustls_pki_types::{PrivateKeyDer, ServerName};
+
+use super::*;
+
+const OLD: &[u8] = include_bytes!("../old_client.pem");
+
+const OLD_RSA: &[u8] = include_bytes!("../old_rsa_client.pem");
+
+fn certificates(file: &[u8]) -> [CertificateDer<'static>; 2] {
+    let found = pem::certificates("certificate", file).expect("certificates");
+    found.try_into().expect("an authority and a client")
+}
+
+/// A key with only one signature scheme, like those of old smart cards.
+#[derive(Debug)]
+struct Stubborn(Arc<dyn SigningKey>, SignatureScheme);
+
+impl SigningKey for Stubborn {
+    fn choose_scheme(&self, offered: &[SignatureScheme]) -> Option<Box<dyn Signer>> {
+        let offered = offered.contains(&self.1).then_some(self.1);
+        self.0.choose_scheme(offered.as_slice())
+    }
+
+    fn algorithm(&self) -> SignatureAlgorithm {
+        self.0.algorithm()
+    }
+}
+
+/// A client with the certificate of a file, a key that may belong to another one, and a signature scheme.
+fn client(file: &[u8], key: &[u8], scheme: Option<SignatureScheme>) -> CertifiedKey {
+    let key = pem::private_key(key).expect("the client's key");
+    let key = provider().key_provider.load_private_key(key).expect("a key");
+    let key: Arc<dyn SigningKey> = match scheme {
+        Some(scheme) => Arc::new(Stubborn(key, scheme)),
+        None => key,
+    };
+    CertifiedKey::new(certificates(file)[1..].to_vec(), key)
+}
+
+fn meet(accepted: Arc<dyn ClientCertVerifier>, newest: bool) -> Result<ProtocolVersion, Error> {
+    meet_as(client(OLD, OLD, None), accepted, newest)
+}
+
+/// Connects a client to a port that accepts these clients, with TLS 1.3 or 1.2.
+fn meet_as(shown: CertifiedKey, accepted: Arc<dyn ClientCertVerifier>, newest: bool) -> Result<ProtocolVersion, Error> {
+    let versions = [if newest {
+        &rustls::version::TLS13
+    } else {
+        &rustls::version::TLS12
+    }];
+    let own = rcgen::generate_simple_self_signed(["localhost".to_owned()]).expect("a certificate");
+    let key = PrivateKeyDer::try_from(own.signing_key.serialize_der()).expect("a key");
+    let server = ServerConfig::builder_with_provider(provider())
+        .with_protocol_versions(&versions)?
+        .with_client_cert_verifier(accepted)
+        .with_single_cert(vec![own.cert.der().clone()], key)?;
+    let mut roots = RootCertStore::empty();
+    roots.add(own.cert.der().clone())?;
+    let client = ClientConfig::builder_with_provider(provider())
+        .with_protocol_versions(&versions)?
+        .with_root_certificates(roots)
+        .with_client_cert_resolver(Arc::new(SingleCertAndKey::from(shown)));
+    let name = ServerName::try_from("localhost").expect("a name");
+    let mut client = ClientConnection::new(Arc::new(client), name)?;
+    let mut server = ServerConnection::new(Arc::new(server))?;
+    while client.is_handshaking() || server.is_handshaking() {
+        let mut sent = Vec::new();
+        client.write_tls(&mut sent).expect("memory");
+        server.read_tls(&mut sent.as_slice()).expect("memory");
+        server.process_new_packets()?;
+        let mut sent = Vec::new();
+        server.write_tls(&mut sent).expect("memory");
+        client.read_tls(&mut sent.as_slice()).expect("memory");
+        client.process_new_packets()?;
+    }
+    Ok(server.protocol_version().expect("they have met"))
+}
+
+#[test]
+fn a_certificate_of_version_1_is_accepted_if_an_authority_has_signed_it() {
+    let [authority, client] = certificates(OLD);
+    for newest in [true, false] {
+        let accepted = verifier(vec![authority.clone()], true, Revoked::new()).expect("an authority");
+        let met = meet(accepted, newest).expect("they meet");
+        assert_eq!(met == ProtocolVersion::TLSv1_3, newest);
+    }
+    let mut params = CertificateParams::default();
+    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    params.distinguished_name.push(DnType::CommonName, "authority");
+    let key = KeyPair::generate().expect("a key");
+    let namesake = params.self_signed(&key).expect("an authority").der().clone();
+    let stranger = verifier(vec![namesake], true, Revoked::new()).expect("an authority");
+    assert_eq!(
+        meet(stranger, true),
+        Err(Error::InvalidCertificate(CertificateError::UnknownIssuer))
+    );
+    // The connection has ended by then.
+    let accepted = verifier(vec![authority], true, Revoked::new()).expect("an authority");
+    let late = UnixTime::since_unix_epoch(std::time::Duration::from_secs(5_000_000_000));
+    let judged = accepted.verify_client_cert(&client, &[], late);
+    assert_eq!(
+        judged.expect_err("expired"),
+        Error::InvalidCertificate(CertificateError::Expired)
+    );
+}
+
+#[test]
+fn a_client_of_version_1_may_sign_in_every_way_that_tls_1_2_has() {
+    let [authority, _] = certificates(OLD_RSA);
+    let accepted = |authority| verifier(vec![authority], true, Revoked::new()).expect("an authority");
+    for scheme in [
+        SignatureScheme::RSA_PKCS1_SHA256,
+        SignatureScheme::RSA_PKCS1_SHA512,
+        SignatureScheme::RSA_PSS_SHA256,
+    ] {
+        let met = meet_as(
+            client(OLD_RSA, OLD_RSA, Some(scheme)),
+            accepted(authority.clone()),
+            false,
+        );
+        assert_eq!(met, Ok(ProtocolVersion::TLSv1_2), "{scheme:?}");
+    }
+    let met = meet_as(client(OLD_RSA, OLD_RSA, None), accepted(authority.clone()), true);
+    assert_eq!(met, Ok(ProtocolVersion::TLSv1_3));
+    // A client with the certificate but without its key.
+    let thief = client(OLD_RSA, OLD, None);
+    let met = meet_as(thief, accepted(authority), false);
+    assert_eq!(met, Err(CertificateError::BadSignature.into()));
+}
+
+#[test]
+fn a_certificate_on_a_list_is_refused() {
+    let listed = revoked(OLD).expect("a list");
+    assert_eq!(listed.len(), 1);
+    let accepted = verifier(certificates(OLD)[..1].to_vec(), true, listed).expect("an authority");
+    assert_eq!(
+        meet(accepted, true),
+        Err(Error::InvalidCertificate(CertificateError::Revoked))
+    );
+    let list = CertificateRevocationListDer::from_pem_slice(OLD).expect("a list");
+    assert_eq!(revoked(&list).map(|listed| listed.len()), Ok(1), "in DER as well");
+    assert!(revoked(b"nonsense").is_err_and(|reason| reason.contains("no revocation list")));
+}
+
+/// A certificate with its key.
+struct Holder {
+    certificate: CertificateDer<'static>,
+    issuer: Issuer<'static, KeyPair>,
+}
+
+const CA: IsCa = IsCa::Ca(BasicConstraints::Unconstrained);
+
+impl Holder {
+    /// One that `above` has signed, or it itself.
+    fn new(name: &str, is_ca: IsCa, above: Option<&Holder>) -> Holder {
+        Holder::with(name, above, |params| params.is_ca = is_ca)
+    }
+
+    fn with(name: &str, above: Option<&Holder>, change: impl FnOnce(&mut CertificateParams)) -> Holder {
+        let (mut params, key) = (CertificateParams::default(), KeyPair::generate().expect("a key"));
+        params.distinguished_name.push(DnType::CommonName, name);
+        change(&mut params);
+        let signed = match above {
+            Some(above) => params.signed_by(&key, &above.issuer),
+            None => params.self_signed(&key),
+        };
+        Holder {
+            certificate: signed.expect("a certificate").der().clone(),
+            issuer: Issuer::new(params, key),
+        }
+    }
+}
+
+/// The handshake of a client with this chain, at a port that trusts and revokes those certificates.
+fn judged(chain: &[&Holder], trusted: &[&Holder], revoked: &[&Holder]) -> Result<(), Error> {
+    let all = |holders: &[&Holder]| holders.iter().map(|one| one.certificate.clone()).collect::<Vec<_>>();
+    let revoked = revoked.iter().map(|one| {
+        let one = parsed(&one.certificate).expect("a certificate");
+        (one.issuer().as_raw().to_vec(), one.raw_serial().to_vec())
+    });
+    let accepted = verifier(all(trusted), true, revoked.collect()).expect("authorities");
+    let key = PrivateKeyDer::try_from(chain[0].issuer.key().serialize_der()).expect("a key");
+    let key = provider().key_provider.load_private_key(key).expect("a key");
+    let [new, old] = [true, false]
+        .map(|newest| meet_as(CertifiedKey::new(all(chain), key.clone()), accepted.clone(), newest).map(drop));
+    assert_eq!(new, old, "TLS 1.3 and 1.2 agree");
+    new
+}
+
+#[test]
+fn a_certificate_that_is_listed_as_trusted_is_its_own_authority() {
+    let unknown = Err(CertificateError::UnknownIssuer.into());
+    for kind in [CA, IsCa::NoCa, IsCa::ExplicitNoCa] {
+        let (own, namesake) = (Holder::new("ann", kind, None), Holder::new("ann", kind, None));
+        assert_eq!(judged(&[&own], &[&namesake, &own], &[]), Ok(()), "{kind:?}");
+        assert!(judged(&[&namesake], &[&own], &[]).is_err(), "{kind:?}");
+        assert_eq!(judged(&[&own], &[&own], &[&own]), Err(CertificateError::Revoked.into()));
+        let made = Holder::new("root", IsCa::NoCa, Some(&own));
+        assert_eq!(
+            judged(&[&made], &[&own], &[]),
+            if kind == CA { Ok(()) } else { unknown.clone() }
+        );
+    }
+    let pinned = Holder::new("bob", IsCa::NoCa, Some(&Holder::new("elsewhere", CA, None)));
+    assert_eq!(judged(&[&pinned], &[&pinned], &[]), Ok(()));
+    let old = Holder::with("old", None, |params| params.not_after = date_time_ymd(2001, 1, 1));
+    assert_eq!(judged(&[&old], &[&old], &[]), Err(CertificateError::Expired.into()));
+    let server = Holder::with("server", None, |params| {
+        params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth]
+    });
+    assert_eq!(
+        judged(&[&server], &[&server], &[]),
+        Err(CertificateError::InvalidPurpose.into())
+    );
+}
+
+#[test]
+fn a_revoked_authority_revokes_all_below_it_whoever_has_its_certificate() {
+    let root = Holder::new("root", CA, None);
+    let (upper, beside) = (
+        Holder::new("upper", CA, Some(&root)),
+        Holder::new("beside", CA, Some(&root)),
+    );
+    let lower = Holder::new("lower", CA, Some(&upper));
+    let client = Holder::new("client", IsCa::NoCa, Some(&lower));
+    for (chain, trusted) in [
+        (&[&client, &lower, &upper][..], &[&root][..]),
+        (&[&client, &lower], &[&root, &upper]),
+        (&[&client], &[&lower, &upper, &root]),
+        (&[&client], &[&client, &lower, &upper]),
+    ] {
+        assert_eq!(judged(chain, trusted, &[&beside]), Ok(()));
+        for revoked in [&client, &lower, &upper] {
+            assert_eq!(
+                judged(chain, trusted, &[revoked]),
+                Err(CertificateError::Revoked.into())
+            );
+        }
+    }
+}
