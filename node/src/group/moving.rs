@@ -19,7 +19,7 @@ use crate::status::{MemberStatus, NodeStatus, Role};
 /// How often it looks.
 const ROUND: Duration = Duration::from_secs(1);
 
-/// Tells the core when the log moves. A leader elsewhere then hands over at once. Ends with the core.
+/// Tells the core when the log or this node moves. A leader elsewhere then hands over at once. Ends with the core.
 pub(super) async fn run(
     settings: Arc<Settings>,
     reader: Reader<RocksTables>,
@@ -27,25 +27,32 @@ pub(super) async fn run(
     core: mpsc::Sender<Input>,
 ) {
     let mut home = settings.home(&reader.keyspaces().home).to_owned();
+    let mut reluctance = settings.reluctance_at(&home);
     let mut rounds = interval(ROUND);
     rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         rounds.tick().await;
-        let known = reader.keyspaces();
-        let now = settings.home(&known.home);
-        if now == home {
-            if is_homeless(&requests.status(), &home) {
-                settle_here(&settings, &reader, &requests).await;
+        let (known, status) = (reader.keyspaces(), requests.status());
+        let (now, region) = (settings.home(&known.home), region_of(&status));
+        let wanted = settings.reluctance_in(region, now);
+        if wanted != reluctance {
+            reluctance = wanted;
+            if core.send(Input::Reluctance(reluctance)).await.is_err() {
+                return;
             }
-            continue;
         }
-        now.clone_into(&mut home);
-        let reluctance = settings.reluctance_at(&home);
-        if core.send(Input::Reluctance(reluctance)).await.is_err() {
-            return;
+        if now != home {
+            now.clone_into(&mut home);
+            hand_over(&requests, &home).await;
+        } else if is_homeless(&status, &home) {
+            settle_here(&settings, &reader, &requests).await;
         }
-        hand_over(&requests, &home).await;
     }
+}
+
+/// The region of this node, which an operator may have changed since its start.
+fn region_of(status: &NodeStatus) -> &str {
+    status.member(status.node).map_or(&status.region, |me| &me.region)
 }
 
 /// Whether this node leads a log whose home has no member any more.
@@ -67,9 +74,10 @@ async fn settle_here(settings: &Settings, reader: &Reader<RocksTables>, requests
     if !is_current || !is_homeless(&status, left) {
         return;
     }
-    let here = status.member(status.node).filter(|_| settings.keyspace.is_some());
-    let region = here.map(|here| here.region.clone()).unwrap_or_default();
-    let change = Command::Keyspace(KeyspaceChange::Home { region: region.clone() });
+    let region = settings.keyspace.as_ref().map_or("", |_| region_of(&status));
+    let change = Command::Keyspace(KeyspaceChange::Home {
+        region: region.to_owned(),
+    });
     if requests.propose(change.encode(), patience).await.is_ok() {
         warn!(
             left,
@@ -82,7 +90,7 @@ async fn settle_here(settings: &Settings, reader: &Reader<RocksTables>, requests
 /// Has the nearest voter there lead, if this node does and is elsewhere.
 async fn hand_over(requests: &Requests, home: &str) {
     let status = requests.status();
-    if status.role != Role::Leader || status.region == home {
+    if status.role != Role::Leader || region_of(&status) == home {
         return;
     }
     let able = |member: &&MemberStatus| member.region == home && member.voter && member.connected;

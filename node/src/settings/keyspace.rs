@@ -27,6 +27,8 @@ const AWAY: u32 = 4;
 /// What a further keyspace has of its own, besides its folder and its members.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Own {
+    /// Its name.
+    pub name: String,
     /// Names its log on the wire.
     pub log: ClusterId,
     /// Where it was at home when this node became a member.
@@ -222,6 +224,7 @@ impl Settings {
             ineffective: None,
             invitation: None,
             keyspace: Some(Own {
+                name: record.name.clone(),
                 log: ClusterId(log),
                 home: record.home.clone(),
             }),
@@ -236,6 +239,14 @@ impl Settings {
         if moved.is_empty() { first } else { moved }
     }
 
+    /// The URL of a further keyspace at this node, if it has a host name.
+    #[must_use]
+    pub fn keyspace_url(&self) -> Option<String> {
+        let (name, domain) = (&self.keyspace.as_ref()?.name, self.domain.as_ref()?);
+        let scheme = if self.client_tls.is_some() { "https" } else { "http" };
+        Some(format!("{scheme}://{name}.{domain}:{}", self.listen.clients.port()))
+    }
+
     /// Whether this node is the first to lead a new keyspace: of the members that may lead at home, the one with the lowest number.
     #[must_use]
     pub fn founds(&self, home: &str) -> bool {
@@ -248,9 +259,15 @@ impl Settings {
     /// settings say of logs that are at home nowhere.
     #[must_use]
     pub fn reluctance_at(&self, home: &str) -> u32 {
+        self.reluctance_in(self.member().map_or("", |member| &member.region), home)
+    }
+
+    /// The same for this node in `region`, which may be another than when it became a member.
+    #[must_use]
+    pub fn reluctance_in(&self, region: &str, home: &str) -> u32 {
         if home.is_empty() {
             self.reluctance
-        } else if self.member().is_some_and(|member| member.region == home) {
+        } else if region == home {
             0
         } else {
             AWAY + self.reluctance
