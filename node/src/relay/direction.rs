@@ -45,7 +45,9 @@ pub(super) struct Direction {
 #[derive(Debug, Default)]
 struct Way {
     line: Line,
-    /// Delivery time of the latest datagram: none overtakes it, even if the delay shrinks.
+    /// Each datagram takes up to so much longer, at random.
+    jitter: Duration,
+    /// Delivery time of the latest datagram: without jitter none overtakes it, even if the delay shrinks.
     latest: Option<Instant>,
 }
 
@@ -69,6 +71,10 @@ impl Direction {
     pub(super) fn set_delay(&self, delay: Duration) {
         self.delay_nanos
             .store(u64::try_from(delay.as_nanos()).unwrap_or(u64::MAX), Ordering::Relaxed);
+    }
+
+    pub(super) fn set_jitter(&self, jitter: Duration) {
+        self.way().jitter = jitter;
     }
 
     pub(super) fn set_cut(&self, cut: bool) {
@@ -118,7 +124,7 @@ impl Direction {
         let due = sent + Duration::from_nanos(self.delay_nanos.load(Ordering::Relaxed));
         let due = way.latest.map_or(due, |latest| latest.max(due));
         way.latest = Some(due);
-        Some(due)
+        Some(due + way.jitter.mul_f64(self.draw() as f64 / 2f64.powi(32)))
     }
 
     fn way(&self) -> MutexGuard<'_, Way> {
@@ -156,6 +162,17 @@ mod tests {
         assert_eq!(direction.admit(now, 10), Some(first));
         let later = now + Duration::from_millis(60);
         assert_eq!(direction.admit(later, 10), Some(later + Duration::from_millis(10)));
+    }
+
+    #[test]
+    fn with_jitter_datagrams_overtake_each_other() {
+        let (direction, now, jitter) = (Direction::new(100), Instant::now(), Duration::from_millis(2));
+        direction.set_jitter(jitter);
+        let due: Vec<_> = (0..100).filter_map(|_| direction.admit(now, 1)).collect();
+        assert!(
+            !due.is_sorted() && due.iter().all(|due| *due <= now + jitter),
+            "{due:?}"
+        );
     }
 
     #[test]

@@ -23,9 +23,9 @@
 //! full are dropped. The delay starts when a datagram has left the port, and losses happen after it, so a lost datagram has used
 //! bandwidth. Each direction has its own port, so nodes of one region do not share bandwidth.
 //!
-//! ## What is not here
+//! ## Order
 //!
-//! No jitter and no reordering: datagrams of one direction leave in the order of arrival, because QUIC would treat reordering as loss.
+//! Datagrams of one direction leave in the order of arrival, unless it has [jitter](Relay::set_jitter).
 
 mod columns;
 mod direction;
@@ -132,6 +132,11 @@ impl Relay {
     /// Changes the delay from `from` to `to`; datagrams still never overtake each other.
     pub fn set_delay(&self, from: NodeId, to: NodeId, delay: Duration) {
         self.direction(from, to).set_delay(delay);
+    }
+
+    /// Delays each datagram from `from` to `to` by up to `jitter` more, at random, so that neighbours change places.
+    pub fn set_jitter(&self, from: NodeId, to: NodeId, jitter: Duration) {
+        self.direction(from, to).set_jitter(jitter);
     }
 
     /// Limits the bandwidth from `from` to `to`; `None`, as at the start: only by the maximum in transit.

@@ -40,6 +40,12 @@ const MTU_UPPER_BOUND: u16 = 6000;
 /// peer that starts while it is being dialled is reached within a second.
 const INITIAL_RTT: Duration = Duration::from_millis(100);
 
+/// Packets may overtake each other, so loss is told by time, as TCP's RACK does (RFC 8985): a packet is lost if a later one has arrived,
+/// and it is not acknowledged after this multiple of the round trip. QUIC's default is 9/8, or three later packets.
+const LOST_AFTER: f32 = 1.25;
+/// It is also lost if one that is so many packets later has arrived: the receiver drops it then, because it could be a duplicate.
+const OVERTAKEN_BY: u32 = 129;
+
 /// Close codes, so that the other side can name the reason.
 pub(super) const CLOSE_SHUTDOWN: VarInt = VarInt::from_u32(0);
 /// The peer was refused; the reason text says why.
@@ -110,11 +116,15 @@ fn transport_config(settings: &TransportSettings) -> quinn::TransportConfig {
     mtu.upper_bound(MTU_UPPER_BOUND);
     let mut acks = AckFrequencyConfig::default();
     acks.ack_eliciting_threshold(VarInt::from_u32(UNACKNOWLEDGED));
+    // Only with 1 is a late packet acknowledged at once. Otherwise its acknowledgement may wait until it counts as lost.
+    acks.reordering_threshold(VarInt::from_u32(1));
 
     let mut config = quinn::TransportConfig::default();
     config
         .max_idle_timeout(Some(idle))
         .initial_rtt(INITIAL_RTT)
+        .time_threshold(LOST_AFTER)
+        .packet_threshold(OVERTAKEN_BY)
         .max_concurrent_bidi_streams(VarInt::from_u32(0))
         // One for each class and one for the welcome.
         .max_concurrent_uni_streams(VarInt::from_u32(4))

@@ -6,7 +6,7 @@ use std::time::Duration;
 use quorum::NodeId;
 
 use crate::support::writer::assert_all_there;
-use crate::support::{Cluster, put};
+use crate::support::{Cluster, Member, put};
 
 const ROUND_TRIP: Duration = Duration::from_millis(70);
 const LOSS: f64 = 0.01;
@@ -57,4 +57,45 @@ async fn every_write_is_answered_and_kept_although_links_lose_packets() {
     let lost: u64 = pairs().map(|(from, to)| relay.traffic(from, to).lost).sum();
     assert!(lost > 0, "no packet was lost, so this has shown nothing");
     println!("{} writes over links that lost {lost} packets", acknowledged.len());
+}
+
+/// The sum of a counter over a node's peers.
+async fn counted(member: &Member, name: &str) -> u64 {
+    let page = member.get("/metrics").await.expect("a page");
+    let series = page.lines().filter(|line| line.starts_with(name));
+    let values = series.map(|line| line.rsplit(' ').next().and_then(|value| value.parse::<u64>().ok()));
+    values.sum::<Option<u64>>().expect("numbers")
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn packets_that_overtake_each_other_do_not_count_as_lost() {
+    let mut cluster = Cluster::prepare_with(2, "majority", &[], "[timing]\nrequest_timeout = \"60s\"");
+    // A long way, so that a busy machine does not add much to it.
+    let relay = cluster.spread(&[], |_, _| 2 * ROUND_TRIP);
+    relay.set_jitter(NodeId(1), NodeId(2), ROUND_TRIP / 10);
+    relay.set_jitter(NodeId(2), NodeId(1), ROUND_TRIP / 10);
+    cluster.members.iter_mut().for_each(|member| member.start(true));
+    let leader = &cluster.members[cluster.leader().await];
+    let client = leader.client().await.expect("it answers");
+    let writer = async |number: u64| {
+        let mut state = number;
+        let mut noise = || {
+            state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+            (state >> 56) as u8
+        };
+        for _ in 0..2 * WRITES {
+            let mut request = put(&number.to_string(), "");
+            request.value = (0..16 * VALUE).map(|_| noise()).collect();
+            // A very busy machine may refuse some.
+            if let Err(status) = client.clone().put(request).await {
+                assert_eq!(status.code(), tonic::Code::ResourceExhausted, "{status}");
+            }
+        }
+    };
+    futures_util::future::join_all((0..20).map(writer)).await;
+    let lost = counted(leader, "synod_peer_lost_packets_total").await;
+    let sent = relay.traffic(NodeId(leader.node), NodeId(3 - leader.node)).forwarded;
+    println!("{lost} of {sent} packets counted as lost");
+    // With QUIC's own rule it is every second one, and the control yields at every eighth.
+    assert!(sent > 500 && lost * 20 < sent, "{lost} of {sent}");
 }
