@@ -14,6 +14,10 @@ use x509_parser::prelude::FromDer;
 
 /// The cryptography provider for TLS.
 pub(crate) fn provider() -> Arc<CryptoProvider> {
+    #[expect(
+        deprecated,
+        reason = "ring has no post-quantum key exchange; the provider that has one is a large library in C"
+    )]
     Arc::new(rustls::crypto::ring::default_provider())
 }
 

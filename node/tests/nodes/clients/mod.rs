@@ -3,6 +3,7 @@
 mod authority;
 mod json;
 mod metrics;
+mod proxies;
 mod socket;
 mod tls;
 mod users;

@@ -117,6 +117,7 @@ fn bare_quic(office: &Office) -> quinn::ClientConfig {
     roots
         .add(CertificateDer::from_pem_file(office.ca()).expect("loads"))
         .expect("good");
+    #[expect(deprecated, reason = "the node uses ring, too")]
     let mut tls = rustls::ClientConfig::builder_with_provider(rustls::crypto::ring::default_provider().into())
         .with_protocol_versions(&[&rustls::version::TLS13])
         .expect("TLS 1.3 exists")
