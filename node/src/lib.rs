@@ -11,6 +11,10 @@
 //! | messages between nodes | [`transport`] |
 //! | operators | [`http`], [`cli`] |
 
+// First, because its macros take the place of `println!` and its kin in all later modules.
+#[macro_use]
+mod output;
+
 mod allowance;
 pub mod api;
 pub mod archive;

@@ -1,14 +1,30 @@
 //! Parsing of the command line, with clear errors.
 
 use std::error::Error as _;
+use std::io;
 use std::num::{IntErrorKind, ParseFloatError, ParseIntError};
+use std::process::ExitCode;
 
 use clap::error::{ContextKind, ErrorKind};
 use clap::{Error, Parser};
 
-/// Reads the arguments of this process, or ends it as clap does: with code 2, or 0 after help.
-pub(super) fn parse<L: Parser>() -> L {
-    L::try_parse().unwrap_or_else(|error| worded(error, &mut L::command()).exit())
+/// Reads the arguments of this process. Otherwise prints why not and returns the exit code: 2, or 0 after help.
+pub(super) fn parse<L: Parser>() -> Result<L, ExitCode> {
+    L::try_parse().map_err(|error| {
+        let error = worded(error, &mut L::command());
+        let printed = error.print();
+        if error.use_stderr() {
+            return ExitCode::from(2);
+        }
+        // A reader such as `head` may have enough of the help early.
+        if !printed
+            .as_ref()
+            .is_err_and(|error| error.kind() == io::ErrorKind::BrokenPipe)
+        {
+            crate::output::note(printed);
+        }
+        ExitCode::SUCCESS
+    })
 }
 
 /// Replaces Rust's text for an invalid number.

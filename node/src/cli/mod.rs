@@ -78,7 +78,10 @@ enum Command {
 /// Runs the command that the arguments of this process name.
 #[must_use]
 pub fn run() -> ExitCode {
-    let command = complaint::parse::<Line>().command;
+    crate::output::end(complaint::parse::<Line>().map_or_else(|code| code, |line| execute(line.command)))
+}
+
+fn execute(command: Command) -> ExitCode {
     if command.only_talks() {
         // The reader may close the pipe early, like `head`. Then the command ends, as other tools do.
         sigpipe::reset();

@@ -204,7 +204,7 @@ fn packets_lost_by_chance_cost_little() {
         let link = link(mbit, ms, 1.0, loss);
         let flow = &run(&link, vec![ours(start)], start, 20)[0];
         let (used, lost) = shares(&link, flow, 20);
-        println!(
+        std::println!(
             "{mbit} Mbit/s, {ms} ms, {loss} in 1000: {used:.2} used, {lost:.3} lost, delay {:?}",
             flow.delay()
         );
@@ -222,7 +222,7 @@ fn a_long_buffer_stays_nearly_empty() {
     let link = link(8.0, 70, 20.0, 0);
     let flow = &run(&link, vec![ours(start)], start, 30)[0];
     let (used, _) = shares(&link, flow, 30);
-    println!("long: {used:.2} used, {:?}", flow.delay());
+    std::println!("long: {used:.2} used, {:?}", flow.delay());
     assert!(used > 0.9, "{used:.2} used");
     assert!(
         flow.delay() < link.round_trip * 2,
@@ -237,7 +237,7 @@ fn a_short_buffer_is_not_overrun() {
     let link = link(100.0, 70, 0.1, 0);
     let flow = &run(&link, vec![ours(start)], start, 20)[0];
     let (used, lost) = shares(&link, flow, 20);
-    println!("short: {used:.2} used, {lost:.3} lost");
+    std::println!("short: {used:.2} used, {lost:.3} lost");
     assert!(used > 0.8 && lost < 0.08, "{used:.2} used, {lost:.3} lost");
 }
 
@@ -248,7 +248,7 @@ fn others_beside_it_get_their_part_and_leave_it_some() {
         let link = link(mbit, 70, buffer, 0);
         let flows = run(&link, vec![ours(start), theirs(start)], start, 60);
         let (own, other) = (shares(&link, &flows[0], 60).0, shares(&link, &flows[1], 60).0);
-        println!("{mbit} Mbit/s, buffer {buffer}: {own:.2} beside {other:.2}");
+        std::println!("{mbit} Mbit/s, buffer {buffer}: {own:.2} beside {other:.2}");
         assert!(
             own > 0.2 && other > 0.2,
             "{own:.2} beside {other:.2} at {mbit} Mbit/s with a buffer of {buffer}"
@@ -262,7 +262,7 @@ fn two_of_its_kind_share() {
     let link = link(100.0, 70, 1.0, 5);
     let flows = run(&link, vec![ours(start), ours(start)], start, 60);
     let (one, other) = (shares(&link, &flows[0], 60).0, shares(&link, &flows[1], 60).0);
-    println!("two: {one:.2} and {other:.2}");
+    std::println!("two: {one:.2} and {other:.2}");
     assert!(one > 0.25 && other > 0.25, "{one:.2} beside {other:.2}");
 }
 
@@ -272,7 +272,7 @@ fn a_fast_and_far_link_is_full_within_seconds() {
     let link = link(1000.0, 200, 1.0, 1);
     let flow = &run(&link, vec![ours(start)], start, 3)[0];
     let (used, lost) = shares(&link, flow, 3);
-    println!("fast and far: {used:.2} used, {lost:.3} lost");
+    std::println!("fast and far: {used:.2} used, {lost:.3} lost");
     assert!(used > 0.8, "{used:.2} used");
 }
 
@@ -289,7 +289,7 @@ fn what_waits_for_answers_leaves_as_fast_as_the_link_takes_it() {
         let flow = &carry(&link, vec![flow], start, 20)[0];
         let ideal = all as f64 / (link.round_trip.as_secs_f64() + all as f64 / link.rate);
         let part = flow.delivered as f64 / 20.0 / ideal;
-        println!(
+        std::println!(
             "{mbit} Mbit/s, gulps: {part:.2} of what is possible, {} lost",
             flow.lost / MTU
         );
@@ -326,7 +326,7 @@ fn a_path_that_was_interrupted_carries_as_much_as_before() {
     control.interrupted();
     let flow = &run(&link, vec![Control::Rate(control)], start, 10)[0];
     let (used, _) = shares(&link, flow, 10);
-    println!("interrupted: {used:.2} used");
+    std::println!("interrupted: {used:.2} used");
     assert!(used > 0.8, "{used:.2} used");
 }
 
@@ -338,7 +338,7 @@ fn a_path_that_becomes_longer_carries_as_much_as_before() {
         link.rerouted = Some(Duration::from_millis(ms));
         let flow = &run(&link, vec![ours(start)], start, 60)[0];
         let (used, _) = shares(&link, flow, 60);
-        println!("{mbit} Mbit/s, 70 to {ms} ms: {used:.2} used");
+        std::println!("{mbit} Mbit/s, 70 to {ms} ms: {used:.2} used");
         assert!(used > 0.7, "{used:.2} used of {mbit} Mbit/s after 70 ms became {ms}");
     }
     // Data for a tenth of the link, which are sent in one go for each round trip.

@@ -1,0 +1,67 @@
+//! Output that cannot be written: to a full disk, or to a pipe without a reader.
+
+use std::fs::File;
+use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
+
+use crate::support::{Cluster, PATIENCE, put};
+
+fn full() -> Stdio {
+    File::create("/dev/full").expect("Linux has it").into()
+}
+
+fn closed() -> Stdio {
+    std::io::pipe().expect("a pipe").1.into()
+}
+
+fn synod() -> Command {
+    Command::new(env!("CARGO_BIN_EXE_synod"))
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_serves_without_its_log_and_a_command_fails_without_its_result() {
+    let cluster = Cluster::prepare(1, "majority");
+    let member = &cluster.members[0];
+    let command = |line: &str| {
+        let mut command = synod();
+        command.args(line.split(' ')).current_dir(cluster.folder.path());
+        command.env("SYNOD_ENDPOINTS", format!("127.0.0.1:{}", member.http));
+        command
+    };
+    for (log, more) in [(full(), " --bootstrap"), (closed(), "")] {
+        let mut node = command(&format!("start --settings n1.toml --exit-with-stdin{more}"));
+        let mut node = node.stdin(Stdio::piped()).stderr(log).spawn().expect("it starts");
+        let begin = Instant::now();
+        while !member.status().await.is_some_and(|status| status.is_led()) {
+            let ended = node.try_wait().expect("a child");
+            assert!(ended.is_none() && begin.elapsed() < PATIENCE, "{ended:?}");
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+        let mut client = member.client().await.expect("it listens");
+        client.put(put("k", "v")).await.expect("written");
+        for line in [
+            "status",
+            "member list -o json",
+            "keyspace list",
+            "quorum show",
+            "--help",
+        ] {
+            let output = command(line).stdout(full()).output().expect("it runs");
+            let said = String::from_utf8_lossy(&output.stderr);
+            assert_eq!(output.status.code(), Some(1), "{line}: {said}");
+            assert!(said.contains("its result could not be written"), "{line}: {said}");
+        }
+        drop(node.stdin.take());
+        assert!(node.wait().expect("it ends").success());
+    }
+    for (line, code) in [
+        ("start --settings nowhere.toml", 2),
+        ("snapshot status nowhere", 1),
+        ("nothing", 2),
+    ] {
+        for place in [full, closed] {
+            let ended = command(line).stdout(place()).stderr(place()).status();
+            assert_eq!(ended.expect("it runs").code(), Some(code), "{line}");
+        }
+    }
+}
