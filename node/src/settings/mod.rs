@@ -35,6 +35,7 @@ mod keys;
 pub mod keyspace;
 mod layers;
 mod limits;
+mod log_level;
 mod remarks;
 pub mod restored;
 pub mod spelling;
@@ -219,6 +220,7 @@ impl Settings {
     fn read(keys: &mut Keys) -> Option<Settings> {
         // Every `take` runs, even after faults, so that all faults are found.
         let data_dir = keys.path("data_dir");
+        keys.know_copies();
         let invited = join::read(keys, data_dir.as_deref());
         let (join, invitation) = match invited.clone().flatten() {
             Some(join::Invitation { joining, given }) => (Some(joining), given),
@@ -232,7 +234,6 @@ impl Settings {
         let cors = keys.or("listen.cors", Origins::none(), Origins::parse);
         let domain = keys.or("listen.domain", None, keyspace::domain);
         let keyspace_ports = keys.or("listen.keyspaces", Vec::new(), keyspace::ports);
-        keys.know_copies();
         let operator_token = read_operator_token(keys);
         let certificates = Certificates::read(keys);
         let served = tls::read(keys);
@@ -462,12 +463,7 @@ impl Log {
             "json" => Ok(LogFormat::Json),
             _ => Err("is neither \"text\" nor \"json\"".to_owned()),
         });
-        let level = keys.or("log.level", "info".to_owned(), |text| {
-            let filter: Result<tracing_subscriber::EnvFilter, _> = text.parse();
-            filter
-                .map(|_| text.to_owned())
-                .map_err(|error| format!("is not a log filter: {error}"))
-        });
+        let level = keys.or("log.level", log_level::USUAL.to_owned(), log_level::parse);
         Some(Log {
             format: format?,
             level: level?,
