@@ -3,7 +3,7 @@
 //! * `/livez`: the driver runs. It never depends on peers, because a restart does not repair a network.
 //! * `/readyz`: this node has read its disk and is nearly up to date. The port for clients adds etcd's checks, which need a quorum.
 //!
-//! As in etcd, `?verbose` lists every check, `?exclude=NAME` skips one, and `/readyz/NAME` runs only one.
+//! As in etcd, `?verbose` lists every check, `?exclude=NAME` skips one, and `/livez/NAME` or `/readyz/NAME` runs only one.
 
 use std::time::Duration;
 
@@ -35,6 +35,11 @@ impl Asked {
     pub(crate) fn new(only: Only, Query(query): UrlQuery) -> Asked {
         let only = only.map(|Path(name)| name);
         Asked { only, query }
+    }
+
+    /// Whether the path names a check.
+    pub(crate) fn is_single(&self) -> bool {
+        self.only.is_some()
     }
 
     /// Whether this check is selected.

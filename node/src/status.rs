@@ -312,6 +312,12 @@ impl NodeStatus {
         self.known_chosen.max(self.chosen).saturating_sub(self.applied)
     }
 
+    /// Whether there is a leader that hears a quorum, as far as this node knows. A leader that is cut off keeps its title.
+    #[must_use]
+    pub fn is_led(&self) -> bool {
+        self.leader.is_some() && self.healthy
+    }
+
     /// Whether this node follows or is the leader and lacks no more than a window, so that its state is the present one.
     #[must_use]
     pub fn is_current(&self) -> bool {

@@ -115,9 +115,10 @@ impl Lessor {
         self.leases.contains_key(&id)
     }
 
-    /// The names of all leases.
+    /// The names of all leases, from the one that ends first. Only the leader knows of keep-alives.
     pub fn names(&self) -> impl Iterator<Item = i64> {
-        self.leases.keys().copied()
+        let ends = self.leases.iter().map(|(id, held)| (held.until, held.born, *id));
+        ends.collect::<BTreeSet<_>>().into_iter().map(|(_, _, id)| id)
     }
 
     // ---- what the log says ----

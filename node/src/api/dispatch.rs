@@ -11,8 +11,9 @@ use tonic::{Request, Status};
 
 use super::auth::Guard;
 use super::cluster::Called;
-use super::fast_path::call::{self, Message, Replying};
+use super::fast_path::call::{self, Message, Reply, Replying};
 use super::intake::Intake;
+use super::open_stream::{needs_leader, says_it_needs_leader};
 use super::{Api, answer};
 use crate::proto::etcdserverpb::auth_server::AuthServer;
 use crate::proto::etcdserverpb::cluster_server::{Cluster, ClusterServer};
@@ -135,6 +136,23 @@ impl Dispatch {
     where
         B: tonic::codegen::Body<Data: Send, Error: Into<StdError> + Send> + Send + 'static,
     {
+        let needs_leader = says_it_needs_leader(request.headers());
+        let Some(held) = self.api.hold(request.uri().path(), needs_leader) else {
+            return self.call_now(request);
+        };
+        let this = self.clone();
+        Box::pin(async move {
+            match held.await {
+                Ok(()) => this.call_now(request).await,
+                Err(status) => Ok(status.into_http()),
+            }
+        })
+    }
+
+    fn call_now<B>(&self, request: http::Request<B>) -> BoxFuture<http::Response<Body>, Infallible>
+    where
+        B: tonic::codegen::Body<Data: Send, Error: Into<StdError> + Send> + Send + 'static,
+    {
         if request.uri().path().starts_with("/etcdserverpb.Auth/") {
             self.auth.clone().call(request)
         } else if self.api.asks_who() {
@@ -146,6 +164,19 @@ impl Dispatch {
 
     /// Answers a call of KV whose message was read already.
     pub(super) fn answer_kv(&self, request: Request<Message>) -> Replying {
+        let Some(held) = self.api.hold("/etcdserverpb.KV/", needs_leader(request.metadata())) else {
+            return self.answer_kv_now(request);
+        };
+        let this = self.clone();
+        Box::pin(async move {
+            match held.await {
+                Ok(()) => this.answer_kv_now(request).await,
+                Err(status) => Reply::Error(status),
+            }
+        })
+    }
+
+    fn answer_kv_now(&self, request: Request<Message>) -> Replying {
         if self.api.asks_who() {
             Box::pin(call::answer(self.guarded.handler.clone(), request))
         } else {

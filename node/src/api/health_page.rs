@@ -5,14 +5,17 @@
 //! * `/livez`, `/readyz`: see [`probes`](crate::probes). `/readyz?exclude=linearizable_read` also succeeds in a partition, where the node
 //!   serves serializable reads.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use axum::extract::{Query, State};
+use axum::extract::{Path, Query, State};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::{Json, Router};
+use bytes::Bytes;
 use http::StatusCode;
 use serde_json::json;
+use storage::machine::Range;
+use tonic::Status;
 
 use super::Api;
 use crate::probes::{Asked, Only, UrlQuery, live_checks, ready_checks};
@@ -20,6 +23,12 @@ use crate::proto::etcdserverpb::AlarmType;
 
 /// Timeout of a probe for the cluster's answer; clients of these pages seldom wait longer.
 const PATIENCE: Duration = Duration::from_secs(2);
+
+/// etcd's names of checks.
+const UNDAMAGED: &str = "data_corruption";
+const SERIALIZABLE: &str = "serializable_read";
+const LINEARIZABLE: &str = "linearizable_read";
+const VOTER: &str = "non_learner";
 
 pub(super) fn router(api: Api) -> Router {
     Router::new()
@@ -31,8 +40,29 @@ pub(super) fn router(api: Api) -> Router {
         .with_state(api)
 }
 
+/// The pages of etcd's checks alone. The port for operators has them, too, but its `/readyz` needs no quorum.
+pub(super) fn single_checks(api: Api) -> Router {
+    let only = |name: &str| Some(Path(name.to_owned()));
+    let live = get(move |api, query| livez(api, only(SERIALIZABLE), query));
+    let mut router = Router::new().route(&format!("/livez/{SERIALIZABLE}"), live);
+    for name in [UNDAMAGED, SERIALIZABLE, LINEARIZABLE, VOTER] {
+        let ready = get(move |api, query| readyz(api, only(name), query));
+        router = router.route(&format!("/readyz/{name}"), ready);
+    }
+    router.with_state(api)
+}
+
 async fn livez(State(api): State<Api>, only: Only, query: UrlQuery) -> Response {
-    Asked::new(only, query).answer(live_checks(&api.status()))
+    let asked = Asked::new(only, query);
+    let status = api.status();
+    let mut checks = live_checks(&status);
+    if asked.wants(SERIALIZABLE) {
+        // A restart would not help a node that reads its journal or fetches a state.
+        let has_state = status.recovered && api.state_is_whole().is_ok();
+        let read = if has_state { api.state_answers().await } else { Ok(()) };
+        checks.push((SERIALIZABLE, read));
+    }
+    asked.answer(checks)
 }
 
 async fn readyz(State(api): State<Api>, only: Only, query: UrlQuery) -> Response {
@@ -46,17 +76,36 @@ async fn readyz(State(api): State<Api>, only: Only, query: UrlQuery) -> Response
     } else {
         Ok(())
     };
-    let local = api.state_is_whole().map_err(|status| status.message().to_owned());
-    checks.extend([("data_corruption", undamaged), ("serializable_read", local)]);
+    checks.push((UNDAMAGED, undamaged));
+    if asked.wants(SERIALIZABLE) {
+        checks.push((SERIALIZABLE, api.state_answers().await));
+    }
     if asked.wants(LINEARIZABLE) {
         checks.push((LINEARIZABLE, api.reads_succeed().await));
+    }
+    // A learner serves all calls here, unlike etcd's. So it is ready, and fails only this check's own page.
+    if status.member(status.node).is_none_or(|member| member.voter) {
+        checks.push((VOTER, Ok(())));
+    } else if asked.is_single() {
+        checks.push((VOTER, Err("not supported for learner".to_owned())));
     }
     asked.answer(checks)
 }
 
-const LINEARIZABLE: &str = "linearizable_read";
-
 impl Api {
+    /// Whether this node's own state answers a read.
+    async fn state_answers(&self) -> Result<(), String> {
+        let told = |status: Status| status.message().to_owned();
+        self.state_is_whole().map_err(told)?;
+        let any = Range {
+            key: Bytes::from_static(&[0]),
+            keys_only: true,
+            ..Range::default()
+        };
+        let read = self.answer(any, Some(Instant::now() + PATIENCE)).await;
+        read.map(drop).map_err(told)
+    }
+
     /// Whether the cluster answers reads. If this node already knows that it does not, the answer is immediate.
     async fn reads_succeed(&self) -> Result<(), String> {
         let status = self.status();

@@ -159,7 +159,7 @@ impl Api {
         }))
     }
 
-    /// The time for a request and its message. A client that requires a leader gets an error at once if there is none.
+    /// The time for a request and its message. A client that requires a leader gets an error at once if there is none with a quorum.
     pub(super) fn admit<T>(&self, request: Request<T>) -> Result<(Duration, T), Status> {
         let metadata: &MetadataMap = request.metadata();
         let deadline = deadline::of(metadata, self.inner.default_deadline);
@@ -167,7 +167,7 @@ impl Api {
             // As a removed etcd member answers: its clients use other nodes.
             return Err(Status::unavailable("etcdserver: server stopped"));
         }
-        if needs_leader(metadata) && self.status().leader.is_none() {
+        if needs_leader(metadata) && !self.status().is_led() {
             return Err(Status::unavailable("etcdserver: no leader"));
         }
         Ok((deadline, request.into_inner()))
@@ -187,7 +187,7 @@ impl Api {
 
     /// Refuses serializable reads while there is no state. A linearizable read waits for it instead.
     pub(super) fn state_is_whole(&self) -> Result<(), Status> {
-        if self.inner.store.is_whole(Slot(self.status().known_chosen)) {
+        if self.is_restored() && self.inner.store.is_whole(Slot(self.status().known_chosen)) {
             Ok(())
         } else {
             Err(without_state())

@@ -12,9 +12,8 @@ use storage::machine::{KvError, LeaseGrant, LeaseRevoke, Revision};
 use tonic::{Request, Response, Status, Streaming};
 
 use super::Api;
-use super::error::{is, of_kv, of_read_failure, of_unread};
+use super::error::{is, of_kv, of_read_failure};
 use super::open_stream::needs_leader;
-use super::reading::aside;
 use crate::leases::too_old;
 use crate::proto::etcdserverpb::lease_server::Lease;
 use crate::proto::etcdserverpb::{
@@ -72,8 +71,14 @@ impl Lease for Api {
             // The stream counts as open until it is dropped.
             let _open = &open;
             let question = standing.holds().and(question);
-            let api = api.clone();
-            async move { api.keep_alive(question?.id).await }
+            let (api, user) = (api.clone(), standing.limited_user());
+            async move {
+                let LeaseKeepAliveRequest { id } = question?;
+                if let Some(user) = user {
+                    api.may_keep_alive(&user, id).await?;
+                }
+                api.keep_alive(id).await
+            }
         });
         // The first failure ends the stream, as in etcd, and clients open another.
         let answers = answers.buffered(AT_ONCE);
@@ -98,9 +103,7 @@ impl Lease for Api {
         };
         let keys = if with_keys {
             self.barrier(deadline).await?;
-            let store = self.inner.store.clone();
-            let keys = aside(move || store.lease_keys(id)).await?;
-            keys.map_err(|unread| of_unread(unread, &self.status()))?
+            self.keys_of_lease(id).await?
         } else {
             Vec::new()
         };

@@ -35,6 +35,7 @@ mod election;
 mod entrance;
 pub mod error;
 mod fast_path;
+mod holding;
 mod http2;
 mod intake;
 mod kv;
@@ -54,7 +55,7 @@ mod store;
 pub mod watch;
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use axum::Router;
 use storage::machine::{Limits, Revision};
@@ -114,6 +115,12 @@ struct Inner {
     /// The bound for incoming requests.
     intake: Arc<Intake>,
     leases: Leases,
+    /// Turns true when the state is back where it was before this node started.
+    restored: tokio::sync::watch::Receiver<bool>,
+    /// When this API was opened.
+    begun: Instant,
+    /// When a leader with a quorum was last known; nothing before the first.
+    led: tokio::sync::watch::Sender<Option<Instant>>,
     /// Notified while there has been no leader for long: streams that require one end.
     leaderless: Notify,
     /// Turns true when this node was removed: its state becomes stale, so all streams end.
@@ -131,6 +138,11 @@ const SNAPSHOTS: usize = 2;
 /// etcd's JSON gateway alone, for another port, which checks its clients itself.
 pub fn json_calls(api: Api) -> Router {
     gateway::router(dispatch::Dispatch::new(api))
+}
+
+/// etcd's checks of health, each as a page of its own, for another port.
+pub fn single_checks(api: Api) -> Router {
+    health_page::single_checks(api)
 }
 
 /// The numbers that every response carries.
@@ -157,6 +169,9 @@ impl Api {
         Api {
             inner: Arc::new(Inner {
                 requests,
+                restored: store.restored(),
+                begun: Instant::now(),
+                led: tokio::sync::watch::Sender::new(None),
                 store,
                 identity,
                 limits,

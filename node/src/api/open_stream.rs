@@ -1,6 +1,7 @@
 //! The end of streams that clients keep open. [Watches](super::watch) end by themselves, for the same reasons.
 
 use futures_util::stream::{BoxStream, Stream, StreamExt, unfold};
+use http::HeaderMap;
 use storage::machine::watch::Closed;
 use tonic::Status;
 use tonic::metadata::MetadataMap;
@@ -9,9 +10,16 @@ use super::Api;
 use super::listen::stopped;
 use super::watch::of_closed;
 
+const HAS_LEADER: &str = "hasleader";
+
 /// Whether a client prefers an error to a node that knows no leader.
 pub(super) fn needs_leader(metadata: &MetadataMap) -> bool {
-    metadata.get("hasleader").is_some_and(|value| value == "true")
+    metadata.get(HAS_LEADER).is_some_and(|value| value == "true")
+}
+
+/// The same for a call that is not decoded yet.
+pub(super) fn says_it_needs_leader(headers: &HeaderMap) -> bool {
+    headers.get(HAS_LEADER).is_some_and(|value| value == "true")
 }
 
 impl Api {

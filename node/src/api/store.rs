@@ -35,6 +35,9 @@ pub trait AppliedState: Send + Sync + 'static {
     /// The revision now.
     fn revision(&self) -> Revision;
 
+    /// Turns true when the state is back where it was before this node started, or is known to be lost.
+    fn restored(&self) -> watch::Receiver<bool>;
+
     /// Whether there is a state for serializable reads. There is none while a node that lost its state has not got it back, nor
     /// while a new node knows of chosen slots; `known` is the highest of them.
     fn is_whole(&self, known: Slot) -> bool;

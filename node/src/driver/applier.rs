@@ -7,6 +7,7 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread::JoinHandle;
 
 use paxos::{Entry, Input, MemberId, RequestId};
+use storage::journal::AppliedMark;
 use storage::machine::{ApplyError, KvError, Machine};
 use storage::tables::Tables;
 use tokio::sync::mpsc;
@@ -43,6 +44,7 @@ impl Stopped {
 /// The parts of the applier's thread.
 struct Work<T: Tables> {
     machine: Machine<T>,
+    mark: Option<AppliedMark>,
     entries: Receiver<Entry>,
     me: MemberId,
     boot: u64,
@@ -58,7 +60,7 @@ impl Applier {
     /// # Errors
     /// If the thread cannot be started.
     pub fn start<T: Tables>(
-        machine: Machine<T>,
+        (machine, mark): (Machine<T>, Option<AppliedMark>),
         me: MemberId,
         boot: u64,
         waiters: Arc<Waiters>,
@@ -73,6 +75,7 @@ impl Applier {
         let (sender, entries) = channel();
         let work = Work {
             machine,
+            mark,
             entries,
             me,
             boot,
@@ -118,6 +121,8 @@ impl<T: Tables> Work<T> {
             let Some(last) = batch.last().map(|entry| entry.slot) else {
                 continue;
             };
+            // A disk that refuses this also fails the journal; until then the mark is a lower bound.
+            let _ = self.mark.as_mut().map(|mark| mark.raise(last));
             let (node, boot, waiters) = (self.me.node, self.boot, &self.waiters);
             let mut late = Vec::new();
             let applied = self.machine.apply(
@@ -183,7 +188,10 @@ mod tests {
         let (core, mut applied) = mpsc::channel(1024);
         let (failed, stopped) = std::sync::mpsc::sync_channel(1);
         let applier = Applier::start(
-            Machine::open(MemoryTables::new(), 1 << 10).expect("memory does not fail"),
+            (
+                Machine::open(MemoryTables::new(), 1 << 10).expect("memory does not fail"),
+                None,
+            ),
             me,
             BOOT,
             inbox.waiters.clone(),

@@ -37,6 +37,8 @@ pub struct Handles {
     pub consensus: Arc<ConsensusMetrics>,
     /// Up to which compacted revision old versions are gone.
     pub(super) swept: watch::Sender<i64>,
+    /// Turns true when the state is back where it was before this node started.
+    pub(super) restored: watch::Sender<bool>,
 }
 
 impl Handles {
@@ -61,7 +63,9 @@ impl Handles {
         };
         let guard = StateGuard::new(&settings.data_dir, has_peers, failed);
         let (present, swept) = (Arc::<Present>::default(), watch::Sender::new(0));
+        let restored = watch::Sender::new(false);
         let state = LocalState {
+            restored: restored.subscribe(),
             present: present.clone(),
             swept: swept.clone(),
             dir: settings.data_dir.clone(),
@@ -85,6 +89,7 @@ impl Handles {
             guard,
             consensus: Arc::new(ConsensusMetrics::new(registry)),
             swept,
+            restored,
         }
     }
 }

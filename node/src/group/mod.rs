@@ -19,6 +19,7 @@ mod handles;
 mod janitor;
 mod moving;
 pub(crate) mod options;
+mod restoring;
 mod run;
 mod running;
 mod space;

@@ -3,20 +3,21 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use paxos::{DiskSpace, Input, Replica};
+use paxos::{DiskSpace, Input, Recovered, Replica};
 use storage::Store;
+use storage::journal::AppliedMark;
 use storage::machine::watch::{Bounds, Hub, OpenWatches};
-use storage::machine::{ApplyError, Reader};
+use storage::machine::{ApplyError, Machine, Reader};
 use storage::snapshot::Origin;
 use storage::tables::{RocksTables, StateSettings};
 use tokio::sync::{mpsc, watch};
 use tokio::task::{JoinHandle, JoinSet, block_in_place};
-use tracing::{Instrument, info};
+use tracing::{Instrument, info, warn};
 
 use super::janitor::Janitor;
 use super::sweeping::Sweeping;
-use super::{Beginning, Frame, canary, compacting, janitor, moving, options, sweeping};
-use crate::api::watch::Dispatcher;
+use super::{Beginning, Frame, Ground, canary, compacting, janitor, moving, options, restoring, sweeping};
+use crate::api::watch::{Dispatcher, Terms};
 use crate::driver::{Applier, Breaks, Contacts, Driver, Ended, Outbound, Publisher, Stopped};
 use crate::failure::{Failure, during};
 use crate::leases;
@@ -49,14 +50,13 @@ impl Run {
         let (settings, me, clock) = (&ground.settings, ground.me, ground.clock);
         let Beginning {
             mut machine,
-            recovered,
+            mut recovered,
             frames,
             watches,
         } = beginning;
         machine.found(settings.genesis.clone());
         machine.tables().time_writes(frame.metrics.writes.clone());
-        let boot = Store::begin_process(&ground.journal, &machine, me.node, options::wall_clock())
-            .map_err(during("cannot number this process"))?;
+        let (boot, mark) = begin_process(ground, &machine, &mut recovered)?;
         info!(promised = %recovered.promised, chosen = %recovered.chosen, applied = %recovered.applied, "the disk is read");
         let (reader, flusher) = (machine.reader(), machine.flusher());
         let sweeper = machine.sweeper().map_err(during("cannot sweep the state"))?;
@@ -64,6 +64,7 @@ impl Run {
         handles.swept.send_replace(reader.swept());
         handles.leases.keeper.begin(machine.leases());
         let dispatcher = watch(frame, machine.hub(Bounds::default()), watches)?;
+        let restoring = restoring::run(handles.clone(), &recovered, Terms::new(&settings.timing).leaderless);
         let replica = Replica::new(
             options::options(settings, me, boot, settings.home(&reader.keyspaces().home)),
             recovered,
@@ -79,7 +80,7 @@ impl Run {
         } = handles.requests.open_inbox();
         let (guard, failed) = (handles.guard.clone(), ground.failed.clone());
         let applier = Applier::start(
-            machine,
+            (machine, mark),
             me,
             boot,
             waiters.clone(),
@@ -97,7 +98,8 @@ impl Run {
         let sweeps = frame.metrics.sweeps.clone();
         let sweeping = sweeping::start(sweeper, handles.swept.clone(), sweeps, handles.guard.clone())?;
         let (snapshots, progress) = copies(frame, boot, reader.clone(), core.clone())?;
-        let errands = errands(frame, reader.clone(), core.clone());
+        let mut errands = errands(frame, reader.clone(), core.clone());
+        errands.spawn(restoring);
         let mut driver = Driver {
             breaks: Breaks::default(),
             contacts: Contacts::new(settings.cluster_id(), settings.dial.clone(), ground.neighbours.clone()),
@@ -172,6 +174,24 @@ impl Run {
             Ok(watches)
         })
     }
+}
+
+/// Takes over from the last process: `recovered` learns what that has applied. Returns the number of this one, and its applied mark.
+fn begin_process(
+    ground: &Ground,
+    machine: &Machine<RocksTables>,
+    recovered: &mut Recovered,
+) -> Result<(u64, Option<AppliedMark>), Failure> {
+    let journal = &ground.journal;
+    journal
+        .recall_applied(recovered)
+        .map_err(during("cannot read the journal"))?;
+    let boot = Store::begin_process(journal, machine, ground.me.node, options::wall_clock())
+        .map_err(during("cannot number this process"))?;
+    let mark = journal.applied_mark(boot, recovered.chosen).inspect_err(|error| {
+        warn!(%error, "applied slots cannot be noted: after a kill, serializable reads without a quorum may miss the last writes");
+    });
+    Ok((boot, mark.ok()))
 }
 
 /// Closes the state once nothing else has it open.

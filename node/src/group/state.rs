@@ -24,6 +24,8 @@ const NAP: Duration = Duration::from_millis(2);
 /// Reads this node's applied state. If the state is replaced during a read, the read is repeated in the new one.
 pub(super) struct LocalState {
     pub(super) present: Arc<Present>,
+    /// Turns true when the state is back where it was before this node started.
+    pub(super) restored: watch::Receiver<bool>,
     /// Up to which compacted revision old versions are gone.
     pub(super) swept: watch::Sender<i64>,
     /// The data folder.
@@ -93,6 +95,10 @@ impl LocalState {
 impl AppliedState for LocalState {
     fn revision(&self) -> Revision {
         self.present.revision()
+    }
+
+    fn restored(&self) -> watch::Receiver<bool> {
+        self.restored.clone()
     }
 
     fn is_whole(&self, known: Slot) -> bool {

@@ -115,7 +115,7 @@ impl Keeper {
         }
     }
 
-    /// The ids of all leases, in ascending order.
+    /// The ids of all leases, from the one that ends first.
     pub fn names(&self) -> Vec<i64> {
         self.lessor().names().collect()
     }

@@ -217,6 +217,13 @@ impl Requests {
         self.shared.status.borrow().clone()
     }
 
+    /// Resolves when the node's status is one that is `wanted`.
+    pub async fn status_with(&self, wanted: impl Fn(&NodeStatus) -> bool) {
+        let mut status = self.shared.status.subscribe();
+        // The sender lives as long as `self`.
+        let _ = status.wait_for(|status| wanted(status)).await;
+    }
+
     /// Number of requests without an answer yet.
     #[must_use]
     pub fn waiting(&self) -> usize {

@@ -38,7 +38,7 @@ mod steps;
 #[path = "semantics/streams.rs"]
 mod streams;
 #[path = "semantics/switched_on.rs"]
-mod switched_on;
+pub(crate) mod switched_on;
 #[path = "semantics/transactions.rs"]
 mod transactions;
 #[path = "semantics/users.rs"]

@@ -17,6 +17,7 @@
 //! | `engine` | the interface to a storage engine |
 //! | `rocks` | its implementation with RocksDB |
 //! | `tail`, `synced` | checks before RocksDB opens its files: its log, and the required end of the log (A6) |
+//! | `applied` | the last slot that was applied, for the next start |
 //! | `identity` | the owner of a journal |
 //! | `inspect` | the inspection of a stopped node's journal |
 //!
@@ -24,6 +25,7 @@
 
 mod ahead;
 mod alarm;
+mod applied;
 mod engine;
 mod entry;
 mod error;
@@ -39,6 +41,7 @@ mod synced;
 mod tail;
 mod writer;
 
+pub use applied::{AppliedMark, last_without_gap};
 pub use error::{JournalError, LoadError, OpenError, SubmitError};
 pub use identity::{FORMAT, Identity};
 pub use inspect::JournalFindings;

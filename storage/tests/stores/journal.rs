@@ -626,3 +626,32 @@ fn a_slow_disk_is_emulated() {
     await_write(&heard, 1);
     assert!(begun.elapsed() >= delay, "nothing is durable before the delay");
 }
+
+#[test]
+fn the_applied_mark_counts_only_for_the_last_process_and_for_slots_that_are_there() {
+    let dir = tempfile::tempdir().expect("a folder");
+    let (journal, heard) = fresh(dir.path());
+    let process = journal.begin_process(1).expect("written");
+    let votes = vec![voted(1, 4), voted(2, 4), voted(3, 4), voted(5, 4)];
+    journal.submit(vec![write(1, votes)]).expect("an empty queue");
+    await_write(&heard, 1);
+    let recalled = || {
+        let mut recovered = journal.recover(Slot(0)).expect("a whole journal");
+        journal.recall_applied(&mut recovered).expect("a whole journal");
+        assert_eq!(recovered.recorded, Slot(0), "A10: the extent of the disk stays");
+        recovered.chosen.0
+    };
+    assert_eq!(recalled(), 0, "there is no mark");
+    let mut mark = journal.applied_mark(process, Slot(2)).expect("written");
+    mark.raise(Slot(1)).expect("written");
+    assert_eq!(recalled(), 2);
+    let file = dir.path().join("APPLIED");
+    let mut bytes = std::fs::read(&file).expect("it is there");
+    bytes[8] ^= 1;
+    std::fs::write(&file, bytes).expect("written");
+    assert_eq!(recalled(), 0, "it is damaged");
+    mark.raise(Slot(5)).expect("written");
+    assert_eq!(recalled(), 0, "slot 4 is missing");
+    journal.applied_mark(process + 1, Slot(3)).expect("written");
+    assert_eq!(recalled(), 0, "it belongs to a later journal");
+}

@@ -9,6 +9,8 @@
 //! node. `password` computes the hashes of passwords on separate threads.
 
 mod guard;
+mod leases;
+mod login;
 mod password;
 mod queue;
 mod renewal;
@@ -21,7 +23,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use storage::machine::KvError;
 use storage::machine::auth::{Access, Auth as Users, AuthChange, Keys};
-use tonic::{Code, Request, Response, Status};
+use tonic::{Request, Response, Status};
 
 pub use guard::CertificateName;
 use guard::{Asker, Shown};
@@ -31,9 +33,7 @@ pub(super) use standing::Standing;
 pub use token::LIFE as TOKEN_LIFE;
 
 use super::Api;
-use super::error::{of_kv, of_unread};
-use super::listen::Reached;
-use super::reading::aside;
+use super::error::of_kv;
 use crate::proto::authpb::{Permission, permission};
 use crate::proto::etcdserverpb::auth_server::Auth;
 use crate::proto::etcdserverpb::*;
@@ -124,13 +124,6 @@ impl Api {
         Guard { api: self.clone() }
     }
 
-    /// The keys that are attached to a lease.
-    async fn keys_of_lease(&self, lease: i64) -> Result<Vec<Bytes>, Status> {
-        let store = self.inner.store.clone();
-        let keys = aside(move || store.lease_keys(lease)).await?;
-        keys.map_err(|unread| of_unread(unread, &self.status()))
-    }
-
     /// Changes users or roles.
     async fn change_users(&self, change: AuthChange, deadline: Duration) -> Result<ResponseHeader, Status> {
         self.all_know("users")?;
@@ -211,34 +204,7 @@ impl Auth for Guard {
     }
 
     async fn authenticate(&self, request: Request<AuthenticateRequest>) -> Answer<AuthenticateResponse> {
-        let api = &self.api;
-        let reached = request.extensions().get::<Reached>();
-        let address = reached.map(|reached| reached.from.ip());
-        let (deadline, AuthenticateRequest { name, password }) = api.admit(request)?;
-        let busy = |status: &Status| {
-            if status.code() == Code::ResourceExhausted {
-                api.inner.metrics.login_refused(true);
-            }
-        };
-        // A login gets its place in the queue first, because names and passwords may be as long as messages.
-        let mut place = api.inner.passwords.enter(address, &name).inspect_err(busy)?;
-        place.hold(api.barrier(deadline)).await.inspect_err(busy)?;
-        let auth = api.inner.store.auth();
-        if !auth.enabled {
-            return Err(Status::failed_precondition("etcdserver: authentication is not enabled"));
-        }
-        let hash = auth.users.get(&name).map(|user| user.password.clone());
-        let hash = hash.filter(|hash| !hash.is_empty());
-        if !place.matches(password, hash).await.inspect_err(busy)? {
-            api.inner.metrics.login_refused(false);
-            let refused = "etcdserver: authentication failed, invalid user ID or password";
-            return Err(Status::invalid_argument(refused));
-        }
-        let auth = api.signing(deadline).await?;
-        Ok(Response::new(AuthenticateResponse {
-            header: Some(api.header(api.inner.store.revision())),
-            token: token::issue(&auth, &name, guard::now().saturating_add(api.token_life.as_secs())),
-        }))
+        self.api.log_in(request).await
     }
 
     async fn user_add(&self, request: Request<AuthUserAddRequest>) -> Answer<AuthUserAddResponse> {

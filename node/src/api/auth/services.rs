@@ -6,7 +6,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::super::Api;
 use super::super::lock_queue::{behind, prefix};
-use super::guard::{Asker, Guard};
+use super::guard::{Asker, Guard, allow};
 use crate::proto::etcdserverpb::cluster_server::Cluster;
 use crate::proto::etcdserverpb::kv_server::Kv;
 use crate::proto::etcdserverpb::lease_server::Lease;
@@ -193,10 +193,17 @@ impl Lease for Guard {
     }
 
     async fn lease_leases(&self, request: Request<LeaseLeasesRequest>) -> Answer<LeaseLeasesResponse> {
-        self.show(request, anybody, |api, request| async move {
+        let mut standing = self.api.standing_of_user(&request);
+        let shown = self.show(request, anybody, |api, request| async move {
             api.lease_leases(request).await
-        })
-        .await
+        });
+        let shown = shown.await?;
+        standing.holds()?;
+        if let Some(user) = standing.limited_user() {
+            let leases = shown.get_ref().leases.iter().map(|lease| lease.id);
+            allow(self.api.has_keys_of(&user, Read, leases.collect()).await?)?;
+        }
+        Ok(shown)
     }
 }
 

@@ -3,6 +3,8 @@
 //! They are checked again when users or roles have changed: before a message of the client is processed, and before the client gets another one.
 //! A token that was valid when the stream was opened stays valid for the stream, unless its user is deleted or the password changes.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use storage::machine::auth::Access;
 use tonic::{Request, Status};
@@ -20,6 +22,7 @@ pub(in super::super) struct Standing {
     needs: Needs,
     /// Whether users were switched on at the last check, and the revision of the users then.
     judged: Option<(bool, u64)>,
+    limited: Option<Arc<str>>,
 }
 
 impl Standing {
@@ -30,12 +33,19 @@ impl Standing {
         if self.judged == Some(now) {
             return Ok(());
         }
+        self.limited = None;
         if auth.enabled {
             let user = self.shown.name(&auth)?;
             (self.needs)(&Asker::new(&user, &auth))?;
+            self.limited = (!auth.is_root(&user)).then(|| user.into());
         }
         self.judged = Some(now);
         Ok(())
+    }
+
+    /// The user at the last check; nothing if the client may do everything.
+    pub(in super::super) fn limited_user(&self) -> Option<Arc<str>> {
+        self.limited.clone()
     }
 }
 
@@ -50,6 +60,7 @@ impl Api {
             shown: Shown::of(request.metadata(), request.extensions()),
             needs: Box::new(needs),
             judged: None,
+            limited: None,
         }
     }
 

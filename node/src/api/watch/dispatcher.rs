@@ -170,7 +170,7 @@ impl Watches {
         })
     }
 
-    pub(super) fn terms(&self) -> Terms {
+    pub(in crate::api) fn terms(&self) -> Terms {
         self.terms
     }
 

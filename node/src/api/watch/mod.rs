@@ -16,7 +16,8 @@ mod dispatcher;
 mod responses;
 mod stream;
 
-use std::time::{Duration, Instant};
+use std::future::pending;
+use std::time::Duration;
 
 use storage::machine::watch::Closed;
 use tokio::sync::watch;
@@ -31,9 +32,10 @@ use super::error::not_served;
 use super::open_stream::needs_leader;
 use crate::proto::etcdserverpb::WatchRequest;
 use crate::proto::etcdserverpb::watch_server::Watch;
+use crate::status::NodeStatus;
 
 /// Interval of checks whether streams must end: this node was removed, or they require a leader and there is none.
-const LOOK: Duration = Duration::from_secs(1);
+pub(super) const LOOK: Duration = Duration::from_secs(1);
 
 #[tonic::async_trait]
 impl Watch for Api {
@@ -69,10 +71,23 @@ impl Api {
     }
 
     /// Ends all watches when `stop` is true; all streams when this node was removed, because its state becomes stale; and those that
-    /// require a leader when there has been none for long.
+    /// require a leader when there has been none with a quorum for long.
     pub(super) async fn attend_streams(self, mut stop: watch::Receiver<bool>) {
         let Some(watches) = &self.watches else { return };
-        let mut led = Instant::now();
+        // The first leader is noted at once, however short its time is.
+        let first = async {
+            self.inner.requests.status_with(NodeStatus::is_led).await;
+            self.note_leader();
+            pending().await
+        };
+        tokio::select! {
+            () = first => {}
+            () = self.look_after(watches, &mut stop) => watches.dismiss(Closed::Stopping),
+        }
+    }
+
+    /// Resolves when all watches must end.
+    async fn look_after(&self, watches: &Watches, stop: &mut watch::Receiver<bool>) {
         // If the sender is gone, the node stops.
         while tokio::time::timeout(LOOK, stop.wait_for(|stop| *stop)).await.is_err() {
             let status = self.status();
@@ -80,14 +95,13 @@ impl Api {
                 self.inner.removed.send_replace(true);
                 break;
             }
-            if status.leader.is_some() {
-                led = Instant::now();
-            } else if led.elapsed() > watches.terms().leaderless {
+            if status.is_led() {
+                self.note_leader();
+            } else if self.last_led().elapsed() > watches.terms().leaderless {
                 watches.dismiss(Closed::NoLeader);
                 self.inner.leaderless.notify_waiters();
             }
         }
-        watches.dismiss(Closed::Stopping);
     }
 }
 

@@ -307,6 +307,10 @@ impl AppliedState for State {
         self.reader.revision()
     }
 
+    fn restored(&self) -> watch::Receiver<bool> {
+        watch::channel(true).1
+    }
+
     fn is_whole(&self, _: Slot) -> bool {
         true
     }

@@ -170,6 +170,51 @@ async fn a_lease_is_not_revoked_by_a_user_that_may_not_write_all_of_its_present_
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_lease_is_listed_and_kept_alive_only_for_users_with_rights_to_its_keys() {
+    let scene = Scene::begin().await;
+    let leases = LeaseClient::new(scene.channel.clone());
+    let list = async |token: &str| {
+        let listed = leases.clone().lease_leases(from(token, LeaseLeasesRequest {})).await?;
+        Ok::<Vec<_>, Status>(listed.into_inner().leases.iter().map(|lease| lease.id).collect())
+    };
+    let keep_alive = async |token: &str| {
+        let once = tokio_stream::once(LeaseKeepAliveRequest { id: LEASE });
+        let answers = leases.clone().lease_keep_alive(from(token, once)).await?;
+        Ok::<_, Status>(answers.into_inner().message().await?.expect("an answer").ttl)
+    };
+    for (id, ttl) in [(1, 900), (9, 300)] {
+        let grant = from(&scene.eve, LeaseGrantRequest { ttl, id });
+        leases.clone().lease_grant(grant).await.expect("granted");
+    }
+    assert_eq!(keep_alive(&scene.eve).await.expect("it has no keys"), 600);
+    scene.write_elsewhere("a/1", LEASE);
+    refused("a list", list(&scene.eve).await);
+    refused("a keep-alive", keep_alive(&scene.eve).await);
+    for token in [&scene.ann, &scene.root] {
+        assert_eq!(list(token).await.expect("allowed"), [9, LEASE, 1], "by their ends");
+        assert_eq!(keep_alive(token).await.expect("allowed"), 600);
+    }
+    // The right to read is enough for the list only. This node has not heard of it yet.
+    let keys = Keys {
+        key: "a/".into(),
+        range_end: "a0".into(),
+    };
+    let right = |access| {
+        let (role, keys) = ("eve".to_owned(), keys.clone());
+        scene
+            .node
+            .choose_elsewhere(Command::Auth(AuthChange::GrantPermission { role, keys, access }));
+    };
+    right(Access::Read);
+    list(&scene.eve).await.expect("she may read");
+    refused("a keep-alive", keep_alive(&scene.eve).await);
+    right(Access::ReadWrite);
+    keep_alive(&scene.eve).await.expect("she may write");
+    drop(leases);
+    scene.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_user_attaches_no_keys_to_a_lease_that_has_keys_of_others() {
     let scene = Scene::begin().await;
     scene.write_elsewhere("a/1", LEASE);

@@ -24,7 +24,7 @@ pub(super) async fn channel(node: &Node) -> Channel {
 }
 
 /// Switches users on; returns root's token.
-pub(super) async fn switch_on(channel: Channel) -> String {
+pub(crate) async fn switch_on(channel: Channel) -> String {
     let mut auth = AuthClient::new(channel);
     let root = || "root".to_owned();
     let user = AuthUserAddRequest {

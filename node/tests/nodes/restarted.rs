@@ -1,0 +1,160 @@
+//! Nodes that are killed and come back, or lose their quorum: what clients of `default` and of another keyspace see meanwhile.
+
+use std::time::{Duration, Instant};
+
+use node::proto::etcdserverpb::auth_client::AuthClient;
+use node::proto::etcdserverpb::kv_client::KvClient;
+use node::proto::etcdserverpb::lease_client::LeaseClient;
+use node::proto::etcdserverpb::maintenance_client::MaintenanceClient;
+use node::proto::etcdserverpb::{AuthenticateRequest, LeaseKeepAliveRequest, RangeRequest, StatusRequest};
+use tonic::transport::Channel;
+use tonic::{Code, Request, Status};
+
+use crate::etcd_semantics::switched_on::switch_on;
+use crate::support::operator::{done, move_leader};
+use crate::support::{Cluster, PATIENCE, free_tcp_port, put};
+use crate::watches::script::Watcher;
+
+const NO_LEADER: &str = "etcdserver: no leader";
+
+/// Starts nodes of which the first leads `default` and `orders`; returns its ports for the two.
+async fn start(count: u64) -> (Cluster, [u16; 2]) {
+    let mut cluster = Cluster::prepare(count, "majority");
+    let ports = [cluster.members[0].clients, free_tcp_port()];
+    let orders = format!("listen.keyspaces=orders=127.0.0.1:{}", ports[1]);
+    cluster.members[0].arguments.extend(["--set".to_owned(), orders]);
+    cluster.members.iter_mut().for_each(|member| member.start(true));
+    if cluster.leader().await != 0 {
+        move_leader(&cluster, 1).await;
+    }
+    done(&cluster, &["keyspace", "create", "orders", "--home", "region-1"]).await;
+    (cluster, ports)
+}
+
+fn channel(port: u16) -> Channel {
+    let endpoint = Channel::from_shared(format!("http://127.0.0.1:{port}"));
+    endpoint.expect("a URL").connect_lazy()
+}
+
+/// The first result after which etcd's clients do not try again: an answer, or one of etcd's errors.
+async fn first<T>(mut ask: impl AsyncFnMut() -> Result<T, Status>) -> Result<T, Status> {
+    let begin = Instant::now();
+    loop {
+        match ask().await {
+            Err(status) if !status.message().starts_with("etcdserver") => {
+                assert!(begin.elapsed() < PATIENCE, "{status}");
+            }
+            last => return last,
+        }
+        tokio::time::sleep(Duration::from_millis(2)).await;
+    }
+}
+
+fn led<M>(message: M) -> Request<M> {
+    let mut request = Request::new(message);
+    let yes = "true".parse().expect("ASCII");
+    request.metadata_mut().insert("hasleader", yes);
+    request
+}
+
+fn stale_read() -> RangeRequest {
+    RangeRequest {
+        key: "k".into(),
+        serializable: true,
+        ..RangeRequest::default()
+    }
+}
+
+/// Writes until the key has this value; returns the revision.
+async fn write(port: u16, value: &str) -> i64 {
+    let written = first(async || KvClient::new(channel(port)).put(put("k", value)).await).await;
+    let header = written.expect("there is a quorum").into_inner().header;
+    header.expect("a header").revision
+}
+
+/// Fails unless the first answers of a node that starts have this value and revision.
+async fn comes_back_with(port: u16, value: &str, revision: i64) {
+    let read = first(async || KvClient::new(channel(port)).range(stale_read()).await);
+    let status = first(async || MaintenanceClient::new(channel(port)).status(StatusRequest {}).await);
+    let watch = first(async || {
+        let watcher = Watcher::over(channel(port), false).await;
+        let mut watcher = watcher.ok_or_else(|| Status::unavailable("not yet"))?;
+        watcher.watch("k", "").await;
+        watcher.next().await
+    });
+    let (read, status, watch) = tokio::join!(read, status, watch);
+    let (read, status) = (read.expect("read").into_inner(), status.expect("told").into_inner());
+    let headers = [read.header, status.header, watch.expect("begun").header];
+    assert_eq!(headers.map(|header| header.expect("a header").revision), [revision; 3]);
+    assert_eq!(read.kvs[0].value, value);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_that_is_cut_off_sends_away_clients_that_need_one_and_forgets_nothing_when_it_is_killed() {
+    let (mut cluster, ports) = start(3).await;
+    let mut open = Vec::new();
+    for port in ports {
+        write(port, "first").await;
+        let watcher = Watcher::over(channel(port), true).await.expect("there is a leader");
+        let silent = futures_util::stream::pending::<LeaseKeepAliveRequest>();
+        let alive = LeaseClient::new(channel(port)).lease_keep_alive(led(silent)).await;
+        open.push((watcher, alive.expect("there is a leader").into_inner()));
+    }
+    let revisions = [write(ports[0], "last").await, write(ports[1], "last").await];
+    cluster.members[1..].iter_mut().for_each(|other| other.kill());
+    for (port, (mut watcher, mut alive)) in ports.into_iter().zip(open) {
+        assert_eq!(watcher.next().await.expect_err("it ends").message(), NO_LEADER);
+        let ended = tokio::time::timeout(PATIENCE, alive.message()).await;
+        assert_eq!(ended.expect("it ends").expect_err("with a reason").message(), NO_LEADER);
+        assert!(Watcher::over(channel(port), true).await.is_none());
+        let mut kv = KvClient::new(channel(port));
+        let refused = kv.range(led(stale_read())).await.expect_err("it needs a leader");
+        assert_eq!(refused.message(), NO_LEADER);
+        kv.range(stale_read()).await.expect("it needs none");
+    }
+
+    // Twice, because the second process has written nothing to its journal.
+    for _ in 0..2 {
+        cluster.members[0].kill();
+        cluster.members[0].start(false);
+        tokio::join!(
+            comes_back_with(ports[0], "last", revisions[0]),
+            comes_back_with(ports[1], "last", revisions[1]),
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn after_a_power_failure_a_node_lets_reads_and_logins_wait() {
+    let (mut cluster, ports) = start(1).await;
+    let revisions = [write(ports[0], "last").await, write(ports[1], "last").await];
+    let node = &mut cluster.members[0];
+    node.kill();
+    // Nothing else of a journal is written without a sync and matters here.
+    for journal in ["journal", "keyspaces/1/journal"] {
+        std::fs::write(node.data().join(journal).join("APPLIED"), "").expect("it is there");
+    }
+    node.start(false);
+    tokio::join!(
+        comes_back_with(ports[0], "last", revisions[0]),
+        comes_back_with(ports[1], "last", revisions[1]),
+    );
+
+    for port in ports {
+        switch_on(channel(port)).await;
+    }
+    node.kill();
+    node.start(false);
+    let login = || AuthenticateRequest {
+        name: "root".to_owned(),
+        password: "secret".to_owned(),
+    };
+    let comes_back = async |port| {
+        let login = first(async || AuthClient::new(channel(port)).authenticate(led(login())).await);
+        let stranger = first(async || KvClient::new(channel(port)).range(stale_read()).await);
+        let (login, stranger) = tokio::join!(login, stranger);
+        login.expect("it waits for the leader");
+        assert_eq!(stranger.expect_err("users are on").code(), Code::InvalidArgument);
+    };
+    tokio::join!(comes_back(ports[0]), comes_back(ports[1]));
+}
