@@ -69,6 +69,8 @@ pub struct Pages {
     pub recent: Recent,
     /// Slots that the node may lag behind and still be ready.
     pub ready_lag: u64,
+    /// The pages of etcd's checks of health.
+    pub checks: Router,
     /// Timeout for a change of configuration to be chosen.
     pub request_timeout: Duration,
     /// The node's ports, for the answer to requests at the wrong one.
@@ -151,7 +153,8 @@ pub fn of_a_log(pages: Arc<Pages>) -> Router {
         .route("/metrics", get(metrics))
         .route("/health", get(health))
         .route("/v1/status", get(status))
-        .with_state(pages)
+        .with_state(pages.clone())
+        .merge(pages.checks.clone())
 }
 
 /// The status with the four numbers that dashboards share.
@@ -324,6 +327,7 @@ mod tests {
             drain,
             recent,
             ready_lag: 0,
+            checks: Router::new(),
             request_timeout: Duration::from_secs(1),
             listen: Listen {
                 peers: nowhere,

@@ -228,6 +228,7 @@ impl Edges {
             drain: self.drain.clone(),
             registry,
             ready_lag: settings.limits.ready_lag,
+            checks: api::single_checks(api.clone()),
             request_timeout: settings.timing.request_timeout,
             listen: settings.listen,
             operator_token: settings.operator_token.clone(),

@@ -49,6 +49,10 @@ async fn a_node_without_a_quorum_says_so_and_answers_serializable_reads() {
     for path in [
         "/readyz?exclude=linearizable_read",
         "/livez",
+        "/livez/serializable_read",
+        "/readyz/serializable_read",
+        "/readyz/data_corruption",
+        "/readyz/non_learner",
         "/health?serializable=true",
     ] {
         let (code, body) = get(node, path).await;
@@ -59,6 +63,17 @@ async fn a_node_without_a_quorum_says_so_and_answers_serializable_reads() {
     for newest in [[true, false], [false, true]] {
         let refusal = kv.txn(txn(newest)).await.expect_err("the newest state is unknown");
         assert_eq!(refusal.code(), tonic::Code::Unavailable, "{refusal}");
+    }
+    let (_, live) = get(node, "/livez?verbose").await;
+    assert_eq!(live, "[+]driver ok\n[+]serializable_read ok\nok\n");
+    assert_eq!(get(node, "/readyz/linearizable_read").await.0, 503);
+    for (path, begin) in [
+        ("/livez/serializable_read?verbose", "[+]serializable_read ok"),
+        ("/readyz/non_learner", "ok"),
+        ("/readyz/linearizable_read", "[-]linearizable_read failed"),
+    ] {
+        let page = node.get(path).await.expect("it answers");
+        assert!(page.starts_with(begin), "{path} for operators: {page}");
     }
     let for_operators = node.get("/readyz").await;
     assert_eq!(for_operators.as_deref(), Some("ok\n"));
