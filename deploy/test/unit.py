@@ -53,6 +53,20 @@ OPERATORS = """
 [operators]
 token_file = "certificates/operators.token"
 """
+# With those that the unit sets, these are all settings that name a file or a folder; a test of node/src/settings/keys.rs sees to that.
+EVERY_PATH = """
+SYNOD_JOIN=/etc/synod/certificates/joining
+SYNOD_OPERATORS_TOKEN_FILE=/etc/synod/certificates/operators.token
+SYNOD_CLIENT_TLS_CERT_FILE=/etc/synod/certificates/clients/server.pem
+SYNOD_CLIENT_TLS_KEY_FILE=/etc/synod/certificates/clients/server.key
+SYNOD_CLIENT_TLS_TRUSTED_CA_FILE=/etc/synod/certificates/ca.pem
+SYNOD_CLIENT_TLS_CLIENT_CRL_FILE=/etc/synod/certificates/revoked.crl
+SYNOD_CLIENT_TLS_KEYSPACE_CA_DIR=/etc/synod/certificates/keyspaces
+SYNOD_HTTP_TLS_CERT_FILE=/etc/synod/certificates/node.pem
+SYNOD_HTTP_TLS_KEY_FILE=/etc/synod/certificates/node.key
+SYNOD_HTTP_TLS_TRUSTED_CA_FILE=/etc/synod/certificates/ca.pem
+SYNOD_HTTP_TLS_CLIENT_CRL_FILE=/etc/synod/certificates/revoked.crl
+"""
 # Settings, and what stands in node.env besides.
 CASES = {
     "as installed": ("", ""),
@@ -61,7 +75,7 @@ CASES = {
     "operators, at another port": (OPERATORS, ""),
     "everything, switched on before a restart": ("", ""),
     "under the filter of 0.1.0": ("", ""),
-    "everything, from the environment": (CLIENT_TLS + HTTP_TLS, "SYNOD_OPERATORS_TOKEN_FILE=/etc/synod/certificates/operators.token\n"),
+    "everything, from the environment": (CLIENT_TLS + HTTP_TLS, EVERY_PATH),
 }
 # A case, and the lines that its unit lacks: a unit of an earlier release stays when only the program is replaced.
 EARLIER = {"under the filter of 0.1.0": ("SystemCallFilter=setpriority", "SystemCallErrorNumber=")}
@@ -162,6 +176,15 @@ def play(packages: Path, certificates: Path, case: str, folder: Path) -> str:
     return "" if drained else f"it was not drained: {said[-600:]}"
 
 
+def revoke_nobody(certificates: Path, folder: Path) -> None:
+    """Makes the authority's list of revoked certificates, which is empty."""
+    (folder / "index").touch()
+    (folder / "ca.cnf").write_text(f"[ca]\ndefault_ca = own\n[own]\ndatabase = {folder}/index\ncrlnumber = {folder}/number\ndefault_md = default\n")
+    (folder / "number").write_text("01\n")
+    authority = ("-cert", str(certificates / "ca.pem"), "-keyfile", str(certificates / "ca.key"))
+    machines.run("openssl", "ca", "-gencrl", "-config", str(folder / "ca.cnf"), *authority, "-crldays", "1", "-out", str(certificates / "revoked.crl"))
+
+
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--synod", required=True, type=lambda path: str(Path(path).resolve()))
@@ -184,6 +207,11 @@ def main() -> int:
     for kind in ("pem", "key"):
         shutil.copy(certificates / f"node-1.{kind}", certificates / f"clients/server.{kind}")
         (certificates / f"node-1.{kind}").rename(certificates / f"node.{kind}")
+    for name in ("keyspaces", "joining"):
+        (certificates / name).mkdir()
+    shutil.copy(certificates / "ca.pem", certificates / "keyspaces/orders.pem")
+    (certificates / "joining/2.toml").write_text("# for another node\n")
+    revoke_nobody(certificates, folder)
     (certificates / "operators.token").write_text("a-word-that-is-long-enough\n")
     for path in (certificates, *certificates.rglob("*")):
         path.chmod(0o700 if path.is_dir() else 0o600)

@@ -3,9 +3,61 @@
 //! Keys often belong to root alone, and the node does not run as root. systemd can give it copies (`LoadCredential=`): a file under its
 //! given name, and a whole folder as `FOLDER_FILE`, with `_` for every `/`.
 
-use std::fs::File;
-use std::io::ErrorKind;
+use std::fs::{self, File};
+use std::io::{self, ErrorKind};
 use std::path::{Component, Path, PathBuf};
+
+/// A folder that a setting names. Its files are read as they are, or as their copies.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Folder {
+    /// As the setting names it.
+    pub path: PathBuf,
+    pub(super) copies: Option<PathBuf>,
+}
+
+impl From<PathBuf> for Folder {
+    fn from(path: PathBuf) -> Folder {
+        Folder { path, copies: None }
+    }
+}
+
+impl Folder {
+    /// The name of each file in it, and where that can be read.
+    ///
+    /// # Errors
+    /// It cannot be read, and there are no copies of its files.
+    pub fn files(&self) -> io::Result<Vec<(String, PathBuf)>> {
+        match (list(&self.path), self.copies.as_deref()) {
+            (Ok(files), copies) => Ok(files
+                .into_iter()
+                .map(|(name, file)| (name, readable(file, copies)))
+                .collect()),
+            (Err(error), Some(copies)) if error.kind() == ErrorKind::PermissionDenied => {
+                // An empty folder has no copies, but neither has a misspelt one.
+                let advice = "let the node read it, or put it below the folder that the unit copies, with a file in it";
+                copies_of_all(&self.path, copies).ok_or_else(|| io::Error::other(format!("{error}; {advice}")))
+            }
+            (Err(error), _) => Err(error),
+        }
+    }
+}
+
+fn list(folder: &Path) -> io::Result<Vec<(String, PathBuf)>> {
+    let named = |entry: fs::DirEntry| (entry.file_name().to_string_lossy().into_owned(), entry.path());
+    fs::read_dir(folder)?.map(|entry| entry.map(named)).collect()
+}
+
+/// The copies in `copies` of the files in `folder`, by the names of those; nothing if there are none.
+fn copies_of_all(folder: &Path, copies: &Path) -> Option<Vec<(String, PathBuf)>> {
+    let all = list(copies).ok()?;
+    names(folder).into_iter().find_map(|folder| {
+        let own = |(name, copy): &(String, PathBuf)| {
+            let name = name.strip_prefix(&folder)?.strip_prefix('_')?;
+            Some((name.to_owned(), copy.clone()))
+        };
+        Some(all.iter().filter_map(own).collect::<Vec<_>>()).filter(|found| !found.is_empty())
+    })
+}
 
 /// The file itself if it is readable, otherwise its copy in `folder`, if there is one.
 pub(super) fn readable(file: PathBuf, folder: Option<&Path>) -> PathBuf {
@@ -16,16 +68,19 @@ pub(super) fn readable(file: PathBuf, folder: Option<&Path>) -> PathBuf {
     }
 }
 
-/// The longest matching name is the best, because files in several folders may have the same name.
 fn copy(file: &Path, folder: &Path) -> Option<PathBuf> {
-    let parts = file.components().filter_map(|component| match component {
+    let mut copies = names(file).into_iter().map(|name| folder.join(name));
+    copies.find(|copy| copy.is_file())
+}
+
+/// The names that a copy may have. The longest is the best, because files in several folders may have the same name.
+fn names(path: &Path) -> Vec<String> {
+    let parts = path.components().filter_map(|component| match component {
         Component::Normal(part) => part.to_str(),
         _ => None,
     });
     let parts: Vec<&str> = parts.collect();
-    (0..parts.len())
-        .map(|from| folder.join(parts[from..].join("_")))
-        .find(|copy| copy.is_file())
+    (0..parts.len()).map(|from| parts[from..].join("_")).collect()
 }
 
 #[cfg(test)]
@@ -42,6 +97,19 @@ mod tests {
             assert_eq!(copy(file, folder.path()), Some(folder.path().join(name)));
         }
         assert_eq!(copy(Path::new("/etc/synod/other.pem"), folder.path()), None);
+    }
+
+    #[test]
+    fn the_files_of_a_folder_are_found_among_the_copies_of_others() {
+        let copies = tempfile::tempdir().expect("a folder");
+        let copy = |name| copies.path().join(name);
+        for name in ["certificates_tenants_orders.pem", "certificates_tenants.pem", "ca.pem"] {
+            fs::write(copy(name), "x").expect("written");
+        }
+        let found = |folder| copies_of_all(Path::new(folder), copies.path());
+        let orders = ("orders.pem".to_owned(), copy("certificates_tenants_orders.pem"));
+        assert_eq!(found("/etc/synod/certificates/tenants/"), Some(vec![orders]));
+        assert_eq!(found("/etc/synod/certificates/tenant"), None);
     }
 
     #[test]

@@ -13,6 +13,7 @@ use std::path::{Path, PathBuf};
 use quorum::{Configuration, Epoch, Incarnation, NodeId, Proposal};
 use serde::{Deserialize, Serialize};
 
+use super::copies::{self, Folder};
 use super::keys::Keys;
 use super::text;
 
@@ -131,7 +132,7 @@ pub(crate) fn keep_text(data_dir: &Path, name: &str, text: &str) -> std::io::Res
 /// faulty, which `keys` has recorded.
 pub(super) fn read(keys: &mut Keys, data_dir: Option<&Path>) -> Option<Option<Invitation>> {
     let named = keys
-        .optional_path("join")
+        .optional_folder("join")
         .map(|path| in_folder(path, keys.peek("node")));
     let given = match named.transpose() {
         Ok(path) => path.flatten(),
@@ -155,12 +156,13 @@ pub(super) fn read(keys: &mut Keys, data_dir: Option<&Path>) -> Option<Option<In
 
 /// The document of a node in a folder of documents, `NODE.toml` with `node` as in the settings; `None` if there is none. A
 /// path to a file is the document itself.
-fn in_folder(path: PathBuf, node: Option<String>) -> Result<Option<PathBuf>, String> {
-    if !path.is_dir() {
-        return Ok(Some(path));
-    }
+fn in_folder(named: Folder, node: Option<String>) -> Result<Option<PathBuf>, String> {
+    let Ok(files) = named.files() else {
+        return Ok(Some(copies::readable(named.path, named.copies.as_deref())));
+    };
     let node = node.ok_or("is a folder, so `node` has to say whose document in it is meant")?;
-    Ok(Some(path.join(format!("{node}.toml"))).filter(|path| path.exists()))
+    let own = files.into_iter().find(|(name, _)| *name == format!("{node}.toml"));
+    Ok(own.map(|(_, path)| path).filter(|path| path.exists()))
 }
 
 /// The copy in a data folder; `None` if its node is a founder.
@@ -278,7 +280,7 @@ mod tests {
             read().and_then(|invitation| invitation.given),
             Some(folder.path().join("n4.toml"))
         );
-        let nameless = in_folder(folder.path().to_owned(), None);
+        let nameless = in_folder(folder.path().to_owned().into(), None);
         assert!(nameless.expect_err("whose?").starts_with("is a folder"));
     }
 }

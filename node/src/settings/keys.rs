@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use config::{Map, Value, ValueKind};
 
-use super::copies;
+use super::copies::{self, Folder};
 use super::fault::Fault;
 use super::spelling::{host_and_port, trimmed};
 use crate::transport::identity::check_label;
@@ -119,6 +119,9 @@ pub(super) struct Keys {
     folder: Option<(String, PathBuf)>,
     /// The folder with copies of files that the node may not read.
     copies: Option<PathBuf>,
+    /// The keys that name a file or a folder.
+    #[cfg(test)]
+    paths: BTreeSet<&'static str>,
 }
 
 impl Keys {
@@ -136,6 +139,8 @@ impl Keys {
             faults: Vec::new(),
             folder,
             copies: None,
+            #[cfg(test)]
+            paths: BTreeSet::new(),
         }
     }
 
@@ -170,6 +175,8 @@ impl Keys {
 
     /// A required path; in the file it is relative to the file's folder.
     pub(super) fn path(&mut self, key: &'static str) -> Option<PathBuf> {
+        #[cfg(test)]
+        self.paths.insert(key);
         let path = self.required(key, |text| {
             if text.is_empty() {
                 Err("is empty; a path is needed".to_owned())
@@ -188,7 +195,9 @@ impl Keys {
     }
 
     /// An optional path.
-    pub(super) fn optional_path(&mut self, key: &'static str) -> Option<PathBuf> {
+    fn optional_path(&mut self, key: &'static str) -> Option<PathBuf> {
+        #[cfg(test)]
+        self.paths.insert(key);
         self.known.insert(key);
         if self.left.contains_key(key) {
             self.path(key)
@@ -212,6 +221,12 @@ impl Keys {
     pub(super) fn optional_file(&mut self, key: &'static str) -> Option<PathBuf> {
         let named = self.optional_path(key)?;
         Some(copies::readable(named, self.copies.as_deref()))
+    }
+
+    /// An optional folder whose files the node reads.
+    pub(super) fn optional_folder(&mut self, key: &'static str) -> Option<Folder> {
+        let (path, copies) = (self.optional_path(key)?, self.copies.clone());
+        Some(Folder { path, copies })
     }
 
     /// A single value, without removing it.
@@ -363,5 +378,18 @@ mod tests {
         assert!(Settings::read(&mut keys).is_none(), "required keys are missing");
         let listed: BTreeSet<&str> = SCALARS.into_iter().chain(GENESIS).collect();
         assert_eq!(keys.known, listed);
+    }
+
+    #[test]
+    fn every_key_that_names_a_file_or_a_folder_is_tried_under_the_systemd_unit() {
+        let mut keys = Keys::new(Map::new(), None);
+        Settings::read(&mut keys);
+        assert!(keys.paths.contains("client_tls.keyspace_ca_dir"), "{:?}", keys.paths);
+        let unit = include_str!("../../../deploy/systemd/synod.service");
+        let test = include_str!("../../../deploy/test/unit.py");
+        for name in keys.paths.into_iter().map(variable) {
+            let is_set = unit.contains(&format!("Environment={name}=")) || test.contains(&format!("\n{name}="));
+            assert!(is_set, "add {name} to EVERY_PATH in deploy/test/unit.py");
+        }
     }
 }

@@ -56,6 +56,7 @@ use quorum::{Configuration, NodeId};
 use crate::clock::MAX_RATE_PPM;
 
 pub use compaction::{Compaction, Keep};
+pub use copies::Folder;
 pub use fault::{Fault, Faults};
 pub use founding::KEPT as FOUNDED;
 pub use layers::{Layers, is_setting};

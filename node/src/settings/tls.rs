@@ -52,7 +52,7 @@ fn read_port(keys: &mut Keys, names: &Names) -> Option<Option<Files>> {
     let key = keys.optional_file(names.key);
     let authority = keys.optional_file(names.authority);
     let revoked = keys.optional_file(names.revoked);
-    let keyspaces = names.keyspaces.and_then(|key| keys.optional_path(key));
+    let keyspaces = names.keyspaces.and_then(|key| keys.optional_folder(key));
     let required = keys.or(names.required, None, |text| match text {
         "true" => Ok(Some(true)),
         "false" => Ok(Some(false)),

@@ -13,6 +13,7 @@ use tracing::warn;
 
 use crate::api::Names;
 use crate::keyspaces::DEFAULT;
+use crate::settings::Folder;
 use crate::settings::join::keep_text;
 
 /// The file in the data folder with the names of the keyspaces that have had an authority, one in each line.
@@ -21,7 +22,7 @@ const KEPT: &str = "tenants.txt";
 /// The folder of authorities, and what the node remembers of it.
 #[derive(Debug)]
 pub(super) struct Tenants {
-    folder: PathBuf,
+    folder: Folder,
     data_dir: PathBuf,
     memory: Mutex<Memory>,
 }
@@ -45,7 +46,7 @@ pub(super) struct Found {
 impl Tenants {
     /// # Errors
     /// The memory cannot be read.
-    pub(super) fn open(folder: &Path, data_dir: &Path) -> Result<Tenants, String> {
+    pub(super) fn open(folder: &Folder, data_dir: &Path) -> Result<Tenants, String> {
         let kept = kept(data_dir)?;
         Ok(Tenants {
             folder: folder.to_owned(),
@@ -62,26 +63,26 @@ impl Tenants {
     /// # Errors
     /// The folder cannot be read.
     pub(super) fn read(&self, names: Option<&dyn Names>) -> Result<Found, String> {
-        let files = files(&self.folder).map_err(|error| format!("{}: {error}", self.folder.display()))?;
+        let files = files(&self.folder).map_err(|error| format!("{}: {error}", self.folder.path.display()))?;
         // The sets stay valid after a panic.
         let mut memory = self.memory.lock().unwrap_or_else(PoisonError::into_inner);
-        let is_lifted = |name: &str| files.contains(&format!("{name}.none"));
+        let is_lifted = |name: &str| files.contains_key(&format!("{name}.none"));
         let is_erased = |name: &str| name == DEFAULT || names.is_some_and(|names| names.lacks(name));
         memory.locked.retain(|name| !is_lifted(name) && !is_erased(name));
         let mut found = Found::default();
         for name in &memory.locked {
-            let reason = format!("{} is gone", self.folder.join(format!("{name}.pem")).display());
+            let reason = format!("{} is gone", self.folder.path.join(format!("{name}.pem")).display());
             found.authorities.insert(name.clone(), Err(advice(name, &reason)));
         }
-        for file in &files {
-            let (path, lower) = (self.folder.join(file), file.to_ascii_lowercase());
+        for (file, readable) in &files {
+            let (path, lower) = (self.folder.path.join(file), file.to_ascii_lowercase());
             let (name, shown) = (lower.split('.').next().unwrap_or_default(), path.display());
             let (right, is_keyspace) = (format!("{name}.pem"), names.is_none_or(|names| names.has(name)));
             if *file == right {
-                let read = fs::read(&path).map_err(|error| format!("{shown}: {error}"));
+                let read = fs::read(readable).map_err(|error| format!("{shown}: {error}"));
                 found.authorities.insert(name.to_owned(), read);
                 memory.locked.insert(name.to_owned());
-            } else if files.contains(&right) || is_lifted(name) {
+            } else if files.contains_key(&right) || is_lifted(name) {
                 continue;
             } else if is_keyspace && name != DEFAULT {
                 let reason = format!("{shown} is not named {right}");
@@ -135,12 +136,10 @@ fn advice(name: &str, reason: &str) -> String {
     format!("{reason}. Put its authority into {name}.pem, or make an empty file {name}.none if it is to have none")
 }
 
-/// The names in a folder. Hidden ones belong to editors and to Kubernetes.
-fn files(folder: &Path) -> io::Result<BTreeSet<String>> {
-    let names = fs::read_dir(folder)?.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned()));
-    let mut names: BTreeSet<String> = names.collect::<io::Result<_>>()?;
-    names.retain(|name| !name.starts_with('.'));
-    Ok(names)
+/// The files in a folder, by name. Hidden ones belong to editors and to Kubernetes.
+fn files(folder: &Folder) -> io::Result<BTreeMap<String, PathBuf>> {
+    let files = folder.files()?.into_iter();
+    Ok(files.filter(|(name, _)| !name.starts_with('.')).collect())
 }
 
 fn kept(data_dir: &Path) -> Result<BTreeSet<String>, String> {

@@ -23,6 +23,7 @@ use super::{Why, clients, label};
 use crate::api::{CertificateName, Names};
 use crate::clock::since_1970;
 use crate::renewed;
+use crate::settings::Folder;
 use crate::transport::pem::{self, provider};
 
 /// The protocols of a port, as ALPN names in the order of preference.
@@ -39,7 +40,7 @@ pub struct Files {
     pub authority: Option<Authority>,
     /// A folder with authorities of keyspaces, in files such as `orders.pem`. Clients of `orders` need a certificate of that one, which is
     /// good for no other keyspace.
-    pub keyspaces: Option<PathBuf>,
+    pub keyspaces: Option<Folder>,
 }
 
 /// The authorities for clients.
