@@ -12,6 +12,7 @@ use tonic::{Request, Status};
 use super::auth::Guard;
 use super::cluster::Called;
 use super::fast_path::call::{self, Message, Reply, Replying};
+use super::holding::Held;
 use super::intake::Intake;
 use super::open_stream::{needs_leader, says_it_needs_leader};
 use super::{Api, answer};
@@ -132,7 +133,7 @@ impl<A: Kv + Lease + Cluster + Maintenance + Watch + Lock + Election + Clone> Se
 
 impl Dispatch {
     /// Answers one call, wherever it came from.
-    pub(super) fn call<B>(&self, request: http::Request<B>) -> BoxFuture<http::Response<Body>, Infallible>
+    pub(super) fn call<B>(&self, mut request: http::Request<B>) -> BoxFuture<http::Response<Body>, Infallible>
     where
         B: tonic::codegen::Body<Data: Send, Error: Into<StdError> + Send> + Send + 'static,
     {
@@ -140,6 +141,7 @@ impl Dispatch {
         let Some(held) = self.api.hold(request.uri().path(), needs_leader) else {
             return self.call_now(request);
         };
+        request.extensions_mut().insert(Held);
         let this = self.clone();
         Box::pin(async move {
             match held.await {

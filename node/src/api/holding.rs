@@ -27,6 +27,10 @@ const STREAMS: [&str; 3] = [
     "/v3electionpb.Election/Observe",
 ];
 
+/// Marks a request that has waited here.
+#[derive(Clone)]
+pub(super) struct Held;
+
 impl Api {
     /// What the call with this path must wait for; nothing if it is served at once.
     pub(super) fn hold(

@@ -2,11 +2,15 @@
 
 use std::time::{Duration, Instant};
 
+use base64::prelude::{BASE64_STANDARD, Engine};
+use futures_util::future::try_join_all;
 use node::proto::etcdserverpb::auth_client::AuthClient;
 use node::proto::etcdserverpb::kv_client::KvClient;
 use node::proto::etcdserverpb::lease_client::LeaseClient;
 use node::proto::etcdserverpb::maintenance_client::MaintenanceClient;
-use node::proto::etcdserverpb::{AuthenticateRequest, LeaseKeepAliveRequest, RangeRequest, StatusRequest};
+use node::proto::etcdserverpb::{
+    AuthUserAddRequest, AuthenticateRequest, LeaseKeepAliveRequest, RangeRequest, StatusRequest,
+};
 use tonic::transport::Channel;
 use tonic::{Code, Request, Status};
 
@@ -140,20 +144,31 @@ async fn after_a_power_failure_a_node_lets_reads_and_logins_wait() {
         comes_back_with(ports[1], "last", revisions[1]),
     );
 
+    let cheap = bcrypt::hash("secret", 4).expect("a hash");
     for port in ports {
+        let ann = AuthUserAddRequest {
+            name: "ann".to_owned(),
+            hashed_password: BASE64_STANDARD.encode(&cheap),
+            ..AuthUserAddRequest::default()
+        };
+        AuthClient::new(channel(port)).user_add(ann).await.expect("a user");
         switch_on(channel(port)).await;
     }
     node.kill();
     node.start(false);
     let login = || AuthenticateRequest {
-        name: "root".to_owned(),
+        name: "ann".to_owned(),
         password: "secret".to_owned(),
     };
     let comes_back = async |port| {
-        let login = first(async || AuthClient::new(channel(port)).authenticate(led(login())).await);
+        // More than the queue of logins has places.
+        let crowd = first(async || {
+            let auth = AuthClient::new(channel(port));
+            try_join_all((0..100).map(async |_| auth.clone().authenticate(led(login())).await)).await
+        });
         let stranger = first(async || KvClient::new(channel(port)).range(stale_read()).await);
-        let (login, stranger) = tokio::join!(login, stranger);
-        login.expect("it waits for the leader");
+        let (crowd, stranger) = tokio::join!(crowd, stranger);
+        crowd.expect("they wait for the leader");
         assert_eq!(stranger.expect_err("users are on").code(), Code::InvalidArgument);
     };
     tokio::join!(comes_back(ports[0]), comes_back(ports[1]));
