@@ -1,18 +1,23 @@
 //! `synod disk check`: checks a stopped node's data folder, and whether the node may vote.
 
+mod keyspaces;
+
 use std::fmt::Write;
 use std::io::IsTerminal;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
 use indicatif::{ProgressBar, ProgressStyle};
+use quorum::NodeId;
 use serde_json::{Value, json};
-use storage::{Inspection, Leftover, Looked, Verdict};
+use storage::{InspectError, Inspection, Leftover, Looked, Verdict};
 
 use super::Format;
 use crate::settings::FOUNDED;
 use crate::settings::join::KEPT;
+use crate::settings::keyspace::FOLDER;
+use keyspaces::Checked;
 
 /// Checks data folders of stopped nodes
 #[derive(Debug, Args)]
@@ -29,7 +34,7 @@ enum Command {
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Every entry of the journal and every row of the state is read, and every checksum verified.
+Every entry of the journal and every row of the state is read, of every keyspace, and every checksum verified.
 No file is opened for writing. A running node locks its folder: stop it first.
 
 Examples:
@@ -48,7 +53,7 @@ struct Check {
 pub(super) fn run(arguments: &Arguments) -> ExitCode {
     let Command::Check(check) = &arguments.command;
     let bar = std::io::stderr().is_terminal().then(bar);
-    let inspected = Inspection::of(&check.dir, &mut |looked| {
+    let inspected = Findings::of(&check.dir, &mut |looked| {
         if let Some(bar) = &bar {
             show(bar, looked);
         }
@@ -56,21 +61,88 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
     if let Some(bar) = bar {
         bar.finish_and_clear();
     }
-    let inspection = match inspected {
-        Ok(inspection) => inspection,
+    let findings = match inspected {
+        Ok(findings) => findings,
         Err(error) => {
             eprintln!("synod disk check: {error}");
             return ExitCode::from(2);
         }
     };
     match check.output {
-        Format::Table => print!("{}", describe(&inspection)),
-        Format::Json => println!("{:#}", to_json(&inspection)),
+        Format::Table => print!("{}", describe(&findings)),
+        Format::Json => println!("{:#}", to_json(&findings)),
     }
-    match inspection.verdict {
-        Verdict::Healthy => ExitCode::SUCCESS,
-        Verdict::FetchState | Verdict::MustNotVote | Verdict::NewerBuild => ExitCode::FAILURE,
+    if findings.own.verdict == Verdict::Healthy && findings.damaged().is_empty() {
+        ExitCode::SUCCESS
+    } else {
+        ExitCode::FAILURE
     }
+}
+
+/// The findings about a whole data folder.
+struct Findings {
+    /// Journal and state of `default`.
+    own: Inspection,
+    keyspaces: Vec<Checked>,
+}
+
+impl Findings {
+    fn of(dir: &Path, looked: &mut dyn FnMut(Looked)) -> Result<Findings, InspectError> {
+        let mut findings = Findings {
+            own: Inspection::of(dir, looked)?,
+            keyspaces: Vec::new(),
+        };
+        findings.keyspaces = keyspaces::check(dir, findings.node(), looked)?;
+        Ok(findings)
+    }
+
+    fn node(&self) -> Option<NodeId> {
+        self.own.journal.identity.as_ref().map(|identity| identity.node)
+    }
+
+    fn damaged(&self) -> Vec<&Checked> {
+        let keyspaces = self.keyspaces.iter();
+        keyspaces
+            .filter(|checked| checked.verdict != Verdict::Healthy)
+            .collect()
+    }
+
+    /// The verdict about all of it: as a word, its meaning, and the next step.
+    fn verdict(&self) -> (&'static str, String, String) {
+        let (word, (meaning, next)) = (word(self.own.verdict), sentences(&self.own));
+        let damaged = self.damaged();
+        // A node that must not vote in `default` is replaced in all keyspaces.
+        if damaged.is_empty() || matches!(self.own.verdict, Verdict::MustNotVote | Verdict::NewerBuild) {
+            return (word, meaning.to_owned(), next);
+        }
+        let names: Vec<String> = damaged.iter().map(|checked| checked.title()).collect();
+        let steps = damaged.iter().filter_map(|checked| checked.next(self.node()));
+        let next = steps.chain([next]).collect::<Vec<_>>().join(" ");
+        let names = names.join(", ");
+        match self.own.verdict {
+            Verdict::Healthy => (
+                "keyspace_damaged",
+                format!("default is whole, but these keyspaces are not: {names}."),
+                next,
+            ),
+            _ => (
+                word,
+                format!("{meaning} These keyspaces are damaged, too: {names}."),
+                next,
+            ),
+        }
+    }
+}
+
+/// The faults of journal and state.
+fn faults(inspection: &Inspection) -> Vec<String> {
+    let journal = inspection
+        .journal
+        .faults
+        .iter()
+        .map(|fault| format!("journal: {fault}"));
+    let state = inspection.state.faults.iter().map(|fault| format!("state: {fault}"));
+    journal.chain(state).collect()
 }
 
 fn bar() -> ProgressBar {
@@ -131,13 +203,27 @@ fn sentences(inspection: &Inspection) -> (&'static str, String) {
     }
 }
 
-fn describe(inspection: &Inspection) -> String {
-    let (journal, state) = (&inspection.journal, &inspection.state);
+fn describe(findings: &Findings) -> String {
     let mut text = String::new();
     let mut line = |name: &str, what: String| {
         // Writing to a string does not fail.
         let _ = writeln!(text, "{name:9} {what}");
     };
+    describe_own(&findings.own, &mut line);
+    for checked in &findings.keyspaces {
+        line("keyspace", checked.summary());
+        for fault in &checked.faults {
+            line("FAULT", format!("{}: {fault}", checked.title()));
+        }
+    }
+    let (_, verdict, next) = findings.verdict();
+    line("verdict", verdict);
+    line("next", next);
+    text
+}
+
+fn describe_own(inspection: &Inspection, line: &mut impl FnMut(&str, String)) {
+    let (journal, state) = (&inspection.journal, &inspection.state);
     let (bytes, free) = (mib(inspection.bytes), mib(inspection.free_bytes));
     line(
         "folder",
@@ -206,25 +292,19 @@ fn describe(inspection: &Inspection) -> String {
     for note in &journal.notes {
         line("note", note.clone());
     }
-    for fault in &journal.faults {
-        line("FAULT", format!("journal: {fault}"));
+    for fault in faults(inspection) {
+        line("FAULT", fault);
     }
-    for fault in &state.faults {
-        line("FAULT", format!("state: {fault}"));
-    }
-    let (verdict, next) = sentences(inspection);
-    line("verdict", verdict.to_owned());
-    line("next", next);
-    text
 }
 
 fn mib(bytes: u64) -> String {
     format!("{:.1} MiB", bytes as f64 / f64::from(1 << 20))
 }
 
-fn to_json(inspection: &Inspection) -> Value {
+fn to_json(findings: &Findings) -> Value {
+    let inspection = &findings.own;
     let (journal, state) = (&inspection.journal, &inspection.state);
-    let (verdict, next) = sentences(inspection);
+    let (word, verdict, next) = findings.verdict();
     let identity = journal.identity.as_ref().map(|identity| {
         json!({
             "cluster": identity.cluster,
@@ -282,7 +362,8 @@ fn to_json(inspection: &Inspection) -> Value {
             "faults": state.faults,
         },
         "leftovers": leftovers,
-        "verdict": word(inspection.verdict),
+        "keyspaces": Vec::from_iter(findings.keyspaces.iter().map(|checked| checked.json(findings.node()))),
+        "verdict": word,
         "verdict_text": verdict,
         "next": next,
     })
@@ -293,6 +374,7 @@ fn what(leftover: &Leftover) -> &'static str {
     match leftover.name.as_str() {
         KEPT => "the join document; the node needs it at every start",
         FOUNDED => "members and quorum system of the first start; the node needs them at every start",
+        FOLDER => "the other keyspaces",
         _ => leftover.what,
     }
 }
