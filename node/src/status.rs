@@ -2,10 +2,15 @@
 //!
 //! The driver publishes it, and all other parts read it. The names of the JSON fields are an API: a field never changes its meaning.
 
+mod abstention;
+
+use std::collections::BTreeMap;
 use std::time::Instant;
 
 use quorum::Proposal;
 use serde::{Deserialize, Serialize};
+
+pub use abstention::{Abstention, members_that, short_of_votes};
 
 /// The alarm under which clients add nothing: a store has reached `storage.quota_bytes`, or an operator has raised it.
 pub const NO_SPACE: &str = "NOSPACE";
@@ -43,6 +48,12 @@ pub struct NodeStatus {
     pub ballot_round: u64,
     /// Whether the leader has a phase 2 quorum, according to its last heartbeat. False without a leader.
     pub healthy: bool,
+    /// The members that are connected and do not vote, by number, this node included.
+    #[serde(default)]
+    pub abstaining: BTreeMap<u64, Abstention>,
+    /// Whether a commit would need the votes of some of them. The leader may be `healthy` all the same, for they answer it.
+    #[serde(default)]
+    pub short_of_votes: bool,
     /// Every slot up to here is chosen, and this node has it.
     pub chosen: u64,
     /// The highest slot that this node knows to be chosen; above `chosen` while it catches up.
@@ -181,6 +192,9 @@ pub struct MemberStatus {
     pub voter: bool,
     /// Whether this node has a connection to it; true for the node itself.
     pub connected: bool,
+    /// Whether this node has ever heard of a process of this incarnation. Nodes of older versions do not report it.
+    #[serde(default)]
+    pub started: Option<bool>,
     /// Smoothed round trip in milliseconds, if measured.
     pub round_trip_ms: Option<f64>,
     /// Only at the leader: the member's chosen prefix.
@@ -296,13 +310,13 @@ impl NodeStatus {
         self.members.iter().find(|member| member.node == node)
     }
 
-    /// At a leader: the number of chosen slots that a member lacks; `None` if it is not connected.
+    /// At a leader: the number of chosen slots that a member lacks; `None` if it would not vote.
     #[must_use]
     pub fn ahead_of(&self, node: u64) -> Option<u64> {
         if node == self.node {
             return Some(0);
         }
-        let member = self.member(node).filter(|member| member.connected)?;
+        let member = self.member(node).filter(|_| self.votes(node))?;
         Some(self.chosen.saturating_sub(member.chosen?))
     }
 
@@ -334,7 +348,7 @@ impl NodeStatus {
     /// The problems that keep the cluster, or this node, from serving writes, in etcd's style; none if it is healthy.
     #[must_use]
     pub fn errors(&self) -> Vec<String> {
-        let mut errors = match (self.leader, self.healthy) {
+        let mut errors = match (self.leader, self.commits()) {
             (None, _) => vec!["etcdserver: no leader".to_owned()],
             (Some(_), false) => vec!["etcdserver: no quorum".to_owned()],
             (Some(_), true) => Vec::new(),

@@ -6,6 +6,9 @@
 //! Changes that put acknowledged writes at risk are refused here, because etcd's API has no field to accept the risk; `synod member` and
 //! `synod quorum apply` have options for it. Changes that depend on members that are not running are refused for every client
 //! ([`Requests::reconfigure`](crate::requests::Requests)).
+//!
+//! Clients recognise etcd's errors by their exact texts. So a refusal that etcd has too keeps its text, and the log has the next step; every other
+//! refusal names it.
 
 use std::time::Duration;
 
@@ -13,6 +16,7 @@ use paxos::{Objection, Refusal, Waivers};
 use quorum::{Configuration, Epoch, Incarnation, NodeId, Proposal, Role};
 use storage::machine::Revision;
 use tonic::{Request, Response, Status};
+use tracing::warn;
 
 use super::Api;
 use super::error::of_failure;
@@ -25,7 +29,7 @@ use crate::proto::etcdserverpb::{
 };
 use crate::requests::Failure;
 use crate::settings::spelling::trimmed;
-use crate::status::{MemberStatus, NodeStatus};
+use crate::status::{Abstention, MemberStatus, NodeStatus};
 use crate::survey::region::newly_decisive;
 
 #[tonic::async_trait]
@@ -47,7 +51,7 @@ impl Cluster for Api {
         let (deadline, request) = self.admit(request)?;
         let peer = Peer::parse(&request.peer_ur_ls)?;
         let (changed, node) = self
-            .change(deadline, unhealthy, |proposal| {
+            .change(deadline, Wish::Add, |proposal| {
                 let taken = |address: &str| proposal.members.iter().any(|member| member.address == address);
                 if taken(&peer.address) {
                     return Err(Status::failed_precondition("etcdserver: Peer URLs already exists"));
@@ -76,7 +80,7 @@ impl Cluster for Api {
         let way = self.way(&request);
         let (deadline, request) = self.admit(request)?;
         let (changed, ()) = self
-            .change(deadline, unhealthy, |proposal| {
+            .change(deadline, Wish::Other, |proposal| {
                 find(proposal, request.id)?;
                 proposal.members.retain(|member| member.node.0 != request.id);
                 Ok(())
@@ -96,7 +100,7 @@ impl Cluster for Api {
         let (deadline, request) = self.admit(request)?;
         let peer = Peer::parse(&request.peer_ur_ls)?;
         let (changed, ()) = self
-            .change(deadline, unhealthy, |proposal| {
+            .change(deadline, Wish::Other, |proposal| {
                 let member = find(proposal, request.id)?;
                 member.address.clone_from(&peer.address);
                 for (value, new) in [
@@ -124,7 +128,7 @@ impl Cluster for Api {
         let way = self.way(&request);
         let (deadline, request) = self.admit(request)?;
         let (changed, ()) = self
-            .change(deadline, not_in_sync, |proposal| {
+            .change(deadline, Wish::Promote, |proposal| {
                 let member = find(proposal, request.id)?;
                 if member.role != Role::Learner {
                     return Err(Status::failed_precondition(
@@ -223,11 +227,11 @@ impl Api {
         Configuration::new(newest.configuration.clone()).map_err(|faults| Status::internal(faults.to_string()))
     }
 
-    /// Changes the newest configuration; returns the new one. `unready` is the error for missing members on which the change depends.
+    /// Changes the newest configuration; returns the new one.
     async fn change<T>(
         &self,
         deadline: Duration,
-        unready: fn() -> Status,
+        wish: Wish,
         change: impl FnOnce(&mut Proposal) -> Result<T, Status>,
     ) -> Result<(Configuration, T), Status> {
         // So that the configuration is the newest acknowledged one.
@@ -238,7 +242,10 @@ impl Api {
         proposal.epoch = Epoch(proposal.epoch.0 + 1);
         let told = change(&mut proposal)?;
         let configuration = Configuration::new(proposal).map_err(|faults| {
-            Status::failed_precondition(format!("synod: the quorum system does not fit then: {faults}"))
+            Status::failed_precondition(format!(
+                "synod: the members and the quorum system would not be valid: {faults}. Correct the request, or change both together: synod quorum \
+                 apply FILE"
+            ))
         })?;
         if let Some(risk) = newly_decisive(&newest, &configuration) {
             return Err(Status::failed_precondition(format!(
@@ -251,36 +258,55 @@ impl Api {
             .reconfigure(configuration.clone(), Waivers::NONE, deadline);
         match asked.await {
             Ok(_) => Ok((configuration, told)),
-            Err(failure) => Err(refusal(failure, unready, self)),
+            Err(failure) => Err(refusal(failure, wish, &self.status())),
         }
     }
 }
 
-/// etcd's error for the promotion of a learner that is behind.
-fn not_in_sync() -> Status {
-    Status::failed_precondition("etcdserver: can only promote a learner member which is in sync with leader")
+/// The kinds of changes that are refused in different words.
+#[derive(Copy, Clone, Debug, PartialEq, Eq)]
+enum Wish {
+    Add,
+    Promote,
+    Other,
 }
 
-/// etcd's error for every other change while members are missing.
-fn unhealthy() -> Status {
-    Status::unavailable("etcdserver: unhealthy cluster")
-}
-
-/// etcd's texts, if it has one for the error.
-fn refusal(failure: Failure, unready: fn() -> Status, api: &Api) -> Status {
+/// etcd's error if it has one for the case, otherwise the reason and the next step.
+fn refusal(failure: Failure, wish: Wish, status: &NodeStatus) -> Status {
+    let advised = failure.advised(status);
+    warn!(reason = %advised, "a client's change of the members has failed");
+    let own = format!("synod: {advised}");
+    let unready = || match wish {
+        Wish::Promote => {
+            Status::failed_precondition("etcdserver: can only promote a learner member which is in sync with leader")
+        }
+        Wish::Add | Wish::Other => Status::unavailable("etcdserver: unhealthy cluster"),
+    };
+    // Clients repeat the call after etcd's errors, which does not help here.
+    let lasts = |node: NodeId| {
+        let reason = status.abstention(node.0);
+        matches!(
+            reason,
+            Some(Abstention::DiskFull | Abstention::DiskHangs | Abstention::Replaced)
+        )
+    };
+    let all_vote = status
+        .members
+        .iter()
+        .all(|member| !member.voter || status.votes(member.node));
     match failure {
+        Failure::Unready(node) if lasts(node) => Status::failed_precondition(own),
         Failure::Unready(_) => unready(),
         Failure::Refused(Refusal::Change(objection)) => match objection {
+            Objection::Behind { .. } if wish == Wish::Add && all_vote => Status::failed_precondition(
+                "synod: every write would wait for the new voter, which has not started. Add it with --learner, write its join document \
+                 (synod member join NAME), start it, and then promote it",
+            ),
             Objection::Behind { .. } => unready(),
-            Objection::OneDisk { .. } | Objection::OneZone { .. } => Status::failed_precondition(format!(
-                "synod: {objection}; if that is accepted, use `synod member` or `synod quorum apply` with --accept-risk"
-            )),
-            Objection::Pending { .. } | Objection::Unsettled { .. } => {
-                Status::unavailable(format!("synod: {objection}"))
-            }
-            _ => Status::failed_precondition(format!("synod: {objection}")),
+            Objection::Pending { .. } | Objection::Unsettled { .. } => Status::unavailable(own),
+            _ => Status::failed_precondition(own),
         },
-        failure => of_failure(failure, &api.status()),
+        failure => of_failure(failure, status),
     }
 }
 
@@ -313,7 +339,9 @@ struct Peer {
 impl Peer {
     fn parse(urls: &[String]) -> Result<Peer, Status> {
         let [url] = urls else {
-            return Err(Status::invalid_argument("synod: a member has one peer URL"));
+            return Err(Status::invalid_argument(
+                "synod: a member has one peer URL: write only one, as in http://HOST:PORT?region=REGION",
+            ));
         };
         let wrong = |what: &str| {
             Status::invalid_argument(format!(

@@ -11,13 +11,14 @@ use tabled::{Table, Tabled};
 use super::Format;
 use super::quorum::live::Live;
 use super::quorum::now::Now;
-use crate::status::{NodeStatus, Role};
+use crate::status::{Abstention, NodeStatus, Role};
 use crate::survey::keyspaces::{self, Line};
 use crate::survey::one_log::OneLog;
 
 /// Shows the state of the cluster and of each node
 ///
-/// The first line summarises whether the cluster works and which losses it can survive. If there are keyspaces besides `default`, a line for
+/// The first line summarises whether the cluster works and which losses it can survive; it counts votes, so a node with a full disk is
+/// as good as down. If there are keyspaces besides `default`, a line for
 /// each follows. The command finds the other members at their addresses in the configuration, and also lists nodes that do not answer.
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -94,15 +95,15 @@ fn overview(asked: &[(&str, Result<String, String>)], timeout: Duration, rows: &
             let all_answered = named == asked.len();
             let unheard = live.unheard().into_iter().filter(|_| all_answered);
             rows.extend(unheard.map(|member| {
-                let health = if now.down.contains(&member.node) {
-                    "down"
-                } else {
-                    "no answer; the other nodes do not report it down"
+                let health = match now.abstention(member.node) {
+                    Some(reason) => abstains(reason),
+                    None if now.down.contains(&member.node) => "down".to_owned(),
+                    None => "no answer; the other nodes do not report it down".to_owned(),
                 };
                 Row {
                     node: format!("{} ({})", member.name, member.node),
                     region: member.region.clone(),
-                    ..Row::without("-", health)
+                    ..Row::without("-", &health)
                 }
             }));
             (now.sentence(), keyspaces::lines(&live, timeout))
@@ -200,6 +201,11 @@ impl Row {
             None if !status.alarms.is_empty() => format!("alarm {}", status.alarms.join(", ")),
             None => "ok".to_owned(),
         };
+        let health = match status.abstention(status.node) {
+            // A disk is trusted as soon as there is a leader, so the lack of one says more.
+            Some(reason) if reason != Abstention::Untrusted || status.leader.is_some() => abstains(reason),
+            _ => health,
+        };
         let health = match status.may_stop {
             Some(epoch) => format!("left out since epoch {epoch}: may be switched off"),
             None => health,
@@ -240,6 +246,10 @@ impl Row {
             health: health.to_owned(),
         }
     }
+}
+
+fn abstains(reason: Abstention) -> String {
+    format!("does not vote: {reason}")
 }
 
 /// The node's role as a member, if it is more precise than its role in the present ballot.

@@ -1,11 +1,14 @@
-//! The peers of the transport: the members of all configurations that are not retired, over all logs.
+//! The peers of the transport: the members of all configurations that are not retired, over all logs; and what each says of its votes.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use paxos::{ClusterId, Replica};
+use paxos::{ClusterId, MemberId, Replica};
 use quorum::{Member, NodeId};
+use tokio::sync::Notify;
 
+use super::roll_call::{Attendance, Roll, RollCall, reads_rolls};
+use crate::status::Abstention;
 use crate::transport::{PeerAddress, Transport};
 
 /// The peers of each log, in the order in which the logs started.
@@ -13,24 +16,33 @@ type Logs = Vec<(ClusterId, Vec<PeerAddress>)>;
 
 /// The peers of all logs of a node. Clones share them.
 #[derive(Clone, Default)]
-pub struct Neighbours(Arc<Mutex<Logs>>);
+pub struct Neighbours {
+    logs: Arc<Mutex<Logs>>,
+    rolls: RollCall,
+}
 
 impl Neighbours {
     /// Gives the transport these peers and those of the other logs. Must be called within the runtime.
     fn tell(&self, log: ClusterId, peers: &[PeerAddress], transport: &Transport) {
-        let mut logs = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut logs = self.logs.lock().unwrap_or_else(PoisonError::into_inner);
         match logs.iter_mut().find(|(known, _)| *known == log) {
             Some((_, known)) => *known = peers.to_vec(),
             None => logs.push((log, peers.to_vec())),
         }
-        transport.set_peers(&all(&logs));
+        self.set_peers(&all(&logs), transport);
     }
 
     /// A log has ended. Must be called within the runtime.
     pub fn forget(&self, log: ClusterId, transport: &Transport) {
-        let mut logs = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut logs = self.logs.lock().unwrap_or_else(PoisonError::into_inner);
         logs.retain(|(known, _)| *known != log);
-        transport.set_peers(&all(&logs));
+        self.set_peers(&all(&logs), transport);
+        self.rolls.end(log, transport);
+    }
+
+    fn set_peers(&self, peers: &[PeerAddress], transport: &Transport) {
+        transport.set_peers(peers);
+        self.rolls.set_peers(peers.iter().map(|peer| peer.node));
     }
 }
 
@@ -48,20 +60,26 @@ fn all(logs: &[(ClusterId, Vec<PeerAddress>)]) -> Vec<PeerAddress> {
 /// The peers of one log.
 pub struct Contacts {
     log: ClusterId,
+    /// This node there.
+    me: MemberId,
     /// Where to dial nodes instead of at their members' addresses.
     dial: BTreeMap<NodeId, String>,
     known: Vec<PeerAddress>,
     neighbours: Neighbours,
+    /// Notified when a peer's part in this log changes.
+    pub(super) news: Arc<Notify>,
 }
 
 impl Contacts {
     /// Creates it without peers. `dial` has addresses that replace those of the members.
     #[must_use]
-    pub fn new(log: ClusterId, dial: BTreeMap<NodeId, String>, neighbours: Neighbours) -> Contacts {
+    pub fn new(log: ClusterId, me: MemberId, dial: BTreeMap<NodeId, String>, neighbours: Neighbours) -> Contacts {
         Contacts {
             log,
+            me,
             dial,
             known: Vec::new(),
+            news: neighbours.rolls.begin(log),
             neighbours,
         }
     }
@@ -89,6 +107,49 @@ impl Contacts {
             self.neighbours.tell(self.log, &peers, transport);
             self.known = peers;
         }
+    }
+
+    /// Tells the peers whether this node votes.
+    pub(super) fn attend(&self, abstention: Option<Abstention>, transport: &Transport) {
+        let attendance = Attendance {
+            incarnation: self.me.incarnation,
+            abstention,
+        };
+        self.neighbours.rolls.attend(self.log, Some(attendance), transport);
+    }
+
+    /// A peer has sent its roll.
+    pub(super) fn on_roll(&self, from: NodeId, roll: Roll) {
+        self.neighbours.rolls.receive(from, roll);
+    }
+
+    /// Why a member does not vote, by its own word; `own` is that of this node. `None` also if it is not connected, or does not tell.
+    pub(super) fn abstention(
+        &self,
+        member: &Member,
+        own: Option<Abstention>,
+        transport: &Transport,
+    ) -> Option<Abstention> {
+        let (incarnation, abstention) = if member.node == self.me.node {
+            (self.me.incarnation, own)
+        } else if !reads_rolls(transport, member.node) {
+            return None;
+        } else if let Some(attendance) = self.neighbours.rolls.of(member.node, self.log)? {
+            (attendance.incarnation, attendance.abstention)
+        } else {
+            return Some(Abstention::Unserved);
+        };
+        if incarnation < member.incarnation {
+            Some(Abstention::Replaced)
+        } else {
+            abstention
+        }
+    }
+
+    /// Whether the last roll of a member's node had this incarnation.
+    pub(super) fn has_attended(&self, member: &Member) -> bool {
+        let attendance = self.neighbours.rolls.of(member.node, self.log).flatten();
+        attendance.is_some_and(|attendance| attendance.incarnation == member.incarnation)
     }
 }
 

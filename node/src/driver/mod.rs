@@ -25,6 +25,7 @@ mod frames;
 mod old;
 mod outbound;
 mod publish;
+mod roll_call;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -41,7 +42,9 @@ pub use contacts::{Contacts, Neighbours};
 pub use core_sender::CoreSender;
 pub use outbound::Outbound;
 pub use publish::Publisher;
+pub use roll_call::ROLLS_SINCE;
 
+use self::roll_call::Roll;
 use crate::clock::Clock;
 use crate::guard::JournalGuard;
 use crate::leases::Keeper;
@@ -175,6 +178,7 @@ impl Driver {
                     }
                 }
                 _ = routine.tick() => self.routine(),
+                () = self.contacts.news.notified() => self.publish(),
                 () = sleep_until(wake) => {}
             }
             // Tasks that are ready run first, so that their inputs are in the same batch.
@@ -211,6 +215,10 @@ impl Driver {
 
     fn receive(&mut self, now: Time, inbound: Inbound) {
         for frame in inbound.frames {
+            if let Some(roll) = Roll::decode(&frame) {
+                self.contacts.on_roll(inbound.from, roll);
+                continue;
+            }
             match frames::decode(inbound.from, frame) {
                 Ok(envelope) => self.replica.step(now, Input::Receive(envelope)),
                 Err(garbage) => {
@@ -310,7 +318,8 @@ impl Driver {
 
     fn publish(&self) {
         let unwritten = self.journal.queued_bytes();
-        self.publisher.publish(&self.replica, &self.transport, unwritten);
+        self.publisher
+            .publish(&self.replica, &self.transport, &self.contacts, unwritten);
         self.metrics.update(&self.publisher.status.borrow());
     }
 

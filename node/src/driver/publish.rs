@@ -1,22 +1,29 @@
 //! Publishes the status of the core to the rest of the node.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use paxos::{MemberId, Replica, Standing};
-use quorum::{Member, QuorumSystem as _};
+use paxos::{MemberId, MemberProgress, Replica, Standing};
+use quorum::{Configuration, Member, Phase, QuorumSystem as _};
 use storage::machine::{Alarm, Alarms, Reader};
 use storage::tables::RocksTables;
 use tokio::sync::watch;
 
+use super::Contacts;
 use crate::builds::Builds;
 use crate::clock::Clock;
 use crate::requests::Waiters;
 use crate::scrub::ScrubProgress;
 use crate::settings::Settings;
 use crate::snapshots::Progress;
-use crate::status::{CORRUPT, ConfigurationStatus, MemberStatus, NO_SPACE, NodeStatus, Queues, Role, Space};
+use crate::status::{
+    Abstention, CORRUPT, ConfigurationStatus, MemberStatus, NO_SPACE, NodeStatus, Queues, Role, Space, short_of_votes,
+};
 use crate::transport::Transport;
+
+/// A member that has not answered its leader for so many election timeouts does not vote, whatever it says.
+const SILENT_TIMEOUTS: u32 = 3;
 
 /// Publishes [`NodeStatus`].
 pub struct Publisher {
@@ -46,7 +53,7 @@ pub struct Publisher {
 
 impl Publisher {
     /// Publishes the present status of core and transport; `unwritten` bytes wait for the journal.
-    pub fn publish(&self, replica: &Replica, transport: &Transport, unwritten: usize) {
+    pub fn publish(&self, replica: &Replica, transport: &Transport, contacts: &Contacts, unwritten: usize) {
         let status = replica.status();
         let configuration = replica.configuration();
         let role = match status.standing {
@@ -55,36 +62,10 @@ impl Publisher {
             Standing::Follower if status.leader.is_some() => Role::Follower,
             Standing::Follower => Role::Starting,
         };
-        let progress_of = |member: &Member| {
-            let id = MemberId::of(member);
-            status.members.iter().find(|progress| progress.member == id)
-        };
-        let members = configuration
-            .members()
-            .iter()
-            .enumerate()
-            .map(|(index, member)| MemberStatus {
-                node: member.node.0,
-                name: member.name.clone(),
-                region: member.region.clone(),
-                zone: member.zone.clone(),
-                peer_address: member.address.clone(),
-                client_url: member.client_url.clone(),
-                incarnation: member.incarnation.0,
-                voter: configuration
-                    .universe()
-                    .contains(u8::try_from(index).unwrap_or(u8::MAX)),
-                connected: member.node.0 == self.fixed.node || transport.is_connected(member.node),
-                round_trip_ms: transport
-                    .round_trip(member.node)
-                    .map(|time| time.as_secs_f64() * 1000.0),
-                chosen: progress_of(member).map(|progress| progress.chosen.0),
-                kept: progress_of(member).map(|progress| progress.kept.0),
-                clock_difference_ppm: progress_of(member).map(|progress| progress.clock),
-                wire_version: transport.wire_version(member.node),
-                spoke: self.builds.last(member.node, transport.last_wire_version(member.node)),
-            })
-            .collect();
+        let disk = *self.space.borrow();
+        let own = Abstention::own(&status, disk);
+        contacts.attend(own, transport);
+        let abstaining = self.abstaining(&status, own, transport, contacts);
         let progress = self.reader.progress();
         let ballot = status.leader.unwrap_or(status.promised);
         let published = NodeStatus {
@@ -93,6 +74,8 @@ impl Publisher {
             ballot: ballot.to_string(),
             ballot_round: ballot.round,
             healthy: status.healthy,
+            short_of_votes: self.is_short_of_votes(&status, &abstaining, transport),
+            abstaining,
             chosen: status.chosen.0,
             known_chosen: status.known.0,
             applied: status.applied.0,
@@ -120,7 +103,7 @@ impl Publisher {
             recovered: true,
             published: Some(std::time::Instant::now()),
             uptime_seconds: self.clock.now().0 / 1_000_000_000,
-            members,
+            members: self.members(&status, transport, contacts),
             catching_up: self.progress.now(),
             lease_ms: status.lease.map(millis),
             stale_ms: status.stale.map(millis),
@@ -133,12 +116,97 @@ impl Publisher {
                 waiting_requests: self.waiters.len() as u64,
                 unwritten_bytes: unwritten as u64,
             },
-            disk: *self.space.borrow(),
+            disk,
             alarms: names(&self.reader.alarms()),
             ..self.fixed.clone()
         };
         self.status.send_replace(Arc::new(published));
     }
+
+    fn is_connected(&self, member: &Member, transport: &Transport) -> bool {
+        member.node.0 == self.fixed.node || transport.is_connected(member.node)
+    }
+
+    /// The members of the newest configuration.
+    fn members(&self, status: &paxos::Status, transport: &Transport, contacts: &Contacts) -> Vec<MemberStatus> {
+        let configuration = status.configurations.newest();
+        let members = configuration.members().iter().zip(0_u8..);
+        let members = members.map(|(member, index)| {
+            let progress = progress_of(status, member);
+            let round_trip = transport.round_trip(member.node);
+            MemberStatus {
+                node: member.node.0,
+                name: member.name.clone(),
+                region: member.region.clone(),
+                zone: member.zone.clone(),
+                peer_address: member.address.clone(),
+                client_url: member.client_url.clone(),
+                incarnation: member.incarnation.0,
+                voter: configuration.universe().contains(index),
+                connected: self.is_connected(member, transport),
+                started: Some(status.remembered.contains(&MemberId::of(member)) || contacts.has_attended(member)),
+                round_trip_ms: round_trip.map(|time| time.as_secs_f64() * 1000.0),
+                chosen: progress.map(|progress| progress.chosen.0),
+                kept: progress.map(|progress| progress.kept.0),
+                clock_difference_ppm: progress.map(|progress| progress.clock),
+                wire_version: transport.wire_version(member.node),
+                spoke: self.builds.last(member.node, transport.last_wire_version(member.node)),
+            }
+        });
+        members.collect()
+    }
+
+    /// The connected members that do not vote; `own` is this node's reason. A node counts as the newest member that it is.
+    fn abstaining(
+        &self,
+        status: &paxos::Status,
+        own: Option<Abstention>,
+        transport: &Transport,
+        contacts: &Contacts,
+    ) -> BTreeMap<u64, Abstention> {
+        let patience = self.settings.timing.election_timeout * SILENT_TIMEOUTS;
+        let members = status
+            .configurations
+            .entries()
+            .iter()
+            .flat_map(|(_, known)| known.members());
+        let members: BTreeMap<u64, &Member> = members.map(|member| (member.node.0, member)).collect();
+        let reason = |member: &Member| {
+            let is_silent = progress_of(status, member).is_some_and(|progress| progress.heard > patience);
+            let told = contacts.abstention(member, own, transport);
+            told.or(is_silent.then_some(Abstention::Silent))
+        };
+        let connected = members
+            .into_iter()
+            .filter(|(_, member)| self.is_connected(member, transport));
+        connected
+            .filter_map(|(node, member)| Some((node, reason(member)?)))
+            .collect()
+    }
+
+    /// Whether the next slot, or the first of a pending configuration, would need the votes of members that abstain.
+    fn is_short_of_votes(
+        &self,
+        status: &paxos::Status,
+        abstaining: &BTreeMap<u64, Abstention>,
+        transport: &Transport,
+    ) -> bool {
+        let is_short = |configuration: &Configuration| {
+            let answers = |member: &Member| self.is_connected(member, transport);
+            short_of_votes(configuration, Phase::Two, answers, |member| {
+                abstaining.contains_key(&member.node.0)
+            })
+        };
+        let configurations = &status.configurations;
+        !abstaining.is_empty()
+            && (is_short(configurations.of(status.chosen.next())) || is_short(configurations.newest()))
+    }
+}
+
+/// At a leader: its knowledge of a member.
+fn progress_of<'s>(status: &'s paxos::Status, member: &Member) -> Option<&'s MemberProgress> {
+    let id = MemberId::of(member);
+    status.members.iter().find(|progress| progress.member == id)
 }
 
 /// As etcd calls them, each once.

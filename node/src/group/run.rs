@@ -102,7 +102,12 @@ impl Run {
         errands.spawn(restoring);
         let mut driver = Driver {
             breaks: Breaks::default(),
-            contacts: Contacts::new(settings.cluster_id(), settings.dial.clone(), ground.neighbours.clone()),
+            contacts: Contacts::new(
+                settings.cluster_id(),
+                me,
+                settings.dial.clone(),
+                ground.neighbours.clone(),
+            ),
             replica,
             journal: ground.journal.clone(),
             journal_guard: ground.journal_guard.clone(),

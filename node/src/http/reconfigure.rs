@@ -92,7 +92,7 @@ pub fn waivers(accept: &[Risk]) -> Waivers {
 impl Said {
     /// Converts the node's answer.
     #[must_use]
-    pub fn of(answer: Result<Reconfigured, Failure>) -> Said {
+    pub fn of(answer: Result<Reconfigured, Failure>, status: &NodeStatus) -> Said {
         match answer {
             Ok(done) => Said::Chosen {
                 epoch: done.epoch.0,
@@ -100,15 +100,15 @@ impl Said {
                 from_slot: done.from.0,
             },
             Err(failure @ Failure::Refused(refusal)) => Said::Refused {
-                reason: failure.to_string(),
+                reason: failure.advised(status),
                 again: passes(refusal),
             },
             Err(failure @ Failure::Unready(_)) => Said::Refused {
-                reason: failure.to_string(),
+                reason: failure.advised(status),
                 again: true,
             },
             Err(failure) => Said::Unknown {
-                reason: failure.to_string(),
+                reason: failure.advised(status),
             },
         }
     }
@@ -177,10 +177,12 @@ pub(super) async fn reconfigure(State(pages): State<Arc<Pages>>, Json(wish): Jso
             let asked = pages
                 .requests
                 .reconfigure(configuration, waivers(&wish.accept), pages.request_timeout);
-            Said::of(asked.await)
+            Said::of(asked.await, &pages.requests.status())
         }
         Err(faults) => Said::Refused {
-            reason: faults.to_string(),
+            reason: format!(
+                "{faults}. Correct the configuration; `synod quorum check FILE` tests one without a cluster"
+            ),
             again: false,
         },
     };
@@ -197,7 +199,8 @@ mod tests {
 
     #[test]
     fn what_passes_may_be_asked_again_and_what_does_not_may_not() {
-        let refused = |refusal| Said::of(Err(Failure::Refused(refusal)));
+        let said = |answer| Said::of(answer, &NodeStatus::default());
+        let refused = |refusal| said(Err(Failure::Refused(refusal)));
         let unsettled = refused(Refusal::Change(Objection::Unsettled { newest: Epoch(3) }));
         assert!(matches!(unsettled, Said::Refused { again: true, .. }), "{unsettled:?}");
         let zone = refused(Refusal::Change(Objection::OneZone {
@@ -205,7 +208,7 @@ mod tests {
         }));
         assert!(matches!(zone, Said::Refused { again: false, .. }), "{zone:?}");
         assert!(matches!(
-            Said::of(Err(Failure::Unknown(Doubt::TimedOut))),
+            said(Err(Failure::Unknown(Doubt::TimedOut))),
             Said::Unknown { .. }
         ));
         let done = Reconfigured {
@@ -213,7 +216,7 @@ mod tests {
             slot: Slot(7),
             from: Slot(23),
         };
-        let text = serde_json::to_string(&Said::of(Ok(done))).expect("plain data");
+        let text = serde_json::to_string(&said(Ok(done))).expect("plain data");
         assert_eq!(text, r#"{"outcome":"chosen","epoch":2,"slot":7,"from_slot":23}"#);
     }
 

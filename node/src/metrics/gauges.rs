@@ -53,7 +53,7 @@ impl NodeGauges {
             quorum_available: gauges(
                 registry,
                 "synod_quorum_available",
-                "Whether the leader hears a quorum of the phase, as far as this node knows.",
+                "Whether the leader gets the votes of a quorum of the phase, as far as this node knows.",
                 &["phase"],
             ),
             log_last: gauge(
@@ -149,7 +149,7 @@ impl NodeGauges {
         // A leader reports whether it has a phase 2 quorum; phase 1 is known only during an election.
         self.quorum_available
             .with_label_values(&["2"])
-            .set(i64::from(status.leader.is_some() && status.healthy));
+            .set(i64::from(status.commits()));
         self.log_last.set(signed(status.known_chosen.max(status.chosen)));
         self.committed.set(signed(status.chosen));
         self.applied.set(signed(status.applied));

@@ -1,6 +1,6 @@
 //! The quorum systems applied to the present cluster: survivable losses, and the wait of a commit.
 //!
-//! The `quorum` crate computes these values from the peers that this node reaches. They are computed on demand,
+//! The `quorum` crate computes these values from the members that this node reaches and that vote. They are computed on demand,
 //! outside of the driver, and cached until something changes, because a large system may take long.
 
 use std::sync::{Arc, Mutex, PoisonError};
@@ -13,7 +13,7 @@ use quorum::{Configuration, NodeId, NodeSet, Phase, QuorumSystem};
 use serde::Serialize;
 
 use super::{gauge, gauges, registered};
-use crate::status::{ConfigurationStatus, NodeStatus};
+use crate::status::{ConfigurationStatus, NodeStatus, members_that};
 
 /// Returns the round trip to a connected peer.
 pub type Reach = Box<dyn Fn(NodeId) -> Option<Duration> + Send + Sync>;
@@ -59,7 +59,7 @@ impl Slack {
 /// The present state of one phase.
 #[derive(Copy, Clone, Debug, PartialEq, Serialize)]
 pub struct PhaseOutlook {
-    /// Whether the members that this node reaches, itself included, hold a quorum.
+    /// Whether the members that this node reaches and that vote, itself included, hold a quorum.
     pub reachable: bool,
     /// The present tolerance.
     pub slack: Slack,
@@ -112,7 +112,9 @@ impl Quorums {
     pub fn outlook(&self, status: &NodeStatus) -> Option<Outlook> {
         let me = NodeId(status.node);
         let reach = |node: NodeId| {
-            if node == me {
+            if status.abstention(node.0).is_some() {
+                None
+            } else if node == me {
                 Some(Duration::ZERO)
             } else {
                 (self.reach)(node)
@@ -157,11 +159,7 @@ impl Quorums {
 
 /// The members of `configuration` that are among these nodes.
 fn alive(configuration: &Configuration, nodes: &[NodeId]) -> NodeSet {
-    let members = configuration.members().iter().zip(0_u8..);
-    members
-        .filter(|(member, _)| nodes.contains(&member.node))
-        .map(|(_, index)| index)
-        .collect()
+    members_that(configuration, |member| nodes.contains(&member.node))
 }
 
 fn count(basis: Basis) -> Option<Kept> {
@@ -238,7 +236,7 @@ impl QuorumGauges {
             reachable: gauges(
                 registry,
                 "synod_quorum_reachable",
-                "Whether the voters that this node can send to, itself included, hold a quorum of the phase.",
+                "Whether the members that this node can send to and that vote, itself included, hold a quorum of the phase.",
                 &["phase"],
             ),
             slack: gauges(

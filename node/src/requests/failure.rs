@@ -10,7 +10,7 @@ use quorum::NodeId;
 pub enum Failure {
     /// Certainly not done.
     Refused(Refusal),
-    /// Certainly not done: the change depends on this member, which has not caught up or is not running.
+    /// Certainly not done: the change depends on this member, which has not caught up, is not running or does not vote.
     Unready(NodeId),
     /// May or may not be done.
     Unknown(Doubt),
@@ -33,7 +33,7 @@ impl fmt::Display for Failure {
             Failure::Unready(node) => {
                 return write!(
                     f,
-                    "not done: the cluster would need node {node}, which has not caught up with the leader, or does not answer"
+                    "not done: the cluster would need node {node}, which has not caught up with the leader, or does not vote"
                 );
             }
             Failure::Unknown(Doubt::LeaderChanged) => "perhaps done: the leader that had the request was deposed",

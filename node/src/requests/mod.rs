@@ -17,6 +17,7 @@
 //! Not here: retries of commands. The core sends a command to one leader after the other until its deadline; after an unknown outcome, the
 //! client must decide.
 
+mod advice;
 mod failure;
 mod hand_over;
 mod readiness;

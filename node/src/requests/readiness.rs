@@ -1,19 +1,22 @@
-//! Checks that the members on which a changed configuration depends are running.
+//! Checks that the members on which a changed configuration depends are running and vote.
 //!
 //! The core refuses a change only if nothing could be chosen after it (R5). So a learner that has never run could become a voter, and the
 //! next failure of a node would stop the cluster. Therefore, as in etcd, a learner must have caught up before it votes, and a new node
-//! may become a voter at once only while all voters are connected. Only the leader knows this, so nodes ask it.
+//! may become a voter at once only while all voters vote. Only the leader knows this, so nodes ask it.
+//!
+//! The core also counts every member that answers, so no change may depend on one that abstains.
 
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorum::{Configuration, NodeId, Role};
+use paxos::MemberId;
+use quorum::{Configuration, Member, NodeId, Phase, Proposal, QuorumSystem as _, Role};
 
 use super::{Failure, Requests};
-use crate::status::NodeStatus;
+use crate::status::{NodeStatus, members_that, short_of_votes};
 
 /// The first byte of these questions, different from those about leases. Question and answer are JSON: the numbers of members, and
-/// for each the number of slots that it is behind, or `null` if it is not connected.
+/// for each the number of slots that it is behind, or `null` if it would not vote.
 const MEMBERS: &[u8] = b"m";
 
 /// Timeout for the leader. A leader of an earlier build does not answer.
@@ -26,6 +29,9 @@ impl Requests {
         let Some(newest) = status.newest() else {
             return Ok(());
         };
+        if let Some(node) = needed_abstainer(&status, &newest.configuration, next) {
+            return Err(Failure::Unready(node));
+        }
         let role = |node: NodeId| {
             let mut members = newest.configuration.members.iter();
             members.find(|member| member.node == node).map(|member| member.role)
@@ -56,7 +62,7 @@ impl Requests {
         Ok(())
     }
 
-    /// For each of these members, the number of slots that it is behind; `None` if it is not connected.
+    /// For each of these members, the number of slots that it is behind; `None` if it would not vote.
     async fn ask_how_far(&self, members: &[NodeId], patience: Duration) -> Vec<Option<u64>> {
         let numbers: Vec<u64> = members.iter().map(|node| node.0).collect();
         let question = serde_json::to_vec(&numbers).expect("numbers are JSON");
@@ -67,10 +73,32 @@ impl Requests {
         told.filter(|told| told.len() == members.len()).unwrap_or_else(|| {
             // Without an answer, this node's own connections are used.
             let status = self.status();
-            let sees = |node: &u64| status.member(*node).is_some_and(|member| member.connected);
-            numbers.iter().map(|node| sees(node).then_some(0)).collect()
+            numbers.iter().map(|node| status.votes(*node).then_some(0)).collect()
         })
     }
+}
+
+/// A member that abstains, if `next` could not commit without such members, or not elect although `present` can.
+fn needed_abstainer(status: &NodeStatus, present: &Proposal, next: &Configuration) -> Option<NodeId> {
+    let stays = |member: &Member| {
+        present
+            .members
+            .iter()
+            .any(|known| MemberId::of(known) == MemberId::of(member))
+    };
+    let abstains = |member: &Member| stays(member) && status.abstention(member.node.0).is_some();
+    let mut voters = next.members().iter().filter(|member| member.role.votes());
+    let abstainer = voters.find(|member| abstains(member))?;
+    let answers = |member: &Member| stays(member) && (status.votes(member.node.0) || abstains(member));
+    let elects = |present: Configuration| {
+        let voting = members_that(&present, |member| status.votes(member.node.0));
+        present.is_quorum(Phase::One, voting)
+    };
+    // As in the core, a new disk counts for elections: it may start only after the change.
+    let is_needed = short_of_votes(next, Phase::Two, answers, abstains)
+        || short_of_votes(next, Phase::One, |member| answers(member) || !stays(member), abstains)
+            && Configuration::new(present.clone()).is_ok_and(elects);
+    is_needed.then_some(abstainer.node)
 }
 
 /// The leader's answer; `None` for other questions.
@@ -83,12 +111,12 @@ pub(crate) fn answer(question: &Bytes, status: &NodeStatus) -> Option<Bytes> {
 #[cfg(test)]
 mod tests {
     use paxos::{Input, Outcome, Slot, Waivers};
-    use quorum::{Epoch, Proposal};
+    use quorum::Epoch;
 
     use super::super::{Inbox, Reconfigured, open};
     use super::*;
     use crate::clock::Clock;
-    use crate::status::{ConfigurationStatus, MemberStatus};
+    use crate::status::{Abstention, ConfigurationStatus, MemberStatus};
 
     const LONG: Duration = Duration::from_secs(60);
 
@@ -178,6 +206,27 @@ mod tests {
         assert_eq!(refused, Err(Failure::Unready(NodeId(3))));
         let listens = [VOTER, VOTER, VOTER, LEARNER];
         assert!(change(torn(), &listens, Waivers::NONE).await.is_ok());
+    }
+
+    #[tokio::test]
+    async fn no_change_depends_on_a_member_that_answers_and_does_not_vote() {
+        let refused = Err(Failure::Unready(NodeId(3)));
+        for (before, after, is_done) in [
+            (&[VOTER, VOTER, VOTER][..], &[VOTER, LEARNER, VOTER][..], false),
+            (&[VOTER, VOTER, VOTER], &[VOTER; 4], false),
+            (&[VOTER, VOTER, LEARNER], &[VOTER; 3], false),
+            (&[VOTER, VOTER, VOTER], &[VOTER, VOTER], true),
+            (&[VOTER, VOTER, VOTER], &[VOTER, VOTER, VOTER, LEARNER], true),
+        ] {
+            let mut status = leader(before, &[Some(100); 3]);
+            assert!(change(status.clone(), after, Waivers::NONE).await.is_ok());
+            status.abstaining.insert(3, Abstention::DiskFull);
+            let answer = change(status, after, Waivers::NONE).await;
+            assert!(
+                if is_done { answer.is_ok() } else { answer == refused },
+                "{after:?}: {answer:?}"
+            );
+        }
     }
 
     #[tokio::test]

@@ -3,8 +3,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use quorum::NodeId;
-
 use super::get::{get, parted};
 use super::live::Live;
 use super::now::Now;
@@ -12,7 +10,7 @@ use super::region;
 use crate::http::keyspaces::Shown;
 use crate::keyspaces::DEFAULT;
 use crate::metrics::Summary;
-use crate::status::NodeStatus;
+use crate::status::{Abstention, NodeStatus};
 
 /// Keyspaces that are asked about at the same time.
 const AT_ONCE: usize = 16;
@@ -117,7 +115,7 @@ fn line(name: &str, words: &[Word<'_>], timeout: Duration) -> Line {
 }
 
 /// `closed` are nodes that do not serve it.
-fn of(name: &str, status: NodeStatus, recent: &Summary, closed: &[&NodeStatus]) -> Line {
+fn of(name: &str, mut status: NodeStatus, recent: &Summary, closed: &[&NodeStatus]) -> Line {
     let leader = status.leader.and_then(|leader| status.member(leader));
     let leader = leader.map(|leader| (leader.name.clone(), leader.region.clone()));
     let line = Line {
@@ -129,20 +127,18 @@ fn of(name: &str, status: NodeStatus, recent: &Summary, closed: &[&NodeStatus]) 
         survives: String::new(),
         decided_at_home: false,
     };
+    // Nodes of older builds do not tell their leader.
+    status
+        .abstaining
+        .extend(closed.iter().map(|node| (node.node, Abstention::Unserved)));
     let live = match Live::of(vec![(name.to_owned(), status)], Vec::new()) {
         Ok(live) => live,
         Err(state) => return Line { state, ..line },
     };
     let (now, newest) = (Now::of(&live), live.newest());
-    let mut state = now.in_short();
-    let members = closed.iter().filter(|node| newest.member(NodeId(node.node)).is_some());
-    let names: Vec<&str> = members.map(|node| node.name.as_str()).collect();
-    if !names.is_empty() {
-        state += &format!("; NOT SERVED by {}", names.join(", "));
-    }
     let region = line.leader.as_ref().map(|(_, region)| region);
     Line {
-        state,
+        state: now.in_short(),
         survives: now.survives(),
         decided_at_home: region.is_some_and(|region| region::decides(newest, region)),
         ..line
@@ -208,8 +204,11 @@ mod tests {
             ..NodeStatus::default()
         };
         // Node 7 is no member.
-        let state = told(status("majority"), &[&node(2), &node(7)]).state;
-        assert_eq!(state, "writes work; NOT SERVED by n2");
+        let line = told(status("majority"), &[&node(2), &node(7)]);
+        assert_eq!(
+            [line.state, line.survives],
+            ["writes work; NOT SERVED by n2", "any 1 node"]
+        );
     }
 
     #[test]

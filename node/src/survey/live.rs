@@ -149,7 +149,10 @@ impl Live {
     /// Combines the answers.
     pub(crate) fn of(nodes: Vec<(String, NodeStatus)>, silent: Vec<String>) -> Result<Live, String> {
         let Some((_, first)) = nodes.first() else {
-            return Err(format!("no node answers: {}", silent.join("; ")));
+            return Err(format!(
+                "no node answers: {}. Name the HTTP port of a running node with --endpoint",
+                silent.join("; ")
+            ));
         };
         if let Some((endpoint, other)) = nodes.iter().find(|(_, status)| status.cluster_id != first.cluster_id) {
             return Err(format!(
@@ -294,7 +297,7 @@ mod tests {
     #[test]
     fn silence_and_strangers_are_told() {
         let nobody = Live::of(vec![], vec!["x: refused".to_owned()]).expect_err("no node");
-        assert_eq!(nobody, "no node answers: x: refused");
+        assert!(nobody.starts_with("no node answers: x: refused. Name"), "{nobody}");
         let mut other = status(1, 1);
         other.cluster_id = 6;
         let mixed = vec![("a".to_owned(), status(1, 1)), ("b".to_owned(), other)];

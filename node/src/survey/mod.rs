@@ -4,7 +4,7 @@
 //! * [`one_log`]: endpoints for commands about the log of one keyspace
 //! * [`get`]: requests to a node's port for operators
 //! * [`keyspaces`]: a line for each keyspace
-//! * [`now`]: whether writes and elections work with the members that are up
+//! * [`now`]: whether writes and elections work with the members that vote
 //! * [`estimate`]: the latency of commits and elections, from measured round trips
 //! * [`around`]: the addresses of members that the caller did not name
 //! * [`region`]: whether the loss of one region could lose acknowledged writes

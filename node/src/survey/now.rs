@@ -1,11 +1,13 @@
-//! Availability of a cluster with the members that are up.
+//! Availability of a cluster with the members that vote.
+
+use std::collections::{BTreeMap, BTreeSet};
 
 use quorum::resilience::Domain;
-use quorum::{Configuration, Member, NodeId, NodeSet, Phase};
+use quorum::{Configuration, Member, NodeId, Phase};
 use serde_json::{Value, json};
 
 use super::live::Live;
-use crate::status::{CORRUPT, NO_SPACE, NodeStatus};
+use crate::status::{Abstention, CORRUPT, NO_SPACE, NodeStatus, members_that, short_of_votes};
 
 /// The cluster from the view of the leader or, without one, of the node that reaches the most members.
 pub(crate) struct Now {
@@ -14,6 +16,8 @@ pub(crate) struct Now {
     members: Vec<Member>,
     /// Members that the others do not reach, including learners.
     pub(crate) down: Vec<NodeId>,
+    /// Members that the others reach, and that do not vote.
+    abstaining: BTreeMap<NodeId, Abstention>,
     /// Members that did not answer this command, but are connected to the others: their HTTP ports have other addresses, or
     /// they have just failed.
     unheard: Vec<NodeId>,
@@ -38,7 +42,10 @@ impl Now {
         let down = members.iter().map(|member| member.node).filter(|node| !reaches(*node));
         let down: Vec<NodeId> = down.collect();
         let unheard = live.unheard().into_iter().map(|member| member.node);
-        let unheard = unheard.filter(|node| !down.contains(node)).collect();
+        let mut abstaining = abstaining(live);
+        abstaining.retain(|node, _| !down.contains(node));
+        let unheard = unheard.filter(|node| !down.contains(node) && !abstaining.contains_key(node));
+        let unheard = unheard.collect();
         let known = view.into_iter().flat_map(|view| &view.configurations);
         let mut configurations: Vec<Configuration> = known
             .filter_map(|known| Configuration::new(known.configuration.clone()).ok())
@@ -46,37 +53,63 @@ impl Now {
         if configurations.is_empty() {
             configurations.push(live.newest().clone());
         }
+        let mut now = Now {
+            configurations,
+            members,
+            down,
+            abstaining,
+            unheard,
+            no_writes: None,
+        };
+        now.no_writes = now.obstacle(live);
+        now
+    }
+
+    /// The problem that keeps the cluster from writing, if there is one.
+    fn obstacle(&self, live: &Live) -> Option<&'static str> {
         // The status with the highest ballot counts: the others may not know that ballot yet.
-        let led = statuses()
+        let led = (live.nodes.iter().map(|(_, status)| status))
             .filter(|status| status.leader.is_some())
             .max_by_key(|status| (status.ballot_round, status.leader == Some(status.node)));
-        // A node with a full disk neither votes nor leads, so this comes before its effects.
-        let full = live.unheard().is_empty() && statuses().all(|status| !status.disk.enough);
-        let no_writes = match led {
-            _ if full => Some("the disks are full"),
+        // Without a leader an election needs its votes, too. A disk is trusted as soon as one begins.
+        let phases: &[Phase] = if led.is_some() { &[Phase::Two] } else { &Phase::BOTH };
+        let lasts = |reason| led.is_some() || reason != Abstention::Untrusted;
+        match led {
+            _ if self.is_short(phases, |reason| reason == Abstention::DiskFull) => Some("the disks are full"),
+            Some(status) if !status.healthy && !self.is_short(phases, |reason| reason != Abstention::Silent) => {
+                Some("the leader reaches too few")
+            }
+            _ if self.is_short(phases, lasts) => Some("too few nodes vote"),
             None => Some("no leader"),
-            Some(status) if !status.healthy => Some("the leader reaches too few"),
             Some(status) => alarm(status),
-        };
-        Now {
-            configurations,
-            down,
-            unheard,
-            members,
-            no_writes,
         }
+    }
+
+    /// Whether one of the phases lacks its quorum because of the members that abstain for such reasons.
+    fn is_short(&self, phases: &[Phase], such: impl Fn(Abstention) -> bool) -> bool {
+        let answers = |member: &Member| !self.down.contains(&member.node);
+        let abstains = |member: &Member| self.abstention(member.node).is_some_and(&such);
+        let is_short =
+            |configuration| (phases.iter()).any(|phase| short_of_votes(configuration, *phase, answers, abstains));
+        self.configurations.iter().any(is_short)
+    }
+
+    /// Why a member that is not down does not vote.
+    pub(crate) fn abstention(&self, node: NodeId) -> Option<Abstention> {
+        self.abstaining.get(&node).copied()
+    }
+
+    /// The members that count in no quorum now: they are down, or do not vote.
+    pub(crate) fn away(&self) -> Vec<NodeId> {
+        self.down.iter().chain(self.abstaining.keys()).copied().collect()
     }
 
     /// The number of further nodes, zones or regions that the phase survives, whichever they are: `None` if it has no quorum, and
     /// an error if the computation takes too long.
     fn slack(&self, phase: Phase, domain: Domain, everybody: bool) -> Result<Option<u32>, ()> {
-        let mut least = None;
+        let (mut least, away) = (None, self.away());
         for configuration in &self.configurations {
-            let members = configuration.members().iter().zip(0_u8..);
-            let up: NodeSet = members
-                .filter(|(member, _)| everybody || !self.down.contains(&member.node))
-                .map(|(_, index)| index)
-                .collect();
+            let up = members_that(configuration, |member| everybody || !away.contains(&member.node));
             match configuration.slack(phase, domain, up) {
                 Ok(Some(slack)) => least = Some(least.map_or(slack, |least: u32| least.min(slack))),
                 Ok(None) => return Ok(None),
@@ -102,14 +135,18 @@ impl Now {
         rows
     }
 
-    /// The unreachable nodes, by name.
-    pub(crate) fn down_names(&self) -> Vec<&str> {
-        self.names(&self.down)
+    /// The names of these members after a heading; `None` if there are none.
+    fn named(&self, heading: &str, is_meant: impl Fn(NodeId) -> bool) -> Option<String> {
+        let named = self.members.iter().filter(|member| is_meant(member.node));
+        let names: Vec<&str> = named.map(|member| member.name.as_str()).collect();
+        (!names.is_empty()).then(|| format!("{heading} {}", names.join(", ")))
     }
 
-    fn names(&self, nodes: &[NodeId]) -> Vec<&str> {
-        let named = self.members.iter().filter(|member| nodes.contains(&member.node));
-        named.map(|member| member.name.as_str()).collect()
+    /// For each reason not to vote, the members that have it.
+    pub(crate) fn abstentions(&self) -> Vec<String> {
+        let reasons: BTreeSet<Abstention> = self.abstaining.values().copied().collect();
+        let named = |reason: Abstention| self.named(reason.heading(), |node| self.abstention(node) == Some(reason));
+        reasons.into_iter().filter_map(named).collect()
     }
 
     fn writes(&self) -> String {
@@ -123,17 +160,15 @@ impl Now {
         !matches!(self.slack(Phase::One, Domain::Node, false), Ok(None))
     }
 
-    /// Whether writes work, and will without the present leader.
+    /// Whether writes work, and will without the present leader; and the members that answer and do not vote.
     pub(crate) fn in_short(&self) -> String {
-        let elections = if self.can_elect() {
-            ""
-        } else {
-            "; NO LEADER CAN BE ELECTED"
-        };
-        format!("{}{elections}", self.writes())
+        let mut parts = vec![self.writes()];
+        parts.extend((!self.can_elect()).then(|| "NO LEADER CAN BE ELECTED".to_owned()));
+        parts.extend(self.abstentions());
+        parts.join("; ")
     }
 
-    /// The summary line: whether writes and elections work, the losses that the cluster can still survive, and the nodes that are down.
+    /// The summary line: whether writes and elections work, the losses that the cluster can still survive, and the nodes that are away.
     pub(crate) fn sentence(&self) -> String {
         let writes = self.writes();
         let elections = if self.can_elect() {
@@ -141,14 +176,18 @@ impl Now {
         } else {
             "NO LEADER CAN BE ELECTED"
         };
-        let (down, unheard) = (self.down_names().join(", "), self.names(&self.unheard).join(", "));
-        let down = match (down.as_str(), unheard.as_str()) {
-            ("", "") => "no node is down".to_owned(),
-            ("", unheard) => format!("no node is known to be down, but there was no answer from {unheard}"),
-            (down, "") => format!("down: {down}"),
-            (down, unheard) => format!("down: {down}; no answer from {unheard}"),
+        let mut away = Vec::from_iter(self.named("down:", |node| self.down.contains(&node)));
+        away.extend(self.abstentions());
+        let heading = if away.is_empty() {
+            "no node is known to be down, but there was no answer from"
+        } else {
+            "no answer from"
         };
-        format!("{writes}; {elections}; {}; {down}", self.spare())
+        away.extend(self.named(heading, |node| self.unheard.contains(&node)));
+        if away.is_empty() {
+            away.push("no node is down".to_owned());
+        }
+        format!("{writes}; {elections}; {}; {}", self.spare(), away.join("; "))
     }
 
     /// The nodes and the regions that both phases can lose.
@@ -201,8 +240,26 @@ impl Now {
             "elections": self.can_elect(),
             "may_still_be_lost": { "phase1": slack(Phase::One), "phase2": slack(Phase::Two) },
             "down": self.down,
+            "abstaining": BTreeMap::from_iter(self.abstaining.iter().map(|(node, reason)| (node.0, reason))),
         })
     }
+}
+
+/// The members that do not vote, by the word of any node. About its disk, and whether it serves, a node's own word is the newest.
+fn abstaining(live: &Live) -> BTreeMap<NodeId, Abstention> {
+    let statuses = || live.nodes.iter().map(|(_, status)| status);
+    let has_answered = |node: u64| statuses().any(|status| status.node == node);
+    let hearsay = statuses().flat_map(|status| &status.abstaining);
+    let hearsay = hearsay
+        .filter(|(node, reason)| !has_answered(**node) || matches!(reason, Abstention::Replaced | Abstention::Silent));
+    let own = statuses().filter_map(|status| Some((status.node, status.abstention(status.node)?)));
+    let mut abstaining = BTreeMap::new();
+    for (node, reason) in hearsay.map(|(node, reason)| (*node, *reason)).chain(own) {
+        // Of several reasons the first in their order says most.
+        let known = abstaining.entry(NodeId(node)).or_insert(reason);
+        *known = reason.min(*known);
+    }
+    abstaining
 }
 
 fn counted(count: u32, what: &str) -> String {
@@ -321,6 +378,44 @@ mod tests {
         };
         assert_eq!(full(&[], None), Some("the disks are full"));
         assert_eq!(full(&[2, 3, 4, 5], Some(1)), None, "the others may have room");
+    }
+
+    #[test]
+    fn a_member_that_answers_and_does_not_vote_is_away() {
+        use Abstention::{DiskFull, DiskHangs, Unserved};
+        for (system, down, abstaining, expected) in [
+            (
+                "majority",
+                &[][..],
+                &[(2, DiskFull)][..],
+                "writes work; a new leader can be elected; any 1 node may still be lost, but no region; DISK FULL on n2",
+            ),
+            (
+                "majority",
+                &[5],
+                &[(2, DiskFull), (3, DiskFull)],
+                "WRITES DO NOT WORK (the disks are full); NO LEADER CAN BE ELECTED; no further node may be lost; down: n5; DISK FULL on n2, n3",
+            ),
+            (
+                "majority",
+                &[],
+                &[(2, Unserved), (3, DiskHangs), (4, Unserved)],
+                "WRITES DO NOT WORK (too few nodes vote); NO LEADER CAN BE ELECTED; no further node may be lost; DISK HANGS on n3; NOT SERVED by \
+                 n2, n4",
+            ),
+            (
+                "counts 4/2",
+                &[],
+                &[(3, Unserved), (4, Unserved)],
+                "writes work; NO LEADER CAN BE ELECTED; no further node may be lost; NOT SERVED by n3, n4",
+            ),
+        ] {
+            // Only the leader tells of them.
+            let unheard: Vec<u64> = abstaining.iter().map(|(node, _)| *node).collect();
+            let mut live = live(system, down, &unheard);
+            live.nodes[0].1.abstaining = abstaining.iter().copied().collect();
+            assert_eq!(Now::of(&live).sentence(), expected);
+        }
     }
 
     #[test]

@@ -19,8 +19,9 @@ use super::Class;
 /// First bytes of every stream.
 pub const MAGIC: [u8; 4] = *b"SYND";
 /// The wire versions of this build. Version 5 added the extent of the receiver's disk, without which a node of this build does not vote (A10);
-/// version 6 questions to the leader about leases (K2); version 7 relayed messages (N6); version 8 packed frames; version 9 keyspaces.
-pub const VERSIONS: Versions = Versions { oldest: 5, newest: 9 };
+/// version 6 questions to the leader about leases (K2); version 7 relayed messages (N6); version 8 packed frames; version 9 keyspaces;
+/// version 10 the roll call.
+pub const VERSIONS: Versions = Versions { oldest: 5, newest: 10 };
 /// The first version with relayed messages.
 pub const RELAYS_SINCE: u16 = 7;
 /// The first version with packed frames.

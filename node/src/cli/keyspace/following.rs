@@ -17,6 +17,8 @@ const ABSENCE: Duration = Duration::from_secs(10);
 /// How long a keyspace may stand still without a known cause.
 const STANDSTILL: Duration = Duration::from_secs(60);
 
+const DOWN: &str = "it is down: start it";
+
 /// A keyspace that does not follow without help.
 #[derive(Debug, PartialEq)]
 pub(in crate::cli) struct Stuck {
@@ -54,19 +56,23 @@ impl Following {
     /// What there is to wait for.
     pub(in crate::cli) fn look(&mut self, live: &Live, timeout: Duration) -> Result<Vec<Stuck>, String> {
         let lists = Lists::of(live, timeout)?;
-        let down = Now::of(live).down;
+        let now = Now::of(live);
         let absent = |node: u64| {
             let member = live.newest().member(NodeId(node))?;
-            Some((member.name.clone(), down.contains(&member.node)))
+            let why = match now.abstention(member.node) {
+                Some(reason) => Some(format!("{reason}. {}", reason.remedy())),
+                None => now.down.contains(&member.node).then(|| DOWN.to_owned()),
+            };
+            Some((member.name.clone(), why))
         };
         self.judge(&lists, &absent, Instant::now())
     }
 
-    /// `member` gives the name of a node, and whether it is down.
+    /// `member` gives the name of a node, and why it is away, if it is.
     fn judge(
         &mut self,
         lists: &Lists,
-        member: &dyn Fn(u64) -> Option<(String, bool)>,
+        member: &dyn Fn(u64) -> Option<(String, Option<String>)>,
         now: Instant,
     ) -> Result<Vec<Stuck>, String> {
         let (mut stuck, mut moving) = (Vec::new(), Vec::new());
@@ -135,7 +141,7 @@ impl Lists {
         Ok(Lists(lists))
     }
 
-    fn hindrance(&self, shown: &Shown, member: &dyn Fn(u64) -> Option<(String, bool)>) -> Hindrance {
+    fn hindrance(&self, shown: &Shown, member: &dyn Fn(u64) -> Option<(String, Option<String>)>) -> Hindrance {
         let views = || {
             self.0.iter().filter_map(|(node, list)| {
                 let view = list.iter().find(|view| view.number == shown.number)?;
@@ -149,13 +155,12 @@ impl Lists {
             return Hindrance::System;
         }
         let absent = shown.awaited.iter().find_map(|learner| {
-            let (name, is_down) = member(*learner)?;
+            let (name, away) = member(*learner)?;
             let unserved = views().find(|(node, _)| node == learner);
             let unserved = unserved.and_then(|(_, view)| view.unserved.as_ref());
             let why = match unserved {
                 Some(reason) => format!("it says: {reason}"),
-                None if is_down => "it is down: start it".to_owned(),
-                None => return None,
+                None => away?,
             };
             Some(Hindrance::Absent(name, why))
         });
@@ -193,7 +198,7 @@ mod tests {
         let mut last = None;
         for (second, [first, fourth]) in looks {
             let lists = Lists(vec![(1, vec![first.clone()]), (4, vec![fourth.clone()])]);
-            let member = |node| Some((format!("n{node}"), node == 5));
+            let member = |node| Some((format!("n{node}"), (node == 5).then(|| DOWN.to_owned())));
             let now = begun + Duration::from_secs(*second);
             last = following.judge(&lists, &member, now).ok();
         }

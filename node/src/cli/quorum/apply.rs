@@ -118,7 +118,7 @@ pub(in crate::cli) fn walk(
             before,
             after,
             round_trips: &round_trips,
-            down: &Now::of(live).down,
+            down: &Now::of(live).away(),
         };
         match output {
             Format::Table => print!("{}", comparison.table()),

@@ -18,7 +18,7 @@ pub(in crate::cli) struct Comparison<'a> {
     pub(in crate::cli) before: &'a Configuration,
     pub(in crate::cli) after: &'a Configuration,
     pub(in crate::cli) round_trips: &'a RoundTrips,
-    /// Nodes that do not answer.
+    /// Nodes that do not answer, or do not vote.
     pub(in crate::cli) down: &'a [NodeId],
 }
 

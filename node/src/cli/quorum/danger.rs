@@ -102,7 +102,7 @@ impl Danger {
     }
 }
 
-/// The new risks after a change. `down` are nodes that do not answer.
+/// The new risks after a change. `down` are nodes that do not answer, or do not vote.
 pub(in crate::cli) fn dangers(before: &Configuration, after: &Configuration, down: &[NodeId]) -> Vec<Danger> {
     let mut dangers = Vec::new();
     for obstacle in after.obstacles(before) {

@@ -143,7 +143,8 @@ impl Way<'_> {
                 }
                 Ok(live) if live.newest() != &expected => {
                     return Err(format!(
-                        "another operator has changed the configuration meanwhile: it is now epoch {} ({})",
+                        "another operator has changed the configuration meanwhile: it is now epoch {} ({}). See `synod member list`, \
+                         and repeat the command if it is still wanted",
                         live.newest().epoch(),
                         live.newest().spec()
                     ));
@@ -375,6 +376,6 @@ fn lag(leader: &NodeStatus, newest: &Configuration, member: &Member) -> Option<S
     match leader.ahead_of(member.node.0) {
         Some(behind) if behind <= newest.alpha() => None,
         Some(behind) => Some(format!("{} is {behind} slots behind", member.name)),
-        None => Some(format!("{} is not connected", member.name)),
+        None => Some(leader.awaiting(member.node.0)),
     }
 }

@@ -52,6 +52,8 @@ struct Seen {
     zone: String,
     part: Part,
     up: bool,
+    /// Why it does not vote, although it is up.
+    abstains: Option<String>,
     page: Option<Told>,
 }
 
@@ -151,6 +153,7 @@ impl Scene {
             zone: member.zone.clone(),
             part: member.role,
             up: !now.down.contains(&member.node),
+            abstains: now.abstention(member.node).map(|reason| reason.to_string()),
             page: self
                 .pages
                 .iter()
