@@ -2,6 +2,7 @@
 
 mod folders;
 mod start;
+mod votes;
 
 use std::path::Path;
 use std::sync::Arc;

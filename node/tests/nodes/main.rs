@@ -20,6 +20,7 @@ mod demo;
 mod etcd_semantics;
 mod from_etcd;
 mod hand_over;
+mod join_documents;
 mod keyspaces;
 mod leader_killed;
 mod long_gone;

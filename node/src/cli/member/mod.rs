@@ -2,22 +2,21 @@
 //!
 //! Each command is a change of the configuration ([`walk`]) in a short form for one member.
 
+mod activity;
 mod goal;
+mod join;
 mod list;
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::{Args, Subcommand, ValueEnum};
-use quorum::{Configuration, NodeId, Role};
-use serde_json::json;
+use quorum::{Configuration, Role};
 
 use super::Format;
 use super::quorum::apply::{Going, walk};
-use super::quorum::live::{Endpoints, Live};
-use crate::settings::join::Join;
+use super::quorum::live::Live;
 use crate::settings::spelling::{host_and_port, trimmed};
-use crate::survey::get::parted;
 use crate::survey::one_log::OneLog;
 use goal::Goal;
 
@@ -46,7 +45,7 @@ enum Command {
     Replace(Replace),
     /// Changes the address, region, zone or URL of a member
     Update(Update),
-    /// Writes the join document of a member again
+    /// Writes the join document of a member that has not started yet
     Join(JoinAgain),
 }
 
@@ -138,7 +137,9 @@ impl From<RoleName> for Role {
 Example, for a stopped node that has lost its disk:
   synod member replace eu-2 --out eu-2.join.toml
   # on the machine with the new, empty disk
-  synod start --settings eu-2.toml --join eu-2.join.toml")]
+  synod start --settings eu-2.toml --join eu-2.join.toml
+
+It is safe to repeat: a member that has not started since keeps its identity and gets the same document, and one that runs is not replaced.")]
 struct Replace {
     /// The member, by name or number
     member: String,
@@ -179,6 +180,9 @@ struct JoinAgain {
     /// The file to write [default: standard output]
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
+    /// For a node that has run and still has its data folder, but has lost join.toml in it. Never for an empty disk
+    #[arg(long)]
+    has_data: bool,
     #[command(flatten)]
     whom: OneLog,
 }
@@ -199,14 +203,14 @@ struct How {
 pub(super) fn run(arguments: &Arguments) -> ExitCode {
     let done = match &arguments.command {
         Command::List(list) => list::run(list),
-        Command::Add(add) => run_add(add),
+        Command::Add(add) => join::add(add),
         Command::Promote(change) => go(&change.how, |goal| goal.give_role(&change.member, Role::Voter)),
         Command::Demote(change) => go(&change.how, |goal| goal.give_role(&change.member, Role::Learner)),
         Command::Role(wish) => go(&wish.how, |goal| goal.give_role(&wish.member, wish.role.into())),
         Command::Remove(change) => run_remove(change),
-        Command::Replace(replace) => run_replace(replace),
+        Command::Replace(replace) => join::replace(replace),
         Command::Update(update) => run_update(update),
-        Command::Join(join) => run_join(join),
+        Command::Join(wish) => join::again(wish),
     };
     match done {
         Ok(()) => ExitCode::SUCCESS,
@@ -224,40 +228,6 @@ fn go(how: &How, wish: impl Fn(&Goal<'_>) -> Result<Configuration, String>) -> R
     walk(&live, &after, &how.going, how.dry_run, how.output)
 }
 
-fn run_add(add: &Add) -> Result<(), String> {
-    let how = &add.how;
-    let live = Live::ask(&how.going.whom)?;
-    if let Some(known) = live
-        .newest()
-        .members()
-        .iter()
-        .find(|member| member.name == trimmed(&add.name))
-    {
-        // The command was repeated: perhaps the document was lost, or the promotion is not done yet.
-        if known.address != host_and_port(&add.address) {
-            return Err(format!("{} is already a member, at {}", add.name, known.address));
-        }
-    } else {
-        let told = goal::Newcomer {
-            name: &add.name,
-            node: add.node.map(NodeId),
-            region: &add.region,
-            zone: add.zone.as_deref().unwrap_or(&add.region),
-            address: &add.address,
-            client_url: &add.client_url,
-        };
-        go(how, |goal| goal.add(&told))?;
-    }
-    if how.dry_run {
-        return Ok(());
-    }
-    write_join(&how.going.whom, &add.name, add.out.as_deref(), how.output)?;
-    if add.voter {
-        go(how, |goal| goal.give_role(&add.name, Role::Voter))?;
-    }
-    Ok(())
-}
-
 fn run_remove(change: &Change) -> Result<(), String> {
     let how = &change.how;
     let live = Live::ask_all(&how.going.whom)?;
@@ -270,21 +240,6 @@ fn run_remove(change: &Change) -> Result<(), String> {
         return walk(&live, live.newest(), &how.going, how.dry_run, how.output);
     }
     go(how, |goal| goal.remove(&change.member))
-}
-
-fn run_replace(replace: &Replace) -> Result<(), String> {
-    let how = &replace.how;
-    let done = go(how, |goal| goal.replace(&replace.member, replace.address.as_deref()));
-    done.map_err(|reason| {
-        format!(
-            "{reason}\nBefore you repeat it: if `synod member list` shows the new incarnation, `synod member join {}` writes its document",
-            replace.member
-        )
-    })?;
-    if how.dry_run {
-        return Ok(());
-    }
-    write_join(&how.going.whom, &replace.member, replace.out.as_deref(), how.output)
 }
 
 fn run_update(update: &Update) -> Result<(), String> {
@@ -302,53 +257,4 @@ fn run_update(update: &Update) -> Result<(), String> {
             }
         })
     })
-}
-
-fn run_join(join: &JoinAgain) -> Result<(), String> {
-    write_join(&join.whom, &join.member, join.out.as_deref(), Format::Table)
-}
-
-/// Writes the join document for a member's first start.
-fn write_join(whom: &Endpoints, member: &str, out: Option<&Path>, output: Format) -> Result<(), String> {
-    let live = Live::ask(whom)?;
-    let newest = live.newest();
-    let goal = Goal::new(newest);
-    let member = goal.find(member)?;
-    let (endpoint, status) = &live.nodes[0];
-    if !parted(endpoint).1.is_empty() {
-        if output == Format::Table {
-            println!(
-                "node {} ({}) takes part in this keyspace by itself",
-                member.node, member.name
-            );
-        }
-        return Ok(());
-    }
-    let genesis = status
-        .genesis
-        .clone()
-        .ok_or_else(|| format!("{endpoint} does not know the cluster's first configuration"))?;
-    let join = Join {
-        cluster: status.cluster.clone(),
-        node: member.node,
-        genesis,
-        introduced: newest.proposal().clone(),
-    };
-    let text = join.to_text();
-    match out {
-        None => print!("{text}"),
-        Some(path) => {
-            std::fs::write(path, text).map_err(|error| format!("cannot write {}: {error}", path.display()))?;
-            let path = path.display();
-            match output {
-                Format::Table => println!(
-                    "{path} is written; start node {} ({}) on an empty disk with\n  \
-                     synod start --settings FILE --join {path}",
-                    member.node, member.name
-                ),
-                Format::Json => println!("{}", json!({ "step": "document", "file": path.to_string() })),
-            }
-        }
-    }
-    Ok(())
 }

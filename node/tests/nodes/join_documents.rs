@@ -1,0 +1,90 @@
+//! Only a member that has never run gets a join document for an empty disk, and only one that has run a new identity.
+
+use std::time::{Duration, Instant};
+
+use node::proto::etcdserverpb::MemberAddRequest;
+use node::proto::etcdserverpb::cluster_client::ClusterClient;
+use tonic::Code;
+use tonic::transport::Channel;
+
+use crate::support::operator::{certify, done, synod};
+use crate::support::{Cluster, PATIENCE};
+
+/// Runs a command that must fail with this advice, and must write no document.
+async fn refused(cluster: &Cluster, arguments: &[&str], advice: &str) {
+    let output = synod(cluster, &[arguments, &["--out", "refused.toml"]].concat()).await;
+    let reason = String::from_utf8_lossy(&output.stderr);
+    assert!(
+        !output.status.success() && reason.contains(advice),
+        "{arguments:?}: {reason}"
+    );
+    assert!(!cluster.folder.path().join("refused.toml").exists(), "{arguments:?}");
+}
+
+async fn incarnation(cluster: &Cluster) -> u64 {
+    let status = cluster.members[0].status().await.expect("it runs");
+    status.member(2).expect("it is a member").incarnation
+}
+
+/// Starts n2 with its document, and waits until it follows.
+async fn start(cluster: &mut Cluster) {
+    cluster.members[1].arguments.clear();
+    cluster.members[1].join("n2.join.toml");
+    let begin = Instant::now();
+    while !cluster.members[1]
+        .status()
+        .await
+        .is_some_and(|status| status.is_current() && status.epoch > 1)
+    {
+        assert!(begin.elapsed() < PATIENCE, "{}", cluster.logs());
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+    cluster.leader().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn commands_about_a_member_are_safe_to_repeat_at_every_stage_of_its_life() {
+    let mut cluster = Cluster::start(1, "majority").await;
+    certify(&cluster, 2).await;
+    let address = cluster.newcomer(2);
+
+    let channel = Channel::from_shared(cluster.members[0].endpoint()).expect("a URL");
+    let mut etcd = ClusterClient::new(channel.connect_lazy());
+    let voter = MemberAddRequest {
+        peer_ur_ls: vec![format!("http://{address}?region=region-2&name=n2")],
+        is_learner: false,
+    };
+    let early = etcd.member_add(voter).await.expect_err("writes would wait for it");
+    assert_eq!(early.code(), Code::FailedPrecondition, "{early}");
+    assert!(early.message().contains("--learner"), "{early}");
+
+    let add = ["member", "add", "n2", "--region", "region-2", "--address", &address];
+    let (replace, join) = (["member", "replace", "n2"], ["member", "join", "n2"]);
+    let out = ["--out", "n2.join.toml"];
+    for command in [&add[..], &add, &replace, &join] {
+        let said = done(&cluster, &[command, &out].concat()).await;
+        assert!(said.contains("on an empty disk"), "{said}");
+        assert_eq!(incarnation(&cluster).await, 2, "{command:?}");
+    }
+
+    start(&mut cluster).await;
+    let said = done(&cluster, &add).await;
+    assert!(said.contains("needs no join document"), "{said}");
+    refused(&cluster, &join, "synod member replace n2").await;
+    refused(&cluster, &replace, "stop it first").await;
+    let said = done(&cluster, &[&join[..], &["--has-data", "--out", "kept.toml"]].concat()).await;
+    assert!(said.contains("never on an empty one"), "{said}");
+
+    cluster.members[1].kill();
+    std::fs::remove_dir_all(cluster.members[1].data()).expect("it had data");
+    let renamed = ["member", "add", "other", "--region", "region-2", "--address", &address];
+    for command in [&add[..], &renamed, &join] {
+        refused(&cluster, command, "synod member replace n2").await;
+    }
+    refused(&cluster, &["member", "join", "n1"], "synod member replace n1").await;
+    for command in [&replace, &replace, &join] {
+        done(&cluster, &[&command[..], &out].concat()).await;
+        assert_eq!(incarnation(&cluster).await, 3, "{command:?}");
+    }
+    start(&mut cluster).await;
+}

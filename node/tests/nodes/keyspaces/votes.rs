@@ -1,0 +1,185 @@
+//! Health counts votes: a node that answers and does not vote is away, on every page and for every command.
+
+use serde_json::Value;
+use tonic::Status;
+
+use super::{prepare, put_soon, soon, value_soon};
+use crate::support::operator::{done, move_leader, synod};
+use crate::support::{Cluster, put};
+
+/// Waits until a line of `synod status` that contains `which` has all these parts.
+async fn status_says(cluster: &Cluster, which: &str, parts: &[&str]) {
+    soon(cluster, async || {
+        let text = String::from_utf8_lossy(&synod(cluster, &["status"]).await.stdout).into_owned();
+        let mut lines = text.lines().filter(|line| line.contains(which));
+        let is_said = lines.any(|line| parts.iter().all(|part| line.contains(part)));
+        is_said.then_some(()).ok_or_else(|| Status::unavailable(text))
+    })
+    .await;
+}
+
+/// Waits until the page of each of these nodes has all these parts. Alerts believe the most hopeful node.
+async fn pages_say(cluster: &Cluster, nodes: &[usize], path: &str, parts: &[&str]) {
+    for index in nodes {
+        soon(cluster, async || {
+            let page = cluster.members[*index].get(path).await.unwrap_or_default();
+            match parts.iter().find(|part| !page.contains(*part)) {
+                Some(part) => Err(Status::unavailable(format!(
+                    "{part} is not in {path} of {index}:\n{page}"
+                ))),
+                None => Ok(()),
+            }
+        })
+        .await;
+    }
+}
+
+/// Restarts a node with the largest reserve.
+fn fill(cluster: &mut Cluster, index: usize) {
+    let member = &mut cluster.members[index];
+    member.stop();
+    member
+        .arguments
+        .extend(["--set", "storage.reserve_bytes=1024GiB"].map(str::to_owned));
+    member.start(false);
+}
+
+async fn with_orders() -> (Cluster, Vec<u16>) {
+    let (mut cluster, ports) = prepare();
+    cluster.members.iter_mut().for_each(|member| member.start(true));
+    cluster.leader().await;
+    done(&cluster, &["keyspace", "create", "orders", "--home", "region-3"]).await;
+    put_soon(&cluster, ports[0], put("k", "v")).await;
+    for port in &ports {
+        assert_eq!(value_soon(&cluster, *port, "k").await, "v");
+    }
+    (cluster, ports)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_with_a_full_disk_counts_as_away() {
+    let (mut cluster, _) = with_orders().await;
+    if cluster.members[0].status().await.expect("it runs").disk.free_bytes >= 1024 << 30 {
+        return println!("skipped: no reserve fills a disk with so much room");
+    }
+    move_leader(&cluster, 3).await;
+    status_says(&cluster, "writes work;", &["any 1 node", "no node is down"]).await;
+
+    fill(&mut cluster, 0);
+    status_says(
+        &cluster,
+        "writes work;",
+        &["no further node may be lost; DISK FULL on n1"],
+    )
+    .await;
+    status_says(&cluster, "n1 (1)", &["does not vote: its disk is full"]).await;
+    let no_slack = [
+        r#"synod_quorum_slack{phase="2",scope="node"} 0"#,
+        r#"synod_quorum_slack{keyspace="orders",phase="2",scope="node"} 0"#,
+        r#"synod_quorum_available{phase="2"} 1"#,
+    ];
+    pages_say(&cluster, &[0, 1, 2], "/metrics", &no_slack).await;
+    // Without n2 every write would need n1.
+    let removal = [
+        "member",
+        "remove",
+        "n2",
+        "--accept-risk",
+        "one-disk",
+        "--patience",
+        "2s",
+    ];
+    let refused = synod(&cluster, &removal).await;
+    let reason = String::from_utf8_lossy(&refused.stderr);
+    assert!(reason.contains("n1 does not vote: its disk is full"), "{reason}");
+    assert_eq!(cluster.members[2].status().await.expect("it runs").epoch, 1);
+
+    fill(&mut cluster, 1);
+    let stopped = ["WRITES DO NOT WORK (the disks are full)", "DISK FULL on n1, n2"];
+    status_says(&cluster, "no further node", &stopped).await;
+    status_says(&cluster, "orders", &stopped).await;
+    let no_quorum = [
+        r#"synod_quorum_available{phase="2"} 0"#,
+        r#"synod_quorum_available{keyspace="orders",phase="2"} 0"#,
+        r#"synod_quorum_reachable{phase="1"} 0"#,
+        r#"synod_quorum_slack{phase="2",scope="node"} -1"#,
+    ];
+    pages_say(&cluster, &[0, 1, 2], "/metrics", &no_quorum).await;
+    pages_say(&cluster, &[2], "/health", &[r#""health":"false""#]).await;
+    let console = [r#""writes":false"#, r#""abstains":"its disk is full""#];
+    pages_say(&cluster, &[2], "/v1/cluster", &console).await;
+
+    for member in &mut cluster.members[..2] {
+        member.stop();
+        member.arguments.truncate(member.arguments.len() - 2);
+        member.start(false);
+    }
+    status_says(&cluster, "writes work;", &["any 1 node", "no node is down"]).await;
+}
+
+/// The verdicts of `synod disk check` about the whole folder and about `orders`, and the next step.
+async fn check(cluster: &Cluster) -> (String, String, String) {
+    let output = synod(cluster, &["disk", "check", "data-1", "-o", "json"]).await;
+    let found: Value = serde_json::from_slice(&output.stdout).expect("a verdict");
+    assert_eq!(output.status.success(), found["verdict"] == "healthy", "{found}");
+    let text = |value: &Value| value.as_str().expect("a text").to_owned();
+    (
+        text(&found["verdict"]),
+        text(&found["keyspaces"][0]["verdict"]),
+        text(&found["next"]),
+    )
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_that_has_lost_a_keyspace_counts_as_away_there_until_it_is_replaced() {
+    let (mut cluster, ports) = with_orders().await;
+    cluster.members[0].stop();
+    let folder = cluster.members[0].data().join("keyspaces/1");
+    let (whole, orders, _) = check(&cluster).await;
+    assert_eq!([whole, orders], ["healthy"; 2]);
+    let replace = "synod member replace 1 --keyspace orders";
+    for (file, verdict, advice) in [
+        ("state/CURRENT", "fetch_state", "keyspaces/1/state.damaged"),
+        ("journal/CURRENT", "must_not_vote", replace),
+        ("", "must_not_vote", replace),
+    ] {
+        match file {
+            "" => std::fs::remove_dir_all(&folder).expect("it was there"),
+            file => std::fs::write(folder.join(file), "rot").expect("it is writable"),
+        }
+        let (whole, orders, next) = check(&cluster).await;
+        assert_eq!([whole, orders], ["keyspace_damaged", verdict], "{file}");
+        assert!(next.contains(advice), "{file}: {next}");
+    }
+
+    cluster.members[0].start(false);
+    status_says(&cluster, "orders", &["writes work; NOT SERVED by n1", "nothing"]).await;
+    status_says(
+        &cluster,
+        "a new leader can be elected",
+        &["any 1 node", "no node is down"],
+    )
+    .await;
+    let slack = [
+        r#"synod_quorum_slack{keyspace="orders",phase="2",scope="node"} 0"#,
+        r#"synod_quorum_slack{phase="2",scope="node"} 1"#,
+    ];
+    pages_say(&cluster, &[1, 2], "/metrics", &slack).await;
+
+    // The node begins by itself, so the second command finds it at work.
+    let replace: Vec<&str> = replace.split(' ').skip(1).collect();
+    done(&cluster, &replace).await;
+    assert_eq!(value_soon(&cluster, ports[0], "k").await, "v");
+    let again = done(&cluster, &replace).await;
+    assert!(
+        again.contains("n1 runs, as incarnation 2, and is not replaced"),
+        "{again}"
+    );
+    pages_say(
+        &cluster,
+        &[0, 1, 2],
+        "/keyspaces/orders/v1/status",
+        &[r#""epoch":2,"quorum_system""#, r#""abstaining":{}"#],
+    )
+    .await;
+}
