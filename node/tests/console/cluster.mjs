@@ -2,7 +2,7 @@
 
 import { spawn, execFileSync } from "node:child_process";
 import { openSync } from "node:fs";
-import { mkdir, mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
+import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
 import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -87,12 +87,11 @@ async function freePorts(count) {
   return ports;
 }
 
-/** A single node that requires this token from operators. It borrows a certificate of the demo. */
+/** A single node that requires this token from operators, and has a port for the keyspace `orders`. It borrows a certificate of the demo. */
 export async function guarded(demo, token) {
-  const [peers, clients, http] = await freePorts(3);
-  const folder = join(demo.folder, "guarded");
+  const [peers, clients, http, orders] = await freePorts(4);
+  const folder = await mkdtemp(join(demo.folder, "guarded-"));
   const certificate = (name) => JSON.stringify(join(demo.folder, "demo", "certs", name));
-  await mkdir(folder);
   await writeFile(join(folder, "token"), token);
   await writeFile(join(folder, "node.toml"), `
 cluster = "demo"
@@ -102,6 +101,7 @@ data_dir = "data"
 peers = "127.0.0.1:${peers}"
 clients = "127.0.0.1:${clients}"
 http = "127.0.0.1:${http}"
+keyspaces = "orders=127.0.0.1:${orders}"
 [certificates]
 authority = ${certificate("ca.pem")}
 certificate = ${certificate("node-1.pem")}
@@ -114,7 +114,23 @@ name = "alone"
 region = "us-east-1"
 address = "127.0.0.1:${peers}"
 `);
-  const child = synod(demo.folder, "guarded", ["start", "--bootstrap", "--exit-with-stdin", "--settings", join(folder, "node.toml")]);
+  const start = (...more) => synod(demo.folder, "guarded", ["start", "--exit-with-stdin", "--settings", join(folder, "node.toml"), ...more]);
+  let child = start("--bootstrap");
   await until("the guarded node leads", async () => (await fetch(`http://127.0.0.1:${http}/health`)).ok);
-  return { clients, page: `http://127.0.0.1:${http}/console/`, stop: () => ended(child, "SIGTERM") };
+  const stop = () => ended(child, "SIGTERM");
+  return {
+    clients, orders, stop,
+    page: `http://127.0.0.1:${http}/console/`,
+    createOrders() {
+      const line = ["keyspace", "create", "orders", "--home", "us-east-1", "--endpoint", `127.0.0.1:${http}`, "--token-file", join(folder, "token")];
+      execFileSync(process.env.SYNOD, line, { timeout: PATIENCE });
+    },
+    /** Starts it again, with the largest reserve; whether that fills its disk. */
+    async fill() {
+      const { disk } = await (await fetch(`http://127.0.0.1:${http}/v1/status`)).json();
+      await stop();
+      child = start("--set", "storage.reserve_bytes=1024GiB");
+      return disk.free_bytes < 2 ** 40;
+    },
+  };
 }

@@ -6,7 +6,7 @@ import { createRequire } from "node:module";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
 
-import { Demo, PATIENCE, call, guarded, put } from "./cluster.mjs";
+import { Demo, PATIENCE, call, guarded, put, until } from "./cluster.mjs";
 
 const { chromium } = createRequire(process.env.BROWSER_MODULES)("playwright-core");
 const WINDOW = { width: 1240, height: 860 };
@@ -172,6 +172,52 @@ test("a node that requires a token or a login shows no key before it has them", 
     await page.getByLabel("Password").fill("pass");
     await page.keyboard.press("Enter");
     await page.getByRole("button", { name: "secret" }).waitFor();
+    await page.context().close();
+  } finally {
+    await node.stop();
+  }
+});
+
+test("each keyspace shows its own keys to its own users, and a full disk is named", async () => {
+  const token = "the-word-of-the-day";
+  const node = await guarded(demo, token);
+  try {
+    await put(node.clients, "of-default", "x");
+    const page = await open(node.page);
+    await says(page, "Writes work.");
+    const choice = page.getByLabel("Keyspace", { exact: true });
+    assert.equal(await choice.isVisible(), false);
+    node.createOrders();
+    await until("orders takes writes", () => put(node.orders, "order/17", "two lamps"));
+    await put(node.orders, "order/17", "three lamps");
+    await call(node.orders, "auth/user/add", { name: "root", password: "pass" });
+    await call(node.orders, "auth/role/add", { name: "root" });
+    await call(node.orders, "auth/user/grant", { user: "root", role: "root" });
+    await call(node.orders, "auth/enable", {});
+
+    const keys = () => page.locator(".keys code").allTextContents();
+    await choice.selectOption("orders");
+    await page.getByLabel("Operators' token").fill(token);
+    await page.keyboard.press("Enter");
+    await page.getByLabel("User").fill("root");
+    await page.getByLabel("Password").fill("pass");
+    assert.deepEqual(await keys(), []);
+    await page.keyboard.press("Enter");
+    await page.getByRole("button", { name: "order/17" }).click();
+    await says(page, "two lamps");
+    assert.deepEqual(await keys(), ["order/17"]);
+    await page.locator(".versions").scrollIntoViewIfNeeded();
+    await picture(page, "keys");
+    await choice.selectOption("default");
+    await page.getByRole("button", { name: "of-default" }).waitFor();
+    assert.deepEqual(await keys(), ["of-default"]);
+    assert.equal(await page.locator(".versions").count(), 0);
+
+    if (await node.fill()) {
+      await says(page, "Writes have stopped.");
+      await says(page, "alone does not vote: its disk is full.");
+      await page.locator("#keyspaces tbody tr", { hasText: "orders" }).getByText("DISK FULL on alone").waitFor();
+    }
     await page.context().close();
   } finally {
     await node.stop();

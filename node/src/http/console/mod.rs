@@ -8,7 +8,7 @@
 //! | `/console/` | the page | [`files`] |
 //! | `GET /v1/cluster` | the state of the cluster, from the status of its nodes | [`view`], [`peers`], [`keyspaces`] |
 //! | `POST /v1/what-if` | the effect of losing nodes, or of another quorum system | [`what_if`], [`compute`] |
-//! | `POST /console/v3/kv/range`, `/console/v3/auth/authenticate` | keys, for operators | [`keys`] |
+//! | `POST /console/v3/kv/range`, `/console/v3/auth/authenticate` | keys of every keyspace, for operators | [`keys`] |
 
 mod compute;
 mod files;

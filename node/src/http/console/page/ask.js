@@ -3,8 +3,8 @@
 /** How long the node may take. */
 const PATIENCE = 10_000;
 
-/** The tokens of the operator and the user; kept until the page is closed. */
-const said = { operator: null, user: null };
+/** The operators' token, and a user's token for each keyspace; kept until the page is closed. */
+const said = { operator: null, users: new Map() };
 
 /** The node refused. `door` is the login that it requires, "operator" or "user", if that is the reason. */
 export class Refused extends Error {
@@ -15,8 +15,12 @@ export class Refused extends Error {
   }
 }
 
-export function say(door, word) {
-  said[door] = word;
+export function sayOperator(token) {
+  said.operator = token;
+}
+
+export function sayUser(keyspace, token) {
+  said.users.set(keyspace, token);
 }
 
 export const get = (path) => ask(path, {});
@@ -25,11 +29,11 @@ export const post = (path, question) =>
   ask(path, { method: "POST", headers: { "Content-Type": "application/json" }, body: JSON.stringify(question) });
 
 /** One of the calls that clients make too. */
-export function call(path, question) {
+export function call(keyspace, path, question) {
   const headers = { "Content-Type": "application/json" };
   if (said.operator) headers.Authorization = `Bearer ${said.operator}`;
-  if (said.user) headers["Grpc-Metadata-Token"] = said.user;
-  return ask(`/console/v3/${path}`, { method: "POST", headers, body: JSON.stringify(question) });
+  if (said.users.has(keyspace)) headers["Grpc-Metadata-Token"] = said.users.get(keyspace);
+  return ask(`/console/v3/${path}?${new URLSearchParams({ keyspace })}`, { method: "POST", headers, body: JSON.stringify(question) });
 }
 
 async function ask(path, options) {

@@ -1,52 +1,52 @@
-// Keys by their first letters.
+// The keys of a keyspace, by their first letters.
 
 import { call } from "./ask.js";
 import { behind, fromBase64, shown, toBase64, typed } from "./bytes.js";
-import { html } from "./dom.js";
+import { draw, html } from "./dom.js";
 import { askAt } from "./login.js";
 import { hideVersions, showVersions } from "./versions.js";
 import { count } from "./words.js";
 
 const PAGE = 50;
 
-const parts = Object.fromEntries(["browse", "prefix", "door", "keys", "versions"].map((id) => [id, document.getElementById(id)]));
+const parts = Object.fromEntries(["browse", "keyspace", "prefix", "door", "keys", "versions"].map((id) => [id, document.getElementById(id)]));
 
 /** A page of keys from `from` on, as this node has them. */
-function page(from, end) {
-  return call("kv/range", { key: toBase64(from), range_end: toBase64(end), limit: String(PAGE), keys_only: true, serializable: true });
+function page(keyspace, from, end) {
+  return call(keyspace, "kv/range", { key: toBase64(from), range_end: toBase64(end), limit: String(PAGE), keys_only: true, serializable: true });
 }
 
-function entry(kv) {
+function entry(keyspace, kv) {
   const key = fromBase64(kv.key);
   const open = (event) => {
     for (const other of parts.keys.querySelectorAll("[aria-current]")) other.removeAttribute("aria-current");
     event.currentTarget.setAttribute("aria-current", "true");
-    guarded(() => showVersions(parts.versions, key, guarded));
+    guarded(keyspace, () => showVersions(parts.versions, keyspace, key, (act) => guarded(keyspace, act)));
   };
   return html("li", null, html("button", { type: "button", click: open }, html("code", null, shown(key)), html("small", null, count(Number(kv.version), "version"))));
 }
 
 /** Runs `act`, and asks for a login if the node requires one. */
-async function guarded(act) {
+async function guarded(keyspace, act) {
   try {
     await act();
   } catch (error) {
-    askAt(parts.door, error, () => guarded(act));
+    if (keyspace === parts.keyspace.value) askAt(parts.door, keyspace, error, () => guarded(keyspace, act));
   }
 }
 
-async function browse() {
+async function browse(keyspace) {
   const prefix = typed(parts.prefix.value);
   const end = behind(prefix);
   const list = html("ul", { class: "keys" });
   const more = async (from) => {
-    const { kvs = [], count: left = "0" } = await page(from, end);
-    list.append(...kvs.map(entry));
+    const { kvs = [], count: left = "0" } = await page(keyspace, from, end);
+    list.append(...kvs.map((kv) => entry(keyspace, kv)));
     const last = kvs.length && fromBase64(kvs.at(-1).key);
     const rest = Number(left) - kvs.length;
     const next = (event) => {
       event.target.remove();
-      guarded(() => more(Uint8Array.of(...last, 0)));
+      guarded(keyspace, () => more(Uint8Array.of(...last, 0)));
     };
     if (rest > 0) list.after(html("button", { type: "button", click: next }, `${rest} more`));
     return Number(left);
@@ -55,11 +55,39 @@ async function browse() {
   parts.keys.replaceChildren(list);
   // No key is empty: a range begins with the first one that there can be.
   const all = await more(prefix.length ? prefix : Uint8Array.of(0));
+  // Another search may have begun meanwhile.
+  if (!list.isConnected) return;
   parts.door.replaceChildren();
   list.before(html("p", { class: "quiet", role: "status" }, all ? count(all, "key") : "No key begins with this text."));
 }
 
+function search() {
+  const keyspace = parts.keyspace.value;
+  guarded(keyspace, () => browse(keyspace));
+}
+
+/** Removes all that belongs to the keyspace that was chosen before. */
+function clear() {
+  hideVersions(parts.versions);
+  parts.keys.replaceChildren();
+  parts.door.replaceChildren();
+}
+
+/** Offers a choice once there are other keyspaces than `default`. */
+export function offerKeyspaces({ keyspaces }) {
+  const names = keyspaces.length ? keyspaces.map((keyspace) => keyspace.name) : ["default"];
+  const chosen = parts.keyspace.value;
+  draw(parts.keyspace, names, () => names.map((name) => html("option", { selected: name === chosen }, name)));
+  for (const element of [parts.keyspace, ...parts.keyspace.labels]) element.hidden = !keyspaces.length;
+  if (parts.keyspace.value !== chosen) clear();
+}
+
+parts.keyspace.addEventListener("change", () => {
+  clear();
+  search();
+});
+
 parts.browse.addEventListener("submit", (event) => {
   event.preventDefault();
-  guarded(browse);
+  search();
 });

@@ -10,10 +10,10 @@ export function least({ phase1, phase2 }) {
 }
 
 /** Whether clients can write, in a few words. */
-function state({ unserved, no_writes }) {
+function state({ unserved, no_writes, abstentions }) {
   if (unserved) return ["warn", unserved];
-  if (no_writes) return ["bad", capital(no_writes)];
-  return ["good", "writes work"];
+  const text = [no_writes ? capital(no_writes) : "writes work", ...abstentions].join("; ");
+  return [no_writes ? "bad" : abstentions.length ? "warn" : "good", text];
 }
 
 function survives(left) {

@@ -1,6 +1,6 @@
 // Access to keys: the page asks for a token or a password, and forgets it when it is closed.
 
-import { call, say } from "./ask.js";
+import { call, sayOperator, sayUser } from "./ask.js";
 import { html } from "./dom.js";
 
 /** The questions of each login, and the use of the answers. */
@@ -9,21 +9,21 @@ const DOORS = {
     title: "This node shows keys to operators. Their token is in the file that its settings name (operators.token_file).",
     fields: [["token", "Operators' token", "password"]],
     refused: "The node does not know that token.",
-    enter: async ({ token }) => say("operator", token.trim()),
+    enter: async ({ token }) => sayOperator(token.trim()),
   },
   user: {
-    title: "Users are switched on: you see the keys that your user may read.",
+    title: "Users are switched on in this keyspace: you see the keys that your user may read.",
     fields: [["name", "User", "text"], ["password", "Password", "password"]],
     refused: "Please log in again.",
-    enter: async (given) => say("user", (await call("auth/authenticate", given)).token),
+    enter: async (given, keyspace) => sayUser(keyspace, (await call(keyspace, "auth/authenticate", given)).token),
   },
 };
 
 /** Logins with an attempt that has not succeeded yet. */
 const tried = new Set();
 
-/** Shows the login form that the node requires in `root`, and runs `again` after the login. */
-export function askAt(root, refusal, again) {
+/** Shows the login form that the node requires for a keyspace in `root`, and runs `again` after the login. */
+export function askAt(root, keyspace, refusal, again) {
   const door = DOORS[refusal.door];
   if (!door) {
     root.replaceChildren(html("p", { class: "bad", role: "alert" }, refusal.message));
@@ -34,7 +34,7 @@ export function askAt(root, refusal, again) {
   const submit = async (event) => {
     event.preventDefault();
     try {
-      await door.enter(Object.fromEntries(new FormData(event.target)));
+      await door.enter(Object.fromEntries(new FormData(event.target)), keyspace);
     } catch (error) {
       fault.textContent = error.message;
       return;

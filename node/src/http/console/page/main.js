@@ -2,7 +2,7 @@
 
 import { get, post } from "./ask.js";
 import { draw, html } from "./dom.js";
-import "./keys.js";
+import { offerKeyspaces } from "./keys.js";
 import { showKeyspaces } from "./keyspaces.js";
 import { showMap } from "./map.js";
 import { showNodes } from "./nodes.js";
@@ -10,6 +10,7 @@ import { showOutage } from "./outage.js";
 import { showSystems } from "./systems.js";
 import { showSilence, showVerdict } from "./verdict.js";
 import { showWaits } from "./waits.js";
+import { votes } from "./words.js";
 
 /** Between two questions how the cluster is. */
 const PAUSE = 2000;
@@ -39,6 +40,7 @@ function show() {
   showSystems(element("systems"), scene);
   showKeyspaces(element("keyspaces"), element("keyspace-list"), view);
   showNodes(element("nodes"), view);
+  offerKeyspaces(view);
 }
 
 /** Leaves members out, or takes them back in; none: takes all back in. */
@@ -57,7 +59,7 @@ const about = (trip) => trip && Math.round(Math.log(trip) * 10);
 
 /** Asks for the effects of losing nodes, if they may have changed. */
 async function askWhatIf() {
-  const down = view.members.filter((member) => !member.up).map((member) => member.node);
+  const down = view.members.filter((member) => !votes(member)).map((member) => member.node);
   const question = { gone: [...new Set([...gone, ...down])], ...wanted };
   const ground = [question, view.epoch, view.leader, view.next_system, view.round_trips_ms.map((row) => row.map(about))];
   const signature = JSON.stringify(ground);

@@ -2,7 +2,7 @@
 
 import { draw, html, svg } from "./dom.js";
 import { places } from "./places.js";
-import { count, millis } from "./words.js";
+import { absence, count, millis, votes } from "./words.js";
 
 const DOT = 11;
 /** With more regions than this, only the leader's links are drawn, and their round trips stand beside the regions' names. */
@@ -92,10 +92,10 @@ function ways(view, regions, { leader, voters }) {
 
 function node(member, { leader, voters }, gone, act) {
   const away = gone.has(member.node);
-  const kinds = [member.part, !member.up && "down", away && "away", voters.includes(member.node) && "voted", member.node === leader && "leads"];
-  const state = !member.up ? "does not answer" : member.node === leader ? "leads" : member.part === "learner" ? "learns, and does not vote" : "follows";
+  const kinds = [member.part, !votes(member) && "down", away && "away", voters.includes(member.node) && "voted", member.node === leader && "leads"];
+  const state = !votes(member) ? absence(member) : member.node === leader ? "leads" : member.part === "learner" ? "learns, and does not vote" : "follows";
   const label = `${member.name}, ${away ? "left out: take it back in" : `${state}: leave it out`}`;
-  const cross = (!member.up || away) && svg("path", { class: "cross", d: `M${member.x - 4} ${member.y - 4}l8 8m0-8l-8 8` });
+  const cross = (!votes(member) || away) && svg("path", { class: "cross", d: `M${member.x - 4} ${member.y - 4}l8 8m0-8l-8 8` });
   return button(
     () => act([member]), label, away, `node-${member.node}`,
     svg("circle", { class: "touch", cx: member.x, cy: member.y, r: DOT * 1.6 }),
@@ -129,10 +129,10 @@ function region({ name, members, x, y, radius }, gone, act) {
   );
 }
 
-const KINDS = [["voted", "voted for the last commit"], ["leads", "leads"], ["", "not waited for"], ["down", "does not answer"], ["away", "left out"]];
+const KINDS = [["voted", "voted for the last commit"], ["leads", "leads"], ["", "not waited for"], ["down", "does not answer, or does not vote"], ["away", "left out"]];
 
 function legend(view, gone) {
-  const shown = KINDS.filter(([kind]) => (kind === "down" ? view.members.some((member) => !member.up) : kind === "away" ? gone.size > 0 : true));
+  const shown = KINDS.filter(([kind]) => (kind === "down" ? !view.members.every(votes) : kind === "away" ? gone.size > 0 : true));
   const words = shown.map(([kind, text]) => html("span", { class: `key ${kind}` }, gone.size && kind === "voted" ? "would vote first" : text));
   return words;
 }
@@ -141,16 +141,16 @@ function legend(view, gone) {
 export function showMap(root, below, { view, gone, told }, act) {
   const width = Math.floor(root.clientWidth);
   if (!width) return;
-  const votes = quorum(view, gone, told);
-  const seen = view.members.map(({ node, name, region, part, up }) => [node, name, region, part, up]);
+  const voting = quorum(view, gone, told);
+  const seen = view.members.map(({ node, name, region, part, up, abstains }) => [node, name, region, part, up, abstains]);
   const trips = view.round_trips_ms.map((row) => row.map(millis));
-  draw(root, [width, seen, trips, votes, [...gone]], () => {
+  draw(root, [width, seen, trips, voting, [...gone]], () => {
     const { regions, height } = layout(view, width);
-    const [lines, labels] = ways(view, regions, votes);
+    const [lines, labels] = ways(view, regions, voting);
     const circles = regions.map((one) => region(one, gone, act));
-    const titles = regions.map((one) => title(one, distance(view, regions, one.name, votes.leader), width));
-    const nodes = regions.flatMap((one) => one.members.map((member) => node(member, votes, gone, act)));
+    const titles = regions.map((one) => title(one, distance(view, regions, one.name, voting.leader), width));
+    const nodes = regions.flatMap((one) => one.members.map((member) => node(member, voting, gone, act)));
     return svg("svg", { viewBox: `0 0 ${width} ${height}`, width, height, role: "group", "aria-label": "Regions and their nodes" }, lines, circles, labels, titles, nodes);
   });
-  draw(below, [seen.map((member) => member[4]), gone.size > 0], () => legend(view, gone));
+  draw(below, [view.members.every(votes), gone.size > 0], () => legend(view, gone));
 }

@@ -1,14 +1,13 @@
 // The state of each node, and the commands that change it.
 
 import { command, draw, html } from "./dom.js";
-import { count, rate, size, span } from "./words.js";
+import { absence, count, rate, size, span, votes } from "./words.js";
 
 /** The state of a node in a few words. */
 function notes(member) {
   const { page } = member;
-  if (!member.up) return ["bad", "does not answer"];
+  if (!votes(member)) return ["bad", absence(member)];
   if (!page) return ["", "works; its page cannot be read from here"];
-  if (!page.disk.enough) return ["bad", "disk is full: takes no writes"];
   if (page.catching_up) return ["warn", `catching up, ${page.catching_up.percent} %`];
   if (page.draining) return ["warn", "about to stop"];
   if (page.handing_over) return ["warn", "hands leadership over"];

@@ -2,14 +2,15 @@
 
 import { draw, html } from "./dom.js";
 import { least } from "./keyspaces.js";
-import { capital, count, list, span, spare } from "./words.js";
+import { absence, capital, count, list, span, spare, votes } from "./words.js";
 
 const names = (members) => list(members.map((member) => member.name));
 
 /** How bad it is, in a sentence, and what that means. */
 export function judge(view) {
   const others = view.members.filter((member) => member.node !== view.node);
-  const down = view.members.filter((member) => !member.up);
+  const away = view.members.filter((member) => !votes(member));
+  const reasons = away.map((member) => `${member.name} ${absence(member)}.`).join(" ");
   const reached = others.filter((member) => member.up);
   const { elections, may_still_be_lost: left } = view.now;
   const more = spare(least(left));
@@ -25,26 +26,29 @@ export function judge(view) {
     const why = {
       "no leader": elections ? "There is no leader at the moment. An election should take a few seconds." : "There is no leader, and too few nodes answer to elect one.",
       "the leader reaches too few": "The leader reaches too few nodes to commit anything.",
+      "too few nodes vote": "Too few nodes vote.",
       "the disks are full": "The disks are full. Nodes accept writes again when there is free space.",
     }[view.no_writes];
-    const back = down.length ? ` No answer from ${names(down)}.` : "";
-    return { level: "bad", title: "Writes have stopped.", text: `${why}${back} Acknowledged data is kept.` };
+    return { level: "bad", title: "Writes have stopped.", text: `${why} ${reasons} Acknowledged data is kept.` };
   }
   const stopped = view.keyspaces.filter((keyspace) => keyspace.no_writes);
   if (stopped.length) {
-    const why = stopped.map((keyspace) => `In ${keyspace.name}: ${keyspace.no_writes}.`);
+    const why = stopped.map((keyspace) => `In ${keyspace.name}: ${[keyspace.no_writes, ...keyspace.abstentions].join("; ")}.`);
     return { level: "bad", title: `Writes have stopped in ${list(stopped.map((keyspace) => keyspace.name))}.`, text: `${why.join(" ")} The keyspace default works.` };
   }
   if (!elections) {
     return {
       level: "bad",
       title: "Writes work, but a new leader could not be elected.",
-      text: `If the leader fails now, writes stop until ${names(down) || "more nodes"} ${down.length === 1 ? "is" : "are"} back.`,
+      text: `If the leader fails now, writes stop until ${names(away) || "more nodes"} ${away.length === 1 ? "is" : "are"} back. ${reasons}`,
     };
   }
   const may = more ? `${capital(more)}, may still be lost.`.replace(/^(Any \d+ \w+), may/, "$1 may") : "No further node may be lost.";
-  if (down.length) {
-    return { level: "warn", title: `Writes work without ${names(down)}.`, text: `${may} The other nodes get no answer from there.` };
+  if (away.length) return { level: "warn", title: `Writes work without ${names(away)}.`, text: `${may} ${reasons}` };
+  const weakened = view.keyspaces.filter((keyspace) => keyspace.abstentions.length || keyspace.failed);
+  if (weakened.length) {
+    const why = weakened.map((keyspace) => `In ${keyspace.name}: ${keyspace.failed ? "NOT SERVED by this node" : keyspace.abstentions.join("; ")}.`);
+    return { level: "warn", title: `Not every node votes in ${list(weakened.map((keyspace) => keyspace.name))}.`, text: `${why.join(" ")} The keyspace default works.` };
   }
   if (!more) return { level: "warn", title: "Writes work.", text: "But the loss of a single node may stop them." };
   return { level: "good", title: "All is well.", text: may };

@@ -11,9 +11,9 @@ const SHOWN = 6;
 const LONGEST = 20_000;
 
 /** The key as it was at a revision; 0 is now. Nothing if it was not there, or is compacted. */
-async function at(key, revision) {
+async function at(keyspace, key, revision) {
   try {
-    const { kvs = [] } = await call("kv/range", { key: toBase64(key), revision: String(revision), serializable: true });
+    const { kvs = [] } = await call(keyspace, "kv/range", { key: toBase64(key), revision: String(revision), serializable: true });
     return kvs[0];
   } catch (error) {
     if (/compacted/.test(error.message)) return undefined;
@@ -21,10 +21,10 @@ async function at(key, revision) {
   }
 }
 
-async function versions(key, from) {
+async function versions(keyspace, key, from) {
   const found = [];
   for (let revision = from; found.length <= SHOWN; ) {
-    const kv = await at(key, revision);
+    const kv = await at(keyspace, key, revision);
     if (!kv) break;
     found.push(kv);
     if (kv.mod_revision === kv.create_revision) break;
@@ -67,12 +67,12 @@ export function hideVersions(root) {
 }
 
 /** `guarded` runs what may need a new login. */
-export async function showVersions(root, key, guarded) {
+export async function showVersions(root, keyspace, key, guarded) {
   opened = key;
   const title = html("h3", null, html("code", null, shown(key)));
   const columns = html("div", { class: "versions", tabindex: 0, role: "region", "aria-label": "Versions" });
   const more = async (from) => {
-    const found = await versions(key, from);
+    const found = await versions(keyspace, key, from);
     columns.append(...found.slice(0, SHOWN).map((kv, index) => column(kv, found[index + 1])));
     const last = found[SHOWN];
     const next = (event) => {

@@ -7,7 +7,7 @@ function reason(view, gone, told) {
   const name = (node) => view.members.find((member) => member.node === node)?.name;
   const leader = name(gone.size ? told?.leader : view.leader);
   if (!leader) return "There is no leader, so nothing is committed.";
-  if (told && !told.writes) return `${leader} leads, and reaches too few nodes to commit anything.`;
+  if (told && !told.writes) return `${leader} leads, and too few nodes vote to commit anything.`;
   const last = !gone.size && view.last_commit;
   if (!last) return `${leader} leads.`;
   if (last.last === view.leader) return `${leader} leads. The last commit waited for its own disk, ${millis(last.took_ms)}.`;

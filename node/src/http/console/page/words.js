@@ -50,5 +50,11 @@ export function spare({ nodes, regions }) {
 
 export const capital = (text) => text.charAt(0).toUpperCase() + text.slice(1);
 
+/** Whether a member counts in quorums now, if its role lets it. */
+export const votes = (member) => member.up && !member.abstains;
+
+/** Why a member does not. */
+export const absence = (member) => (member.up ? `does not vote: ${member.abstains}` : "does not answer");
+
 /** A word for a shell. */
 export const quoted = (text) => (/^[\w./:-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`);
