@@ -28,7 +28,7 @@ import machines
 from machines import run
 
 ROOT = Path(__file__).resolve().parent.parent.parent
-PAGES = ["deploy/README.md", "docs/backup.md", "docs/operations.md"]
+PAGES = ["deploy/README.md", "docs/backup.md", "docs/operations.md", "docs/certificates.md"]
 DESK = "10.0.0.1"
 INSIDE = "SYNOD_HANDBOOK_INSIDE"
 # Seconds for all of it: pages wait for nodes to become ready, however long that takes.
