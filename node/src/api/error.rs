@@ -42,9 +42,10 @@ pub fn of_kv(error: KvError) -> Status {
         KvError::KeyspaceExists | KvError::KeyspaceNotFound | KvError::KeyspaceDeleted | KvError::KeyspaceAhead => {
             Code::FailedPrecondition
         }
+        KvError::NotEmpty | KvError::OtherCopy | KvError::CopyIncomplete => Code::FailedPrecondition,
         KvError::NoSpace => Code::ResourceExhausted,
         KvError::Corrupt => Code::DataLoss,
-        KvError::TooLate => Code::Unavailable,
+        KvError::TooLate | KvError::Restoring => Code::Unavailable,
         KvError::Malformed => Code::Internal,
     };
     let mut status = Status::new(code, error.to_string());

@@ -36,7 +36,8 @@ pub(crate) fn operation(request: &Request) -> Option<(Bytes, Op)> {
             | Command::Auth(_)
             | Command::Guarded(_)
             | Command::Alarm(_)
-            | Command::Keyspace(_) => None,
+            | Command::Keyspace(_)
+            | Command::Copy(_) => None,
         },
     }
 }
@@ -55,7 +56,8 @@ pub(crate) fn applied(request: &Request, told: &Applied) -> Option<Reply> {
         | Told::LeaseTerm
         | Told::Auth
         | Told::Alarm { .. }
-        | Told::Keyspace(_) => return None,
+        | Told::Keyspace(_)
+        | Told::Copy(_) => return None,
     })
 }
 

@@ -68,7 +68,7 @@ must notice the mutant, usually long before there is harm: the last column names
 ";
 
 /// The subject of each letter of the rules, in the order of the protocol.
-const FAMILIES: [(char, &str); 12] = [
+const FAMILIES: [(char, &str); 13] = [
     ('A', "acceptors"),
     ('L', "leaders"),
     ('C', "learning"),
@@ -80,6 +80,7 @@ const FAMILIES: [(char, &str); 12] = [
     ('U', "users"),
     ('R', "changes of members"),
     ('S', "keyspaces"),
+    ('B', "restores"),
     ('X', "answers to clients"),
 ];
 

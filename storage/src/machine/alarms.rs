@@ -59,7 +59,8 @@ impl Alarms {
             | Command::LeaseGrant(_)
             | Command::DeleteRange(_)
             | Command::Compact(_)
-            | Command::LeaseRevoke(_) => true,
+            | Command::LeaseRevoke(_)
+            | Command::Copy(_) => true,
             Command::Txn(txn) => !txn.is_read_only(),
             Command::LeaseExpire(_)
             | Command::LeaseTerm(_)
@@ -83,7 +84,7 @@ impl Command {
     #[must_use]
     pub fn adds(&self) -> bool {
         match self {
-            Command::Put(_) | Command::LeaseGrant(_) => true,
+            Command::Put(_) | Command::LeaseGrant(_) | Command::Copy(_) => true,
             Command::Txn(txn) => adds(txn),
             _ => false,
         }

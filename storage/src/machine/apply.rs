@@ -11,6 +11,7 @@ use super::alarms::Raised;
 use super::auth::Users;
 use super::census::Change;
 use super::command::Command;
+use super::copying::Copying;
 use super::digest::Digest;
 use super::encoding::Undecodable;
 use super::error::KvError;
@@ -20,7 +21,7 @@ use super::keys;
 use super::keyspaces::Known;
 use super::leases::Leases;
 use super::pending::Pending;
-use super::progress::{Progress, Shared};
+use super::progress::{LEN, Progress, Shared};
 use super::reader::{Flusher, Reader};
 use super::record::Record;
 use super::reply::{Applied, Revision};
@@ -49,6 +50,7 @@ pub struct Machine<T: Tables> {
     pub(super) raised: Raised,
     pub(super) known: Known,
     pub(super) leases: Leases,
+    pub(super) copying: Copying,
     broken: Option<ApplyError>,
 }
 
@@ -87,7 +89,10 @@ impl<T: Tables> Machine<T> {
         shared.show_alarms(&raised.alarms);
         let known = Known::load(&shared.tables)?;
         shared.show_keyspaces(&known.keyspaces);
+        let copying = Copying::load(&shared.tables)?;
+        shared.show_copied(copying.copied.as_ref());
         Ok(Machine {
+            copying,
             governance: Governance::load(&shared.tables)?,
             sessions: Sessions::load(&shared.tables)?,
             users,
@@ -201,7 +206,7 @@ impl<T: Tables> Machine<T> {
         for entry in entries {
             self.apply_entry(entry, &mut finder, wanted, &mut answers)?;
             unwritten = true;
-            if self.pending.bytes() >= BATCH_BYTES {
+            if self.pending.bytes() >= BATCH_BYTES || self.copying.opening {
                 self.write_pending()?;
                 finder = shared.tables.finder();
                 answers.drain(..).for_each(|(id, applied)| answer(id, applied));
@@ -273,7 +278,9 @@ impl<T: Tables> Machine<T> {
             }
         }
         let mut batch = self.shared.tables.batch(bytes + 64);
-        let mut changes = self.shared.feed.collect();
+        // A copy gets its keys without events or counts: watches and census read them from the tables.
+        let opened = std::mem::take(&mut self.copying.opening);
+        let mut changes = self.shared.feed.collect().filter(|_| !opened);
         self.pending.drain_into(&mut batch, changes.as_mut());
         self.governance.drain_into(&mut batch);
         self.sessions.drain_into(&mut batch);
@@ -281,26 +288,37 @@ impl<T: Tables> Machine<T> {
         self.users.drain_into(&mut batch);
         self.raised.drain_into(&mut batch);
         self.known.drain_into(&mut batch);
-        let leased = self.leases.ever || self.users.ever();
-        let meta = if self.known.ever() {
-            progress.encode_with_keyspaces()
-        } else if leased {
-            progress.encode_with_leases()
-        } else {
-            progress.encode()
-        };
-        batch.put(keys::META, &meta);
+        self.copying.drain_into(&mut batch);
+        batch.put(keys::META, &self.encode(progress));
         reached(Step::TableWrite);
         self.shared.tables.write(batch)?;
         reached(Step::TableWritten);
         let before = self.shared.progress().revision;
         self.shared.census.note(&mut self.changed);
+        if opened {
+            self.shared.census.lose(progress.revision.0);
+        }
         self.shared.show_users(self.users.auth());
         self.shared.show_alarms(&self.raised.alarms);
         self.shared.show_keyspaces(&self.known.keyspaces);
         self.shared.publish(progress, bytes);
+        // After the revision: a client that is let in must not see the store empty.
+        self.shared.show_copied(self.copying.copied.as_ref());
         self.shared.feed.tell(before.0, progress.revision.0, changes);
         Ok(())
+    }
+
+    /// The row with the progress, in the oldest layout that has everything in this state.
+    fn encode(&self, progress: Progress) -> [u8; LEN] {
+        if self.copying.copied.is_some() {
+            progress.encode_with_copy()
+        } else if self.known.ever() {
+            progress.encode_with_keyspaces()
+        } else if self.leases.ever || self.users.ever() {
+            progress.encode_with_leases()
+        } else {
+            progress.encode()
+        }
     }
 
     /// Compacts the store at `revision`. Each node's own sweeper removes the old versions later.
@@ -341,8 +359,8 @@ impl<T: Tables> Machine<T> {
         Ok(head)
     }
 
-    /// Gives `key`, which was attached to the lease `before`, a new version in `revision`; all changes of keys are made here.
-    pub(super) fn record(&mut self, key: &Bytes, revision: i64, record: Record<'_>, before: i64) {
+    /// Adds a version to the next batch, and to the digest.
+    pub(super) fn add_version(&mut self, key: &Bytes, revision: i64, record: Record<'_>) {
         let value = if let Record::Put { value, .. } = record {
             value.len()
         } else {
@@ -354,6 +372,11 @@ impl<T: Tables> Machine<T> {
         self.digest.bytes(key);
         self.digest.bytes(&bytes);
         self.pending.add(key, revision, bytes);
+    }
+
+    /// Gives `key`, which was attached to the lease `before`, a new version in `revision`; all changes of keys are made here.
+    pub(super) fn record(&mut self, key: &Bytes, revision: i64, record: Record<'_>, before: i64) {
+        self.add_version(key, revision, record);
         let head = match record {
             Record::Deleted => None,
             Record::Put {

@@ -110,15 +110,13 @@ impl Census {
     pub(super) fn new(revision: i64, empty: bool) -> Census {
         Census {
             news: Mutex::default(),
-            ledger: Mutex::new(Ledger {
-                fences: vec![Box::default()],
-                keys: vec![if empty { 0 } else { UNKNOWN }],
-                pressing: !empty,
-                recent: VecDeque::new(),
-                recent_bytes: 0,
-                since: revision,
-            }),
+            ledger: Mutex::new(Ledger::new(revision, empty)),
         }
+    }
+
+    /// Begins again, for a store that has got keys at `revision` that were not noted.
+    pub(super) fn lose(&self, revision: i64) {
+        *self.ledger() = Ledger::new(revision, false);
     }
 
     fn news(&self) -> MutexGuard<'_, Vec<Change>> {
@@ -191,6 +189,17 @@ impl Census {
 }
 
 impl Ledger {
+    fn new(revision: i64, empty: bool) -> Ledger {
+        Ledger {
+            fences: vec![Box::default()],
+            keys: vec![if empty { 0 } else { UNKNOWN }],
+            pressing: !empty,
+            recent: VecDeque::new(),
+            recent_bytes: 0,
+            since: revision,
+        }
+    }
+
     /// The stretch that a key belongs to.
     fn stretch(&self, key: &[u8]) -> usize {
         self.fences.partition_point(|fence| **fence <= *key) - 1

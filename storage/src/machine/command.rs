@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use super::alarms::AlarmChange;
 use super::auth::AuthChange;
+use super::copying::CopyChange;
 use super::encoding::nested;
 use super::keyspaces::KeyspaceChange;
 
@@ -37,6 +38,8 @@ pub enum Command {
     Alarm(AlarmChange),
     /// Changes the list of keyspaces. Since format 4.
     Keyspace(KeyspaceChange),
+    /// Makes this store the copy of another one. Since format 5.
+    Copy(CopyChange),
 }
 
 /// Sets one key; creates it or replaces its value, and detaches it from an earlier lease.
@@ -263,6 +266,7 @@ impl Command {
             | Command::LeaseExpire(_)
             | Command::LeaseTerm(_)
             | Command::Keyspace(_)
+            | Command::Copy(_)
             | Command::Guarded(_) => false,
         }
     }
@@ -282,6 +286,7 @@ impl Command {
             Command::LeaseExpire(expire) => OVERHEAD * (1 + expire.leases.len()),
             Command::Auth(change) => OVERHEAD + change.size(),
             Command::Keyspace(change) => OVERHEAD + change.size(),
+            Command::Copy(change) => OVERHEAD + change.step.size(),
             Command::Guarded(guarded) => OVERHEAD + guarded.payload.len(),
         }
     }

@@ -7,6 +7,7 @@ use std::borrow::Cow;
 use paxos::Slot;
 
 use super::auth::{self, Auth, Role, User};
+use super::copying::is_finished_copy;
 use super::leases::{self, Lease};
 use super::progress::Progress;
 use super::record::Record;
@@ -71,7 +72,7 @@ impl<'c> Content<'c> {
     /// The content of a row; `None` if it has a meaning only in this cluster, or follows from other rows.
     ///
     /// # Errors
-    /// [`TablesError`] if the row is invalid.
+    /// [`TablesError`] if the row is invalid, or the state is an unfinished copy.
     pub fn read(table_key: &'c [u8], value: &'c [u8]) -> Result<Option<Content<'c>>, TablesError> {
         let damaged = || TablesError::Damaged {
             what: format!("the row \"{}\" makes no sense", table_key.escape_ascii()),
@@ -86,7 +87,7 @@ impl<'c> Content<'c> {
         } else if table_key == keys::ALARMS {
             alarms::decode(value).map(|alarms| Content::Alarms(alarms.0.len()))
         } else {
-            return Ok(None);
+            return is_finished_copy(table_key, value).map(|_| None);
         };
         read.map(Some).ok_or_else(damaged)
     }

@@ -9,7 +9,7 @@ use super::command::{Command, Put, Txn};
 
 /// The newest encoding of commands that this build writes and reads. The first byte of every payload is the oldest format
 /// that has the command, so that older builds stop only at unknown commands.
-pub const FORMAT: u8 = 4;
+pub const FORMAT: u8 = 5;
 
 /// The format of commands in all builds: puts, deletions, transactions.
 const FORMAT_1: u8 = 1;
@@ -65,6 +65,7 @@ impl Command {
             // A build that cannot read the inner command must stop, too.
             Command::Guarded(guarded) => guarded.payload.first().map_or(3, |format| (*format).max(3)),
             Command::Keyspace(_) => 4,
+            Command::Copy(_) => 5,
         }
     }
 }

@@ -99,6 +99,18 @@ pub enum KvError {
     /// The members of this keyspace follow a newer configuration of the cluster already (S4).
     #[error("synod: this keyspace follows a newer configuration of the cluster")]
     KeyspaceAhead,
+    /// The store is becoming a copy, and is not open yet (B5).
+    #[error("synod: this keyspace is being restored from a backup")]
+    Restoring,
+    /// A copy cannot begin in a store with keys, leases, users or roles (B1).
+    #[error("synod: this keyspace has data")]
+    NotEmpty,
+    /// The step belongs to a copy that has not begun in this store (B2).
+    #[error("synod: this keyspace is not being restored from this backup")]
+    OtherCopy,
+    /// An earlier step of the copy is missing (B3, B4).
+    #[error("synod: a part of the backup has not arrived")]
+    CopyIncomplete,
     /// The command had no effect (X1): its node has started a later process, or its number is finished or too old. A client waits for
     /// such an answer only if too many later commands were applied before, or if its node runs twice.
     #[error("synod: the command came too late to take effect")]

@@ -6,6 +6,7 @@
 use std::borrow::Cow;
 
 use super::auth::{Seal, sealed};
+use super::copying::is_finished_copy;
 use super::keyspaces::is_keyspaces;
 use super::progress::Progress;
 use super::{is_governance, is_lease_term, is_session, keys};
@@ -25,11 +26,11 @@ impl Founding {
     /// The value of a row in the new cluster; `None` if the row has no meaning there.
     ///
     /// # Errors
-    /// [`TablesError`] if the row is invalid.
+    /// [`TablesError`] if the row is invalid, or the state is an unfinished copy.
     pub fn row<'v>(&self, table_key: &[u8], value: &'v [u8]) -> Result<Option<Cow<'v, [u8]>>, TablesError> {
         // The new cluster takes its members from its settings, and starts without other keyspaces.
         let strange = [is_governance, is_session, is_lease_term, is_keyspaces];
-        if strange.iter().any(|is_strange| is_strange(table_key)) {
+        if strange.iter().any(|is_strange| is_strange(table_key)) || is_finished_copy(table_key, value)? {
             return Ok(None);
         }
         if table_key == keys::META && self.bump > 0 {

@@ -61,6 +61,12 @@ impl Heads {
         self.cache.get(key).copied().or(self.whole.then_some(None))
     }
 
+    /// The store has got keys whose heads were not noted.
+    pub(super) fn lose(&mut self) {
+        self.cache.clear();
+        self.whole = false;
+    }
+
     /// Sets a key's head.
     pub(super) fn note(&mut self, key: &[u8], head: Option<Head>) {
         if key.len() > LONGEST_KEY {

@@ -2,6 +2,7 @@
 
 use super::alarms;
 use super::auth;
+use super::copying;
 use super::keys;
 use super::keyspaces;
 use super::leases;
@@ -42,7 +43,8 @@ impl StateFindings {
         let revision = match Progress::load(tables) {
             Ok(progress) => {
                 findings.progress = Some(progress);
-                progress.revision.0
+                let copy = tables.get(keys::COPY).ok().flatten();
+                newest(progress, copy.as_deref())
             }
             Err(error) => {
                 findings.newer = matches!(error, TablesError::Newer { .. });
@@ -101,7 +103,12 @@ impl<T: Tables> Reader<T> {
         let mut stretch = Stretch::default();
         let mut key = Vec::new();
         let frozen = self.tables().freeze();
-        let newest = Progress::frozen(&frozen)?.revision.0;
+        let mut copy = None;
+        frozen.scan(keys::COPY, Some(&[keys::COPY, &[0]].concat()), &mut |_, row| {
+            copy = Some(row.to_vec());
+            Step::Stop
+        })?;
+        let newest = newest(Progress::frozen(&frozen)?, copy.as_deref());
         frozen.scan(from, None, &mut |table_key, value| {
             if stretch.bytes >= max_bytes {
                 stretch.next = Some(table_key.to_vec());
@@ -116,6 +123,12 @@ impl<T: Tables> Reader<T> {
         })?;
         Ok(stretch)
     }
+}
+
+/// The highest revision that a version may have. `copy` is the row of a copy, whose versions come before it is open.
+fn newest(progress: Progress, copy: Option<&[u8]>) -> i64 {
+    let copied = copy.and_then(|row| copying::decode(row).ok());
+    copied.map_or(0, |copied| copied.revision).max(progress.revision.0)
 }
 
 /// Whether a row is a version of a key; an error if it is an invalid one.
@@ -134,6 +147,9 @@ fn row(table_key: &[u8], value: &[u8], newest: i64, key: &mut Vec<u8>) -> Result
     }
     if !keyspaces::is_sound(table_key, value) {
         return Err("does not hold keyspaces".to_owned());
+    }
+    if table_key == keys::COPY && copying::decode(value).is_err() {
+        return Err("does not hold the progress of a copy".to_owned());
     }
     if !keys::is_version(table_key) {
         return Ok(false);

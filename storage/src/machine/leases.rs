@@ -95,6 +95,15 @@ impl Leases {
         self.all.contains_key(&id)
     }
 
+    pub(super) fn count(&self) -> u64 {
+        self.all.len() as u64
+    }
+
+    /// Lets every lease begin with its full time.
+    pub(super) fn announce_all(&mut self) {
+        self.news.extend(self.all.values().copied().map(LeaseNews::Granted));
+    }
+
     /// Records that a key is attached to another lease; 0: to none.
     pub(super) fn moves(&mut self, key: &Bytes, before: i64, after: i64) {
         if before == after {
@@ -157,9 +166,10 @@ fn attached(tables: &impl Tables, id: i64) -> Result<BTreeSet<Bytes>, TablesErro
 }
 
 impl<T: Tables> Machine<T> {
-    /// All leases at the applied slot.
+    /// All leases at the applied slot whose time runs: none in a copy that is not open.
     pub fn leases(&self) -> impl Iterator<Item = Lease> {
-        self.leases.all.values().copied()
+        let runs = !self.copying.is_closed();
+        self.leases.all.values().copied().filter(move |_| runs)
     }
 
     /// The changes of leases since the last call.
@@ -178,6 +188,25 @@ impl<T: Tables> Machine<T> {
         if self.leases.exists(id) {
             return Err(KvError::LeaseExists);
         }
+        let lease = self.add_lease(id, ttl);
+        self.leases.news.push(LeaseNews::Granted(lease));
+        Ok(Reply::LeaseGrant { id, ttl })
+    }
+
+    /// Adds the leases of a copy. Their time does not run yet.
+    pub(super) fn adopt_leases(&mut self, leases: &[(i64, i64)]) -> Result<(), KvError> {
+        if leases.iter().any(|(id, _)| *id == 0) {
+            return Err(KvError::Malformed);
+        }
+        for &(id, ttl) in leases {
+            if !self.leases.exists(id) {
+                self.add_lease(id, ttl.min(LeaseGrant::MAX_TTL));
+            }
+        }
+        Ok(())
+    }
+
+    fn add_lease(&mut self, id: i64, ttl: i64) -> Lease {
         let lease = Lease {
             id,
             ttl,
@@ -186,10 +215,9 @@ impl<T: Tables> Machine<T> {
         self.leases.ever = true;
         self.leases.all.insert(id, lease);
         self.leases.unwritten.insert(id);
-        self.leases.news.push(LeaseNews::Granted(lease));
         self.digest.number(id.cast_unsigned());
         self.digest.number(ttl.cast_unsigned());
-        Ok(Reply::LeaseGrant { id, ttl })
+        lease
     }
 
     /// Ends a lease and deletes its keys in one revision; `false` if it does not exist.

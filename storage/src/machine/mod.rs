@@ -31,6 +31,8 @@
 //! Keys may be attached to a lease (`leases`), and are deleted at its end. Leases end, and alarms (`alarms`) are raised, only by
 //! commands: there are no clocks here, and no gRPC.
 //!
+//! An empty store can become the copy of a backup, through its log (`copying`).
+//!
 //! `keyspaces` lists the other keyspaces, each of which has its own state machine.
 
 mod alarms;
@@ -39,6 +41,7 @@ pub mod auth;
 mod census;
 mod command;
 mod contents;
+mod copying;
 pub(crate) mod digest;
 mod encoding;
 mod error;
@@ -80,6 +83,7 @@ pub use command::{
     LeaseRevoke, LeaseTerm, Op, Put, Range, SortOrder, SortTarget, Txn,
 };
 pub use contents::{Content, Version, progress_row};
+pub use copying::{Copied, CopiedPut, CopiedVersion, CopyChange, CopyStep, Inventory};
 pub use encoding::{FORMAT, MAX_DEPTH, Undecodable};
 pub use error::KvError;
 pub use founding::Founding;

@@ -8,6 +8,7 @@ use paxos::Slot;
 use super::alarms::Alarms;
 use super::auth::Auth;
 use super::census::Census;
+use super::copying::Copied;
 use super::digest::Digest;
 use super::keys;
 use super::keyspaces::Keyspaces;
@@ -39,8 +40,10 @@ const FORMAT: u8 = 4;
 const FORMAT_LEASES: u8 = 5;
 /// The layout from the first keyspace on. Builds without keyspaces refuse it.
 const FORMAT_KEYSPACES: u8 = 6;
+/// The layout of a store that is a copy. Builds without copies refuse it.
+const FORMAT_COPIES: u8 = 7;
 const LEN_1: usize = 1 + 8 + 8 + 8;
-const LEN: usize = LEN_1 + 8;
+pub(super) const LEN: usize = LEN_1 + 8;
 
 /// The compacted revision of a new store, as in etcd: a store may be compacted at 0 once.
 const NEVER: i64 = -1;
@@ -66,6 +69,11 @@ impl Progress {
     /// [`encode`](Progress::encode) for a state that knows, or knew, of other keyspaces.
     pub(super) fn encode_with_keyspaces(self) -> [u8; LEN] {
         self.encode_as(FORMAT_KEYSPACES)
+    }
+
+    /// [`encode`](Progress::encode) for a state that is, or is becoming, a copy.
+    pub(super) fn encode_with_copy(self) -> [u8; LEN] {
+        self.encode_as(FORMAT_COPIES)
     }
 
     fn encode_as(self, format: u8) -> [u8; LEN] {
@@ -102,7 +110,7 @@ impl Progress {
                 what: format!("no revision is {by} higher than {}", progress.revision.0),
             });
         };
-        // Keyspaces are not included.
+        // Keyspaces and the progress of a copy are not included.
         let format = if row.first() >= Some(&FORMAT_LEASES) {
             FORMAT_LEASES
         } else {
@@ -135,7 +143,7 @@ impl Progress {
         let number = |at: usize| u64::from_le_bytes(std::array::from_fn(|index| bytes[at + index]));
         let compacted = match (bytes.first(), bytes.len()) {
             (Some(1), LEN_1) => NEVER,
-            (Some(&(2 | 3 | FORMAT | FORMAT_LEASES | FORMAT_KEYSPACES)), LEN) => number(25).cast_signed(),
+            (Some(2..=FORMAT_COPIES), LEN) => number(25).cast_signed(),
             _ => return Err(fault(bytes)),
         };
         Ok(Progress {
@@ -155,9 +163,9 @@ pub(super) fn knows_leases(tables: &impl Tables) -> Result<bool, TablesError> {
 
 fn fault(bytes: &[u8]) -> TablesError {
     match bytes.first() {
-        Some(format) if *format > FORMAT_KEYSPACES => TablesError::Newer {
+        Some(format) if *format > FORMAT_COPIES => TablesError::Newer {
             found: *format,
-            known: FORMAT_KEYSPACES,
+            known: FORMAT_COPIES,
         },
         _ => TablesError::Damaged {
             what: format!("{bytes:?} does not say how far it has come"),
@@ -177,6 +185,7 @@ pub(super) struct Shared<T> {
     auth: RwLock<Arc<Auth>>,
     alarms: RwLock<Arc<Alarms>>,
     keyspaces: RwLock<Arc<Keyspaces>>,
+    copied: RwLock<Option<Arc<Copied>>>,
     flushed: RwLock<Slot>,
     /// Approximate size of writes to the tables since the last flush.
     unflushed: AtomicU64,
@@ -204,6 +213,7 @@ impl<T: Tables> Shared<T> {
             auth: RwLock::default(),
             alarms: RwLock::default(),
             keyspaces: RwLock::default(),
+            copied: RwLock::default(),
             flushed: RwLock::new(progress.applied),
             unflushed: AtomicU64::new(0),
             swept: AtomicI64::new(NEVER),
@@ -262,6 +272,19 @@ impl<T: Tables> Shared<T> {
         }
     }
 
+    /// The progress of the copy, if this store is one.
+    pub(super) fn copied(&self) -> Option<Arc<Copied>> {
+        let copied = self.copied.read().expect("no thread panics while it holds the lock");
+        copied.clone()
+    }
+
+    /// Publishes the progress of the copy.
+    pub(super) fn show_copied(&self, copied: Option<&Arc<Copied>>) {
+        if self.copied().as_ref() != copied {
+            *self.copied.write().expect("no thread panics while it holds the lock") = copied.cloned();
+        }
+    }
+
     pub(super) fn note_swept(&self, revision: i64) {
         self.swept.store(revision, Ordering::Release);
     }
@@ -273,7 +296,9 @@ impl<T: Tables> Shared<T> {
     /// The oldest revision whose changes are complete.
     pub(super) fn floor(&self) -> i64 {
         let compacted = self.progress().compacted;
-        let bare = compacted == self.bared.load(Ordering::Acquire) && !slips(Slip::PeerTrusted);
+        // A backup lacks the deletions of its compacted revision, like a peer's snapshot.
+        let restored = self.copied().is_some_and(|copied| copied.compacted == compacted);
+        let bare = (restored || compacted == self.bared.load(Ordering::Acquire)) && !slips(Slip::PeerTrusted);
         compacted + i64::from(bare)
     }
 
@@ -340,11 +365,12 @@ mod tests {
         assert_eq!(load(&without_configurations), Ok(progress));
         assert_eq!(load(&progress.encode_with_leases()), Ok(progress));
         assert_eq!(load(&progress.encode_with_keyspaces()), Ok(progress));
+        assert_eq!(load(&progress.encode_with_copy()), Ok(progress));
         let mut newer = progress.encode();
-        newer[0] = FORMAT_KEYSPACES + 1;
+        newer[0] = FORMAT_COPIES + 1;
         let error = load(&newer).expect_err("a newer format").to_string();
         assert!(
-            error.contains("format 7, and this build reads formats up to 6"),
+            error.contains("format 8, and this build reads formats up to 7"),
             "{error}"
         );
         assert!(load(&progress.encode()[..LEN_1]).is_err(), "too short for its format");

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use super::copying::Copied;
 use super::error::KvError;
 use super::keyspaces::Keyspace;
 
@@ -83,6 +84,8 @@ pub enum Reply {
     },
     /// To a change of keyspaces: the present entry of the keyspace, if the change is about one.
     Keyspace(Option<Box<Keyspace>>),
+    /// To a step of a copy: its progress.
+    Copy(Box<Copied>),
 }
 
 /// The answer to a put.

@@ -1,4 +1,4 @@
-//! Mutants for rules of watches, users and reads: a test can break each rule, and a checker must detect it.
+//! Mutants for rules of the state machine: a test can break each rule, and a checker must detect it.
 
 paxos::mutants! {
     Slip:
@@ -38,6 +38,20 @@ paxos::mutants! {
     DiskUnproven = "disk-unproven", "S3";
     /// A keyspace follows an older configuration of the cluster than before.
     BehindFollowed = "behind-followed", "S4";
+    /// A copy begins in a store that has data.
+    DataOverwritten = "data-overwritten", "B1";
+    /// A step of another copy takes effect.
+    RivalHeeded = "rival-heeded", "B2";
+    /// A step takes effect after the copy is open.
+    LateHeeded = "late-heeded", "B2";
+    /// A page takes effect although an earlier one is missing.
+    GapTaken = "gap-taken", "B3";
+    /// Versions that are copied already are taken again.
+    PageRetaken = "page-retaken", "B3";
+    /// A copy opens although a part is missing.
+    OpenedEarly = "opened-early", "B4";
+    /// A client's command takes effect in a copy that is not open.
+    CopyWritten = "copy-written", "B5";
 }
 
 pub(in crate::machine) use mutated as slips;

@@ -67,7 +67,8 @@ impl<'m, 't, T: Tables> Write<'m, 't, T> {
     /// Executes the command. All errors are found before the first change.
     fn allowed(mut self, command: Command) -> Verdict<Reply> {
         let objection = self.machine.raised.alarms.objection(&command);
-        if let Some(error) = objection.or_else(|| self.machine.known.keyspaces.objection(&command)) {
+        let objection = objection.or_else(|| self.machine.known.keyspaces.objection(&command));
+        if let Some(error) = objection.or_else(|| self.machine.copying.objection(&command)) {
             return Ok(Err(error));
         }
         let reply = match command {
@@ -111,6 +112,7 @@ impl<'m, 't, T: Tables> Write<'m, 't, T> {
             Command::Auth(change) => return Ok(self.machine.change_users(change)),
             Command::Alarm(change) => return Ok(Ok(self.machine.change_alarm(change))),
             Command::Keyspace(change) => return Ok(self.machine.change_keyspaces(change)),
+            Command::Copy(change) => return Ok(self.machine.copy(change)),
             Command::Guarded(_) => unreachable!("a guarded command guards none"),
         };
         if self.changed {

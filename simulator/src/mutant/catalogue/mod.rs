@@ -3,6 +3,7 @@
 
 mod changes;
 mod clients;
+mod copies;
 mod durability;
 mod holders;
 mod keyspaces;
@@ -82,6 +83,7 @@ pub const CATALOGUE: &[Chapter] = &[
     repetition::REPETITION,
     changes::CHANGES,
     keyspaces::KEYSPACES,
+    copies::COPIES,
 ];
 
 /// All entries, in the order of the chapters.

@@ -145,6 +145,11 @@ impl Users {
         &self.auth
     }
 
+    /// The number of users and roles together.
+    pub(super) fn count(&self) -> u64 {
+        (self.auth.users.len() + self.auth.roles.len()) as u64
+    }
+
     /// Whether there was any change: then older builds cannot read the state.
     pub(super) fn ever(&self) -> bool {
         self.auth.revision > 1 || self.auth.enabled
@@ -167,6 +172,32 @@ impl<T: Tables> Machine<T> {
         self.digest.number(self.users.auth.revision);
         self.digest.number(u64::from(self.users.auth.enabled));
         Ok(Reply::Auth)
+    }
+
+    /// Adds users and roles of a copy.
+    pub(super) fn adopt_users(&mut self, users: Vec<(String, User)>, roles: Vec<(String, Role)>) {
+        let user_keys = users.iter().map(|(name, _)| user_key(name));
+        let table_keys: Vec<_> = user_keys.chain(roles.iter().map(|(name, _)| role_key(name))).collect();
+        let auth = Arc::make_mut(&mut self.users.auth);
+        auth.users.extend(users);
+        auth.roles.extend(roles);
+        for table_key in table_keys {
+            self.digest.bytes(&table_key);
+            self.users.unwritten.insert(table_key);
+        }
+    }
+
+    /// Switches users on or off as in the original of a copy. Its tokens are invalid here.
+    pub(super) fn adopt_auth(&mut self, enabled: bool, revision: u64) {
+        let auth = Arc::make_mut(&mut self.users.auth);
+        *auth = Auth {
+            users: std::mem::take(&mut auth.users),
+            roles: std::mem::take(&mut auth.roles),
+            ..Auth::from_a_file(enabled, revision.max(auth.revision))
+        };
+        self.digest.number(auth.revision);
+        self.digest.number(u64::from(enabled));
+        self.users.unwritten.insert(keys::AUTH.to_vec());
     }
 }
 

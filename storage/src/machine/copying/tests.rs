@@ -1,0 +1,374 @@
+//! Copies of a store against their original, and one written case for each rule.
+
+use std::task::{Context, Poll, Waker};
+
+use paxos::{Batch, Command as Logged, CommandId, Entry, Slot, Value};
+use proptest::prelude::*;
+use quorum::NodeId;
+
+use super::super::auth::{AuthChange, Role, User};
+use super::super::command::{Compact, DeleteRange, LeaseGrant, LeaseRevoke, Put, Range};
+use super::super::testing::{apply, reopened};
+use super::super::watch::{Bounds, Hub, Mailbox, Request, Told, Wants};
+use super::super::{Content, Founding, LeaseNews, Leftovers, RangeReply, slip};
+use super::*;
+use crate::tables::{MemoryTables, Step};
+
+type Store = Machine<MemoryTables>;
+
+const SOURCE: u64 = 7;
+
+fn empty() -> Store {
+    Machine::open(MemoryTables::new(), 1 << 16).expect("empty tables")
+}
+
+fn put(key: &str, lease: i64) -> Command {
+    let (key, value) = (key.to_owned().into(), "v".into());
+    Command::Put(Put {
+        key,
+        value,
+        lease,
+        ..Put::default()
+    })
+}
+
+fn delete(key: &str) -> Command {
+    Command::DeleteRange(DeleteRange {
+        key: key.to_owned().into(),
+        ..DeleteRange::default()
+    })
+}
+
+fn grant(id: i64) -> Command {
+    Command::LeaseGrant(LeaseGrant { id, ttl: 60 })
+}
+
+fn after(commands: &[Command]) -> Store {
+    let mut store = empty();
+    commands.iter().for_each(|command| _ = apply(&mut store, command));
+    store
+}
+
+/// Revision 6; `a` has left lease 1, `b` has it, and `c` is deleted.
+fn original() -> Store {
+    let (left, kept) = (put("a", 1), put("b", 1));
+    after(&[grant(1), left, put("a", 0), kept, put("c", 0), delete("c")])
+}
+
+fn rows(store: &Store) -> Vec<(Vec<u8>, Vec<u8>)> {
+    let mut rows = Vec::new();
+    let scanned = store.tables().scan(b"", None, &mut |key, value| {
+        rows.push((key.to_vec(), value.to_vec()));
+        Step::Next
+    });
+    scanned.expect("memory");
+    rows
+}
+
+/// `Begin`, `Leases`, pages of `size` versions, `Open`.
+fn steps(original: &Store, size: usize) -> Vec<CopyStep> {
+    let progress = original.progress();
+    let (mut leftovers, mut versions) = (Leftovers::new(progress.compacted), Vec::new());
+    for (key, value) in rows(original)
+        .iter()
+        .filter(|(key, value)| !leftovers.drops(key, value))
+    {
+        if let Some(Content::Version { key, revision, put }) = Content::read(key, value).expect("a row") {
+            versions.push(CopiedVersion::new(key.into_owned().into(), revision, put));
+        }
+    }
+    let leases: Vec<_> = original.leases().map(|lease| (lease.id, lease.ttl)).collect();
+    let open = CopyStep::Open(Inventory {
+        versions: versions.len() as u64,
+        leases: leases.len() as u64,
+        ..Inventory::default()
+    });
+    let (revision, compacted) = (progress.revision.0, progress.compacted);
+    let pages = versions.chunks(size).enumerate().map(|(number, page)| CopyStep::Page {
+        after: (number * size) as u64,
+        versions: page.to_vec(),
+    });
+    let first = [CopyStep::Begin { revision, compacted }, CopyStep::Leases(leases)];
+    first.into_iter().chain(pages).chain([open]).collect()
+}
+
+fn of(source: u64, step: &CopyStep) -> Command {
+    let step = step.clone();
+    Command::Copy(CopyChange { source, step })
+}
+
+fn take(store: &mut Store, step: &CopyStep) -> Result<(), KvError> {
+    apply(store, &of(SOURCE, step)).result.map(drop)
+}
+
+fn having(steps: &[CopyStep]) -> Store {
+    let mut store = empty();
+    steps.iter().for_each(|step| assert_eq!(take(&mut store, step), Ok(())));
+    store
+}
+
+/// The keys at a revision, `limit` at most, and the number of all; or the error.
+fn seen(store: &Store, revision: i64, limit: i64) -> Result<RangeReply, String> {
+    let all = Range {
+        key: "\0".into(),
+        range_end: "\0".into(),
+        revision,
+        limit,
+        ..Range::default()
+    };
+    let read = store.reader().range(&all);
+    read.map(|(reply, _)| reply).map_err(|error| error.to_string())
+}
+
+fn assert_same(copy: &Store, original: &Store) {
+    for revision in 0..=original.progress().revision.0 + 1 {
+        for limit in [0, 1] {
+            assert_eq!(
+                seen(copy, revision, limit),
+                seen(original, revision, limit),
+                "{revision}"
+            );
+        }
+    }
+    let leases = |store: &Store| -> Vec<_> {
+        let keys = |id| store.reader().lease_keys(id).expect("memory");
+        store.leases().map(|lease| (lease.id, keys(lease.id))).collect()
+    };
+    assert_eq!(leases(copy), leases(original));
+}
+
+fn commands() -> impl Strategy<Value = Vec<Command>> {
+    let one = prop_oneof![
+        8 => ("[a-h]", 0..3i64).prop_map(|(key, lease)| put(&key, lease)),
+        2 => "[a-h]".prop_map(|key| delete(&key)),
+        2 => (1..3i64).prop_map(grant),
+        1 => (1..3i64).prop_map(|id| Command::LeaseRevoke(LeaseRevoke { id })),
+        1 => (1..20i64).prop_map(|revision| Command::Compact(Compact { revision })),
+    ];
+    prop::collection::vec(one, 0..40)
+}
+
+/// The same commands in one batch, each in a slot of its own.
+fn at_once(commands: &[Command]) -> Store {
+    let entry = |(sequence, command): (u64, &Command)| {
+        let (origin, payload) = (NodeId(1), command.encode());
+        let id = CommandId {
+            origin,
+            boot: 1,
+            sequence,
+        };
+        let value = Value::Commands(Batch::pack(&[Logged { id, payload }]));
+        let slot = Slot(sequence);
+        Entry { slot, value }
+    };
+    let (mut store, entries) = (empty(), (1..).zip(commands).map(entry).collect::<Vec<_>>());
+    store.apply(&entries, |_| false, |_, _| {}).expect("memory");
+    store
+}
+
+proptest! {
+    /// Steps of a second command with other pages come in between, early and late, and the node restarts.
+    #[test]
+    fn a_copy_is_its_original_at_every_revision_and_lives_on_like_it(
+        before in commands(),
+        later in commands(),
+        sizes in (1..6usize, 1..6usize),
+        noise in prop::collection::vec((any::<prop::sample::Index>(), any::<bool>()), 50),
+    ) {
+        let mut original = after(&before);
+        let (own, other) = (steps(&original, sizes.0), steps(&original, sizes.1));
+        let (mut copy, mut log) = (empty(), Vec::new());
+        for (step, (stray, restart)) in own.iter().zip(noise) {
+            if copy.copying.is_closed() {
+                prop_assert_eq!(seen(&copy, 0, 0), seen(&empty(), 0, 0));
+                prop_assert_eq!(copy.leases().count(), 0);
+            }
+            #[cfg(feature = "rocks")]
+            prop_assert_eq!(copy.reader().examine(b"", u64::MAX).expect("memory").fault, None);
+            let _ = take(&mut copy, stray.get(&other));
+            prop_assert_eq!(take(&mut copy, step), Ok(()));
+            log.extend([of(SOURCE, stray.get(&other)), of(SOURCE, step)]);
+            if restart {
+                copy = reopened(&copy);
+            }
+        }
+        assert_same(&copy, &original);
+        for command in later {
+            prop_assert_eq!(apply(&mut copy, &command), apply(&mut original, &command));
+            log.push(command);
+        }
+        assert_same(&copy, &original);
+        let follower = at_once(&log);
+        assert_same(&follower, &original);
+        prop_assert_eq!((follower.progress(), rows(&follower)), (copy.progress(), rows(&copy)));
+    }
+}
+
+fn a_store_with_data_does_not_become_a_copy() {
+    let steps = steps(&original(), 9);
+    let role = Command::Auth(AuthChange::AddRole { name: "r".to_owned() });
+    for data in [put("x", 0), grant(5), role] {
+        assert_eq!(take(&mut after(&[data]), &steps[0]), Err(KvError::NotEmpty));
+    }
+    let mut copy = having(&steps);
+    assert_eq!(take(&mut copy, &steps[0]), Ok(()), "it is still this copy");
+    assert_eq!(apply(&mut copy, &of(8, &steps[0])).result, Err(KvError::NotEmpty));
+    apply(&mut copy, &put("x", 0));
+    assert_eq!(take(&mut copy, &steps[0]), Err(KvError::NotEmpty));
+}
+
+fn steps_of_another_copy_have_no_effect() {
+    let steps = steps(&original(), 9);
+    let mut copy = having(&steps[..1]);
+    for step in &steps {
+        assert_eq!(apply(&mut copy, &of(8, step)).result, Err(KvError::OtherCopy));
+    }
+    assert_eq!(take(&mut empty(), &steps[1]), Err(KvError::OtherCopy));
+}
+
+fn late_steps_have_no_effect() {
+    let steps = steps(&original(), 9);
+    let mut copy = having(&steps);
+    apply(&mut copy, &Command::LeaseRevoke(LeaseRevoke { id: 1 }));
+    steps[1..].iter().for_each(|step| _ = take(&mut copy, step));
+    assert_eq!((copy.leases().count(), copy.progress().revision), (0, Revision(7)));
+}
+
+fn a_page_after_a_gap_has_no_effect() {
+    let steps = steps(&original(), 1);
+    assert_eq!(take(&mut having(&steps[..2]), &steps[3]), Err(KvError::CopyIncomplete));
+    let without_leases = take(
+        &mut having(&[steps[0].clone(), steps[2].clone(), steps[3].clone()]),
+        &steps[4],
+    );
+    assert_eq!(without_leases, Err(KvError::LeaseNotFound));
+}
+
+fn a_page_that_comes_twice_counts_once() {
+    let mut steps = steps(&original(), 1);
+    // The old version of `a`, once more behind `b`.
+    steps.insert(5, steps[3].clone());
+    assert_same(&having(&steps), &original());
+}
+
+fn a_copy_opens_only_with_all_its_parts() {
+    let mut steps = steps(&after(&[grant(1), put("a", 0)]), 9);
+    let (users, roles) = (
+        vec![("u".to_owned(), User::default())],
+        vec![("r".to_owned(), Role::default())],
+    );
+    steps.insert(1, CopyStep::Users { users, roles });
+    let Some(CopyStep::Open(inventory)) = steps.pop() else {
+        panic!("the last step opens")
+    };
+    let open = CopyStep::Open(Inventory {
+        accounts: 2,
+        auth_enabled: true,
+        auth_revision: 9,
+        ..inventory
+    });
+    for missing in 1..steps.len() {
+        let mut copy = having(&[&steps[..missing], &steps[missing + 1..]].concat());
+        assert_eq!(take(&mut copy, &open), Err(KvError::CopyIncomplete));
+        assert_eq!(copy.lease_news(), []);
+        assert_eq!(
+            (take(&mut copy, &steps[missing]), take(&mut copy, &open)),
+            (Ok(()), Ok(()))
+        );
+        assert!(matches!(copy.lease_news()[..], [LeaseNews::Granted(lease)] if lease.id == 1));
+        let auth = reopened(&copy).reader().auth();
+        assert_eq!((auth.enabled, auth.revision, auth.signing_key()), (true, 9, None));
+        assert!(auth.users.contains_key("u") && auth.roles.contains_key("r"));
+    }
+}
+
+fn clients_write_nothing_before_a_copy_is_open() {
+    let mut copy = reopened(&having(&steps(&original(), 9)[..2]));
+    let revoke = Command::LeaseRevoke(LeaseRevoke { id: 1 });
+    for command in [put("a", 0), grant(2), revoke, Command::Compact(Compact { revision: 1 })] {
+        assert_eq!(apply(&mut copy, &command).result, Err(KvError::Restoring));
+    }
+}
+
+#[test]
+fn each_rule_holds_and_its_mutant_dies() {
+    for (slip, rule) in [
+        (Slip::DataOverwritten, a_store_with_data_does_not_become_a_copy as fn()),
+        (Slip::RivalHeeded, steps_of_another_copy_have_no_effect),
+        (Slip::LateHeeded, late_steps_have_no_effect),
+        (Slip::GapTaken, a_page_after_a_gap_has_no_effect),
+        (Slip::PageRetaken, a_page_that_comes_twice_counts_once),
+        (Slip::OpenedEarly, a_copy_opens_only_with_all_its_parts),
+        (Slip::CopyWritten, clients_write_nothing_before_a_copy_is_open),
+    ] {
+        rule();
+        slip::set(Some(slip));
+        let judged = std::panic::catch_unwind(rule);
+        slip::set(None);
+        assert!(judged.is_err(), "{slip:?}");
+    }
+}
+
+#[test]
+fn no_other_store_is_made_of_a_copy_that_is_not_open() {
+    let steps = steps(&original(), 9);
+    let founding = Founding {
+        bump: 0,
+        seal: |_| [0; 32],
+    };
+    for (steps, usable) in [(&steps[..3], false), (&steps[..], true)] {
+        let row = having(steps).tables().get(keys::COPY).expect("memory").expect("a row");
+        assert_eq!(founding.row(keys::COPY, &row).ok(), usable.then_some(None));
+        assert_eq!(Content::read(keys::COPY, &row).ok(), usable.then_some(None));
+    }
+}
+
+fn watch(hub: &mut Hub<MemoryTables>, start: i64) -> Arc<Mailbox> {
+    let (stream, mailbox) = hub.open(false);
+    let request = Request {
+        key: "a".into(),
+        range_end: "z".into(),
+        start,
+        watch: 0,
+        wants: Wants::CHANGES,
+        progress: false,
+        fragment: false,
+    };
+    hub.watch(stream, request);
+    mailbox
+}
+
+/// The number of events for a watch; `None` if it has ended at a compaction.
+fn events(hub: &mut Hub<MemoryTables>, mailbox: &Mailbox) -> Option<usize> {
+    for _ in 0..10 {
+        hub.hear().expect("memory");
+        hub.catch_up().expect("memory");
+        while let Some(mut pass) = hub.next_pass() {
+            pass.step(1000).expect("memory");
+            hub.passed(pass);
+        }
+    }
+    let mut count = 0;
+    while let Poll::Ready(Ok(delivery)) = mailbox.poll(&mut Context::from_waker(Waker::noop())) {
+        match delivery.letter.told {
+            Told::Events { events, .. } => count += events.list.len(),
+            Told::Compacted { .. } => return None,
+            _ => {}
+        }
+    }
+    Some(count)
+}
+
+#[test]
+fn a_watch_gets_all_that_was_copied_or_is_told_that_it_is_compacted() {
+    // The deletion of `c` in revision 6 is not in a backup that is compacted there.
+    for (compacted, start, expected) in [(-1, 0, Some(5)), (4, 0, None), (4, 5, Some(2)), (6, 6, None)] {
+        let mut original = original();
+        apply(&mut original, &Command::Compact(Compact { revision: compacted }));
+        let mut copy = empty();
+        let mut hub = copy.hub(Bounds::default());
+        let mailbox = watch(&mut hub, start);
+        steps(&original, 2).iter().for_each(|step| _ = take(&mut copy, step));
+        assert_eq!(events(&mut hub, &mailbox), expected, "{compacted}, {start}");
+    }
+}
