@@ -2,7 +2,7 @@
 
 use alloc::vec::Vec;
 
-use crate::{Configuration, Epoch, Faults, Member, Proposal, Role};
+use crate::{Configuration, Epoch, Faults, Incarnation, Member, NodeId, Proposal, Role};
 
 impl Configuration {
     /// Whether the other has the same members and quorum system.
@@ -11,21 +11,33 @@ impl Configuration {
         self.spec() == other.spec() && self.members() == other.members()
     }
 
+    /// The lowest incarnation that a node may have in the next configuration: its present one, or for a new node the next epoch,
+    /// which no configuration so far has handed out (R9).
+    #[must_use]
+    pub fn least_incarnation(&self, node: NodeId) -> Incarnation {
+        let present = self.member(node).map(|present| present.incarnation);
+        present.unwrap_or(Incarnation(self.epoch().0 + 1))
+    }
+
+    /// The incarnation for a new disk of this node in the next configuration. It is the next epoch, unless the present one is ahead of
+    /// that: a keyspace begins in epoch 1 with the incarnations of its cluster.
+    #[must_use]
+    pub fn next_incarnation(&self, node: NodeId) -> Incarnation {
+        let present = self.member(node).map_or(0, |present| present.incarnation.0);
+        Incarnation(present.max(self.epoch().0).saturating_add(1))
+    }
+
     /// The proposal as the configuration after this one.
     ///
     /// Epochs and incarnations are not the operator's to count: the epoch is the next one, a member keeps its incarnation
-    /// unless a later one is given, and a new member begins in an incarnation that no earlier life of its number can have had (A6).
+    /// unless a later one is given, and a new member begins in an incarnation that no earlier life of its number can have had (R9).
     ///
     /// # Errors
     /// Everything that is wrong with it.
     pub fn followed_by(&self, mut proposal: Proposal) -> Result<Configuration, Faults> {
         proposal.epoch = Epoch(self.epoch().0 + 1);
         for member in &mut proposal.members {
-            let least = match self.member(member.node) {
-                Some(present) => present.incarnation.0,
-                None => proposal.epoch.0,
-            };
-            member.incarnation.0 = member.incarnation.0.max(least);
+            member.incarnation = member.incarnation.max(self.least_incarnation(member.node));
         }
         Configuration::new(proposal)
     }

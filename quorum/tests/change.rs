@@ -119,6 +119,13 @@ fn what_could_lose_data_with_one_disk_or_one_zone_is_objected_to_by_name() {
 }
 
 #[test]
+fn a_new_disk_gets_the_next_epoch_or_more_than_an_incarnation_that_is_ahead_of_it() {
+    let now = next(|proposal| proposal.members[1].incarnation = Incarnation(7));
+    let lives = [1, 2, 9].map(|node| now.next_incarnation(NodeId(node)).0);
+    assert_eq!(lives, [3, 8, 3]);
+}
+
+#[test]
 fn a_stale_a_repeated_and_a_backward_change_are_objected_to() {
     let before = next(|proposal| proposal.members[1].incarnation = Incarnation(3));
     let stale = next(|proposal| {

@@ -73,9 +73,8 @@ impl Goal<'_> {
     /// The same node with a new incarnation. It keeps its role: the old incarnation does not answer any more, so the change
     /// costs no availability.
     pub(super) fn replace(&self, member: &str, address: Option<&str>) -> Result<Configuration, String> {
-        let life = Incarnation(self.now.epoch().0 + 1);
         self.update(member, |member| {
-            member.incarnation = life;
+            member.incarnation = self.now.next_incarnation(member.node);
             if let Some(address) = address {
                 host_and_port(address).clone_into(&mut member.address);
             }

@@ -49,7 +49,11 @@ impl Keyspace {
     }
 
     fn following_member(&self, own: &Configuration, member: &Member) -> Member {
-        let later = Incarnation(own.epoch().0 + 1);
+        // R9: a founder that has left may have had an incarnation ahead of the keyspace's epoch.
+        let last = self.disks.get(&member.node.0).map_or(0, |(last, _)| *last);
+        let later = own
+            .next_incarnation(member.node)
+            .max(Incarnation(last.saturating_add(1)));
         let Some(present) = own.member(member.node) else {
             return Member {
                 incarnation: later,
@@ -176,6 +180,25 @@ mod tests {
         keyspace.admit(&followed, Some(&replaced));
         let again = keyspace.following(&followed, &replaced).expect("safe");
         assert!(again.is_same(&followed), "{again:?}");
+    }
+
+    #[test]
+    fn a_founder_that_joined_the_cluster_late_never_gets_an_incarnation_twice() {
+        let founders = |life: u64| {
+            let late = Member {
+                incarnation: Incarnation(life),
+                ..member(3)
+            };
+            configuration("majority", vec![member(1), member(2), late])
+        };
+        let life = |of: &Configuration| of.member(NodeId(3)).map(|member| member.incarnation.0);
+        let (keyspace, own) = keyspace("majority", &founders(3));
+        let replaced = keyspace.following(&own, &founders(7)).expect("safe");
+        assert_eq!(life(&replaced), Some(4));
+
+        let without = after(&own, |members| members.truncate(2));
+        let added = keyspace.following(&without, &founders(7)).expect("safe");
+        assert_eq!((added.epoch(), life(&added)), (Epoch(3), Some(4)));
     }
 
     #[test]
