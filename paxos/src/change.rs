@@ -1,4 +1,4 @@
-//! An operator's request to change the configuration, and the objections to it (rules R2, R5, R7).
+//! An operator's request to change the configuration, and the objections to it (rules R2, R5, R7, R9).
 
 use core::fmt;
 
@@ -41,7 +41,7 @@ impl Waivers {
     };
 }
 
-/// Why a change is not made. The first five follow from the log alone, so all nodes agree on them (R2).
+/// Why a change is not made. Those of R2 follow from the log alone, so all nodes agree on them.
 #[derive(Copy, Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Objection {
     /// It does not follow the newest configuration: another change was made meanwhile, or this very one.
@@ -59,7 +59,7 @@ pub enum Objection {
         /// The required value, in slots.
         alpha: u64,
     },
-    /// A node would come back as an earlier life of its disk.
+    /// R2, R9: a node would come back under an incarnation that it may have had before.
     EarlierLife {
         /// The node.
         node: NodeId,
@@ -103,12 +103,11 @@ impl fmt::Display for Objection {
                 f,
                 "the window is fixed when a cluster is founded: alpha must be {alpha}"
             ),
-            Objection::EarlierLife { node } => {
-                write!(
-                    f,
-                    "node {node} would come back as an earlier life (incarnation) of its disk"
-                )
-            }
+            Objection::EarlierLife { node } => write!(
+                f,
+                "node {node} would come back as an earlier life (incarnation) of its disk: give it an incarnation above all that it \
+                 has had, and at least the epoch of the change, or give it another node number"
+            ),
             Objection::Unsettled { newest } => {
                 write!(
                     f,

@@ -195,6 +195,16 @@ impl Replica {
         self.extents.heard.get(&of).copied().unwrap_or_default()
     }
 
+    /// Whether anything is known of that disk.
+    pub(crate) fn remembers(&self, of: MemberId) -> bool {
+        self.extents.heard.contains_key(&of)
+    }
+
+    /// Whether the extent of that disk is kept: it is a member's, or one that must be recognised if a change names it again (R9).
+    fn keeps_extent(&self, of: MemberId) -> bool {
+        self.configurations.knows(of) || (self.is_ahead(of) && !mutated(Mutant::FormerForgotten))
+    }
+
     /// All that is known of disks, this node's own included.
     pub(crate) fn all_remembered(&self) -> Vec<(MemberId, Extent)> {
         let others = self.extents.heard.iter().map(|(member, extent)| (*member, *extent));
@@ -210,8 +220,7 @@ impl Replica {
 
     /// Another node's record reaches so far, as it says itself or as a peer has heard.
     pub(crate) fn note_extent(&mut self, of: MemberId, extent: Extent) {
-        // Extents of nodes that this one does not know as members would be kept for nothing, and without bound.
-        if of == self.me() || !self.configurations.knows(of) {
+        if of == self.me() || !self.keeps_extent(of) {
             return;
         }
         let heard = self.extents.heard.entry(of).or_default();
@@ -230,8 +239,9 @@ impl Replica {
         if !due || !self.extents.news {
             return None;
         }
-        let configurations = &self.configurations;
-        self.extents.heard.retain(|member, _| configurations.knows(*member));
+        let mut heard = core::mem::take(&mut self.extents.heard);
+        heard.retain(|member, _| self.keeps_extent(*member));
+        self.extents.heard = heard;
         self.extents.news = false;
         self.extents.noted = Some(self.now);
         let heard = self.extents.heard.iter().map(|(member, extent)| (*member, *extent));

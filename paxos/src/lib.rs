@@ -39,6 +39,7 @@
 //! | `configurations` | the configuration of each slot, and the validity of changes (R1, R2) |
 //! | `operator` | changes from operator to log, and their outcomes (R2, X2) |
 //! | `reconfiguration` | changing members and quorum system: refusals, phase 1 of the new configuration, the window (R3–R5, R7) |
+//! | `admission` | which identities a change may take in (R9) |
 //! | `retirement` | the end of an old configuration, and of a leader or member that the new one leaves out (R6, R8) |
 //! | `proposals` | commands from client to log, tried again when in doubt, and their outcomes (L6, X1–X3) |
 //! | `forwards` | commands between the node that took them and the leader (X2, N4) |
@@ -56,6 +57,7 @@ extern crate alloc;
 extern crate std;
 
 mod acceptor;
+mod admission;
 mod backlog;
 mod ballot;
 mod candidacy;

@@ -283,6 +283,10 @@ mutants! {
     FrailAccepted = "frail-accepted", "R7";
     /// A leader that is no voter of the configuration in force leads on.
     LeftOutLeads = "left-out-leads", "R8";
+    /// A member that has left is taken in again under its old identity.
+    MemberReturns = "member-returns", "R9";
+    /// The extent of a member that has left is forgotten, although its incarnation is ahead of the epoch.
+    FormerForgotten = "former-forgotten", "R9";
     /// A leader serves reads without a round.
     ReadUnconfirmed = "read-unconfirmed", "D1";
     /// Reads are confirmed by a round that began before they arrived.

@@ -1,4 +1,4 @@
-//! Changing members and quorum system while the log goes on (rules R3 to R5 and R7; `retirement` has the rest).
+//! Changing members and quorum system while the log goes on (rules R3 to R5 and R7; `admission` and `retirement` have the rest).
 //!
 //! Its safety comes from `configurations` (the configuration of each slot) and from the leader's rule that it
 //! proposes in a slot only under the promises of that slot's configuration (L3 ii). This file has the conditions for a proposal of a change,
@@ -282,12 +282,15 @@ impl Replica {
         }
     }
 
-    /// R2, R5, R7: what there is to say against proposing a change in `slot`.
+    /// R2, R5, R7, R9: what there is to say against proposing a change in `slot`.
     fn object(&self, slot: Slot, change: &Change, waivers: Waivers) -> Option<Objection> {
         match self.configurations.consider(slot, change) {
             Err(Objection::Pending { .. }) if mutated(Mutant::PendingIgnored) => return None,
             Err(objection) => return Some(objection),
             Ok(_) => {}
+        }
+        if let Some(node) = self.returning(&change.configuration) {
+            return Some(Objection::EarlierLife { node });
         }
         let Role::Leading(leading) = &self.role else {
             return None;

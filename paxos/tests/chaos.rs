@@ -100,9 +100,8 @@ fn reconfigure(cluster: &mut Cluster, die: &mut Die, name: u64) {
         0 => {
             let absent = (1..=7).find(|node| members.iter().all(|(member, ..)| member != node));
             let Some(node) = absent else { return };
-            // A name that was used before comes back with a new disk.
-            let life = cluster.nodes.get(&node).map_or(1, |before| before.id.incarnation.0 + 1);
-            members.push((node, life, Role::Learner));
+            // A name that was used before comes back with a new disk (R9).
+            members.push((node, newest.epoch().0 + 1, Role::Learner));
         }
         1 => members[at].2 = Role::Voter,
         2 if members.len() > 2 => drop(members.remove(at)),

@@ -25,6 +25,7 @@ cluster SIZE SYSTEM log N       the same; their journals keep N slots at most
 lease SPAN DRIFT                all nodes start anew with leases of that length, and clocks that are wrong by so many parts in a
                                 million at most
 memory KIBIBYTES                all nodes start anew; values of that size may wait to be applied, and a mebibyte more
+memory KIBIBYTES N              the same for N alone
 hand-back SPAN                  all nodes start anew; 1 leads least reluctantly, and is handed leadership after that span
 hand-back SPAN N                the same; only N leads reluctantly
 measure N PEER SPAN             N finds that its round trip to PEER takes so long
@@ -122,10 +123,15 @@ impl Stage {
                     });
                     restart_all(cluster);
                 }
-                ["memory", kibibytes] => {
+                ["memory", kibibytes, ..] if words.len() <= 3 => {
                     let kibibytes: usize = kibibytes.parse().map_err(|_| "no size")?;
                     cluster.max_backlog_bytes = kibibytes * 1024;
-                    restart_all(cluster);
+                    if words.len() == 3 {
+                        cluster.crash(node(2)?);
+                        cluster.start(node(2)?);
+                    } else {
+                        restart_all(cluster);
+                    }
                 }
                 ["hand-back", span, ..] if words.len() <= 3 => {
                     cluster.hand_back = Some(duration(span)?);
@@ -518,6 +524,8 @@ fn scripts_see_the_rules_that_no_checker_can() {
         Mutant::RoundOutlived,
         Mutant::GrantOutvoted,
         Mutant::GrantReplaced,
+        Mutant::MemberReturns,
+        Mutant::FormerForgotten,
     ];
     let mut unseen = Vec::new();
     for mutant in quiet {

@@ -231,6 +231,8 @@ counted! {
         Retired = "a configuration was retired",
         /// A node that was needed no more was switched off.
         SwitchedOff = "a removed node was switched off",
+        /// A node that had been removed was added again, with an empty disk.
+        Rejoined = "a removed node came back as another member",
         /// A removed node was told that it may stop.
         MayStop = "a removed node was told that it may stop",
         /// A leader was no voter any more.

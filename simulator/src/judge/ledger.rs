@@ -217,6 +217,16 @@ impl Ledger {
         last.any(|each| each.configuration.index_of(who.node, who.incarnation).is_some())
     }
 
+    /// A member of that configuration that an earlier one had, and the one just before it had not.
+    pub(crate) fn returned(&self, configuration: &Configuration) -> Option<MemberId> {
+        let all = self.governing.iter().rev().map(|each| &each.configuration);
+        let earlier = all.filter(|each| each.epoch() < configuration.epoch());
+        configuration.members().iter().map(MemberId::of).find(|who| {
+            let has = |each: &Configuration| each.index_of(who.node, who.incarnation).is_some();
+            earlier.clone().skip_while(|each| has(each)).any(has)
+        })
+    }
+
     /// Founding members.
     pub(crate) fn always(&self) -> NodeSet {
         let is_member = |seat: &Seat| {
@@ -277,7 +287,7 @@ impl Ledger {
 
     /// Whether these nodes would hold quorums of that configuration.
     pub(crate) fn would_serve(&self, configuration: &Configuration, seats: NodeSet) -> bool {
-        Quorums::new(configuration, self.nodes).serve(seats)
+        Quorums::new(configuration, self.nodes).serve(seats & self.living(configuration))
     }
 
     /// R2, told naively: whether what is chosen in `slot`, the next of the prefix, takes effect.

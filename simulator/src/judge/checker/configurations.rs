@@ -1,6 +1,6 @@
 //! I13, configurations: a node's knowledge of them follows from the chosen values alone, is the same on all nodes, and at most one is
 //! pending (R1, R2). And R6: an old configuration is retired only when a phase-2 quorum of the new one has its slots on disk as
-//! chosen. A state has the configurations of its slot (C3).
+//! chosen. A state has the configurations of its slot (C3), and no member that has left returns (R9).
 
 use paxos::{Configurations, Slot};
 use quorum::{Epoch, NodeSet};
@@ -16,6 +16,13 @@ pub(crate) fn check(ledger: &Ledger, seat: Seat, known: &Configurations) -> Verd
             ledger.governs(*from, configuration),
             Configurations,
             "{seat} has epoch {} in force from slot {from}, which does not follow from the log",
+            configuration.epoch()
+        );
+        let returned = ledger.returned(configuration);
+        ensure!(
+            returned.is_none(),
+            Configurations,
+            "epoch {} takes in {returned:?}, which has been a member and has left",
             configuration.epoch()
         );
     }

@@ -1,6 +1,6 @@
 //! Changes of members and quorum system.
 
-use super::Expected::{Killed, Stuck, Survives};
+use super::Expected::{Elsewhere, Killed, Stuck, Survives};
 use super::{Chapter, Entry};
 use crate::judge::checker::Property::{Configurations, Evidence};
 
@@ -103,6 +103,21 @@ acknowledged write, so it loses nothing. The script `a_change_that_could_lose_da
             change: "A leader without a vote in the configuration in force continues to lead.",
             outcome: "That is safe: it counts the votes of others. But it is about to be switched off, and then all clients wait for an election.",
             expected: Survives(&[]),
+        },
+        Entry {
+            name: "member-returns",
+            title: "Back under the old name",
+            change: "A member that has left is taken in again with the same node number and incarnation.",
+            outcome: "The others forgot the extent of its disk when it left, so they vouch for an old copy of it. That copy knows a configuration that has \
+long ended, and not its own votes there. If it is a phase-1 quorum of that one, it elects itself and proposes a second value in a chosen slot.",
+            expected: Killed(Configurations),
+        },
+        Entry {
+            name: "former-forgotten",
+            title: "An incarnation ahead of its time",
+            change: "The extent of a member that has left is forgotten, although an operator gave it an incarnation above the epoch.",
+            outcome: "Its number looks unused, so the same file takes it in again. The script `a_member_ahead_of_the_epoch_is_remembered` holds the rule.",
+            expected: Elsewhere(Configurations),
         },
     ],
 };

@@ -94,4 +94,6 @@ pub(crate) enum Event {
     MakeRoom { seat: Seat },
     /// A node that is needed no more is switched off.
     SwitchOff { seat: Seat },
+    /// A node that is a member again starts with an empty disk.
+    Rejoin { seat: Seat },
 }

@@ -291,6 +291,7 @@ impl Cluster {
             Event::MakeRoom { seat } => self.set_room(seat, true),
             Event::SwitchOff { seat } if self.nodes[seat.index()].off => self.crash(seat),
             Event::SwitchOff { .. } => Ok(()),
+            Event::Rejoin { seat } => self.rejoin(seat),
         }
     }
 

@@ -1,12 +1,12 @@
-//! An operator that changes members and quorum system during all other events (R1 to R8), and relies on the answers:
-//! it switches a retired member off at once, until it adds that member again.
+//! An operator that changes members and quorum system during all other events (R1 to R9), and relies on the answers:
+//! it switches a retired member off at once, and gives a node that it adds again an empty disk.
 //!
 //! It requests no change that damaged disks would make impossible, because an operator can see those.
 
 use std::time::Duration;
 
 use paxos::{Event as Note, Input, Outcome, RequestId, Slot, Waivers};
-use quorum::{Configuration, Epoch, Member, NodeSet, Proposal, Role};
+use quorum::{Configuration, Epoch, Incarnation, Member, NodeSet, Proposal, Role};
 
 use crate::judge::checker::{Verdict, configurations};
 use crate::judge::coverage::{Fault, Sometimes, Step};
@@ -14,8 +14,8 @@ use crate::plan::electorate;
 use crate::random::Random;
 use crate::seat::Seat;
 
-use super::Cluster;
 use super::event::Event;
+use super::{Cluster, Phase};
 
 impl Cluster {
     /// The operator of a node asks for another configuration than the newest that the node knows.
@@ -83,7 +83,12 @@ impl Cluster {
                 let all = self.plan.configuration.members();
                 let absent = all.iter().find(|member| newest.member(member.node).is_none())?;
                 let role = *random.pick(&[Role::Learner, Role::Voter, Role::Acceptor]);
-                members.push(Member { role, ..absent.clone() });
+                let mut member = Member { role, ..absent.clone() };
+                // In one run of four the operator asks for the old identity, which must be refused (R9).
+                if !self.plan.seed.is_multiple_of(4) {
+                    member.incarnation = newest.least_incarnation(member.node);
+                }
+                members.push(member);
             }
             2 => members[at].role = Role::Voter,
             3 => members[at].role = Role::Learner,
@@ -155,14 +160,40 @@ impl Cluster {
         }
     }
 
-    /// A node that was switched off is a member again.
+    /// Nodes that are members again start after a while.
     pub(super) fn switch_on(&mut self) {
+        if self.plan.keyspaces > 0 {
+            // The new disk is one for all logs.
+            return;
+        }
         for seat in Seat::all(self.nodes.len()) {
-            if self.nodes[seat.index()].off && self.oracle.ledger().is_wanted(seat) {
-                self.nodes[seat.index()].off = false;
-                self.restart_later(seat);
+            if self.awaited_life(seat).is_some() {
+                let span = self.random.process.exponential(self.plan.faults.lasting);
+                self.later(span, Event::Rejoin { seat });
             }
         }
+    }
+
+    /// The incarnation with which the newest configuration has a node, if the node has not started as that one.
+    fn awaited_life(&self, seat: Seat) -> Option<Incarnation> {
+        let ledger = self.oracle.ledger();
+        let life = ledger.newest().member(seat.node())?.incarnation;
+        (life != ledger.life(seat)).then_some(life)
+    }
+
+    /// A node that is a member again starts with an empty disk, unless it is left out after the storm.
+    pub(super) fn rejoin(&mut self, seat: Seat) -> Verdict {
+        let left_out = self.phase != Phase::Storm && !self.core.contains(seat.0);
+        let Some(life) = self.awaited_life(seat).filter(|_| !left_out) else {
+            return Ok(());
+        };
+        if self.phase == Phase::Storm && !self.may_forget(seat) {
+            self.later(self.plan.tuning.election_timeout, Event::Rejoin { seat });
+            return Ok(());
+        }
+        self.nodes[seat.index()].off = false;
+        self.tally.sometimes.hit(Sometimes::Rejoined);
+        self.begin_as(seat, life, self.oracle.ledger().newest().clone())
     }
 
     /// Whether these can do all that is or may come into force.
