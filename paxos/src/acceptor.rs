@@ -23,7 +23,7 @@ impl Replica {
             self.answer(from, Message::Reject(message::Reject { ballot, promised }));
             return;
         }
-        if !self.may_vote() {
+        if !self.may_vote() || self.cannot_serve(first) {
             return;
         }
         let mut records = Vec::new();
@@ -63,6 +63,12 @@ impl Replica {
     /// Whether this acceptor may promise and vote: its disk has room for records (E5), and is not an old copy (A10).
     pub(crate) fn may_vote(&self) -> bool {
         self.has_space() && self.is_trusted()
+    }
+
+    /// C3: whether this node has the slot neither in its journal nor in its state. Its promise would make the candidate wait for that slot
+    /// (L7), although the votes of others may be the only copies.
+    fn cannot_serve(&self, slot: Slot) -> bool {
+        self.lacks_state() && slot <= self.log.trimmed()
     }
 
     /// A1, A2: whether a higher ballot than this one is promised.
@@ -138,7 +144,7 @@ impl Replica {
         if !self.may_vote() || self.is_behind() || self.withholds_vote(ballot) {
             return self.on_commit(from, ballot, chosen);
         }
-        if !self.has_memory(slot) {
+        if !self.has_memory(ballot, slot) {
             // E6: with what is chosen by now this may be the next slot.
             self.note_commit(ballot, chosen);
         }
@@ -159,7 +165,7 @@ impl Replica {
                 }),
             );
             self.write(records, vec![reply]);
-        } else if self.may_hold(slot) && !self.contradicts(slot, &value) {
+        } else if self.may_hold(ballot, slot) && !self.contradicts(slot, &value) {
             if let Value::Reconfigure(change) = &value
                 && mutated(Mutant::InForceWhenVoted)
             {
@@ -227,14 +233,7 @@ impl Replica {
     }
 
     /// A node far behind takes no further votes: they would only pile up in memory.
-    fn may_hold(&self, slot: Slot) -> bool {
-        slot <= self.log.chosen().plus(WINDOWS_AHEAD * self.configurations.alpha()) && self.has_memory(slot)
-    }
-
-    /// E6: whether a value for this slot is taken, although much may wait to be chosen and applied. The next one always is: all
-    /// that is held may wait for it.
-    pub(crate) fn has_memory(&self, slot: Slot) -> bool {
-        let most = self.options.max_backlog_bytes.saturating_add(self.options.cache_bytes);
-        self.log.bytes() < most || slot == self.log.chosen().next()
+    fn may_hold(&self, ballot: Ballot, slot: Slot) -> bool {
+        slot <= self.log.chosen().plus(WINDOWS_AHEAD * self.configurations.alpha()) && self.has_memory(ballot, slot)
     }
 }

@@ -1,4 +1,4 @@
-//! The bytes that wait for this node's disk (rule E6).
+//! The bytes that wait for this node's disk, or in its memory to be chosen and applied (rule E6).
 //!
 //! A disk may hang for long and come back. Its node cannot vote meanwhile, and need not: the others choose without it. So a node
 //! whose disk has too much to do takes no more values: it neither votes for them, nor learns them, nor proposes. To their proposer it
@@ -7,6 +7,7 @@
 
 use alloc::collections::VecDeque;
 
+use crate::ballot::{Ballot, Slot};
 use crate::effect::{Record, Write, WriteId};
 use crate::message::Envelope;
 use crate::mutant::{Mutant, mutated};
@@ -58,5 +59,20 @@ impl Replica {
     /// E6: whether this node's disk has so much to do that nothing more is taken which it must hold.
     pub(crate) fn is_behind(&self) -> bool {
         self.space.backlog.bytes >= self.options.max_backlog_bytes && !mutated(Mutant::BacklogIgnored)
+    }
+
+    /// E6: whether the values in memory have reached their limit.
+    pub(crate) fn is_full(&self) -> bool {
+        self.log.bytes() >= self.memory_limit()
+    }
+
+    /// E6: whether a value of this ballot is taken for this slot. Only values that are applied before it count against it: the others
+    /// cannot leave memory until this slot is chosen. The next slot is always taken.
+    pub(crate) fn has_memory(&self, ballot: Ballot, slot: Slot) -> bool {
+        !self.is_full() || slot == self.log.chosen().next() || self.log.bytes_before(ballot, slot) < self.memory_limit()
+    }
+
+    fn memory_limit(&self) -> usize {
+        self.options.max_backlog_bytes.saturating_add(self.options.cache_bytes)
     }
 }

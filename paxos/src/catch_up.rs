@@ -184,7 +184,7 @@ impl Replica {
         };
         // Chosen slots that wait for the state machine free memory when they are applied; slots above a gap do not.
         let applying = self.log.applied() < self.log.chosen();
-        let full = (applying && !self.has_memory(Slot(u64::MAX))) || self.is_behind() || !self.has_space();
+        let full = (applying && self.is_full()) || self.is_behind() || !self.has_space();
         let patience = if !full && (self.catch_up.again || server == Some(peer)) {
             // To read a large page may take a disk long, and to fetch a whole state takes longer.
             self.silence() * 2

@@ -259,7 +259,7 @@ impl Replica {
         };
         let (chosen, alpha) = (self.log.chosen(), self.configurations.alpha());
         !self.is_behind()
-            && (self.has_memory(leading.next()) || mutated(Mutant::WaitingUnbounded))
+            && (self.has_memory(leading.ballot, leading.next()) || mutated(Mutant::WaitingUnbounded))
             && (leading.next() <= chosen.plus(alpha) || mutated(Mutant::WindowIgnored))
             && leading.next() <= leading.open_to
             && (chosen.0 - self.log.applied().0 <= WINDOWS_UNAPPLIED * alpha || mutated(Mutant::MachineOutrun))

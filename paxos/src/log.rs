@@ -8,7 +8,7 @@
 use alloc::collections::VecDeque;
 use core::hash::{Hash, Hasher};
 
-use crate::ballot::Slot;
+use crate::ballot::{Ballot, Slot};
 use crate::effect::{Logged, WriteId};
 use crate::mutant::{Mutant, mutated};
 use crate::value::Value;
@@ -190,6 +190,15 @@ impl Log {
     /// Bytes of all values in memory.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes
+    }
+
+    /// Bytes of the values in memory that are chosen, or voted for in `ballot`, in slots before `slot`; the chosen prefix counts whole.
+    pub(crate) fn bytes_before(&self, ballot: Ballot, slot: Slot) -> usize {
+        let open = (self.chosen.0 + 1..=self.last().0).map(Slot);
+        let held = open.filter_map(|at| Some((at, self.at(at)?)));
+        let others =
+            held.filter(|(at, logged)| *at >= slot || matches!(logged, Logged::Voted(voted, _) if *voted != ballot));
+        self.bytes - others.map(|(_, logged)| logged.value().size()).sum::<usize>()
     }
 
     /// Every slot up to here is trimmed, or applied, durable in the journal as it was chosen, and no longer in memory.

@@ -97,13 +97,15 @@ impl Replica {
             // N2: it has answered a later slot, so it has seen these and passed over them.
             let passed_over = voting.answered > *first && !mutated(Mutant::PassedOverForgotten);
             // N3: it may have passed over everything. The first is what all others wait for; the answer to the last tells of the rest.
+            // A full memory (E6) may refuse the last, but not the end of the lowest gap.
             let silent = now.since(voting.last.max(*proposed)) >= silence && !mutated(Mutant::SilenceEndured);
             if passed_over && now.since(voting.repeated) >= patience {
                 let before = unanswered.iter().map(|(slot, _)| *slot);
                 let before = before.take_while(|slot| *slot < voting.answered).collect();
                 self.repeat_accepts(member, before);
             } else if silent {
-                let mut ends = alloc::vec![*first, *last];
+                let gap = unanswered.windows(2).take_while(|pair| pair[0].0.next() == pair[1].0);
+                let mut ends = alloc::vec![*first, first.plus(gap.count() as u64), *last];
                 ends.dedup();
                 self.repeat_accepts(member, ends);
             }

@@ -29,6 +29,31 @@ fn seeds_that_once_failed_hold() {
     }
 }
 
+/// Reduced runs. In the first a member came back under its old identity, on an old copy of its disk (R9). In the second the promise of a
+/// node without state made every candidate wait for a slot that it could not serve (C3). In the third full memories took one slot for each
+/// election timeout (E6).
+const ONCE_FAILED_REDUCED: [(u64, &str); 3] = [
+    (
+        1_797_947_253_017_356,
+        "omit=1-10+14-31+33-35+37+39-40+42+44-45+47-53+55-56+58-77+79-80+83-103+105-107+109-122+124-131+133+137-277+279-281+283-284+286 steady",
+    ),
+    (100_597, "without=one-way omit=3+8+10+12+19+21-22+24-31+33-87 steady"),
+    (
+        100_647,
+        "without=split+lost-state+hand-over omit=1+3-10+12-22+25-26+28+30-44 steady",
+    ),
+];
+
+#[test]
+fn reduced_runs_that_once_failed_hold() {
+    for (seed, words) in ONCE_FAILED_REDUCED {
+        let reduction = words.parse().expect("a reduction");
+        if let Err(failure) = run(&Plan::new(seed).reduced(&reduction)) {
+            panic!("{failure}");
+        }
+    }
+}
+
 #[test]
 fn smoke_seeds_hold_and_something_happened_in_them() {
     let mut tally = Tally::default();
