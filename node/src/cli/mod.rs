@@ -3,6 +3,7 @@
 //! Results go to standard output, errors as sentences to standard error. Exit codes: 0 done; 1 the answer is no (no
 //! node answered, a configuration is unsafe, a node failed); 2 the command itself was wrong.
 
+mod bootstrap;
 pub mod certs;
 mod complaint;
 mod completions;

@@ -5,9 +5,11 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::Args;
-use clap::builder::BoolishValueParser;
+use storage::{Found, Store};
+use time::OffsetDateTime;
 use tracing_subscriber::EnvFilter;
 
+use super::bootstrap::Bootstrap;
 use super::environment::environment;
 use crate::settings::{Layers, Log, LogFormat, Settings};
 use crate::transport::wire::Versions;
@@ -35,11 +37,13 @@ pub(super) struct Arguments {
     /// Sets any key, for example listen.clients=127.0.0.1:2379; may be repeated
     #[arg(long = "set", value_name = "KEY=VALUE")]
     set: Vec<String>,
-    /// Starts on an empty disk as a founding member; refused if there is data already
-    #[arg(long, env = "SYNOD_BOOTSTRAP", value_parser = BoolishValueParser::new())]
-    bootstrap: bool,
+    /// Starts on an empty disk as a founding member; refused if there is data already. With a time in UTC, such as
+    /// 2027-01-31T14:00:00Z and at most a day ahead: only until then, and ignored if there is data, so it may stay
+    #[arg(long, value_name = "UNTIL", env = "SYNOD_BOOTSTRAP", value_parser = Bootstrap::parse)]
+    #[arg(num_args = 0..=1, default_missing_value = "true")]
+    bootstrap: Option<Bootstrap>,
     /// Joins a running cluster with the document that `synod member add` or `replace` wrote
-    #[arg(long, value_name = "FILE", conflicts_with = "bootstrap")]
+    #[arg(long, value_name = "FILE")]
     join: Option<PathBuf>,
     /// Stops when standard input ends, and so when the parent process dies
     #[arg(long, hide = true)]
@@ -62,19 +66,20 @@ fn parse_versions(text: &str) -> Result<Versions, String> {
 pub(super) fn run(arguments: &Arguments) -> ExitCode {
     let settings = match resolve(arguments) {
         Ok(settings) => settings,
-        Err(reason) => {
-            eprintln!("synod start: {reason}");
-            return ExitCode::from(2);
-        }
+        Err(reason) => return faulty(&reason),
     };
     start_logging(&settings.log);
     for remark in settings.remarks() {
         tracing::warn!("{remark}");
     }
+    let bootstrap = match founds(arguments, &settings) {
+        Ok(bootstrap) => bootstrap,
+        Err(reason) => return faulty(&reason),
+    };
     abort_on_panic();
     crate::private::close(&settings.data_dir);
     let start = crate::server::Start {
-        bootstrap: arguments.bootstrap,
+        bootstrap,
         exit_with_stdin: arguments.exit_with_stdin,
         speaks: arguments.wire_versions,
     };
@@ -86,6 +91,21 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
             leave(1)
         }
     }
+}
+
+fn faulty(reason: &str) -> ExitCode {
+    eprintln!("synod start: {reason}");
+    ExitCode::from(2)
+}
+
+/// Whether this start is that of a founding member.
+fn founds(arguments: &Arguments, settings: &Settings) -> Result<bool, String> {
+    let bootstrap = arguments.bootstrap.unwrap_or_default();
+    if bootstrap == Bootstrap::Now && arguments.join.is_some() {
+        return Err("--join cannot be used with --bootstrap: a node joins a cluster or founds one".to_owned());
+    }
+    let begun = settings.introduced.is_some() || Store::found(&settings.data_dir) == Found::Something;
+    bootstrap.founds(begun, OffsetDateTime::now_utc())
 }
 
 /// Ends the process immediately. A failing disk may block threads that still use the journal or the state (A5), and a normal exit

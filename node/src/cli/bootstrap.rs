@@ -1,0 +1,110 @@
+//! The value of `synod start --bootstrap`: whether a node may begin on an empty disk as a founding member.
+
+use time::{Date, Duration, Month, OffsetDateTime};
+
+/// How far ahead the end of a founding may be. Until then a node that loses its disk would begin anew, without its promises.
+const LONGEST: Duration = Duration::DAY;
+
+/// The form of a time; `0` is any digit.
+const FORM: &str = "0000-00-00T00:00:00Z";
+
+/// The permission to found a cluster.
+#[derive(Copy, Clone, Debug, Default, PartialEq, Eq)]
+pub(super) enum Bootstrap {
+    #[default]
+    No,
+    /// At this start. A node with data refuses it, so that it is not forgotten.
+    Now,
+    /// At any start before this time. It ends by itself, so a node with data ignores it.
+    Until(OffsetDateTime),
+}
+
+impl Bootstrap {
+    pub(super) fn parse(text: &str) -> Result<Self, String> {
+        match text.to_ascii_lowercase().as_str() {
+            "" | "n" | "no" | "f" | "false" | "off" | "0" => Ok(Self::No),
+            "y" | "yes" | "t" | "true" | "on" | "1" => Ok(Self::Now),
+            _ => time_of(text).map(Self::Until).ok_or_else(|| {
+                "true, false, or a time in UTC such as 2027-01-31T14:00:00Z: date -u -d '+15 min' +%FT%TZ".to_owned()
+            }),
+        }
+    }
+
+    /// Whether this start founds. `begun`: the node has data, or a join document.
+    ///
+    /// # Errors
+    /// A sentence if the time is too far ahead.
+    pub(super) fn founds(self, begun: bool, now: OffsetDateTime) -> Result<bool, String> {
+        match self {
+            Self::No => Ok(false),
+            Self::Now => Ok(true),
+            Self::Until(_) if begun => Ok(false),
+            Self::Until(end) if end - now > LONGEST => Err(format!(
+                "the time of --bootstrap is more than {} hours ahead, and until then a node that loses its disk would vote \
+                 without its promises: name an earlier one",
+                LONGEST.whole_hours()
+            )),
+            Self::Until(end) if end <= now => {
+                tracing::warn!(
+                    "the time of --bootstrap passed {} s ago: name a later one only if this node has never run",
+                    (now - end).whole_seconds()
+                );
+                Ok(false)
+            }
+            Self::Until(_) => Ok(true),
+        }
+    }
+}
+
+fn time_of(text: &str) -> Option<OffsetDateTime> {
+    let fits = |(byte, form): (u8, u8)| {
+        if form == b'0' {
+            byte.is_ascii_digit()
+        } else {
+            byte == form
+        }
+    };
+    if text.len() != FORM.len() || !text.bytes().zip(FORM.bytes()).all(fits) {
+        return None;
+    }
+    let pair = |at: usize| text[at..at + 2].parse::<u8>().ok();
+    let date = Date::from_calendar_date(text[..4].parse().ok()?, Month::try_from(pair(5)?).ok()?, pair(8)?).ok()?;
+    Some(date.with_hms(pair(11)?, pair(14)?, pair(17)?).ok()?.assume_utc())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// 2027-01-31T14:05:09Z, by `date -u -d … +%s`.
+    fn end() -> OffsetDateTime {
+        OffsetDateTime::from_unix_timestamp(1_801_404_309).expect("a time")
+    }
+
+    #[test]
+    fn a_value_is_yes_no_or_a_time_in_utc() {
+        assert_eq!(Bootstrap::parse("TRUE"), Ok(Bootstrap::Now));
+        assert_eq!(Bootstrap::parse("0"), Ok(Bootstrap::No));
+        assert_eq!(Bootstrap::parse("2027-01-31T14:05:09Z"), Ok(Bootstrap::Until(end())));
+        for wrong in [
+            "15m",
+            "2027-01-31",
+            "2027-02-31T14:05:09Z",
+            "2027-01-31T24:05:09Z",
+            "2027-01-31T14:05:09+01:00",
+            "2027-01-31T14:05:éZ",
+        ] {
+            assert!(Bootstrap::parse(wrong).is_err(), "{wrong}");
+        }
+    }
+
+    #[test]
+    fn a_time_founds_only_on_an_empty_disk_in_the_day_before_it() {
+        let until = Bootstrap::Until(end());
+        for (ahead, founds) in [(86_401, None), (86_400, Some(true)), (1, Some(true)), (0, Some(false))] {
+            let now = end() - Duration::seconds(ahead);
+            assert_eq!(until.founds(false, now).ok(), founds, "{ahead} s before");
+            assert_eq!(until.founds(true, now), Ok(false), "{ahead} s before, with data");
+        }
+    }
+}
