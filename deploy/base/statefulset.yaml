@@ -85,8 +85,8 @@ spec:
               value: /etc/synod/certificates/node-$(POD_INDEX).pem
             - name: SYNOD_CERTIFICATES_KEY
               value: /etc/synod/certificates/node-$(POD_INDEX).key
-            # Only for the first start of a new cluster: you create this ConfigMap by hand, and delete it right after. If it
-            # stayed, a node that lost its disk would begin anew, and vote against promises that it has forgotten.
+            # For the first start of a new cluster: the time until which a node may begin on an empty disk. Without an end, a
+            # node that lost its disk would begin anew, and vote against promises that it has forgotten.
             - name: SYNOD_BOOTSTRAP
               valueFrom:
                 configMapKeyRef:

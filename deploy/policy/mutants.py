@@ -79,7 +79,7 @@ POLICY = lambda *path: of("NetworkPolicy", "synod", put(*path))
 BOX = lambda *path: lambda region: put(*path)(container(region))
 POD = lambda *path: lambda region: put(*path)(region.pod)
 
-NESTED, GRID, FIVE = "nested-3x3", "grid-3x3", "five-node-2-2-1"
+NESTED, GRID, FIVE, ONE = "nested-3x3", "grid-3x3", "five-node-2-2-1", "one-cluster"
 
 # Rule, topology, mutation.
 MUTANTS = [
@@ -93,6 +93,7 @@ MUTANTS = [
     ("budgets_keep_quorums", NESTED, everywhere(PDB("spec", "maxUnavailable", "50%"))),
     ("budgets_keep_quorums", GRID, everywhere(PDB("spec", "maxUnavailable", 0))),
     ("budgets_keep_quorums", NESTED, everywhere(patch_settings("zones 2x2/2x2", "counts 7/3"))),
+    ("budgets_keep_quorums", ONE, first(PDB("spec", "maxUnavailable", 2))),
     ("rollouts_keep_quorums", GRID, everywhere(give_turn)),
     ("rollouts_keep_quorums", GRID, first(PDB("spec", "maxUnavailable", 0))),
     ("addresses_are_published", NESTED, first(drop("ServiceExport", "synod-peers"))),
@@ -113,6 +114,8 @@ MUTANTS = [
     ("addresses_are_published", GRID, everywhere(patch_settings("synod-1.eu-west-1", "synod-7.eu-west-1"))),
     ("addresses_are_published", FIVE, first(of("Service", "synod-peers", put("metadata", "annotations", {})))),
     ("addresses_are_published", FIVE, first(of("Service", "synod-peers", put("spec", "publishNotReadyAddresses", False)))),
+    ("addresses_are_published", ONE, first(patch_settings("synod-1.synod-peers.synod.svc", "synod-1.synod-peers.default.svc"))),
+    ("addresses_are_published", GRID, everywhere(patch_settings("synod-1.eu-west-1.synod.example.com", "synod-1.synod-peers.synod.svc"))),
     ("ports_agree", NESTED, everywhere(patch_settings('"0.0.0.0:7400"', '"0.0.0.0:7401"'))),
     ("ports_agree", NESTED, everywhere(patch_settings('"0.0.0.0:2379"', '"127.0.0.1:2379"'))),
     ("ports_agree", GRID, first(of("Service", "synod-0", put("spec", "ports", 0, "protocol", "TCP")))),
@@ -149,11 +152,12 @@ MUTANTS = [
     ("pod_security_is_restricted", GRID, first(POD("securityContext", "runAsNonRoot", False))),
     ("selectors_match", NESTED, first(PDB("spec", "selector", {"matchLabels": {"app": "synod"}}))),
     ("selectors_match", NESTED, first(of("Service", "synod", put("spec", "selector", {"app": "synod"})))),
-    ("founding_is_by_hand", NESTED, first(lambda region: container(region)["args"].append("--bootstrap"))),
-    ("founding_is_by_hand", NESTED, first(lambda region: container(region)["env"].append({"name": "SYNOD_BOOTSTRAP", "value": "true"}))),
-    ("founding_is_by_hand", NESTED, first(lambda region: region.objects.append(
+    ("founding_ends", NESTED, first(lambda region: container(region)["args"].append("--bootstrap"))),
+    ("founding_ends", NESTED, first(lambda region: container(region)["env"].append({"name": "SYNOD_BOOTSTRAP", "value": "true"}))),
+    ("founding_ends", NESTED, first(lambda region: region.objects.append(
         {"kind": "ConfigMap", "metadata": {"name": "synod-founding", "namespace": "synod"}, "data": {"bootstrap": "true"}}
     ))),
+    ("founding_ends", ONE, first(lambda region: container(region)["env"].append({"name": "SYNOD_BOOTSTRAP", "value": "2999-01-01T00:00:00Z"}))),
     ("joining_is_by_hand", NESTED, first(lambda region: region.objects.append(
         {"kind": "ConfigMap", "metadata": {"name": "synod-join", "namespace": "synod"}, "data": {}}
     ))),

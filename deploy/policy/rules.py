@@ -1,6 +1,7 @@
 """The rules. Each takes the objects that it judges, and yields a sentence for each fault."""
 
 import re
+from datetime import UTC, datetime, timedelta
 
 from manifests import expand, restore_pod
 
@@ -35,6 +36,11 @@ def of_topology(rule):
 
 def members(region):
     return [member for member in region.settings["member"] if member["region"] == region.name]
+
+
+def alone(region):
+    """Whether all members are in this Kubernetes cluster."""
+    return members(region) == region.settings["member"]
 
 
 def port_of(address):
@@ -103,7 +109,7 @@ def addresses_are_published(region):
     namespace = region.statefulset["metadata"]["namespace"]
     for index, member in enumerate(members(region)):
         pod = f"synod-{index}"
-        published = set()
+        published = {f"{pod}.{headless['metadata']['name']}.{namespace}.svc"} if alone(region) else set()
         host = member["address"].rsplit(":", 1)[0]
         if export := region.find("ServiceExport", headless["metadata"]["name"]):
             # GKE adds the location of the membership to the name.
@@ -206,7 +212,7 @@ def network_policy_is_exact(region):
             yield f"a rule without ports or without peers is open to all: {rule}"
     blocks = lambda rules, way: {entry["ipBlock"]["cidr"] for entry in rules[0][way] if "ipBlock" in entry}
     into, towards = blocks(policy["ingress"], "from"), blocks(policy["egress"], "to")
-    if into != towards or not into:
+    if into != towards or not (into or alone(region)):
         yield f"peers may come from {sorted(into)} but be sent to {sorted(towards)}"
 
 
@@ -258,6 +264,8 @@ def certificates_fit(region):
     settings, issued = region.settings, {}
     for certificate in region.all("Certificate"):
         spec = certificate["spec"]
+        if spec.get("isCA"):
+            continue
         issued[spec["secretName"]] = (spec.get("dnsNames"), spec.get("uris"))
         if {"server auth", "client auth"} - set(spec["usages"]):
             yield f"Certificate {certificate['metadata']['name']}: nodes both dial and are dialled"
@@ -281,8 +289,8 @@ def certificates_fit(region):
             sources = [item for source in volume["projected"]["sources"] for item in source.values()]
             named = [s["name"] for s in sources if any(item["path"] == inside for item in s["items"])]
             if key == "authority":
-                # Operators cannot add a second authority to a Secret that cert-manager writes.
-                if named != ["synod-authority"]:
+                # Operators cannot add a second authority to a Secret that cert-manager writes. The chart's own serves one region only.
+                if named != ["synod-authority"] and not (named == ["synod-ca"] and alone(region)):
                     yield f"{member['name']}: {path} comes from {named}"
                 continue
             number, cluster = member["node"], settings["cluster"]
@@ -352,15 +360,15 @@ def selectors_match(region):
 
 
 @of_region
-def founding_is_by_hand(region):
-    """No manifest that is applied repeatedly may let a node begin anew: after a lost disk it would have forgotten its promises."""
-    if region.find("ConfigMap", "synod-founding"):
-        yield "the ConfigMap synod-founding is rendered"
+def founding_ends(region):
+    """No manifest that is applied repeatedly may let a node begin anew for ever: after a lost disk it would have forgotten its promises."""
     if any("bootstrap" in argument for argument in region.container["args"]):
         yield "--bootstrap stands among the arguments"
     for index in range(region.replicas):
-        if "SYNOD_BOOTSTRAP" in region.environment(index):
-            yield "SYNOD_BOOTSTRAP is set"
+        until = region.environment(index).get("SYNOD_BOOTSTRAP")
+        latest = f"{datetime.now(UTC) + timedelta(days=1):%FT%TZ}"
+        if until is not None and not (re.fullmatch(r"\d{4}(-\d\d){2}T(\d\d:){2}\d\dZ", until) and until <= latest):
+            yield f"SYNOD_BOOTSTRAP is {until}, which does not end within a day"
 
 
 @of_region

@@ -294,7 +294,7 @@ class Trial:
         """Followers that may be down as long as `name` is not, and that would be fatal together with it."""
         leader = self.leader()
         others = [pod.name for pod in self.pods.values() if pod.name not in (name, leader)]
-        for size in range(1, len(others)):
+        for size in range(1, len(others) + 1):
             for down in itertools.combinations(others, size):
                 if not self.quorums.lost(frozenset(down)) and self.quorums.lost(frozenset(down) | {name}):
                     return list(down)

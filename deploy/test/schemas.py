@@ -26,37 +26,32 @@ def refuses(version):
     return False
 
 
+def faults(objects, versions):
+    """A sentence for each object of Kubernetes' own kinds that a version refuses."""
+    if blind := [version for version in versions if not refuses(version)]:
+        yield f"the schemas of {blind} accept a misspelt field"
+    for item in objects:
+        for version in versions:
+            try:
+                kubernetes_validate.validate(item, version, strict=True)
+            except kubernetes_validate.ValidationError as error:
+                yield f"{item['kind']} {item['metadata']['name']}, Kubernetes {version}: {error.message}"
+
+
+def distinct(objects):
+    """The different objects of Kubernetes' own kinds."""
+    return list({str(item): item for item in objects if item["kind"] not in FOREIGN}.values())
+
+
 def main():
-    if blind := [version for version in VERSIONS if not refuses(version)]:
-        print(f"the schemas of {blind} accept a misspelt field", file=sys.stderr)
-        return 1
-    judged, faults, seen, foreign = 0, 0, set(), 0
-    beside = [("restore", "pod.yaml", [manifests.restore_pod(0, "synod")])]
-    for topology in manifests.topologies():
-        for name in manifests.regions(topology):
-            region = manifests.Region.load(topology, name, manifests.golden(topology, name).read_text())
-            beside.append((topology, name, region.objects))
-    for topology, name, objects in beside:
-        for item in objects:
-            if item["kind"] in FOREIGN:
-                foreign += 1
-                continue
-            if str(item) in seen:
-                continue
-            seen.add(str(item))
-            for version in VERSIONS:
-                judged += 1
-                try:
-                    kubernetes_validate.validate(item, version, strict=True)
-                except kubernetes_validate.ValidationError as error:
-                    faults += 1
-                    where = f"{topology}/{name} {item['kind']} {item['metadata']['name']}"
-                    print(f"{where}, Kubernetes {version}: {error.message}", file=sys.stderr)
-    print(
-        f"schemas: {len(seen)} different objects by {len(VERSIONS)} versions ({VERSIONS[0]} to {VERSIONS[-1]}), "
-        f"{judged} verdicts, {faults} faults; {foreign} objects of foreign kinds not judged"
-    )
-    return 1 if faults else 0
+    clusters = manifests.load_all(lambda topology, region: manifests.golden(topology, region).read_text())
+    rendered = [item for regions in clusters.values() for region in regions for item in region.objects]
+    objects = distinct([manifests.restore_pod(0, "synod"), *rendered])
+    found = list(faults(objects, VERSIONS))
+    for fault in found:
+        print(fault, file=sys.stderr)
+    print(f"schemas: {len(objects)} different objects by {len(VERSIONS)} versions ({VERSIONS[0]} to {VERSIONS[-1]}), {len(found)} faults")
+    return 1 if found else 0
 
 
 if __name__ == "__main__":

@@ -1,0 +1,77 @@
+# A value that is empty or null leaves the topology as its manifests have it.
+
+# one-cluster, or TOPOLOGY/REGION for one Kubernetes cluster of several, such as nested-3x3/eu-west-1.
+topology: one-cluster
+# Your own manifests in the place of a topology: --set-file manifests=FILE, with the output of `kubectl kustomize`.
+manifests: ""
+
+# Until this time, at most a day ahead, pods found a new cluster on empty disks. Later it has no effect, so it may stay.
+#     --set founding=$(date -u -d '+15 min' +%FT%TZ)
+founding: ""
+
+# These three are fixed when the cluster is founded. The name of the cluster, in certificates and metrics:
+cluster: ""
+# Your names for the topology's regions, in its order: the first is preferred for the leader.
+regions: []
+# Your domain for synod.example.com, where peers dial synod-<n>.<region>.<domain>.
+domain: ""
+
+# The address ranges of the nodes of all regions, for the NetworkPolicy.
+peerRanges: []
+# Whether pods of this region may be evicted and upgraded now.
+turn: null
+# The node numbers of the pods that were added after the founding, in the order of the pods.
+joined: []
+
+# With a tag or a digest: registry.example.com/synod:0.1.0
+image: ""
+# Names of Secrets.
+imagePullSecrets: []
+
+# For each node. Memory is both request and limit; the CPU has no limit, because throttling costs elections.
+resources:
+  cpu: ""
+  memory: ""
+# What no two pods share: zones (and machines), machines, or none for a trial on one machine.
+spread: ""
+nodeSelector: {}
+tolerations: []
+
+# Keys of synod.toml, such as {log: {level: debug}}. A change restarts the pods, one after the other.
+settings: {}
+
+storage:
+  size: ""
+  # Makes a StorageClass with suitable disks: aws, gcp, gcp-pd or local.
+  preset: ""
+  # Or the name of a StorageClass that exists.
+  class: ""
+  # ReadWriteOnce, for classes without a CSI driver.
+  accessMode: ""
+
+# Empty: as the topology has them; in one-cluster a Job makes them once.
+# secret: you make the Secret synod-certificates.
+# cert-manager: it issues and renews them; in one-cluster from an authority that it makes, too.
+certificates: ""
+
+backup:
+  # For the CronJob, in UTC. It switches backups on.
+  schedule: ""
+  enabled: null
+  # The number of backups to keep.
+  keep: null
+  size: ""
+  # By default that of the nodes, unless their disks are local.
+  class: ""
+
+monitoring:
+  # A PodMonitor and a PrometheusRule. By default also wherever the Prometheus operator is installed.
+  enabled: null
+  # Labels by which Prometheus selects them, such as {release: kube-prometheus-stack}.
+  labels: {}
+  # The namespace of Prometheus, for the NetworkPolicy.
+  namespace: ""
+
+# Anything else, merged into the object KIND/NAME. Lists of items with names are merged by name, others are replaced.
+#     {StatefulSet/synod: {spec: {template: {metadata: {annotations: {team: storage}}}}}}
+patches: {}

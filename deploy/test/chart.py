@@ -1,0 +1,236 @@
+#!/usr/bin/env python3
+"""Checks the Helm chart: against the manifests, the policy and the schemas, with bad values, and with real nodes.
+
+    chart.py --synod PATH [--quick]      --quick: the schemas of the oldest and the newest Kubernetes only
+"""
+
+import argparse
+import copy
+import hashlib
+import json
+import sys
+import tomllib
+from collections.abc import Iterator
+from datetime import timedelta
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Any
+
+sys.path.insert(0, str(Path(__file__).resolve().parent.parent / "policy"))
+
+import check
+import founding
+import manifests
+import schemas
+from founding import from_now
+from helm import CHART, Object, Refused, helm, template
+from manifests import Region
+
+IMAGE = "registry.acme.test/synod:1.2.3"
+NAMES = {"cluster": "orders", "regions": ["eu-west-1", "us-central1", "us-east-1"], "image": IMAGE}
+BACKUP = {"backup": {"schedule": "0 */6 * * *", "keep": 7, "size": "20Gi"}}
+MONITORING = {"monitoring": {"enabled": True, "labels": {"release": "watch"}, "namespace": "watch"}}
+RANGES = {"peerRanges": ["10.8.0.0/16", "10.9.0.0/16"]}
+
+# Whole clusters that must satisfy every rule of the policy: a topology, and the values of all its regions.
+CLUSTERS: list[tuple[str, Object]] = [
+    ("one-cluster", {"founding": from_now(timedelta(minutes=15))}),
+    ("one-cluster", NAMES | BACKUP | MONITORING | {"regions": ["no"], "certificates": "cert-manager", "storage": {"preset": "gcp"}}),
+    ("one-cluster", BACKUP | {"storage": {"preset": "local", "size": "1Ti"}, "resources": {"cpu": 2, "memory": "8Gi"}}),
+    ("nested-3x3", NAMES | RANGES),
+    ("nested-3x3", {"certificates": "secret", "storage": {"preset": "aws"}, "monitoring": {"enabled": False}}),
+    ("grid-3x3", NAMES | RANGES | BACKUP | MONITORING | {"domain": "db.acme.test", "certificates": "cert-manager"}),
+    ("five-node-2-2-1", NAMES | BACKUP | {"domain": "db.acme.test", "certificates": "cert-manager"}),
+]
+
+POD = "StatefulSet/synod spec template spec"
+NODE = f"{POD} containers 0"
+JOB = "CronJob/synod-backup spec jobTemplate spec template spec"
+CLAIM = "StatefulSet/synod spec volumeClaimTemplates 0 spec"
+SIDECAR = {"name": "sidecar", "image": "sidecar:1"}
+PATCH = {"spec": {"template": {"spec": {"containers": [{"name": "synod", "imagePullPolicy": "Always"}, SIDECAR]}}}}
+
+# Values, options of Helm, and what must stand at paths in the objects; None is nothing.
+EFFECTS: list[tuple[Object, list[str], Object]] = [
+    (BACKUP | MONITORING | {"image": IMAGE, "imagePullSecrets": ["pull"], "storage": {"preset": "aws"}}, ["--namespace=shop"], {
+        f"{NODE} image": IMAGE, f"{JOB} imagePullSecrets": [{"name": "pull"}], f"{POD} imagePullSecrets": [{"name": "pull"}],
+        "CronJob/synod-backup spec schedule": "0 */6 * * *", f"{JOB} initContainers 0 args 3": "--keep=7",
+        f"{POD} priorityClassName": "synod-critical-shop", "PriorityClass/synod-critical-shop value": 1000000,
+        f"{CLAIM} storageClassName": "synod-shop", "StorageClass/synod-shop provisioner": "ebs.csi.aws.com",
+        "PersistentVolumeClaim/synod-backups spec storageClassName": "synod-shop",
+        "PersistentVolumeClaim/synod-backups spec resources requests storage": "20Gi",
+        "PersistentVolumeClaim/synod-backups metadata annotations helm.sh/resource-policy": "keep",
+        "PrometheusRule/synod metadata labels release": "watch", "PodMonitor/synod metadata labels release": "watch",
+        "NetworkPolicy/synod spec ingress 2 from 0 namespaceSelector matchLabels kubernetes.io/metadata.name": "watch",
+    }),
+    ({"spread": "none", "storage": {"class": "fast", "size": "5Gi", "accessMode": "ReadWriteOnce"}, "resources": {"cpu": 0.5}}, [], {
+        f"{POD} topologySpreadConstraints": None, f"{NODE} resources requests cpu": "0.5", "PodMonitor/synod": None,
+        CLAIM: {"storageClassName": "fast", "accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "5Gi"}}},
+    }),
+    ({"spread": "machines", "nodeSelector": {"disk": "fast"}, "tolerations": [{"operator": "Exists"}], "certificates": "secret"},
+     ["--api-versions=monitoring.coreos.com/v1/PodMonitor"], {
+        f"{POD} topologySpreadConstraints 0 topologyKey": "kubernetes.io/hostname", f"{POD} topologySpreadConstraints 0 minDomains": 3,
+        f"{POD} nodeSelector disk": "fast", f"{POD} tolerations 0 operator": "Exists",
+        "PodMonitor/synod kind": "PodMonitor", "Role/synod-certifier": None,
+    }),
+    ({"settings": {"storage": {"quota_bytes": 8000000000}, "reluctance": 3}, "patches": {"StatefulSet/synod": PATCH}}, [], {
+        f"{NODE} env -1": {"name": "SYNOD_STORAGE_QUOTA_BYTES", "value": "8000000000"},
+        f"{NODE} env 3": {"name": "SYNOD_RELUCTANCE", "value": "3"},
+        f"{NODE} imagePullPolicy": "Always", f"{NODE} args 0": "start", f"{POD} containers 1": SIDECAR,
+    }),
+    (RANGES | {"topology": "grid-3x3/ap-northeast-1", "turn": True, "joined": [10], "certificates": "cert-manager"}, [], {
+        "PodDisruptionBudget/synod spec maxUnavailable": 1, "StatefulSet/synod spec updateStrategy rollingUpdate partition": 0,
+        "StatefulSet/synod spec replicas": 4, "Service/synod-3 spec selector statefulset.kubernetes.io/pod-name": "synod-3",
+        "Certificate/synod-3 spec uris": ["spiffe://example/region/ap-northeast-1/node/10"],
+        f"{POD} volumes 0 projected sources 4 secret items 1 path": "node-3.key",
+        "NetworkPolicy/synod spec egress 0 to -1 ipBlock cidr": "10.9.0.0/16", "NetworkPolicy/synod spec egress 0 to 3": None,
+    }),
+    (NAMES | {"topology": "nested-3x3/us-east-1", "turn": False, "backup": {"enabled": False}}, [], {
+        "PodDisruptionBudget/synod spec maxUnavailable": 0, "StatefulSet/synod spec updateStrategy rollingUpdate partition": 100,
+        "ConfigMap/synod-region data reluctance": "2", "CronJob/synod-backup": None, "PersistentVolumeClaim/synod-backups": None,
+        "Certificate/synod-0 spec uris": ["spiffe://orders/region/us-east-1/node/7"],
+    }),
+]
+
+# Bad values, and words of the error.
+REFUSALS: list[tuple[Object, str]] = [
+    ({"replicas": 5}, "replicas"),
+    ({"cluster": "No Name"}, "cluster"),
+    ({"storage": {"size": "50"}}, "size"),
+    ({"storage": {"preset": "aws", "class": "fast"}}, "not both"),
+    ({"topology": "ring"}, "only five-node-2-2-1, grid-3x3, nested-3x3, one-cluster"),
+    ({"topology": "grid-3x3"}, "one of us-east-1, eu-west-1, ap-northeast-1"),
+    ({"topology": "grid-3x3/a", "regions": ["a", "b"]}, "needs 3"),
+    ({"topology": "five-node-2-2-1/us-east-1"} | RANGES, "firewall"),
+    ({"domain": "db.acme.test"}, "domain:"),
+    ({"founding": True}, "founding"),
+    ({"founding": "2027-02-31T00:00:00Z"}, "date -u"),
+    ({"founding": from_now(timedelta(hours=25))}, "at most a day ahead"),
+    ({"image": "registry.acme.test:5000/synod"}, "a version or a digest"),
+    ({"image": "synod:latest"}, "a version or a digest"),
+    ({"joined": [3]}, "founding member local-2"),
+    ({"settings": {"log": {"levl": "debug"}}}, "there is no log.levl"),
+    ({"settings": {"listen": {"peers": "0.0.0.0:1"}}}, "belongs to the topology"),
+    ({"backup": {"schedule": "daily"}}, "minute, hour"),
+    ({"backup": {"keep": 3}}, "no backup is made"),
+    ({"patches": {"Deployment/synod": {}}}, "there is no Deployment/synod"),
+    ({"manifests": "mine.yaml"}, "--set-file"),
+    ({"manifests": "mine.yaml", "cluster": "orders"}, "leave out"),
+]
+
+
+def by_name(objects: list[Object]) -> dict[str, Object]:
+    return {f"{item['kind']}/{item['metadata']['name']}": item for item in objects}
+
+
+def at(objects: list[Object], path: str) -> Any:
+    found: Any = by_name(objects)
+    try:
+        for step in path.split():
+            found = found[int(step) if isinstance(found, list) else step]
+    except LookupError:
+        return None
+    return found
+
+
+def golden(topology: str, region: str) -> Region:
+    return Region.load(topology, region, manifests.golden(topology, region).read_text())
+
+
+def same_as_manifests(package: Path) -> Iterator[str]:
+    """The packaged chart makes the manifests' objects, and the StatefulSets of the released ones."""
+    released = tomllib.loads(Path(__file__).with_name("released.toml").read_text())
+    for name, digest in released["digests"].items():
+        spec = at(template({"topology": name, "image": released["image"]}, chart=package), "StatefulSet/synod spec")
+        if not hashlib.sha256(json.dumps(spec, sort_keys=True).encode()).hexdigest().startswith(digest):
+            yield f"{name}: the adoption of a released installation would change its StatefulSet"
+    cases = [(t, r, {"topology": f"{t}/{r}"}) for t in manifests.topologies() for r in manifests.regions(t)]
+    cases.append(("nested-3x3", "ap-northeast-1", {"manifests": manifests.golden("nested-3x3", "ap-northeast-1").read_text()}))
+    for topology, region, values in cases:
+        made = by_name(template(values | ({"certificates": "secret"} if topology == "one-cluster" else {}), chart=package))
+        made.get("PersistentVolumeClaim/synod-backups", {}).get("metadata", {}).pop("annotations", None)
+        wanted = by_name([item for item in golden(topology, region).objects if item["kind"] != "Namespace"])
+        if different := [name for name in made | wanted if made.get(name) != wanted.get(name)]:
+            yield f"{topology}/{region}: chart and manifests differ in {different}"
+
+
+def policy_holds(synod: str, made: list[Object]) -> Iterator[str]:
+    for topology, values in CLUSTERS:
+        namespace = golden(topology, manifests.regions(topology)[0]).one("Namespace", "synod")
+        names = values.get("regions", manifests.regions(topology))
+        regions = [Region(topology, name, [namespace, *template(values | {"topology": f"{topology}/{name}"})]) for name in names]
+        made += [item for region in regions for item in region.objects]
+        for rule, where, fault in check.judge({topology: regions}, synod)[0]:
+            yield f"{where} with {values}: {rule}: {fault}"
+        settings = regions[0].settings
+        if settings["cluster"] != values.get("cluster", "example") or values.get("domain", "") not in settings["member"][0]["address"]:
+            yield f"{topology} with {values} has the settings {settings}"
+
+
+def values_take_effect(made: list[Object]) -> Iterator[str]:
+    for values, options, wanted in EFFECTS:
+        objects = template(values, *options)
+        made += objects
+        yield from (f"{path} is {at(objects, path)}, not {value}" for path, value in wanted.items() if at(objects, path) != value)
+        text = json.dumps(objects)
+        if "--namespace=shop" in options and (".synod.svc" in text or '"namespace": "synod"' in text):
+            yield "in the namespace shop, something still names the namespace synod"
+
+
+def refused(values: Object, words: str, running: list[Object]) -> Iterator[str]:
+    try:
+        template(values, running=running)
+        yield f"{values} is accepted"
+    except Refused as error:
+        if words not in str(error):
+            yield f"{values} is refused without {words!r}: {error}"
+
+
+def what_runs_is_guarded() -> Iterator[str]:
+    """Values that would harm a running store are refused, and its authority is never replaced."""
+    certificates, authority = ({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": name}} for name in ("synod-certificates", "synod-ca"))
+    running = golden("one-cluster", "local").objects
+    released = copy.deepcopy(running)
+    at(released, "StatefulSet/synod metadata")["annotations"] = {"meta.helm.sh/release-name": "synod"}
+    yield from refused({"cluster": "orders"}, 'cluster is "example", not "orders"', running)
+    yield from refused({}, "another store", golden("grid-3x3", "eu-west-1").objects)
+    yield from refused({"topology": "grid-3x3/us-east-1"}, 'region is "eu-west-1"', golden("grid-3x3", "eu-west-1").objects)
+    yield from refused({"image": IMAGE}, "adoption must not change", running)
+    yield from refused({"storage": {"size": "60Gi"}}, "Larger disks", released)
+    yield from refused({"certificates": "cert-manager"}, "create secret tls synod-ca", [certificates])
+    yield from refused({}, "but not synod-certificates", [authority])
+    for values, objects in (({}, running), ({"image": IMAGE}, released), ({"certificates": "cert-manager"}, [authority])):
+        if anew := {"Role/synod-certifier", "Certificate/synod-ca"} & set(by_name(template(values, running=[certificates, *objects]))):
+            yield f"with {values}, {anew} would make another authority"
+
+
+def faults(synod: str, versions: list[str]) -> Iterator[str]:
+    helm("lint", "--strict", str(CHART))
+    with TemporaryDirectory() as folder:
+        helm("package", str(CHART), "--destination", folder)
+        yield from same_as_manifests(next(Path(folder).iterdir()))
+    made: list[Object] = []
+    yield from policy_holds(synod, made)
+    yield from values_take_effect(made)
+    yield from schemas.faults(schemas.distinct(made), versions)
+    for values, words in REFUSALS:
+        yield from refused(values, words, [])
+    yield from what_runs_is_guarded()
+    yield from founding.faults(synod)
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--synod", required=True)
+    parser.add_argument("--quick", action="store_true")
+    arguments = parser.parse_args()
+    count = 0
+    for fault in faults(arguments.synod, [schemas.VERSIONS[0], schemas.VERSIONS[-1]] if arguments.quick else schemas.VERSIONS):
+        count += 1
+        print(fault, file=sys.stderr)
+    print(f"chart: {len(CLUSTERS)} clusters by the policy, {len(REFUSALS)} bad values, a founding by real nodes: {count} faults")
+    return 1 if count else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())

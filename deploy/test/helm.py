@@ -1,0 +1,98 @@
+"""The real Helm on the chart, with a stand-in for the API server that only answers which objects exist."""
+
+import json
+import os
+import subprocess
+import threading
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Any
+
+import yaml
+
+CHART = Path(__file__).resolve().parent.parent / "chart"
+# The kinds that the chart looks up or, in `one-cluster`, makes.
+KINDS = {
+    "v1": ["ConfigMap", "Secret", "PersistentVolumeClaim", "Service", "ServiceAccount"],
+    "apps/v1": ["StatefulSet"],
+    "batch/v1": ["Job"],
+    "cert-manager.io/v1": ["Certificate", "Issuer"],
+    "networking.k8s.io/v1": ["NetworkPolicy"],
+    "policy/v1": ["PodDisruptionBudget"],
+    "rbac.authorization.k8s.io/v1": ["Role", "RoleBinding"],
+    "scheduling.k8s.io/v1": ["PriorityClass"],
+}
+
+Object = dict[str, Any]
+
+
+class Refused(Exception):
+    """Helm has ended with an error."""
+
+
+def path_of(version: str) -> str:
+    return f"/apis/{version}" if "/" in version else f"/api/{version}"
+
+
+def pages(running: Sequence[Object]) -> dict[str, Object]:
+    """The answers of an API server that has these objects, by path."""
+    groups = [{"name": name.split("/")[0], "versions": [{"groupVersion": name, "version": "v1"}]} for name in KINDS if "/" in name]
+    found: dict[str, Object] = {
+        "/version": {"major": "1", "minor": "36", "gitVersion": "v1.36.0"},
+        "/api": {"kind": "APIVersions", "versions": ["v1"]},
+        "/apis": {"kind": "APIGroupList", "apiVersion": "v1", "groups": groups},
+    }
+    for version, kinds in KINDS.items():
+        resources = [{"name": f"{kind.lower()}s", "kind": kind, "namespaced": True, "verbs": ["get"]} for kind in kinds]
+        found[path_of(version)] = {"kind": "APIResourceList", "groupVersion": version, "resources": resources}
+    for item in running:
+        found[f"{path_of(item['apiVersion'])}/namespaces/synod/{item['kind'].lower()}s/{item['metadata']['name']}"] = item
+    return found
+
+
+@contextmanager
+def cluster(running: Sequence[Object] = ()) -> Iterator[dict[str, str]]:
+    """The environment in which Helm and kubectl see these objects, and never the user's own cluster."""
+    answers = pages(running)
+
+    class Server(BaseHTTPRequestHandler):
+        def do_GET(self) -> None:
+            page = answers.get(self.path.partition("?")[0])
+            self.send_response(200 if page else 404)
+            self.send_header("Content-Type", "application/json")
+            self.end_headers()
+            self.wfile.write(json.dumps(page or {"kind": "Status", "apiVersion": "v1", "reason": "NotFound", "code": 404}).encode())
+
+        def log_message(self, format: str, *args: object) -> None:
+            pass
+
+    with ThreadingHTTPServer(("127.0.0.1", 0), Server) as server, TemporaryDirectory() as home:
+        threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
+        config = Path(home, "kubeconfig")
+        config.write_text(json.dumps({
+            "current-context": "test",
+            "contexts": [{"name": "test", "context": {"cluster": "test"}}],
+            "clusters": [{"name": "test", "cluster": {"server": f"http://127.0.0.1:{server.server_port}"}}],
+        }))
+        try:
+            yield {"PATH": os.environ["PATH"], "HOME": home, "KUBECONFIG": str(config)}
+        finally:
+            server.shutdown()
+
+
+def helm(*arguments: str, given: str = "", running: Sequence[Object] = ()) -> str:
+    with cluster(running) as environment:
+        done = subprocess.run(["helm", *arguments], input=given, env=environment, capture_output=True, text=True, check=False)
+    if done.returncode != 0:
+        raise Refused("\n".join(line for line in (done.stdout + done.stderr).splitlines() if "symbolic link" not in line))
+    return done.stdout
+
+
+def template(values: Object, *options: str, running: Sequence[Object] = (), chart: Path = CHART) -> list[Object]:
+    """The objects of a release in the namespace `synod`, unless the options name another."""
+    where = ["--dry-run=server", "--disable-openapi-validation", "--take-ownership"] if running else ["--kube-version=1.30.0"]
+    text = helm("template", "synod", str(chart), "--namespace=synod", "--values=-", *where, *options, given=json.dumps(values), running=running)
+    return [item for item in yaml.load_all(text, Loader=getattr(yaml, "CSafeLoader", yaml.SafeLoader)) if item]
