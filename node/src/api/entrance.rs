@@ -37,7 +37,7 @@ pub trait Names: Send + Sync {
 }
 
 /// For a server that has one log.
-pub(super) struct OnlyDefault;
+pub struct OnlyDefault;
 
 impl Names for OnlyDefault {
     fn domain(&self) -> Option<&str> {

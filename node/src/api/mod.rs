@@ -64,7 +64,7 @@ use tokio::sync::{Notify, Semaphore};
 pub use auth::{CertificateName, TOKEN_LIFE};
 use budget::ResponseBudget;
 pub use codec::Codec;
-pub use entrance::Names;
+pub use entrance::{Names, OnlyDefault};
 pub use gateway::origin::Origins;
 use intake::Intake;
 use readers::Readers;

@@ -341,6 +341,7 @@ mod tests {
                 directory: crate::keyspaces::Directory::default(),
                 present: Arc::default(),
                 node: quorum::NodeId(3),
+                names: Arc::new(crate::api::OnlyDefault),
             }),
         });
         let listener = listen::bind(nowhere).expect("loopback has ports");

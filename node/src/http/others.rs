@@ -4,11 +4,12 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use prometheus::proto::MetricFamily;
-use quorum::NodeId;
+use quorum::{Member, NodeId};
 use storage::machine::Keyspace;
 
 use super::{Pages, gathered};
-use crate::keyspaces::{Directory, Entry, Unserved};
+use crate::api::Names;
+use crate::keyspaces::{Directory, Entry, Unserved, is_called};
 use crate::metrics::keyspaces::{MOST, add};
 use crate::present::Present;
 
@@ -23,6 +24,8 @@ pub struct Others {
     pub present: Arc<Present>,
     /// This node.
     pub node: NodeId,
+    /// What host names mean.
+    pub names: Arc<dyn Names>,
 }
 
 /// A keyspace as it is here.
@@ -36,6 +39,31 @@ pub(super) struct Other {
 }
 
 impl Others {
+    /// Checks that the host name of a new keyspace is no node's: clients of `default` would land in it.
+    pub(super) fn check_new_name(&self, name: &str) -> Result<(), String> {
+        match self.names.domain().map(|domain| format!("{name}.{domain}")) {
+            Some(host) if self.names.is_node(&host) => Err(format!(
+                "{host} is the host name of a node, and means the keyspace default: choose another name"
+            )),
+            _ => Ok(()),
+        }
+    }
+
+    /// The reverse: the reason if one of these members of the cluster would get the host name of a keyspace.
+    pub(super) fn namesake(&self, members: &[Member]) -> Option<String> {
+        let domain = self.names.domain()?;
+        self.directory.all().keys().find_map(|name| {
+            let host = format!("{name}.{domain}");
+            let member = members.iter().find(|member| is_called(member, &host, Some(domain)))?;
+            (!self.names.is_node(&host)).then(|| {
+                format!(
+                    "{host} means the keyspace {name}, so clients of node {} would land there: give the node another name, address or URL",
+                    member.node
+                )
+            })
+        })
+    }
+
     /// All that are not deleted, in the order of their numbers.
     pub(super) fn list(&self) -> Vec<Other> {
         let known = self.present.keyspaces().unwrap_or_default();

@@ -32,7 +32,7 @@ mod switch;
 pub use awaited::Awaited;
 pub use directory::{Directory, Entry, Open, Unserved};
 pub use keeper::Keeper;
-pub use names::{Lookup, node_called};
+pub use names::{Lookup, is_called};
 pub use roster::Roster;
 pub use switch::Switch;
 

@@ -8,7 +8,6 @@ use crate::api::{Names, Served};
 use crate::present::Present;
 use crate::requests::Requests;
 use crate::settings::Settings;
-use crate::status::NodeStatus;
 
 /// The keyspaces and nodes that this node has heard of.
 pub struct Lookup {
@@ -56,8 +55,12 @@ impl Names for Lookup {
         self.requests.status().is_current() && !self.present.is_away() && !self.has(name)
     }
 
+    /// Founders that have left count, too, because Go's clients name their first endpoint at every node.
     fn is_node(&self, word: &str) -> bool {
-        node_called(&self.requests.status(), word, self.domain()).is_some()
+        let status = self.requests.status();
+        let configurations = status.configurations.iter().map(|one| &one.configuration);
+        let mut members = configurations.chain(&status.genesis).flat_map(|one| &one.members);
+        members.any(|member| is_called(member, word, self.domain()))
     }
 
     fn served(&self, name: &str) -> Option<Arc<Served>> {
@@ -80,17 +83,34 @@ impl Names for Lookup {
     }
 }
 
-/// The node that has this host name: in its address, in its URL for clients, or as its name, alone or before `domain`.
-///
-/// Founders that have left count, too, because Go's clients name their first endpoint at every node.
+/// Whether a member has this host name: in its address, in its URL for clients, or as its name before `domain`.
 #[must_use]
-pub fn node_called<'s>(status: &'s NodeStatus, word: &str, domain: Option<&str>) -> Option<&'s quorum::Member> {
+pub fn is_called(member: &quorum::Member, word: &str, domain: Option<&str>) -> bool {
     let label = domain.and_then(|domain| before(word, domain));
+    let is_name = |label: &str| member.name.eq_ignore_ascii_case(label) || member.name.eq_ignore_ascii_case(word);
     let is_in = |text: &str| Host::read(text.as_bytes()).words().any(|own| own == word);
-    let configurations = status.configurations.iter().map(|one| &one.configuration);
-    let mut members = configurations.chain(&status.genesis).flat_map(|one| &one.members);
-    members.find(|member| {
-        let is_name = |name: &str| member.name.eq_ignore_ascii_case(name);
-        is_name(word) || label.is_some_and(is_name) || is_in(&member.address) || is_in(&member.client_url)
-    })
+    label.is_some_and(is_name) || is_in(&member.address) || is_in(&member.client_url)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_has_the_host_names_of_its_address_its_url_and_its_name() {
+        let member = "node = 1\nincarnation = 1\nrole = \"voter\"\nname = \"Use1-a\"\nregion = \"us\"\nzone = \"a\"\n\
+            address = \"db1.synod.example:7400\"\nclient_url = \"https://Balancer.synod.example:2379/\"";
+        let member: quorum::Member = toml::from_str(member).expect("a member");
+        let is_own = |label: &str| is_called(&member, &format!("{label}.synod.example"), Some("synod.example"));
+        for (label, own) in [
+            ("use1-a", true),
+            ("db1", true),
+            ("balancer", true),
+            ("b1", false),
+            ("us", false),
+        ] {
+            assert_eq!(is_own(label), own, "{label}");
+        }
+        assert!(!is_called(&member, "use1-a.example.org", Some("synod.example")));
+    }
 }

@@ -84,6 +84,7 @@ impl Edges {
             directory: self.keyspaces.clone(),
             present: handles.present.clone(),
             node: settings.node,
+            names: names.clone(),
         };
         let (api, pages) = self.offer(settings, handles, registry, Some(others));
         let clients = Port {

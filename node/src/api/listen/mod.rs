@@ -46,8 +46,7 @@ use tokio::time::timeout;
 use tracing::{debug, warn};
 
 use crate::allowance;
-use crate::api::entrance::OnlyDefault;
-use crate::api::{CertificateName, Names};
+use crate::api::{CertificateName, Names, OnlyDefault};
 use tls::Handshake;
 
 pub use host::{Host, before, hosts, label};

@@ -27,6 +27,9 @@ impl Desk {
             return self.check_same(row, &home, &genesis);
         }
         self.check_builds(&known)?;
+        if let Some(others) = &self.pages.others {
+            others.check_new_name(&name).map_err(Refused::for_good)?;
+        }
         let status = self.pages.requests.status();
         check_members(genesis.members(), members_of(&status)?)?;
         check_home(genesis.members(), &home)?;
