@@ -190,7 +190,7 @@ fn judged(chain: &[&Holder], trusted: &[&Holder], revoked: &[&Holder]) -> Result
     let key = provider().key_provider.load_private_key(key).expect("a key");
     let [new, old] = [true, false]
         .map(|newest| meet_as(CertifiedKey::new(all(chain), key.clone()), accepted.clone(), newest).map(drop));
-    assert_eq!(new, old, "TLS 1.3 and 1.2 agree");
+    assert_eq!(format!("{new:?}"), format!("{old:?}"), "TLS 1.3 and 1.2 agree");
     new
 }
 
