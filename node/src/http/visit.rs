@@ -20,6 +20,9 @@ const PROBES: [&str; 4] = ["livez", "readyz", "health", "metrics"];
 /// Commands read and change a log here. They do not pass on the host name with a change, so they must use the path.
 const COMMANDS: [&str; 2] = ["/v1/status", "/v1/reconfigure"];
 
+const NO_CALLS: &str = "this is the port for operators (listen.http); the API is at listen.clients, where a host name (listen.domain) \
+    names the keyspace, and at the ports of listen.keyspaces";
+
 struct Guide {
     /// The pages of the node and of `default`.
     own: Router,
@@ -42,6 +45,7 @@ async fn visit(State(guide): State<Arc<Guide>>, mut request: Request) -> Respons
         None => guide.by_host(&request),
     };
     match pages {
+        Ok(_) if request.uri().path().starts_with("/v3") => Refusal::gone(NO_CALLS).answer(request).await,
         Ok(mut pages) => pages.call(request).await.unwrap_or_else(|never| match never {}),
         Err(refusal) => refusal.answer(request).await,
     }

@@ -61,9 +61,9 @@ pub(super) fn router(calls: Dispatch) -> Router {
     router.with_state(calls)
 }
 
-/// Whether a path is one of the gateway.
+/// Whether a path is one of the gateway, or was meant as one.
 pub(super) fn has(path: &str) -> bool {
-    path.split('/').nth(1).is_some_and(|first| VERSIONS.contains(&first))
+    path.split('/').any(|part| VERSIONS.contains(&part))
 }
 
 async fn answer(

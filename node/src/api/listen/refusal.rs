@@ -31,7 +31,7 @@ impl Refusal {
         Refusal { http, grpc, reason }
     }
 
-    /// No node serves the keyspace: clients give up.
+    /// No node has what the request names: clients give up.
     #[must_use]
     pub fn gone(reason: &str) -> Refusal {
         Refusal::new(StatusCode::NOT_FOUND, Code::NotFound, reason)
