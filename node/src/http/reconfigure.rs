@@ -168,7 +168,9 @@ pub(super) fn older(status: &NodeStatus, since: u16, version: fn(&MemberStatus) 
 }
 
 pub(super) async fn reconfigure(State(pages): State<Arc<Pages>>, Json(wish): Json<Wish>) -> Response {
+    let namesake = |wanted: &Configuration| pages.others.as_ref()?.namesake(wanted.members());
     let said = match Configuration::new(wish.configuration) {
+        Ok(configuration) if let Some(reason) = namesake(&configuration) => Said::Refused { reason, again: false },
         Ok(configuration) if let Some(reason) = unread(&pages.requests.status(), &configuration) => {
             Said::Refused { reason, again: false }
         }
