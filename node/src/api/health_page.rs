@@ -141,7 +141,7 @@ fn fault(api: &Api, asked: &[(String, String)]) -> Option<String> {
     match status.leader {
         _ if asks("serializable", "true") => None,
         None => Some("RAFT NO LEADER".to_owned()),
-        Some(_) if !status.healthy => Some("etcdserver: no quorum".to_owned()),
+        Some(_) if !status.commits() => Some("etcdserver: no quorum".to_owned()),
         Some(_) => None,
     }
 }

@@ -12,7 +12,7 @@ use super::Format;
 use super::quorum::live::Live;
 use super::quorum::now::Now;
 use crate::status::{Abstention, NodeStatus, Role};
-use crate::survey::keyspaces::{self, Line};
+use crate::survey::keyspaces::{self, Condition, Line};
 use crate::survey::one_log::OneLog;
 
 /// Shows the state of the cluster and of each node
@@ -106,10 +106,32 @@ fn overview(asked: &[(&str, Result<String, String>)], timeout: Duration, rows: &
                     ..Row::without("-", &health)
                 }
             }));
-            (now.sentence(), keyspaces::lines(&live, timeout))
+            let keyspaces = keyspaces::lines(&live, timeout);
+            (now.sentence() + &worse_off(&keyspaces), keyspaces)
         }
         Err(reason) => (reason, Vec::new()),
     }
+}
+
+/// The end of the first line, which is about `default`, if other keyspaces are worse off.
+fn worse_off(keyspaces: &[Line]) -> String {
+    let Some((default, others)) = keyspaces.split_first() else {
+        return String::new();
+    };
+    let faults = [
+        (Condition::Stopped, "WRITES DO NOT WORK"),
+        (Condition::Weakened, "NOT EVERY NODE VOTES"),
+    ];
+    let worse = faults
+        .into_iter()
+        .filter(|(condition, _)| *condition > default.condition);
+    let told = worse.map(
+        |(condition, fault)| match others.iter().filter(|line| line.condition == condition).count() {
+            0 => String::new(),
+            count => format!("; {fault} in {count} of the keyspaces below"),
+        },
+    );
+    told.collect()
 }
 
 fn table_of(keyspaces: Vec<Line>) -> Table {

@@ -27,10 +27,22 @@ pub(crate) struct Line {
     pub(crate) writes_per_second: Option<f64>,
     /// Whether writes work.
     pub(crate) state: String,
+    pub(crate) condition: Condition,
     /// The losses that it survives, whichever they are.
     pub(crate) survives: String,
     /// Whether the leader's region commits alone: its loss takes the newest writes along.
     pub(crate) decided_at_home: bool,
+}
+
+/// How a keyspace is, from good to bad.
+#[derive(Copy, Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Condition {
+    /// Writes work, and every member that answers votes.
+    Sound,
+    /// Writes work, and some member that answers does not vote.
+    Weakened,
+    /// Writes do not work.
+    Stopped,
 }
 
 /// A node's report about a keyspace.
@@ -97,7 +109,7 @@ fn line(name: &str, words: &[Word<'_>], timeout: Duration) -> Line {
         let status = serde_json::from_str::<NodeStatus>(&text).ok()?;
         Some((status, serde_json::from_str::<Summary>(&text).ok()?))
     });
-    let Some((status, recent)) = told else {
+    let Some((mut status, recent)) = told else {
         let reason = words.iter().find_map(|word| word.shown.unserved.clone());
         return Line {
             name: name.to_owned(),
@@ -105,10 +117,16 @@ fn line(name: &str, words: &[Word<'_>], timeout: Duration) -> Line {
             leader: None,
             writes_per_second: None,
             state: reason.unwrap_or_else(|| "no node says how it is".to_owned()),
+            condition: Condition::Stopped,
             survives: String::new(),
             decided_at_home: false,
         };
     };
+    // Nodes of older builds do not tell their leader.
+    let full = words.iter().filter(|word| !word.node.disk.enough);
+    status
+        .abstaining
+        .extend(full.map(|word| (word.node.node, Abstention::DiskFull)));
     let closed = words.iter().filter(|word| word.shown.unserved.is_some());
     let closed: Vec<&NodeStatus> = closed.map(|word| word.node).collect();
     of(name, status, &recent, &closed)
@@ -124,10 +142,10 @@ fn of(name: &str, mut status: NodeStatus, recent: &Summary, closed: &[&NodeStatu
         leader,
         writes_per_second: Some(recent.writes_per_second),
         state: String::new(),
+        condition: Condition::Stopped,
         survives: String::new(),
         decided_at_home: false,
     };
-    // Nodes of older builds do not tell their leader.
     status
         .abstaining
         .extend(closed.iter().map(|node| (node.node, Abstention::Unserved)));
@@ -139,6 +157,11 @@ fn of(name: &str, mut status: NodeStatus, recent: &Summary, closed: &[&NodeStatu
     let region = line.leader.as_ref().map(|(_, region)| region);
     Line {
         state: now.in_short(),
+        condition: match now.no_writes {
+            Some(_) => Condition::Stopped,
+            None if now.abstentions().is_empty() => Condition::Sound,
+            None => Condition::Weakened,
+        },
         survives: now.survives(),
         decided_at_home: region.is_some_and(|region| region::decides(newest, region)),
         ..line

@@ -108,8 +108,8 @@ impl Checked {
                 "For {title}, before the start: mv {dir}/state {dir}/state.damaged; the node fetches the state from a peer."
             )),
             Verdict::MustNotVote => Some(format!(
-                "For {title}: bring back a missing mount before the start. Otherwise the node must become another member of it: synod \
-                 member replace {} --keyspace {}, before the start.",
+                "For {title}: mount its volume if that is missing. Otherwise the node comes back as another member of it: `synod \
+                 member replace {} --keyspace {}`.",
                 node.map_or_else(|| "NODE".to_owned(), |node| node.to_string()),
                 self.name.as_deref().unwrap_or("NAME")
             )),

@@ -141,7 +141,7 @@ impl Wanted<'_> {
             before: live.newest(),
             after: wanted,
             round_trips: &round_trips,
-            down: &Now::of(live).down,
+            down: &Now::of(live).away(),
         };
         print!("{}", comparison.table_of(["default", self.name]));
         object(&comparison, self.accept, self.dry_run)

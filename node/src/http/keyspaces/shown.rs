@@ -108,7 +108,7 @@ impl Shown {
             home: status.home.clone(),
             led_from: leader.map(|leader| leader.region.clone()),
             leader: status.leader,
-            leader_lacks_quorum: status.leader.is_some() && !status.healthy,
+            leader_lacks_quorum: status.leader.is_some() && !status.commits(),
             revision: status.revision,
             quorum_system: status.quorum_system.clone(),
             ..Shown::default()

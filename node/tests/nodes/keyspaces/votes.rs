@@ -1,5 +1,6 @@
 //! Health counts votes: a node that answers and does not vote is away, on every page and for every command.
 
+use node::status::Abstention;
 use serde_json::Value;
 use tonic::Status;
 
@@ -106,6 +107,8 @@ async fn a_node_with_a_full_disk_counts_as_away() {
     ];
     pages_say(&cluster, &[0, 1, 2], "/metrics", &no_quorum).await;
     pages_say(&cluster, &[2], "/health", &[r#""health":"false""#]).await;
+    let list = done(&cluster, &["keyspace", "list"]).await;
+    assert!(list.contains("no quorum: see synod status --keyspace orders"), "{list}");
     let console = [r#""writes":false"#, r#""abstains":"its disk is full""#];
     pages_say(&cluster, &[2], "/v1/cluster", &console).await;
 
@@ -115,6 +118,25 @@ async fn a_node_with_a_full_disk_counts_as_away() {
         member.start(false);
     }
     status_says(&cluster, "writes work;", &["any 1 node", "no node is down"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_whose_disk_hangs_counts_as_away() {
+    let mut cluster = Cluster::start(3, "majority").await;
+    move_leader(&cluster, 3).await;
+    cluster.members[0].stop();
+    cluster.members[0].arguments = ["--set", "sync_delay=6s"].map(str::to_owned).to_vec();
+    cluster.members[0].start(false);
+    // Only a disk with something to write can hang.
+    soon(&cluster, async || {
+        put_soon(&cluster, cluster.members[2].clients, put("k", "v")).await;
+        let status = cluster.members[2].status().await.expect("it runs");
+        let hangs = status.abstention(1) == Some(Abstention::DiskHangs);
+        hangs
+            .then_some(())
+            .ok_or_else(|| Status::unavailable(format!("{status:?}")))
+    })
+    .await;
 }
 
 /// The verdicts of `synod disk check` about the whole folder and about `orders`, and the next step.
@@ -157,7 +179,10 @@ async fn a_node_that_has_lost_a_keyspace_counts_as_away_there_until_it_is_replac
     status_says(
         &cluster,
         "a new leader can be elected",
-        &["any 1 node", "no node is down"],
+        &[
+            "any 1 node",
+            "no node is down; NOT EVERY NODE VOTES in 1 of the keyspaces",
+        ],
     )
     .await;
     let slack = [
