@@ -72,7 +72,7 @@ impl Transport {
         settings.check()?;
         settings.check_identity(&settings.credentials)?;
         let endpoint = quic::endpoint(&settings)?;
-        let client = quic::client_config(&settings, &settings.credentials)?;
+        let client = quic::client_config(&settings.credentials)?;
         let local_address = endpoint.local_addr().map_err(|source| TransportError::Listen {
             address: settings.listen,
             source,
@@ -184,7 +184,7 @@ impl Transport {
             ));
         }
         let (client, server) = (
-            quic::client_config(settings, &credentials)?,
+            quic::client_config(&credentials)?,
             quic::server_config(settings, &credentials)?,
         );
         *self.shared.client.write().unwrap_or_else(PoisonError::into_inner) = client;

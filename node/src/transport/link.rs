@@ -23,7 +23,7 @@ use super::{
     identity::server_name,
     metrics::{Drop, PeerMetrics},
     queue::{Push, Queue},
-    quic::{CLOSE_REFUSED, CLOSE_REPLACED, CLOSE_SHUTDOWN},
+    quic::{self, CLOSE_REFUSED, CLOSE_REPLACED, CLOSE_SHUTDOWN, Order},
     refusal::Rejection,
     wire::{HELLO_LEN, Hello, Kind, PACKS_SINCE, WireError},
     writer::write,
@@ -210,9 +210,11 @@ impl Link {
         let mut vain = 0;
         // The address at which the peer accepted the last dial.
         let mut reached = None;
+        // What the last connection has seen of the path.
+        let mut order = Order::Kept;
         loop {
             let result = tokio::select! {
-                result = self.dial(shared, reached, vain, backoff.failures) => result,
+                result = self.dial(shared, reached, order, vain, backoff.failures) => result,
                 _ = stopping.wait_for(|stopping| *stopping) => return,
             };
             vain += 1;
@@ -220,7 +222,9 @@ impl Link {
                 Ok(dialled) => {
                     let since = Instant::now();
                     reached = Some(dialled.connection.remote_address());
-                    self.carry(shared, dialled).await;
+                    let connection = dialled.connection.clone();
+                    self.carry(shared, dialled, order).await;
+                    order = Order::seen_by(connection.congestion_state());
                     if since.elapsed() >= SETTLED {
                         backoff.reset();
                         vain = 0;
@@ -271,13 +275,15 @@ impl Link {
         &self,
         shared: &Shared,
         reached: Option<SocketAddr>,
+        order: Order,
         vain: u32,
         failures: u32,
     ) -> Result<Dialled, DialError> {
         let address = self.address(shared, reached, vain).await?;
         let name = server_name(&shared.settings.identity.cluster, self.node);
         let endpoint = shared.endpoint().ok_or(quinn::ConnectError::EndpointStopping)?;
-        let connecting = endpoint.connect_with(shared.client(), address, &name)?;
+        let config = quic::for_path(shared.client(), &shared.settings, order);
+        let connecting = endpoint.connect_with(config, address, &name)?;
         drop(endpoint);
         let limit = (DIAL_TIMEOUT + failures * (DIAL_TIMEOUT / 4)).min(DIAL_TIMEOUT_MAX);
         timeout(limit, async {
@@ -331,8 +337,8 @@ impl Link {
         Ok((hello, version))
     }
 
-    /// Sends queued frames over the connection until it ends.
-    async fn carry(self: &Arc<Self>, shared: &Shared, dialled: Dialled) {
+    /// Sends queued frames over a connection that was dialled for this `order`, until it ends or that proves wrong.
+    async fn carry(self: &Arc<Self>, shared: &Shared, dialled: Dialled, order: Order) {
         let connection = dialled.connection.clone();
         let address = connection.remote_address();
         let streams = match self.open_streams(shared, &connection).await {
@@ -361,7 +367,14 @@ impl Link {
         let end = loop {
             tokio::select! {
                 error = connection.closed() => break Some(error),
-                _ = tick.tick() => gauges.read(&connection, &self.metrics),
+                _ = tick.tick() => {
+                    gauges.read(&connection, &self.metrics);
+                    if order == Order::Kept && Order::seen_by(connection.congestion_state()) == Order::Mixed {
+                        info!(peer = self.node.0, "packets to the peer overtake each other; dialling again to wait longer for them");
+                        connection.close(CLOSE_REPLACED, b"packets overtake each other");
+                        return self.disconnect();
+                    }
+                }
                 _ = stopping.wait_for(|stopping| *stopping) => break None,
             }
         };

@@ -10,7 +10,7 @@ use std::{
 use quinn::{
     AckFrequencyConfig, ClientConfig, Endpoint, EndpointConfig, IdleTimeout, MtuDiscoveryConfig, ServerConfig,
     TokioRuntime, VarInt,
-    congestion::{ControllerFactory, CubicConfig},
+    congestion::{Controller, ControllerFactory, CubicConfig},
     crypto::rustls::{QuicClientConfig, QuicServerConfig},
 };
 use socket2::{Domain, Protocol, Socket, Type};
@@ -18,7 +18,7 @@ use tracing::info;
 
 use super::{
     Congestion, Credentials, TransportError, TransportSettings,
-    congestion::{RateConfig, UNACKNOWLEDGED},
+    congestion::{RateConfig, UNACKNOWLEDGED, is_disordered},
 };
 
 /// Flow-control window of a stream: 1 Gbit/s at a round trip of 250 ms.
@@ -40,11 +40,36 @@ const MTU_UPPER_BOUND: u16 = 6000;
 /// peer that starts while it is being dialled is reached within a second.
 const INITIAL_RTT: Duration = Duration::from_millis(100);
 
-/// Packets may overtake each other, so loss is told by time, as TCP's RACK does (RFC 8985): a packet is lost if a later one has arrived,
-/// and it is not acknowledged after this multiple of the round trip. QUIC's default is 9/8, or three later packets.
-const LOST_AFTER: f32 = 1.25;
-/// It is also lost if one that is so many packets later has arrived: the receiver drops it then, because it could be a duplicate.
+/// A packet is lost if one that is so many packets later has arrived: the receiver drops it then, because it could be a duplicate. QUIC's
+/// default of three would take every jitter for loss.
 const OVERTAKEN_BY: u32 = 129;
+
+/// How well a path keeps the order of packets. Before [`OVERTAKEN_BY`], loss is told by time, as TCP's RACK does (RFC 8985). The time is
+/// fixed for a connection, so a link dials again when it finds that its path mixes packets.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Order {
+    Kept,
+    Mixed,
+}
+
+impl Order {
+    /// The order that a connection's control has seen.
+    pub(super) fn seen_by(control: Box<dyn Controller>) -> Order {
+        if is_disordered(control) {
+            Order::Mixed
+        } else {
+            Order::Kept
+        }
+    }
+
+    /// Round trips after which a packet that was overtaken is lost. A longer time delays the repetition of really lost ones.
+    fn lost_after(self) -> f32 {
+        match self {
+            Order::Kept => 9.0 / 8.0,
+            Order::Mixed => 2.0,
+        }
+    }
+}
 
 /// Close codes, so that the other side can name the reason.
 pub(super) const CLOSE_SHUTDOWN: VarInt = VarInt::from_u32(0);
@@ -72,19 +97,20 @@ pub(super) fn endpoint(settings: &TransportSettings) -> Result<Endpoint, Transpo
     })
 }
 
-/// The configuration for dialling.
-pub(super) fn client_config(
-    settings: &TransportSettings,
-    credentials: &Credentials,
-) -> Result<ClientConfig, TransportError> {
+/// The certificates for dialling; [`for_path`] adds the rest.
+pub(super) fn client_config(credentials: &Credentials) -> Result<ClientConfig, TransportError> {
     let crypto: QuicClientConfig = credentials.client()?;
-    let mut config = ClientConfig::new(Arc::new(crypto));
-    let mut transport = transport_config(settings);
+    Ok(ClientConfig::new(Arc::new(crypto)))
+}
+
+/// `config` for a path with this order.
+pub(super) fn for_path(mut config: ClientConfig, settings: &TransportSettings, order: Order) -> ClientConfig {
+    let mut transport = transport_config(settings.idle_timeout, settings.congestion, order);
     // Only the dialler sends keep-alives. If both did, a path that is cut in one direction would look alive to the
     // side that still receives the other's pings.
     transport.keep_alive_interval(Some(settings.keep_alive));
     config.transport_config(Arc::new(transport));
-    Ok(config)
+    config
 }
 
 /// The configuration for accepting.
@@ -94,15 +120,19 @@ pub(super) fn server_config(
 ) -> Result<ServerConfig, TransportError> {
     let crypto: QuicServerConfig = credentials.server()?;
     let mut config = ServerConfig::with_crypto(Arc::new(crypto));
-    config.transport_config(Arc::new(transport_config(settings)));
+    config.transport_config(Arc::new(transport_config(
+        settings.idle_timeout,
+        settings.congestion,
+        Order::Kept,
+    )));
     // Handshakes in flight, from any host that can reach the port.
     config.max_incoming(256);
     Ok(config)
 }
 
-fn transport_config(settings: &TransportSettings) -> quinn::TransportConfig {
-    let idle = IdleTimeout::try_from(settings.idle_timeout).expect("settings bound the idle time-out to ten minutes");
-    let control: Arc<dyn ControllerFactory + Send + Sync> = match settings.congestion {
+fn transport_config(idle_timeout: Duration, congestion: Congestion, order: Order) -> quinn::TransportConfig {
+    let idle = IdleTimeout::try_from(idle_timeout).expect("settings bound the idle time-out to ten minutes");
+    let control: Arc<dyn ControllerFactory + Send + Sync> = match congestion {
         Congestion::Rate => Arc::new(RateConfig {
             initial_window: INITIAL_WINDOW,
         }),
@@ -123,7 +153,7 @@ fn transport_config(settings: &TransportSettings) -> quinn::TransportConfig {
     config
         .max_idle_timeout(Some(idle))
         .initial_rtt(INITIAL_RTT)
-        .time_threshold(LOST_AFTER)
+        .time_threshold(order.lost_after())
         .packet_threshold(OVERTAKEN_BY)
         .max_concurrent_bidi_streams(VarInt::from_u32(0))
         // One for each class and one for the welcome.
@@ -161,3 +191,6 @@ fn bind(address: SocketAddr) -> io::Result<UdpSocket> {
     socket.bind(&address.into())?;
     Ok(socket.into())
 }
+
+#[cfg(test)]
+mod tests;

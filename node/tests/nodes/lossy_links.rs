@@ -72,8 +72,8 @@ async fn packets_that_overtake_each_other_do_not_count_as_lost() {
     let mut cluster = Cluster::prepare_with(2, "majority", &[], "[timing]\nrequest_timeout = \"60s\"");
     // A long way, so that a busy machine does not add much to it.
     let relay = cluster.spread(&[], |_, _| 2 * ROUND_TRIP);
-    relay.set_jitter(NodeId(1), NodeId(2), ROUND_TRIP / 10);
-    relay.set_jitter(NodeId(2), NodeId(1), ROUND_TRIP / 10);
+    relay.set_jitter(NodeId(1), NodeId(2), ROUND_TRIP / 5);
+    relay.set_jitter(NodeId(2), NodeId(1), ROUND_TRIP / 5);
     cluster.members.iter_mut().for_each(|member| member.start(true));
     let leader = &cluster.members[cluster.leader().await];
     let client = leader.client().await.expect("it answers");
@@ -83,7 +83,7 @@ async fn packets_that_overtake_each_other_do_not_count_as_lost() {
             state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
             (state >> 56) as u8
         };
-        for _ in 0..2 * WRITES {
+        for _ in 0..3 * WRITES {
             let mut request = put(&number.to_string(), "");
             request.value = (0..16 * VALUE).map(|_| noise()).collect();
             // A very busy machine may refuse some.
@@ -95,7 +95,9 @@ async fn packets_that_overtake_each_other_do_not_count_as_lost() {
     futures_util::future::join_all((0..20).map(writer)).await;
     let lost = counted(leader, "synod_peer_lost_packets_total").await;
     let sent = relay.traffic(NodeId(leader.node), NodeId(3 - leader.node)).forwarded;
+    let log = leader.logged();
+    assert_eq!(log.matches("overtake each other; dialling again").count(), 1, "{log}");
     println!("{lost} of {sent} packets counted as lost");
     // With QUIC's own rule it is every second one, and the control yields at every eighth.
-    assert!(sent > 500 && lost * 20 < sent, "{lost} of {sent}");
+    assert!(sent > 500 && lost * 12 < sent, "{lost} of {sent}");
 }

@@ -3,7 +3,9 @@
 //! | module | content |
 //! |---|---|
 //! | `rate` | the control: it follows the delivery rate of the path, not single losses |
+//! | `disorder` | notices that packets overtake each other |
 
+mod disorder;
 mod rate;
 
 use std::{any::Any, sync::Arc, time::Instant};
@@ -29,6 +31,12 @@ pub(super) struct RateConfig {
 pub(super) fn has_room(connection: &Connection) -> bool {
     let control = connection.congestion_state().into_any();
     control.downcast::<Rate>().is_ok_and(|rate| rate.has_room())
+}
+
+/// Whether packets have often overtaken each other by much, according to a connection's control.
+pub(super) fn is_disordered(control: Box<dyn Controller>) -> bool {
+    let control = control.into_any().downcast::<Rate>();
+    control.is_ok_and(|rate| rate.is_disordered())
 }
 
 impl ControllerFactory for RateConfig {

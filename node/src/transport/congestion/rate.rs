@@ -23,7 +23,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use super::UNACKNOWLEDGED;
+use super::{UNACKNOWLEDGED, disorder::Disorder};
 
 /// Rates older than this number of rounds, and than a second, are dropped when there are newer ones.
 const ROUNDS: u32 = 10;
@@ -65,6 +65,7 @@ pub(super) struct Rate {
     crowded: Crowd,
     /// The last round was limited by data, not by the window.
     has_room: bool,
+    disorder: Disorder,
 }
 
 /// The measurement from sending a packet to its acknowledgement.
@@ -135,6 +136,7 @@ impl Rate {
             margin: 1.0,
             crowded: Crowd::Suspected(0),
             has_room: false,
+            disorder: Disorder::default(),
         }
     }
 
@@ -173,6 +175,7 @@ impl Rate {
     pub(super) fn acked(&mut self, now: Instant, sent: Instant, bytes: u64, limited: bool) {
         let took = now.saturating_duration_since(sent);
         self.shortest = self.shortest.min(took);
+        self.disorder.acked(sent, self.shortest);
         let round = &mut self.round;
         round.acked += bytes;
         round.limited |= limited;
@@ -180,6 +183,7 @@ impl Rate {
         round.waited += took.as_secs_f64() * bytes as f64;
         if sent >= round.began && now > round.began {
             let round = std::mem::replace(round, Round::new(now));
+            self.disorder.end_round();
             if !self.measures(now, &round) {
                 self.end_round(now, round);
             }
@@ -282,6 +286,10 @@ impl Rate {
 
     pub(super) fn has_room(&self) -> bool {
         self.has_room
+    }
+
+    pub(super) fn is_disordered(&self) -> bool {
+        self.disorder.is_seen()
     }
 
     pub(super) fn initial(&self) -> u64 {

@@ -1,0 +1,209 @@
+//! QUIC as it is configured here, over a modelled path and in modelled time, so that rates do not depend on the machine.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Instant;
+
+use bytes::BytesMut;
+use quinn_proto::{Connection, DatagramEvent, Dir, Endpoint, StreamId, TransportConfig};
+use rustls::RootCertStore;
+use rustls_pki_types::PrivatePkcs8KeyDer;
+
+use super::*;
+
+/// Rates are measured for this time, after a third of it.
+const MEASURED: Duration = Duration::from_secs(9);
+
+/// Both directions of a path.
+#[derive(Clone, Copy, Debug)]
+struct Path {
+    /// Each packet takes between the first and the second number of milliseconds.
+    delay: (f64, f64),
+    loss: f64,
+    /// Bytes a second, behind a queue of 100 ms.
+    rate: f64,
+}
+
+/// The packets in transit.
+struct Network {
+    path: Path,
+    /// By their arrival and number, each with the side that gets it.
+    packets: BTreeMap<(Instant, u64), (usize, BytesMut)>,
+    /// When the queue to each side is empty.
+    idle: [Instant; 2],
+    random: u64,
+}
+
+impl Network {
+    fn draw(&mut self) -> f64 {
+        self.random = self.random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+        (self.random >> 11) as f64 / (1_u64 << 53) as f64
+    }
+
+    fn send(&mut self, now: Instant, to: usize, packet: &[u8]) {
+        let begin = self.idle[to].max(now);
+        if packet.len() > 1472 || begin - now > Duration::from_millis(100) {
+            return;
+        }
+        self.idle[to] = begin + Duration::from_secs_f64(packet.len() as f64 / self.path.rate);
+        let (least, most) = self.path.delay;
+        let delay = Duration::from_secs_f64((least + (most - least) * self.draw()) / 1000.0);
+        if self.draw() >= self.path.loss {
+            let arrival = (self.idle[to] + delay, self.random);
+            self.packets.insert(arrival, (to, packet.into()));
+        }
+    }
+}
+
+fn address(side: usize) -> SocketAddr {
+    SocketAddr::from(([192, 0, 2, 1 + side as u8], 7400))
+}
+
+/// A sender, side 0, and its receiver.
+struct Pair {
+    now: Instant,
+    endpoints: [Endpoint; 2],
+    connections: Vec<Connection>,
+    network: Network,
+}
+
+impl Pair {
+    fn dial(path: Path, transport: TransportConfig) -> Pair {
+        let certified = rcgen::generate_simple_self_signed(["peer".to_owned()]).expect("a certificate");
+        let (certificate, transport) = (certified.cert.der().clone(), Arc::new(transport));
+        let key = PrivatePkcs8KeyDer::from(certified.signing_key.serialize_der());
+        let mut server = ServerConfig::with_single_cert(vec![certificate.clone()], key.into()).expect("valid");
+        let mut roots = RootCertStore::empty();
+        roots.add(certificate).expect("valid");
+        let mut client = ClientConfig::with_root_certificates(Arc::new(roots)).expect("valid");
+        server.transport_config(transport.clone());
+        client.transport_config(transport);
+        let endpoint = |server| Endpoint::new(Arc::default(), server, true, Some([7; 32]));
+        let (now, mut endpoints) = (Instant::now(), [None, Some(Arc::new(server))].map(endpoint));
+        let (_, dialled) = endpoints[0].connect(now, client, address(1), "peer").expect("valid");
+        let network = Network {
+            path,
+            packets: BTreeMap::new(),
+            idle: [now; 2],
+            random: 1,
+        };
+        Pair {
+            now,
+            endpoints,
+            connections: vec![dialled],
+            network,
+        }
+    }
+
+    /// Sends what there is to send, and goes on to the next packet or timer, or by a millisecond.
+    fn step(&mut self) {
+        let mut buffer = Vec::new();
+        let mut next = self.now + Duration::from_millis(1);
+        for (side, connection) in self.connections.iter_mut().enumerate() {
+            connection.handle_timeout(self.now);
+            while connection.poll_transmit(self.now, 1, &mut buffer).is_some() {
+                self.network.send(self.now, 1 - side, &buffer);
+                buffer.clear();
+            }
+            while connection.poll().is_some() {}
+            next = next.min(connection.poll_timeout().unwrap_or(next));
+        }
+        self.now = next.max(self.now + Duration::from_micros(10));
+        let Some(first) = self
+            .network
+            .packets
+            .first_entry()
+            .filter(|first| first.key().0 <= self.now)
+        else {
+            return;
+        };
+        let ((arrival, _), (to, packet)) = first.remove_entry();
+        self.now = arrival;
+        let endpoint = &mut self.endpoints[to];
+        match endpoint.handle(arrival, address(1 - to), None, None, packet, &mut buffer) {
+            Some(DatagramEvent::ConnectionEvent(_, event)) => self.connections[to].handle_event(event),
+            Some(DatagramEvent::NewConnection(incoming)) => {
+                let accepted = endpoint.accept(incoming, arrival, &mut buffer, None);
+                self.connections.push(accepted.expect("a good handshake").1);
+            }
+            Some(DatagramEvent::Response(_)) | None => {}
+        }
+    }
+
+    /// The number of bytes of the stream that have newly arrived in order.
+    fn read(&mut self, stream: StreamId) -> usize {
+        let mut stream = self.connections[1].recv_stream(stream);
+        let Ok(mut chunks) = stream.read(true) else { return 0 };
+        let chunk = || chunks.next(usize::MAX).ok().flatten();
+        let bytes = std::iter::from_fn(chunk).map(|chunk| chunk.bytes.len()).sum();
+        let _ = chunks.finalize();
+        bytes
+    }
+}
+
+/// Bytes a second that arrive in order, if the sender waits for the answer to all but `window` bytes, as a leader does, and the order that
+/// the sender has seen. There is no parity.
+fn carry(path: Path, window: usize, transport: TransportConfig) -> (f64, Order) {
+    let mut pair = Pair::dial(path, transport);
+    while pair.connections[0].is_handshaking() {
+        pair.step();
+    }
+    let stream = pair.connections[0].streams().open(Dir::Uni).expect("there is room");
+    let (begin, back) = (pair.now + MEASURED / 3, Duration::from_secs_f64(path.delay.1 / 1000.0));
+    let (mut answers, mut room, mut arrived) = (VecDeque::new(), window, 0);
+    while pair.now < begin + MEASURED {
+        while let Some((_, bytes)) = answers.pop_front_if(|(at, _)| *at <= pair.now) {
+            room += bytes;
+        }
+        if room >= window / 8 {
+            let written = pair.connections[0].send_stream(stream).write(&vec![0; room]);
+            room -= written.expect("the windows are large");
+        }
+        pair.step();
+        let bytes = pair.read(stream);
+        answers.push_back((pair.now + back, bytes));
+        arrived += if pair.now > begin { bytes } else { 0 };
+    }
+    let order = Order::seen_by(pair.connections[0].congestion_state().clone_box());
+    (arrived as f64 / MEASURED.as_secs_f64(), order)
+}
+
+fn ours(order: Order) -> TransportConfig {
+    transport_config(Duration::from_secs(60), Congestion::Rate, order)
+}
+
+/// The same with QUIC's own rules for loss, which notice it soonest.
+fn hasty() -> TransportConfig {
+    let (mut config, mut acks) = (ours(Order::Kept), AckFrequencyConfig::default());
+    acks.ack_eliciting_threshold(VarInt::from_u32(UNACKNOWLEDGED));
+    config.ack_frequency_config(Some(acks)).packet_threshold(3);
+    config
+}
+
+const MBIT: f64 = 125_000.0;
+
+#[test]
+fn a_path_that_mixes_packets_is_noticed_and_then_as_fast_as_an_even_one() {
+    for delay in [(20.0, 22.0), (15.0, 25.0), (10.0, 30.0), (2.0, 4.0), (90.0, 110.0)] {
+        let (loss, rate, window) = (0.0, 50.0 * MBIT, 64_000);
+        let path = Path { delay, loss, rate };
+        assert_eq!(carry(path, window, ours(Order::Kept)).1, Order::Mixed, "{path:?}");
+        let (mixed, _) = carry(path, window, ours(Order::Mixed));
+        let delay = (delay.1, delay.1);
+        let (even, _) = carry(Path { delay, ..path }, window, hasty());
+        assert!(
+            mixed > 0.9 * even,
+            "{path:?}: {mixed} bytes a second, and {even} in order"
+        );
+    }
+}
+
+#[test]
+fn a_path_that_loses_packets_is_about_as_fast_as_with_the_hastiest_rules() {
+    for (loss, mbit, window) in [(0.02, 8.0, 128_000), (0.02, 8.0, 1_000_000), (0.005, 100.0, 256_000)] {
+        let (delay, rate) = ((35.0, 35.0), mbit * MBIT);
+        let path = Path { delay, loss, rate };
+        let ((got, order), (best, _)) = (carry(path, window, ours(Order::Kept)), carry(path, window, hasty()));
+        assert_eq!(order, Order::Kept, "{path:?}");
+        assert!(got > 0.85 * best, "{path:?}: {got} bytes a second, and {best} at best");
+    }
+}
