@@ -25,6 +25,9 @@ use crate::settings::keyspace::Record;
 /// Pause before a keyspace that could not start, or has failed, is started again.
 pub(super) const AGAIN: Duration = Duration::from_secs(5);
 
+/// How often a keyspace looks whether this node was removed.
+const LOOK: Duration = Duration::from_secs(1);
+
 /// Keyspaces that are opened at the same time: each needs many files and threads meanwhile.
 pub(super) const AT_ONCE: usize = 4;
 
@@ -60,9 +63,11 @@ pub(super) async fn serve(shared: Arc<SharedParts>, record: Record, mut halt: wa
             Ok(mut serving) => {
                 shared.directory.put(name, Ok(serving.open.clone()));
                 let follower = shared.follower(record.number(), &serving.open);
+                let dismissal = shared.dismiss_clients_once_removed(name, serving.shut.clone());
                 let ended = tokio::select! {
                     ended = serving.run(&mut halt) => ended,
                     () = follower.run() => Ok(()),
+                    () = dismissal => Ok(()),
                 };
                 let reason = match &ended {
                     Ok(()) => Unserved::Closing,
@@ -86,6 +91,18 @@ pub(super) async fn serve(shared: Arc<SharedParts>, record: Record, mut halt: wa
 }
 
 impl SharedParts {
+    /// A node that was removed reads the catalogue no more, so it would serve a deleted keyspace for ever. It still votes, because the
+    /// keyspace may need that to follow the cluster. Never ends by itself.
+    async fn dismiss_clients_once_removed(&self, name: &str, shut: watch::Sender<bool>) {
+        while self.default.requests.status().may_stop.is_none() {
+            sleep(LOOK).await;
+        }
+        let reason = "this node was removed from the cluster, and only votes".to_owned();
+        self.directory.refuse(name, Unserved::Failed(reason));
+        shut.send_replace(true);
+        std::future::pending().await
+    }
+
     /// Has the members of a keyspace follow those of the cluster.
     fn follower(&self, number: u64, open: &Open) -> Follower {
         Follower {
