@@ -159,12 +159,35 @@ impl Called {
     }
 }
 
-/// How a client has reached this node, and can reach it again.
+/// How clients call another keyspace than `default`, by the present settings of this node.
 #[derive(Debug)]
+pub struct Further {
+    /// The domain of the names of keyspaces.
+    pub domain: Option<String>,
+    /// The URL with its name there.
+    pub url: Option<String>,
+}
+
+impl Further {
+    /// The URL of a member, if an operator has given it one. Earlier builds wrote the URL of the day into the first configuration.
+    fn given<'m>(member: &'m quorum::Member, genesis: Option<&Proposal>) -> &'m str {
+        let mut founders = genesis.iter().flat_map(|genesis| &genesis.members);
+        if founders.any(|founder| founder.client_url == member.client_url) {
+            ""
+        } else {
+            &member.client_url
+        }
+    }
+}
+
+/// How a client has reached this node, and can reach it again.
+#[derive(Debug, Default)]
 struct Way {
     reached: Option<Reached>,
     /// The name of the host, if it names the keyspace.
     name: Option<String>,
+    /// The URL of the keyspace for clients that have not named it.
+    usual: Option<String>,
 }
 
 impl Way {
@@ -176,6 +199,9 @@ impl Way {
         let scheme = if encrypted { "https" } else { "http" };
         if let Some(name) = &self.name {
             return Some(format!("{scheme}://{name}:{}", at.port()));
+        }
+        if self.usual.is_some() {
+            return self.usual.clone();
         }
         let host = |member: &quorum::Member| member.address.rsplit_once(':').map(|(host, _)| host.to_owned());
         if me.is_some_and(|me| me.node == other.node) {
@@ -189,16 +215,29 @@ impl Way {
 impl Api {
     fn way<T>(&self, request: &Request<T>) -> Way {
         let extensions = request.extensions();
-        let called = extensions.get::<Called>().zip(self.domain.as_deref());
+        let further = self.further.as_deref();
+        let domain = further.and_then(|further| further.domain.as_deref());
+        let called = extensions.get::<Called>().zip(domain);
         Way {
             reached: extensions.get().copied(),
             name: called.and_then(|(Called(host), domain)| Some(format!("{}.{domain}", label(host, domain)?))),
+            usual: further.and_then(|further| further.url.clone()),
         }
     }
 
     fn members(&self, configuration: &Configuration, way: Way) -> Vec<Member> {
         let status = self.status();
         let me = configuration.member(NodeId(status.node));
+        let url = |known: &quorum::Member| {
+            let given = match self.further {
+                Some(_) => Further::given(known, status.genesis.as_ref()),
+                None => &known.client_url,
+            };
+            match given {
+                "" => way.url(me, known),
+                given => Some(given.to_owned()),
+            }
+        };
         let shown = |known: &quorum::Member| Member {
             id: known.node.0,
             name: if has_started(known, &status) {
@@ -208,11 +247,7 @@ impl Api {
             },
             // Peers speak QUIC; the scheme keeps etcd's tools from dialling it.
             peer_ur_ls: vec![format!("quic://{}", known.address)],
-            client_ur_ls: if known.client_url.is_empty() {
-                way.url(me, known).into_iter().collect()
-            } else {
-                vec![known.client_url.clone()]
-            },
+            client_ur_ls: url(known).into_iter().collect(),
             is_learner: known.role == Role::Learner,
         };
         configuration.members().iter().map(shown).collect()
@@ -418,7 +453,10 @@ mod tests {
             at,
             encrypted: true,
         });
-        let way = Way { reached, name: None };
+        let way = Way {
+            reached,
+            ..Way::default()
+        };
         let url = |member| way.url(Some(&me), member);
         assert_eq!(url(&me).as_deref(), Some("https://10.1.0.1:2379"));
         assert_eq!(url(&other).as_deref(), Some("https://b:2379"));
@@ -426,16 +464,23 @@ mod tests {
         let named = Way {
             reached,
             name: Some("orders.synod.example".to_owned()),
+            usual: Some("http://orders.synod.example:1".to_owned()),
         };
         for member in [&me, &other, &neighbour] {
             let url = named.url(Some(&me), member);
             assert_eq!(url.as_deref(), Some("https://orders.synod.example:2379"));
         }
-        let unknown = Way {
-            reached: None,
-            name: None,
-        };
-        assert_eq!(unknown.url(Some(&me), &me), None);
+        assert_eq!(Way::default().url(Some(&me), &me), None);
+    }
+
+    #[test]
+    fn a_url_that_was_stored_with_a_keyspace_is_not_taken_for_an_operators() {
+        let text = "[[member]]\nnode = 1\nname = \"a\"\nregion = \"r\"\naddress = \"a:1\"\nclient_url = \"http://orders.old:2379\"";
+        let genesis: Proposal = toml::from_str(text).expect("a proposal");
+        let mut member = genesis.members[0].clone();
+        assert_eq!(Further::given(&member, Some(&genesis)), "");
+        member.client_url = "https://balancer".to_owned();
+        assert_eq!(Further::given(&member, Some(&genesis)), "https://balancer");
     }
 
     #[test]

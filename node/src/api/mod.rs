@@ -63,6 +63,7 @@ use tokio::sync::{Notify, Semaphore};
 
 pub use auth::{CertificateName, TOKEN_LIFE};
 use budget::ResponseBudget;
+pub use cluster::Further;
 pub use codec::Codec;
 pub use entrance::{Names, OnlyDefault};
 pub use gateway::origin::Origins;
@@ -95,8 +96,8 @@ pub struct Api {
     ready_lag: u64,
     /// The origins whose web pages may call.
     origins: Arc<Origins>,
-    /// Clients may call this keyspace by the name of a host in this domain.
-    domain: Option<Arc<str>>,
+    /// How clients call this keyspace, unless it is `default`.
+    further: Option<Arc<Further>>,
     /// The rights under which the present request was allowed; nothing while users are switched off.
     rights: Option<Rights>,
 }
@@ -192,7 +193,7 @@ impl Api {
             token_life: TOKEN_LIFE,
             ready_lag: u64::MAX,
             origins: Arc::new(Origins::none()),
-            domain: None,
+            further: None,
             rights: None,
         }
     }
@@ -216,11 +217,11 @@ impl Api {
         Api { origins, ..self }
     }
 
-    /// Sets the domain of the host names by which clients call this keyspace.
+    /// Makes it the API of another keyspace than `default`.
     #[must_use]
-    pub fn with_domain(self, domain: Option<&str>) -> Api {
-        let domain = domain.map(Arc::from);
-        Api { domain, ..self }
+    pub fn of_keyspace(self, further: Further) -> Api {
+        let further = Some(Arc::new(further));
+        Api { further, ..self }
     }
 
     fn status(&self) -> Arc<NodeStatus> {

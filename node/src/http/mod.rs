@@ -350,7 +350,6 @@ mod tests {
         let catalogue = Catalogue {
             directory: crate::keyspaces::Directory::default(),
             present: Arc::default(),
-            url: None,
         };
         let server = tokio::spawn(serve(pages, catalogue, listener.into(), stopped));
         for (path, code, part) in [

@@ -75,10 +75,6 @@ impl Edges {
         let catalogue = Catalogue {
             directory: self.keyspaces.clone(),
             present: handles.present.clone(),
-            url: settings.domain.as_ref().map(|domain| {
-                let scheme = if settings.client_tls.is_some() { "https" } else { "http" };
-                format!("{scheme}://*.{domain}:{}", settings.listen.clients.port())
-            }),
         };
         let others = Others {
             directory: self.keyspaces.clone(),
@@ -178,7 +174,10 @@ impl Edges {
     ) -> Open {
         let (requests, shut) = (handles.requests.clone(), handles.leases.stopping.clone());
         let (api, pages) = self.offer(settings, handles, registry, None);
-        let api = api.with_domain(settings.domain.as_deref());
+        let api = api.of_keyspace(api::Further {
+            domain: settings.domain.clone(),
+            url: settings.keyspace_url(),
+        });
         tokio::spawn(http::remember(pages.clone(), stop.clone()));
         Open {
             requests,

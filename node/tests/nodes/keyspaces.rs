@@ -1,5 +1,7 @@
 //! Several keyspaces on the same nodes, each an independent store with a home region.
 
+mod burial;
+mod commands;
 mod folders;
 mod start;
 mod votes;

@@ -16,11 +16,8 @@ impl Desk {
     pub(super) async fn create(&self, name: String, home: String, mut proposal: Proposal) -> Result<(), Refused> {
         check_name(&name).map_err(Refused::for_good)?;
         proposal.epoch = Epoch(1);
-        for member in &mut proposal.members {
-            // Clients that read the list of members must get addresses of this keyspace.
-            let url = self.catalogue.url.as_ref().map(|url| url.replace('*', &name));
-            member.client_url = url.unwrap_or_default();
-        }
+        // These URLs lead to `default`. Each node tells clients the present one of this keyspace.
+        proposal.members.iter_mut().for_each(|member| member.client_url.clear());
         let genesis = Configuration::new(proposal).map_err(Refused::for_good)?;
         let known = self.current().await?;
         if let Some(row) = known.catalogue.get(&name) {

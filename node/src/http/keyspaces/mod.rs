@@ -37,8 +37,6 @@ pub struct Catalogue {
     pub directory: Directory,
     /// The state of `default`, which has the catalogue.
     pub present: Arc<Present>,
-    /// Where clients reach a keyspace: the URL, in which `*` stands for the name. Nothing if that is the address of a node.
-    pub url: Option<String>,
 }
 
 /// An operator's request about a keyspace.

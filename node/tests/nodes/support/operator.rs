@@ -37,6 +37,15 @@ pub(crate) async fn done(cluster: &Cluster, arguments: &[&str]) -> String {
     text
 }
 
+/// Runs `synod`, which must exit with 1; returns all that it printed.
+pub(crate) async fn refused(cluster: &Cluster, arguments: &[&str]) -> String {
+    let output = synod(cluster, arguments).await;
+    let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    println!("$ synod {}\n{text}", arguments.join(" "));
+    assert_eq!(output.status.code(), Some(1), "{text}\n{}", cluster.logs());
+    text
+}
+
 /// Makes a certificate for one more node.
 pub(crate) async fn certify(cluster: &Cluster, node: u64) {
     let (number, region) = (node.to_string(), format!("region-{node}"));
