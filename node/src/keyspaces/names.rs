@@ -33,6 +33,12 @@ impl Lookup {
             requests,
         }
     }
+
+    /// A node that was removed reads the catalogue no more, so it would serve a deleted keyspace for ever. It still votes, because a
+    /// keyspace may need that to follow the cluster.
+    fn is_removed(&self) -> bool {
+        self.requests.status().may_stop.is_some()
+    }
 }
 
 impl Names for Lookup {
@@ -64,7 +70,8 @@ impl Names for Lookup {
     }
 
     fn served(&self, name: &str) -> Option<Arc<Served>> {
-        Some(self.directory.find(name)?.ok()?.clients)
+        let open = self.directory.find(name)?.ok()?;
+        (!self.is_removed()).then_some(open.clients)
     }
 
     fn refusal(&self, name: &str) -> Refusal {
@@ -77,6 +84,9 @@ impl Names for Lookup {
             )),
             None if self.lacks(name) => Refusal::gone(&format!(
                 "there is no keyspace \"{name}\" in this cluster; synod keyspace list shows all"
+            )),
+            _ if self.is_removed() => Refusal::unserved(&format!(
+                "this node does not serve the keyspace {name}, ask another: it was removed from the cluster"
             )),
             None | Some(Ok(_)) => Refusal::unserved(&format!("this node does not serve the keyspace {name} yet")),
         }

@@ -63,7 +63,7 @@ pub(super) async fn serve(shared: Arc<SharedParts>, record: Record, mut halt: wa
             Ok(mut serving) => {
                 shared.directory.put(name, Ok(serving.open.clone()));
                 let follower = shared.follower(record.number(), &serving.open);
-                let dismissal = shared.dismiss_clients_once_removed(name, serving.shut.clone());
+                let dismissal = shared.dismiss_clients_once_removed(serving.shut.clone());
                 let ended = tokio::select! {
                     ended = serving.run(&mut halt) => ended,
                     () = follower.run() => Ok(()),
@@ -91,14 +91,11 @@ pub(super) async fn serve(shared: Arc<SharedParts>, record: Record, mut halt: wa
 }
 
 impl SharedParts {
-    /// A node that was removed reads the catalogue no more, so it would serve a deleted keyspace for ever. It still votes, because the
-    /// keyspace may need that to follow the cluster. Never ends by itself.
-    async fn dismiss_clients_once_removed(&self, name: &str, shut: watch::Sender<bool>) {
+    /// A node that was removed takes no new clients ([`Lookup`](super::Lookup)); this ends its present ones. Never ends by itself.
+    async fn dismiss_clients_once_removed(&self, shut: watch::Sender<bool>) {
         while self.default.requests.status().may_stop.is_none() {
             sleep(LOOK).await;
         }
-        let reason = "this node was removed from the cluster, and only votes".to_owned();
-        self.directory.refuse(name, Unserved::Failed(reason));
         shut.send_replace(true);
         std::future::pending().await
     }

@@ -141,6 +141,10 @@ impl Way<'_> {
                     asked = None;
                     continue;
                 }
+                // A keyspace's leader makes its next change as soon as this one is done.
+                Ok(live) if live.newest() != &expected && expected.is_same(goal) && self.is_about_a_keyspace() => {
+                    return conclude(&told, oldest, &expected, &[]);
+                }
                 Ok(live) if live.newest() != &expected => {
                     return Err(format!(
                         "another operator has changed the configuration meanwhile: it is now epoch {} ({}). See `synod member list`, \
@@ -174,10 +178,14 @@ impl Way<'_> {
         }
     }
 
+    fn is_about_a_keyspace(&self) -> bool {
+        let mut endpoints = self.whom.endpoints.iter();
+        endpoints.any(|endpoint| !parted(endpoint).1.is_empty())
+    }
+
     /// Once the members of every keyspace are those of the cluster, or cannot become so: the keyspaces that cannot.
     fn keyspaces_follow(&self, live: &Live, following: &mut Following, told: &mut Told) -> Option<Vec<Stuck>> {
-        let mut endpoints = self.whom.endpoints.iter();
-        if endpoints.any(|endpoint| !parted(endpoint).1.is_empty()) {
+        if self.is_about_a_keyspace() {
             return Some(Vec::new());
         }
         let looked = following.look(live, self.whom.timeout);

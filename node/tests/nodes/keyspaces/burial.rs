@@ -57,7 +57,7 @@ async fn a_keyspace_without_its_home_holds_up_nothing_and_its_home_cannot_go_on_
     let at_second = |words: &'static str| words.split(' ').chain(["--endpoint", &second]).collect::<Vec<_>>();
 
     let moving = at_second("keyspace move orders --home region-2");
-    let removing = at_second("member remove n1");
+    let removing = at_second("member remove n1 --accept-risk one-node-stops");
     let (moved, removed) = tokio::join!(refused(&cluster, &moving), refused(&cluster, &removing));
     for told in [&moved, &removed] {
         let way_out = "synod keyspace delete orders --accept-risk lost-writes";
