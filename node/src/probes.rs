@@ -11,7 +11,7 @@ use axum::extract::{Path, Query};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 
-use crate::status::NodeStatus;
+use crate::status::{NodeStatus, RESTORING};
 
 /// A driver that has published nothing for this time counts as stuck.
 const STUCK_AFTER: Duration = Duration::from_secs(30);
@@ -122,12 +122,18 @@ pub(crate) fn ready_checks(status: &NodeStatus, ready_lag: u64) -> Vec<Check> {
         )),
         None => Ok(()),
     };
+    let open = if status.restoring {
+        Err(RESTORING.to_owned())
+    } else {
+        Ok(())
+    };
     vec![
         ("recovered", recovered),
         ("caught_up", caught_up),
         ("space", space),
         ("staying", staying),
         ("member", member),
+        ("open", open),
     ]
 }
 

@@ -18,6 +18,9 @@ pub const NO_SPACE: &str = "NOSPACE";
 /// The alarm under which clients write nothing: members hold different data.
 pub const CORRUPT: &str = "CORRUPT";
 
+/// Why a keyspace serves no clients until a restore has ended.
+pub const RESTORING: &str = "this keyspace is being restored from a backup";
+
 /// A node's view of itself and its cluster at one moment.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct NodeStatus {
@@ -108,6 +111,12 @@ pub struct NodeStatus {
     /// The snapshot that this node is fetching, because it is behind every peer's journal or lost its state.
     #[serde(default)]
     pub catching_up: Option<CatchingUp>,
+    /// Why the snapshot that this node needs does not advance.
+    #[serde(default)]
+    pub snapshot_trouble: Option<String>,
+    /// Whether clients are refused, because a backup is being restored into this keyspace.
+    #[serde(default)]
+    pub restoring: bool,
     /// At a leader: the remaining time of its lease for reads, in milliseconds.
     #[serde(default)]
     pub lease_ms: Option<u64>,
@@ -353,6 +362,9 @@ impl NodeStatus {
             (Some(_), false) => vec!["etcdserver: no quorum".to_owned()],
             (Some(_), true) => Vec::new(),
         };
+        if self.restoring {
+            errors.push(RESTORING.to_owned());
+        }
         if !self.disk.enough {
             // etcd's format of an alarm, with the space at its end.
             errors.push(format!("memberID:{} alarm:NOSPACE ", self.node));

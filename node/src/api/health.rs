@@ -48,7 +48,7 @@ impl Health for Api {
 impl Api {
     fn health(&self) -> ServingStatus {
         let status = self.status();
-        if status.recovered && !status.draining && status.catching_up.is_none() {
+        if status.recovered && !status.draining && !status.restoring && status.catching_up.is_none() {
             ServingStatus::Serving
         } else {
             ServingStatus::NotServing

@@ -20,6 +20,7 @@ use tonic::Status;
 use super::Api;
 use crate::probes::{Asked, Only, UrlQuery, live_checks, ready_checks};
 use crate::proto::etcdserverpb::AlarmType;
+use crate::status::RESTORING;
 
 /// Timeout of a probe for the cluster's answer; clients of these pages seldom wait longer.
 const PATIENCE: Duration = Duration::from_secs(2);
@@ -139,6 +140,7 @@ fn fault(api: &Api, asked: &[(String, String)]) -> Option<String> {
     }
     let status = api.status();
     match status.leader {
+        _ if status.restoring => Some(RESTORING.to_owned()),
         _ if asks("serializable", "true") => None,
         None => Some("RAFT NO LEADER".to_owned()),
         Some(_) if !status.commits() => Some("etcdserver: no quorum".to_owned()),

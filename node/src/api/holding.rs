@@ -1,4 +1,4 @@
-//! Calls that wait before they are served: after a start, and during an election.
+//! Calls that wait before they are served: after a start, during an election, and while a backup is being restored.
 //!
 //! After a start the state is older than what clients have seen here, and so are its users and the revision in headers. Every call waits
 //! until the state is restored.
@@ -6,19 +6,28 @@
 //! etcd's clients end a watch for good if its stream or its login is refused with `no leader`. So these calls outlast an election, as open
 //! streams do. etcd opens its port only when there is a leader, but a node's port is open from the start. So at first all calls that require
 //! a leader wait for one, and until there was one, streams and logins get an error after which clients try again.
+//!
+//! A keyspace that a backup is being restored into refuses its clients (B5), once this node has made sure that this has not just ended.
 
 use std::time::{Duration, Instant};
 
+use storage::machine::KvError;
 use tokio::time::timeout;
 use tonic::Status;
 
 use super::Api;
-use super::error::without_state;
+use super::error::{of_kv, without_state};
 use super::listen::stopped;
 use super::watch::LOOK;
 use crate::status::NodeStatus;
 
 const LOGIN: &str = "/etcdserverpb.Auth/Authenticate";
+
+/// The only call that is answered while a backup is being restored.
+const STATUS: &str = "/etcdserverpb.Maintenance/Status";
+
+/// Timeout for learning whether such a restore has ended.
+const INQUIRY: Duration = Duration::from_secs(2);
 
 /// The streams that end without a leader, if their client requires one.
 const STREAMS: [&str; 3] = [
@@ -38,8 +47,10 @@ impl Api {
         path: &str,
         needs_leader: bool,
     ) -> Option<impl Future<Output = Result<(), Status>> + Send + use<>> {
-        let lacks_leader = (needs_leader || path == LOGIN) && !self.status().is_led();
-        if !lacks_leader && self.is_restored() {
+        let status = self.status();
+        let lacks_leader = (needs_leader || path == LOGIN) && !status.is_led();
+        let needs_open = path != STATUS;
+        if !lacks_leader && self.is_restored() && !(needs_open && status.restoring) {
             return None;
         }
         let (api, is_lasting) = (self.clone(), path == LOGIN || STREAMS.contains(&path));
@@ -54,7 +65,8 @@ impl Api {
                         return Err(Status::unavailable(reason));
                     }
                 }
-                api.restored().await
+                api.restored().await?;
+                if needs_open { api.check_open().await } else { Ok(()) }
             };
             tokio::select! {
                 biased;
@@ -67,6 +79,23 @@ impl Api {
     /// Whether the state is back where it was before this node started.
     pub(super) fn is_restored(&self) -> bool {
         *self.inner.restored.borrow()
+    }
+
+    /// Refuses a call while a backup is being restored into this keyspace.
+    pub(super) async fn check_open(&self) -> Result<(), Status> {
+        let requests = &self.inner.requests;
+        let learn = async {
+            if requests.status().restoring {
+                let slot = requests.read_barrier(INQUIRY).await.map_or(u64::MAX, |slot| slot.0);
+                requests
+                    .status_with(|status| !status.restoring || status.applied >= slot)
+                    .await;
+            }
+        };
+        // Without a quorum, this node's own state decides.
+        let _ = timeout(INQUIRY, learn).await;
+        let is_open = !requests.status().restoring;
+        is_open.then_some(()).ok_or_else(|| of_kv(KvError::Restoring))
     }
 
     /// Remembers that there is a leader with a quorum now.

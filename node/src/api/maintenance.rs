@@ -156,26 +156,7 @@ impl Maintenance for Api {
         let (deadline, SnapshotRequest {}) = self.admit(request)?;
         self.state_is_whole()?;
         self.hear_of_users(deadline).await?;
-        let permits = if own {
-            &self.inner.snapshots
-        } else {
-            &self.inner.backups
-        };
-        let permit = permits.clone().try_acquire_owned();
-        let permit = permit.map_err(|_| Status::resource_exhausted("etcdserver: too many requests"))?;
-        let (sender, mut receiver) = mpsc::channel(QUEUE);
-        let api = self.clone();
-        let work = move || {
-            if own {
-                api.stream_snapshot(&sender);
-            } else {
-                yield_to_others();
-                api.stream_backup(&sender);
-            }
-            drop(permit);
-        };
-        let thread = std::thread::Builder::new().name("backup".to_owned()).spawn(work);
-        thread.map_err(|error| Status::unavailable(format!("synod: no thread can be started: {error}")))?;
+        let mut receiver = self.stream_state(own)?;
         // After the first piece, the state of the snapshot is fixed, so rights that are checked now are not older.
         let first = receiver.recv().await.transpose()?;
         self.may_tell()?;
@@ -252,6 +233,31 @@ impl Api {
         self.all_know("alarms")?;
         let (_, changed) = self.propose_plain(change, deadline).await?;
         Ok(changed)
+    }
+
+    /// Starts a thread that sends the present state: in Synod's `own` format, or as an etcd backup.
+    pub(super) fn stream_state(&self, own: bool) -> Result<mpsc::Receiver<Result<SnapshotResponse, Status>>, Status> {
+        let permits = if own {
+            &self.inner.snapshots
+        } else {
+            &self.inner.backups
+        };
+        let permit = permits.clone().try_acquire_owned();
+        let permit = permit.map_err(|_| Status::resource_exhausted("etcdserver: too many requests"))?;
+        let (sender, receiver) = mpsc::channel(QUEUE);
+        let api = self.clone();
+        let work = move || {
+            if own {
+                api.stream_snapshot(&sender);
+            } else {
+                yield_to_others();
+                api.stream_backup(&sender);
+            }
+            drop(permit);
+        };
+        let thread = std::thread::Builder::new().name("backup".to_owned()).spawn(work);
+        thread.map_err(|error| Status::unavailable(format!("synod: no thread can be started: {error}")))?;
+        Ok(receiver)
     }
 
     /// Reads, frames and sends; it waits for a slow client, and ends if the client is gone.

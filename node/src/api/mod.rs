@@ -23,6 +23,7 @@ mod reflection;
 mod answer;
 mod auth;
 mod backup;
+mod backup_page;
 mod budget;
 mod cluster;
 mod codec;
@@ -62,6 +63,7 @@ use storage::machine::{Limits, Revision};
 use tokio::sync::{Notify, Semaphore};
 
 pub use auth::{CertificateName, TOKEN_LIFE};
+pub use backup_page::backup_page;
 use budget::ResponseBudget;
 pub use cluster::Further;
 pub use codec::Codec;

@@ -1,10 +1,10 @@
 //! Decodes the bytes of a file, in chunks of any size, to pieces.
 
 use ring::digest::{Context, SHA256};
-use storage::snapshot::{Header, SnapshotError, Summary, TakeRow, Verifier};
+use storage::snapshot::{Header, LONGEST_PIECE, SnapshotError, Summary, TakeRow, Verifier};
 use thiserror::Error;
 
-use super::{BLOCK, CHECKSUM, LONGEST, MAGIC};
+use super::{BLOCK, CHECKSUM, MAGIC};
 
 /// The beginning of an etcd backup: page 0, of the kind 4.
 const ETCD: [u8; 16] = [0, 0, 0, 0, 0, 0, 0, 0, 4, 0, 0, 0, 0, 0, 0, 0];
@@ -168,7 +168,7 @@ impl Decoder {
                     (0, true) => Expect::Padding((self.len.next_multiple_of(BLOCK) - self.len) as usize),
                     (0, false) => return Err(damaged("pieces are missing at its end".to_owned())),
                     (_, true) => return Err(damaged("there is a piece behind the last one".to_owned())),
-                    (1..=LONGEST, false) => Expect::Piece(len),
+                    (1..=LONGEST_PIECE, false) => Expect::Piece(len),
                     _ => return Err(damaged(format!("a piece of {len} bytes"))),
                 }
             }

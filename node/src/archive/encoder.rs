@@ -3,7 +3,9 @@
 use bytes::{BufMut, Bytes, BytesMut};
 use ring::digest::{Context, SHA256};
 
-use super::{BLOCK, LONGEST, MAGIC};
+use storage::snapshot::LONGEST_PIECE;
+
+use super::{BLOCK, MAGIC};
 
 /// Frames pieces, and computes the totals for the end.
 pub struct Encoder {
@@ -27,7 +29,7 @@ impl Encoder {
     /// If it is longer than a gibibyte.
     pub fn piece(&mut self, payload: &[u8]) -> Bytes {
         assert!(
-            !payload.is_empty() && payload.len() <= LONGEST,
+            !payload.is_empty() && payload.len() <= LONGEST_PIECE,
             "a piece of {} bytes does not fit into a file",
             payload.len()
         );

@@ -9,10 +9,11 @@ use paxos::{ClusterId, Slot};
 use quorum::Epoch;
 use storage::machine::auth::{Access, Keys, Role, User};
 use storage::machine::{Content, Leftovers, Progress, Revision, Version, progress_row};
-use storage::snapshot::{Composer, Header, Origin, Piece};
+use storage::snapshot::{Composer, Header, LONGEST_PIECE, Origin, PIECE_BYTES, Piece};
 use storage::tables::TablesError;
 
 use super::convert::{MEMORY, Tell, raised};
+use super::shown;
 use crate::leases::shortest;
 
 /// The cluster's name in the file. No cluster can be called that, so a file can be restored into any.
@@ -238,6 +239,13 @@ impl Rows {
                 key.escape_ascii()
             );
             return Err(Fault::Damaged { what });
+        }
+        // A zero byte of a key takes two in a row.
+        if 2 * key.len() + value.len() > LONGEST_PIECE - PIECE_BYTES {
+            return Err(Fault::Refused(format!(
+                "the key {} is too large in revision {revision}: a key with its value has 1 GiB at most. Delete it in etcd, and compact there",
+                shown(key)
+            )));
         }
         self.put(&Content::Version {
             key: key.into(),

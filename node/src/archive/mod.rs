@@ -6,6 +6,7 @@
 //! ```text
 //! member: freeze ─▶ Source ─▶ Encoder ─▶ gRPC stream ─▶ Decoder (checks all) ─▶ FILE.part ─ sync, rename ─▶ FILE
 //! FILE ─▶ Decoder ─▶ Staging ─▶ DIR/making ─ rename the parts ─▶ DIR of a member of a new cluster
+//! FILE ─▶ Steps ─▶ the log of a keyspace in a running cluster
 //! etcd backup ─▶ Import ─▶ FILE; FILE ─▶ Exporter ─▶ etcd backup (`convert`; `etcd_backup` knows their format)
 //! ```
 
@@ -20,6 +21,7 @@ mod part;
 mod restore;
 mod save;
 mod saved;
+mod steps;
 #[cfg(test)]
 mod tests;
 
@@ -30,8 +32,9 @@ pub use export::{BackupFacts, Exporter};
 pub use file::{Facts, read};
 pub use folder::BackupFolder;
 pub use restore::restore;
-pub use save::save;
+pub use save::{save, save_from};
 use saved::Saved;
+pub use steps::Steps;
 
 use std::path::Path;
 
@@ -52,6 +55,11 @@ pub fn seal(secret: &[u8]) -> [u8; 32] {
     told.as_ref().try_into().expect("a SHA-256 has 32 bytes")
 }
 
+/// The beginning of a key, for a message.
+fn shown(key: &[u8]) -> String {
+    format!("\"{}\"", key[..key.len().min(200)].escape_ascii())
+}
+
 /// The header that requests a snapshot in Synod's own format. Without it a member sends an etcd backup.
 pub const FORMAT: &str = "synod-snapshot";
 
@@ -61,5 +69,3 @@ const MAGIC: &[u8; 16] = b"synod snapshot 1";
 const BLOCK: u64 = 512;
 /// Length of the checksum at the end.
 const CHECKSUM: usize = 32;
-/// Maximum length of a piece, which holds about a mebibyte of rows, or one longer row.
-const LONGEST: usize = 1 << 30;

@@ -1,6 +1,7 @@
 //! Saves a member's state to a file.
 
-use std::io::Write;
+use std::fs::File;
+use std::io::{BufWriter, Write};
 use std::path::Path;
 use std::time::Duration;
 
@@ -26,6 +27,24 @@ const CONNECT: Duration = Duration::from_secs(5);
 pub async fn save(endpoint: &str, path: &Path, progress: &mut dyn FnMut(u64, u64)) -> Result<Facts, String> {
     let (part, mut file) = Part::create(path)?;
     receive(endpoint, &part, &mut file, progress).await?;
+    keep(part, file)
+}
+
+/// The same for a file that `fetch` passes on in parts.
+///
+/// # Errors
+/// A sentence, or that of `fetch`.
+pub fn save_from(
+    path: &Path,
+    fetch: impl FnOnce(&mut dyn FnMut(&[u8]) -> Result<(), String>) -> Result<(), String>,
+) -> Result<Facts, String> {
+    let (part, mut file) = Part::create(path)?;
+    let named = |error: std::io::Error| format!("{}: {error}", part.path().display());
+    fetch(&mut |bytes| file.write_all(bytes).map_err(named))?;
+    keep(part, file)
+}
+
+fn keep(part: Part, file: BufWriter<File>) -> Result<Facts, String> {
     part.sync(file)?;
     // The file is read back, so the content on disk is checked.
     let facts = read(part.path(), &mut |_| Ok(()))?;

@@ -233,9 +233,10 @@ impl Row {
             None => health,
         };
         let health = if status.draining { "draining".to_owned() } else { health };
-        let health = match &status.catching_up {
-            Some(copy) => format!("catching up: snapshot {} %", copy.percent),
-            None => health,
+        let health = match (&status.snapshot_trouble, &status.catching_up) {
+            (Some(trouble), _) => format!("CANNOT CATCH UP: {trouble}"),
+            (None, Some(copy)) => format!("catching up: snapshot {} %", copy.percent),
+            (None, None) => health,
         };
         Row {
             endpoint: endpoint.to_owned(),

@@ -385,7 +385,7 @@ impl Driver {
             }
             Event::SnapshotAbandoned { peer, reason } => {
                 warn!(%peer, ?reason, "the copy of a peer's state failed; the node tries again if it still needs one");
-                self.snapshots.abandon();
+                self.snapshots.abandon(*peer, *reason, self.replica.status().applied);
             }
             Event::ChangeChosen { epoch, slot, from } => {
                 self.contacts.follow(&self.replica, &self.transport);

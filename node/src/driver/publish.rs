@@ -105,6 +105,8 @@ impl Publisher {
             uptime_seconds: self.clock.now().0 / 1_000_000_000,
             members: self.members(&status, transport, contacts),
             catching_up: self.progress.now(),
+            snapshot_trouble: self.progress.trouble(status.applied),
+            restoring: self.reader.copied().map_or(self.fixed.restoring, |copied| !copied.open),
             lease_ms: status.lease.map(millis),
             stale_ms: status.stale.map(millis),
             handing_over: status.handing_over.map(|node| node.0),

@@ -8,6 +8,7 @@ use storage::journal::Identity;
 
 use crate::clock::since_1970;
 use crate::settings::Settings;
+use crate::settings::restored::FOR_RESTORE;
 use crate::status::NodeStatus;
 
 /// E6: most bytes that wait for the journal, and for the state machine: twice what a leader may have in flight, within these limits. The
@@ -90,6 +91,7 @@ pub(super) fn fixed_status(settings: &Settings) -> NodeStatus {
     let member = settings.member();
     NodeStatus {
         genesis: Some(settings.genesis.proposal().clone()),
+        restoring: settings.keyspace.is_some() && settings.genesis.epoch() == FOR_RESTORE,
         cluster: settings.cluster.clone(),
         cluster_id: settings.cluster_id().0,
         node: settings.node.0,

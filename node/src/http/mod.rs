@@ -6,6 +6,7 @@
 //! * `/metrics`, `/version`, `/v1/status`.
 //! * `/console/`: the console and its API (`console`).
 //! * `POST /v1/reconfigure`: changes the configuration ([`reconfigure`]).
+//! * `/v1/backup`: a backup of the log; `/v1/copy`: restores one ([`copy`]).
 //! * `POST /v1/drain`: drains this node ([`drain`]).
 //! * `/v1/keyspaces`: other keyspaces than `default` ([`keyspaces`]).
 //! * `/keyspaces/NAME/…`: the pages of one keyspace (`visit`).
@@ -13,6 +14,7 @@
 //! All clients that reach the port may read the cluster's state; only operators may read keys and make changes ([`operators`]).
 
 mod console;
+pub mod copy;
 pub mod drain;
 pub mod keyspaces;
 mod operators;
@@ -28,10 +30,10 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::extract::{Query, State};
+use axum::extract::{DefaultBodyLimit, Query, State};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use axum::routing::{get, post};
+use axum::routing::{MethodRouter, get, post};
 use axum::{Json, Router, middleware};
 use prometheus::proto::MetricFamily;
 use prometheus::{Registry, TextEncoder};
@@ -50,6 +52,9 @@ use crate::probes::{Asked, Only, UrlQuery, live_checks, ready_checks};
 use crate::requests::Requests;
 use crate::settings::Listen;
 use crate::status::NodeStatus;
+
+/// The page with a backup, in each keyspace.
+pub const BACKUP: &str = "/v1/backup";
 
 /// The sources of the pages.
 pub struct Pages {
@@ -79,6 +84,10 @@ pub struct Pages {
     pub operator_token: Option<PathBuf>,
     /// The voters of the last commit.
     pub commits: Commits,
+    /// The page that sends a backup.
+    pub backup: MethodRouter,
+    /// The limit of a client's request.
+    pub largest_request: usize,
     /// The console.
     pub console: Console,
     /// At the pages of `default`: the other keyspaces.
@@ -142,6 +151,11 @@ fn router(pages: Arc<Pages>) -> Router {
 pub fn of_a_log(pages: Arc<Pages>) -> Router {
     let changes = Router::new()
         .route("/v1/reconfigure", post(reconfigure::reconfigure))
+        .route(
+            copy::PATH,
+            post(copy::propose).layer(DefaultBodyLimit::max(copy::LONGEST)),
+        )
+        .route_service(BACKUP, pages.backup.clone())
         .route_layer(middleware::from_fn_with_state(pages.clone(), operators::admit));
     Router::new()
         .merge(changes)
@@ -153,6 +167,7 @@ pub fn of_a_log(pages: Arc<Pages>) -> Router {
         .route("/metrics", get(metrics))
         .route("/health", get(health))
         .route("/v1/status", get(status))
+        .route(copy::PATH, get(copy::terms))
         .with_state(pages.clone())
         .merge(pages.checks.clone())
 }
@@ -336,6 +351,8 @@ mod tests {
             },
             operator_token: None,
             commits: Commits::default(),
+            backup: get(async || "keys"),
+            largest_request: 1 << 20,
             console: Console::new(Router::new().route("/v3/kv/range", post(async || "keys")), true),
             others: Some(Others {
                 directory: crate::keyspaces::Directory::default(),
@@ -368,6 +385,7 @@ mod tests {
             ("/console/", "200", "content-security-policy: default-src 'none'"),
             ("/console/main.js", "200", "content-type: text/javascript"),
             ("/console/../mod.rs", "404", ""),
+            ("/v1/backup", "403", "by its address"),
             ("/v1/cluster", "503", "has not read its disk yet"),
             ("/console/v3/kv/range", "403", "by its address"),
         ] {

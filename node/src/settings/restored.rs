@@ -19,6 +19,10 @@ pub const KEPT: &str = "restored.toml";
 /// The first epochs of restored clusters are between this and its double. All other clusters start with 1.
 const FIRST: u64 = 1 << 20;
 
+/// The first epoch of a keyspace that was created for a restore. Every member has it before its log begins, so clients are refused
+/// from the first moment on.
+pub const FOR_RESTORE: Epoch = Epoch(FIRST);
+
 #[derive(Serialize, Deserialize)]
 struct Restored {
     epoch: Epoch,

@@ -8,7 +8,7 @@
 //! | `sources` | one thread for each snapshot that is being served, with a frozen state; it ends when the peer's requests stop |
 //! | `sink` | one thread that verifies pieces and builds the new state beside the present one |
 //! | `rate_limit` | a rate that several threads share: that of the snapshots leaving this node, all keyspaces together, or that of the scrub |
-//! | `progress` | the progress of the snapshot that this node fetches, for the status, the probes and the log |
+//! | `progress` | the progress of the snapshot that this node fetches, or the reason why there is none, for the status, the probes and the log |
 //!
 //! Pieces use the bulk stream, a few at a time, so votes and heartbeats never wait for them.
 //!
@@ -23,7 +23,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use paxos::{Input, MemberId, SnapshotId};
+use paxos::{Abandoned, Input, MemberId, Slot, SnapshotId};
 use quorum::NodeId;
 use storage::journal::Identity;
 use storage::machine::Reader;
@@ -108,9 +108,9 @@ impl Snapshots {
         self.progress.comes_from(peer);
     }
 
-    /// The core has given up the snapshot that was being fetched.
-    pub fn abandon(&self) {
-        self.progress.clear();
+    /// The core, which has applied the slots up to `applied`, has given up the snapshot that was being fetched from `peer`.
+    pub fn abandon(&self, peer: NodeId, reason: Abandoned, applied: Slot) {
+        self.progress.fail(peer, reason, applied);
         self.sink.abandon();
     }
 

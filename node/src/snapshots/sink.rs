@@ -2,17 +2,18 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use paxos::{ClusterId, Input, SnapshotId};
 use storage::journal::Identity;
-use storage::snapshot::{RocksSink, RocksSinkOptions, SnapshotError, Staging, discard_staged};
+use storage::snapshot::{Joiner, RocksSink, RocksSinkOptions, SnapshotError, Staging, discard_staged};
 use tokio::sync::mpsc;
 use tracing::{info, warn};
 
+use super::progress::STANDSTILL;
 use super::{Parts, Progress};
 use crate::metrics::SnapshotMetrics;
 
@@ -101,6 +102,7 @@ struct Work {
 /// The snapshot being received.
 struct Current<'o> {
     snapshot: SnapshotId,
+    joiner: Joiner,
     staging: Staging<RocksSink<'o>>,
     begun: Instant,
     told: Instant,
@@ -109,7 +111,7 @@ struct Current<'o> {
 impl Work {
     fn run(self, queue: &Receiver<Job>, options: &RocksSinkOptions) {
         let mut current: Option<Current<'_>> = None;
-        while let Ok(job) = queue.recv() {
+        while let Some(job) = self.next(queue, current.is_some()) {
             let Job::Stage {
                 snapshot,
                 number,
@@ -122,12 +124,12 @@ impl Work {
                 continue;
             };
             self.metrics.received_bytes.inc_by(payload.len() as u64);
-            let input = match self.stage(&mut current, options, snapshot, number, last, &payload) {
+            let input = match self.stage(&mut current, options, snapshot, number, last, payload) {
                 Ok(()) => Input::SnapshotStaged { snapshot, number },
                 Err(error) => {
                     warn!(slot = %snapshot.slot, number, %error, "a copy of a peer's state is dropped");
                     current = None;
-                    self.progress.clear();
+                    self.progress.refuse(&error);
                     self.discard();
                     Input::SnapshotRefused { snapshot }
                 }
@@ -139,6 +141,23 @@ impl Work {
         }
     }
 
+    /// The next job, until the driver is gone. While `fetching`, a copy that stands still is logged.
+    fn next(&self, queue: &Receiver<Job>, fetching: bool) -> Option<Job> {
+        if !fetching {
+            return queue.recv().ok();
+        }
+        loop {
+            match queue.recv_timeout(STANDSTILL) {
+                Err(RecvTimeoutError::Timeout) => {
+                    if let Some(reason) = self.progress.standstill() {
+                        warn!(%reason, "the copy of a peer's state does not advance");
+                    }
+                }
+                job => return job.ok(),
+            }
+        }
+    }
+
     fn stage<'o>(
         &self,
         current: &mut Option<Current<'o>>,
@@ -146,7 +165,7 @@ impl Work {
         snapshot: SnapshotId,
         number: u64,
         last: bool,
-        payload: &[u8],
+        payload: Bytes,
     ) -> Result<(), SnapshotError> {
         if number == 0 {
             *current = None;
@@ -155,6 +174,7 @@ impl Work {
             self.progress.begin(snapshot.slot);
             *current = Some(Current {
                 snapshot,
+                joiner: Joiner::default(),
                 staging: Staging::new(self.cluster, snapshot.slot, sink),
                 begun: now,
                 told: now,
@@ -166,8 +186,9 @@ impl Work {
                 found: number,
             });
         };
-        let taken = taking.staging.take(payload)?;
-        if taken.complete != last {
+        let piece = taking.joiner.take(number, payload)?;
+        let taken = piece.map(|piece| taking.staging.take(&piece)).transpose()?;
+        if taken.is_some_and(|taken| taken.complete) != last {
             return Err(SnapshotError::Damaged {
                 number,
                 what: "the sender is wrong about whether it is the last piece".to_owned(),

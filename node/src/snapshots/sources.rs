@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use paxos::{Input, MemberId, SnapshotId};
 use storage::machine::Reader;
-use storage::snapshot::{Origin, PIECE_BYTES, Source};
+use storage::snapshot::{Origin, PIECE_BYTES, Slicer, Source};
 use storage::tables::{RocksTables, Tables, TablesError};
 use tokio::sync::mpsc;
 use tracing::{info, warn};
@@ -17,6 +17,7 @@ use tracing::{info, warn};
 use super::{Parts, RateLimit};
 use crate::guard::StateGuard;
 use crate::metrics::SnapshotMetrics;
+use crate::transport::frames::MAX_FRAME;
 
 /// Maximum number of snapshots served at the same time; each keeps old versions of changed data on the disk.
 const MAX_SERVED: usize = 4;
@@ -32,6 +33,9 @@ const HARDLY_READ: u64 = 8;
 
 /// Time for which this holds.
 const FRESH: Duration = Duration::from_secs(30);
+
+/// The longest piece that fits into a frame, with its envelope. Longer ones travel in slices.
+const WHOLE: usize = MAX_FRAME - 4096;
 
 /// The snapshots being served.
 pub(super) struct Sources {
@@ -198,17 +202,18 @@ impl Work {
     /// Serves pieces until the peer's requests stop or it starts again.
     fn serve(&self, questions: &Receiver<Pieces>) -> Result<(), TablesError> {
         let tables = self.told.reader.tables();
-        let mut source = Source::new(tables.freeze(), self.told.origin.clone(), tables.rows(), PIECE_BYTES)?;
+        let source = Source::new(tables.freeze(), self.told.origin.clone(), tables.rows(), PIECE_BYTES)?;
         let snapshot = SnapshotId {
             slot: source.header().progress.applied,
             serial: self.serial,
         };
+        let mut slicer = Slicer::new(source, WHOLE);
         let begun = Instant::now();
         let mut bytes = 0;
         info!(peer = %self.peer.node, slot = %snapshot.slot, "serving a copy of the state");
         while let Ok(Pieces { from, count }) = questions.recv_timeout(IDLE) {
             for number in from..from.saturating_add(count) {
-                let Some(piece) = source.piece(number)? else { break };
+                let Some(piece) = slicer.message(number)? else { break };
                 if !self.told.rate_limit.wait(piece.payload.len(), &self.stop) {
                     return Ok(());
                 }

@@ -1,6 +1,6 @@
 //! Requests to the port for operators of a node.
 
-use std::io::{ErrorKind, Read, Write};
+use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -100,40 +100,109 @@ pub(crate) fn post(
     timeout: Duration,
 ) -> Result<(u16, String), String> {
     let (endpoint, path) = page_of(endpoint, path)?;
-    let length = json.len();
-    let authorization = match &operator.token_file {
-        Some(file) => format!("Authorization: Bearer {}\r\n", token::read(file)?),
-        None => String::new(),
-    };
+    let (length, headers) = (json.len(), operator.headers(&endpoint)?);
     let request = format!(
-        "POST {path} HTTP/1.1\r\nHost: {}\r\n{authorization}Content-Type: application/json\r\n\
-         Content-Length: {length}\r\nConnection: close\r\n\r\n{json}",
-        endpoint.by_address()
+        "POST {path} HTTP/1.1\r\n{headers}Content-Type: application/json\r\n\
+         Content-Length: {length}\r\nConnection: close\r\n\r\n{json}"
     );
     ask(&endpoint, &request, operator.shown.as_ref(), timeout)
 }
 
-fn ask(endpoint: &Endpoint, request: &str, shown: Option<&Shown>, timeout: Duration) -> Result<(u16, String), String> {
-    let mut answer = reach::connect(endpoint, timeout).and_then(|stream| exchange(stream, request, timeout));
+/// Passes a page of any size that only operators may read to `take`, in parts. The caller checks whether it is complete.
+///
+/// # Errors
+/// A sentence: not reachable, silent for `timeout`, or another status than 200; or that of `take`.
+pub(crate) fn download(
+    endpoint: &str,
+    path: &str,
+    operator: &Operator,
+    timeout: Duration,
+    take: &mut dyn FnMut(&[u8]) -> Result<(), String>,
+) -> Result<(), String> {
+    let (node, path) = page_of(endpoint, path)?;
+    // An answer in HTTP/1.0 has no chunks.
+    let request = format!("GET {path} HTTP/1.0\r\n{}\r\n", operator.headers(&node)?);
+    let answer = connected(&node, operator.shown.as_ref(), timeout, &mut |stream| {
+        let (code, mut body) = send(stream, &request, timeout)?;
+        if code != 200 {
+            return Ok((code, text(body, timeout)?));
+        }
+        let mut part = vec![0; 1 << 20];
+        while let count @ 1.. = until_closed(body.read(&mut part), timeout)? {
+            take(&part[..count])?;
+        }
+        Ok((code, String::new()))
+    });
+    match answer? {
+        (200, _) => Ok(()),
+        (404, text) if text.is_empty() => Err(format!(
+            "{node} is of an older build, which lacks this page: upgrade it"
+        )),
+        (_, text) => Err(format!("{node}: {}", text.trim())),
+    }
+}
+
+impl Operator {
+    /// The header lines by which a node admits an operator.
+    fn headers(&self, endpoint: &Endpoint) -> Result<String, String> {
+        let authorization = match &self.token_file {
+            Some(file) => format!("Authorization: Bearer {}\r\n", token::read(file)?),
+            None => String::new(),
+        };
+        Ok(format!("Host: {}\r\n{authorization}", endpoint.by_address()))
+    }
+}
+
+/// A status code with the text of its answer, or the reason why there is none.
+type Answer = Result<(u16, String), String>;
+
+fn ask(endpoint: &Endpoint, request: &str, shown: Option<&Shown>, timeout: Duration) -> Answer {
+    connected(endpoint, shown, timeout, &mut |stream| {
+        let (code, body) = send(stream, request, timeout)?;
+        Ok((code, text(body, timeout)?))
+    })
+}
+
+/// Has an exchange with a node; again with TLS, if a node on this machine wants it.
+fn connected(
+    endpoint: &Endpoint,
+    shown: Option<&Shown>,
+    timeout: Duration,
+    exchange: &mut dyn FnMut(Box<dyn Stream>) -> Answer,
+) -> Answer {
+    let mut answer = reach::connect(endpoint, timeout).and_then(&mut *exchange);
     // The node has not read the request.
     if endpoint.is_here() && matches!(&answer, Ok((400, reason)) if reason.contains(PLAIN)) {
-        let stream = reach::connect_here(endpoint, timeout, shown);
-        answer = stream.and_then(|stream| exchange(stream, request, timeout));
+        answer = reach::connect_here(endpoint, timeout, shown).and_then(exchange);
     }
     answer.map_err(|reason| format!("{endpoint}: {reason}"))
 }
 
-fn exchange(mut stream: Box<dyn Stream>, request: &str, timeout: Duration) -> Result<(u16, String), String> {
+/// Sends a request; returns the status code of the answer, and its body to read.
+fn send(mut stream: Box<dyn Stream>, request: &str, timeout: Duration) -> Result<(u16, impl Read + use<>), String> {
     let failed = |error: std::io::Error| reach::explain(&error, timeout);
     stream.write_all(request.as_bytes()).map_err(failed)?;
-    let mut answer = Vec::new();
-    match stream.take(MAX_ANSWER).read_to_end(&mut answer) {
-        // Some servers close a TLS connection without a notification; the caller checks the length of the answer.
-        Err(error) if error.kind() == ErrorKind::UnexpectedEof && !answer.is_empty() => {}
-        other => _ = other.map_err(failed)?,
+    let (mut answer, mut head) = (BufReader::new(stream).take(MAX_ANSWER), Vec::new());
+    while !head.ends_with(b"\r\n\r\n") {
+        if answer.read_until(b'\n', &mut head).map_err(failed)? == 0 {
+            return Err(NOT_HTTP.to_owned());
+        }
     }
-    let answer = String::from_utf8(answer).map_err(|_| "the answer is not text".to_owned())?;
-    let (head, body) = answer.split_once("\r\n\r\n").ok_or(NOT_HTTP)?;
+    let head = String::from_utf8_lossy(&head);
     let code = head.split(' ').nth(1).and_then(|code| code.parse().ok());
-    Ok((code.ok_or(NOT_HTTP)?, body.to_owned()))
+    Ok((code.ok_or(NOT_HTTP)?, answer.into_inner()))
+}
+
+fn text(body: impl Read, timeout: Duration) -> Result<String, String> {
+    let mut text = Vec::new();
+    until_closed(body.take(MAX_ANSWER).read_to_end(&mut text), timeout)?;
+    String::from_utf8(text).map_err(|_| "the answer is not text".to_owned())
+}
+
+/// Some servers close a TLS connection without a notification; the caller checks the length of the answer.
+fn until_closed(read: std::io::Result<usize>, timeout: Duration) -> Result<usize, String> {
+    match read {
+        Err(error) if error.kind() == ErrorKind::UnexpectedEof => Ok(0),
+        read => read.map_err(|error| reach::explain(&error, timeout)),
+    }
 }

@@ -20,7 +20,7 @@ use super::Class;
 pub const MAGIC: [u8; 4] = *b"SYND";
 /// The wire versions of this build. Version 5 added the extent of the receiver's disk, without which a node of this build does not vote (A10);
 /// version 6 questions to the leader about leases (K2); version 7 relayed messages (N6); version 8 packed frames; version 9 keyspaces;
-/// version 10 the roll call.
+/// version 10 the roll call, and restores into a keyspace.
 pub const VERSIONS: Versions = Versions { oldest: 5, newest: 10 };
 /// The first version with relayed messages.
 pub const RELAYS_SINCE: u16 = 7;
@@ -28,6 +28,8 @@ pub const RELAYS_SINCE: u16 = 7;
 pub(super) const PACKS_SINCE: u16 = 8;
 /// The first version of builds that know keyspaces.
 pub const KEYSPACES_SINCE: u16 = 9;
+/// The first version of builds that restore a backup through the log.
+pub const COPIES_SINCE: u16 = 10;
 /// Length of a hello in bytes.
 pub const HELLO_LEN: usize = 36;
 /// The `kind` of the acceptor's welcome; the classes use their index.

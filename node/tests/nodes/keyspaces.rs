@@ -3,6 +3,7 @@
 mod burial;
 mod commands;
 mod folders;
+mod restore;
 mod start;
 mod votes;
 

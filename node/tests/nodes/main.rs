@@ -22,6 +22,7 @@ mod from_etcd;
 mod hand_over;
 mod join_documents;
 mod keyspaces;
+mod large_values;
 mod leader_killed;
 mod long_gone;
 mod lossy_links;

@@ -13,6 +13,7 @@
 //! | [`Source`] | reads the pieces of a frozen state, in any order and repeatedly |
 //! | [`Composer`] | makes the same pieces from rows of another source |
 //! | `piece` | the bytes of a piece, with a checksum |
+//! | [`Slicer`], [`Joiner`] | cut a piece that is too long for a message between nodes, and join it again |
 //! | [`Header`], [`Summary`] | the first and the last data of a snapshot: its slot and its sums |
 //! | [`Verifier`] | checks the pieces in order: version, checksum, number, order, and the sums at the end |
 //! | [`Staging`] | verifies pieces and builds the new state from them, in memory or as a RocksDB folder (`rocks`) |
@@ -27,6 +28,7 @@ pub(crate) mod installed;
 mod piece;
 #[cfg(feature = "rocks")]
 pub(crate) mod rocks;
+mod slices;
 mod source;
 mod staging;
 mod verifier;
@@ -38,6 +40,7 @@ pub use installed::installed;
 pub use piece::{FORMAT, Piece};
 #[cfg(feature = "rocks")]
 pub use rocks::{RocksSink, RocksSinkOptions, discard_staged};
+pub use slices::{Joiner, LONGEST_PIECE, Slicer};
 pub use source::{PIECE_BYTES, Source};
 pub use staging::{MemorySink, Sink, Staging};
 pub use verifier::{TakeRow, Taken, Verifier};

@@ -51,6 +51,7 @@ pub(super) async fn play(plan: &Plan, system: &PlannedSystem, samples: usize) ->
             name: name.clone(),
             home: region.clone(),
             configuration: system.configuration.proposal().clone(),
+            for_restore: false,
         };
         let leader = create(plan, &name, region, &wish).await?;
         // Clients use its own port.

@@ -10,7 +10,6 @@ use crate::cli::quorum::comparison::Comparison;
 use crate::cli::quorum::danger::Accepted;
 use crate::cli::quorum::target::target;
 use crate::http::keyspaces::{Shown, Wish};
-use crate::keyspaces::DEFAULT;
 use crate::survey::live::Live;
 use crate::survey::now::Now;
 
@@ -43,48 +42,36 @@ impl Create {
             system: self.system.as_deref(),
             accept: &self.accept,
             dry_run: self.dry_run,
+            for_restore: false,
         };
         wanted.create(&self.whom)
     }
 }
 
-/// Has a keyspace exist, with a leader. A missing one is created as by `synod keyspace create` without further options.
-pub(in crate::cli) fn create_for_restore(name: &str, home: Option<&str>, whom: &Whom) -> Result<(), String> {
-    if name == DEFAULT {
-        return Ok(());
-    }
-    let wanted = Wanted {
-        name,
-        home,
-        ..Wanted::default()
-    };
-    wanted.create(whom).map_err(|reason| {
-        format!("{reason}\nFor a quorum system or a risk of your choice, run `synod keyspace create {name}` first")
-    })
-}
-
 /// A keyspace that is to exist.
 #[derive(Default)]
-struct Wanted<'a> {
-    name: &'a str,
+pub(in crate::cli) struct Wanted<'a> {
+    pub(in crate::cli) name: &'a str,
     /// Without one, any home will do; a new keyspace gets the region from which `default` is led.
-    home: Option<&'a str>,
+    pub(in crate::cli) home: Option<&'a str>,
     /// Without one, any quorum system will do; a new keyspace gets the planner's choice.
-    system: Option<&'a str>,
-    accept: &'a [Accepted],
-    dry_run: bool,
+    pub(in crate::cli) system: Option<&'a str>,
+    pub(in crate::cli) accept: &'a [Accepted],
+    pub(in crate::cli) dry_run: bool,
+    /// A new keyspace refuses clients until a backup is restored into it.
+    pub(in crate::cli) for_restore: bool,
 }
 
 impl Wanted<'_> {
     /// Creates it unless it is there, and returns when it has a leader. Prints what it does.
-    fn create(&self, whom: &Whom) -> Result<(), String> {
+    pub(in crate::cli) fn create(&self, whom: &Whom) -> Result<(), String> {
         let (name, nodes) = (self.name, whom.nodes());
         let present = nodes.find(name);
         if let Some(present) = present.as_ref().filter(|present| self.is_met_by(present)) {
-            println!(
+            self.say(&format!(
                 "{name} is there already, at home in {}, with the quorum system {}",
                 present.home, present.quorum_system
-            );
+            ));
         } else {
             let live = Live::ask_all(&nodes.whom)?;
             let home = self.home.map_or_else(|| led_from(&live), Ok)?;
@@ -93,18 +80,33 @@ impl Wanted<'_> {
             if present.is_none() || self.dry_run {
                 self.show(&live, &configuration)?;
             }
-            if !self.dry_run {
-                nodes.ask(&Wish::Create {
-                    name: name.to_owned(),
-                    home: home.to_owned(),
-                    configuration: configuration.proposal().clone(),
-                })?;
+            let wish = Wish::Create {
+                name: name.to_owned(),
+                home: home.to_owned(),
+                configuration: configuration.proposal().clone(),
+                for_restore: self.for_restore,
+            };
+            // A second command may have created it meanwhile, with other defaults.
+            if !self.dry_run
+                && let Err(reason) = nodes.ask(&wish)
+                && !nodes.find(name).is_some_and(|present| self.is_met_by(&present))
+            {
+                return Err(reason);
             }
         }
-        if self.dry_run {
-            return Ok(());
+        if !self.dry_run {
+            self.say(&nodes.wait_for_leader(name, None)?);
         }
-        nodes.wait_for_leader(name, None)
+        Ok(())
+    }
+
+    /// A restore prints its own result, which may be JSON.
+    fn say(&self, text: &str) {
+        if self.for_restore {
+            eprintln!("{text}");
+        } else {
+            println!("{text}");
+        }
     }
 
     fn is_met_by(&self, present: &Shown) -> bool {
@@ -124,7 +126,7 @@ impl Wanted<'_> {
             });
         }
         let system = at_home(now, home, &live.round_trips()).unwrap_or_else(|reason| {
-            println!("the quorum system is that of default, because {reason}");
+            self.say(&format!("the quorum system is that of default, because {reason}"));
             now.spec().clone()
         });
         let proposal = Proposal {
@@ -143,7 +145,7 @@ impl Wanted<'_> {
             round_trips: &round_trips,
             down: &Now::of(live).away(),
         };
-        print!("{}", comparison.table_of(["default", self.name]));
+        self.say(comparison.table_of(["default", self.name]).trim_end());
         object(&comparison, self.accept, self.dry_run)
     }
 }

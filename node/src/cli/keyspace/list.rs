@@ -78,5 +78,13 @@ fn remark(shown: &Shown) -> String {
         (!shown.is_led()).then_some(told)
     });
     let changes = shown.following.iter().map(|left| format!("members change: {left}"));
-    fault.into_iter().chain(changes).collect::<Vec<_>>().join("; ")
+    let restoring = shown
+        .restoring
+        .then(|| "being restored; if that has stopped, repeat its command".to_owned());
+    fault
+        .into_iter()
+        .chain(restoring)
+        .chain(changes)
+        .collect::<Vec<_>>()
+        .join("; ")
 }

@@ -9,7 +9,7 @@ use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
 
-pub(super) use create::create_for_restore;
+pub(super) use create::Wanted;
 pub(super) use following::{Following, Stuck};
 
 use super::quorum::live::Endpoints;
@@ -136,7 +136,8 @@ impl Move {
     fn run(&self) -> Result<(), String> {
         let (name, home, nodes) = (self.name.clone(), self.home.clone(), self.whom.nodes());
         nodes.ask(&Wish::Move { name, home })?;
-        nodes.wait_for_leader(&self.name, Some(&self.home))
+        println!("{}", nodes.wait_for_leader(&self.name, Some(&self.home))?);
+        Ok(())
     }
 }
 

@@ -75,9 +75,9 @@ impl<'a> Nodes<'a> {
         self.views(name).next().flatten()
     }
 
-    /// Waits for a leader at `home`, or at the present home, and prints its node and region. The region is another one if no node
+    /// Waits for a leader at `home`, or at the present home, and names its node and region. The region is another one if no node
     /// at home can lead.
-    pub(super) fn wait_for_leader(&self, name: &str, home: Option<&str>) -> Result<(), String> {
+    pub(super) fn wait_for_leader(&self, name: &str, home: Option<&str>) -> Result<String, String> {
         let begun = Instant::now();
         let is_at_home = |shown: &Shown| shown.led_from.as_deref() == Some(home.unwrap_or(&shown.home));
         let led = loop {
@@ -98,11 +98,11 @@ impl<'a> Nodes<'a> {
                 without_quorum(name)
             ));
         };
-        println!("{name} is led from {region}, by node {leader}");
+        let mut text = format!("{name} is led from {region}, by node {leader}");
         if !led.as_ref().is_some_and(is_at_home) {
-            println!("no node at home can lead it now; one takes over when it can");
+            text += "\nno node at home can lead it now; one takes over when it can";
         }
-        Ok(())
+        Ok(text)
     }
 }
 

@@ -9,13 +9,20 @@ use super::{Desk, Refused, row_in};
 use crate::builds;
 use crate::keyspaces::DEFAULT;
 use crate::settings::keyspace::check_name;
+use crate::settings::restored::FOR_RESTORE;
 use crate::status::NodeStatus;
 use crate::transport::wire::KEYSPACES_SINCE;
 
 impl Desk {
-    pub(super) async fn create(&self, name: String, home: String, mut proposal: Proposal) -> Result<(), Refused> {
+    pub(super) async fn create(
+        &self,
+        name: String,
+        home: String,
+        mut proposal: Proposal,
+        for_restore: bool,
+    ) -> Result<(), Refused> {
         check_name(&name).map_err(Refused::for_good)?;
-        proposal.epoch = Epoch(1);
+        proposal.epoch = if for_restore { FOR_RESTORE } else { Epoch(1) };
         // These URLs lead to `default`. Each node tells clients the present one of this keyspace.
         proposal.members.iter_mut().for_each(|member| member.client_url.clear());
         let genesis = Configuration::new(proposal).map_err(Refused::for_good)?;

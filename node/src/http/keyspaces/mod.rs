@@ -51,6 +51,9 @@ pub enum Wish {
         home: String,
         /// Its first members and quorum system; the members are some of the cluster's, or all.
         configuration: Proposal,
+        /// Whether it refuses clients until a backup is restored into it.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        for_restore: bool,
     },
     /// That it is led from another region.
     Move {
@@ -110,7 +113,8 @@ async fn change(State(desk): State<Arc<Desk>>, Json(wish): Json<Wish>) -> Respon
             name,
             home,
             configuration,
-        } => desk.create(name, home, configuration).await.map(|()| None),
+            for_restore,
+        } => desk.create(name, home, configuration, for_restore).await.map(|()| None),
         Wish::Move { name, home } => desk.move_home(&name, home).await.map(|()| None),
         Wish::Delete { name, accept } => desk.delete(&name, &accept).await,
         Wish::Undelete { name } => desk.undelete(&name).await.map(|()| None),

@@ -36,6 +36,9 @@ pub struct Shown {
     pub deleted: Option<u64>,
     /// Why this node does not serve it.
     pub unserved: Option<String>,
+    /// Whether it refuses clients, because a restore has not ended.
+    #[serde(default)]
+    pub restoring: bool,
     /// The epoch of its newest configuration, as far as the log of `default` knows.
     #[serde(default)]
     pub epoch: u64,
@@ -110,6 +113,8 @@ impl Shown {
             leader: status.leader,
             leader_lacks_quorum: status.leader.is_some() && !status.commits(),
             revision: status.revision,
+            // A node that fetches its state does not know yet.
+            restoring: status.restoring && status.catching_up.is_none(),
             quorum_system: status.quorum_system.clone(),
             ..Shown::default()
         }

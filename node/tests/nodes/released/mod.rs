@@ -27,7 +27,7 @@ use crate::support::{Cluster, free_tcp_port, put};
 
 type Keys = BTreeMap<Vec<u8>, (Vec<u8>, i64, i64, i64)>;
 
-fn unpack(release: &str, folder: &Path) {
+pub(crate) fn unpack(release: &str, folder: &Path) {
     let archive = format!("{}/tests/nodes/released/{release}.tar.xz", env!("CARGO_MANIFEST_DIR"));
     let unpacked = Command::new("tar").args(["-xJf", &archive, "-C"]).arg(folder).status();
     let unpacked = unpacked.expect("tar runs");

@@ -1,5 +1,8 @@
 //! `synod snapshot`: backups.
 
+mod keyspace;
+mod save;
+
 use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -7,34 +10,39 @@ use std::process::ExitCode;
 use clap::{Args, Subcommand};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use storage::journal::Identity;
-use time::OffsetDateTime;
 
+use self::keyspace::Target;
+use self::save::Save;
 use super::Format;
 use super::convert::Convert;
 use super::environment::environment;
 use super::start::named;
-use crate::api::reach::{Login, Trust};
 use crate::archive::{self, BackupFolder, Facts};
 use crate::private;
 use crate::settings::{Layers, Settings, restored};
 
-/// Saves a cluster's state to a file, checks such files, makes new clusters from them, and converts etcd's backups
+/// Saves keyspaces to files, checks such files, restores them into a keyspace or a new cluster, and converts etcd's backups
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
   synod snapshot save monday.snap --endpoints 10.1.0.1:2379,10.2.0.1:2379
   synod snapshot save --into /backups --keep 14 && synod snapshot status /backups
+  synod snapshot save --all-keyspaces --into /backups --keep 14 --endpoint 127.0.0.1:7480
   ETCDCTL_USER=backup:secret synod snapshot save monday.snap
   synod snapshot status monday.snap -o json
+  synod snapshot restore monday.snap --keyspace orders --home eu-west-1
   synod snapshot restore monday.snap --settings new.toml --data-dir /var/lib/synod-new
   synod snapshot restore monday.snap --settings new.toml --bump-revision 1000000000 --mark-compacted
   synod snapshot convert etcd.db orders.snap
   synod snapshot convert monday.snap monday.db --to etcd
 
-A snapshot is restored into a new cluster: other name, other certificates, same file and same flags for every node. Then
-each node is started, without --bootstrap. Nodes that were restored differently refuse each other.
+With --keyspace a snapshot is restored into a running cluster. The keyspace must be missing or empty, and refuses clients
+until it is complete. If the command is interrupted, repeat it.
 
-Exit codes: 0 done; 1 no node answered, the file is damaged, or it cannot be restored there.")]
+With --settings it is restored into a new cluster: other name, other certificates, same file and same flags for every
+node. Then each node is started, without --bootstrap. Nodes that were restored differently refuse each other.
+
+Exit codes: 0 done; 1 a keyspace was not saved, the file is damaged, or it cannot be restored there.")]
 pub(super) struct Arguments {
     #[command(subcommand)]
     command: Command,
@@ -46,38 +54,10 @@ enum Command {
     Save(Save),
     /// Checks a file completely and prints a summary
     Status(Status),
-    /// Makes the data folder of one node of a new cluster
-    Restore(Restore),
+    /// Restores a keyspace of a running cluster, or makes the data folder of one node of a new cluster
+    Restore(Box<Restore>),
     /// Makes a snapshot of an etcd backup, or an etcd backup of a snapshot
     Convert(Convert),
-}
-
-#[derive(Debug, Args)]
-struct Save {
-    /// The file to write; must not exist
-    #[arg(required_unless_present = "into")]
-    file: Option<PathBuf>,
-    /// A folder that gets the file, named by the time: backup-20261121T231500Z.snap
-    #[arg(long, value_name = "DIR", conflicts_with = "file")]
-    into: Option<PathBuf>,
-    /// Removes all but this number of the newest backups in the folder, after the new one is complete
-    #[arg(long, value_name = "NUMBER", requires = "into", value_parser = clap::value_parser!(u32).range(1..))]
-    keep: Option<u32>,
-    /// Addresses of nodes for clients (listen.clients), host:port
-    #[arg(
-        long,
-        value_name = "HOST:PORT",
-        value_delimiter = ',',
-        default_value = "127.0.0.1:2379"
-    )]
-    endpoints: Vec<String>,
-    /// How to print what was saved
-    #[arg(short, long, value_enum, default_value = "table")]
-    output: Format,
-    #[command(flatten)]
-    trust: Trust,
-    #[command(flatten)]
-    login: Login,
 }
 
 #[derive(Debug, Args)]
@@ -91,11 +71,14 @@ struct Status {
 
 #[derive(Debug, Args)]
 struct Restore {
-    /// The file: a snapshot, or an etcd backup
+    /// The file: a snapshot, or an etcd backup; with --keyspace also a folder of backups, for its newest one
     file: PathBuf,
+    /// The keyspace of a running cluster that gets the content; it is created if it is missing
+    #[arg(long, value_name = "NAME", conflicts_with_all = ["settings", "data_dir", "node"])]
+    keyspace: Option<String>,
     /// The settings of the node in the new cluster
-    #[arg(long, value_name = "FILE")]
-    settings: PathBuf,
+    #[arg(long, value_name = "FILE", required_unless_present = "keyspace")]
+    settings: Option<PathBuf>,
     /// Its data folder, if not the one in the settings; must not exist, or be empty
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
@@ -113,13 +96,17 @@ struct Restore {
     /// How to print what was restored
     #[arg(short, long, value_enum, default_value = "table")]
     output: Format,
+    #[command(flatten, next_help_heading = "With --keyspace")]
+    target: Target,
 }
 
 pub(super) fn run(arguments: &Arguments) -> ExitCode {
     let shown = |output| move |facts: Facts| show(&facts, output);
     let done = match &arguments.command {
-        Command::Save(told) => save(told).map(shown(told.output)),
-        Command::Status(told) => status(told).map(shown(told.output)),
+        Command::Save(told) => told.run(),
+        Command::Status(told) => newest(&told.file)
+            .and_then(|file| archive::look(&file))
+            .map(shown(told.output)),
         Command::Restore(told) => restore(told).map(shown(told.output)),
         Command::Convert(told) => told.run(),
     };
@@ -135,54 +122,14 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
     }
 }
 
-fn status(told: &Status) -> Result<Facts, String> {
-    if told.file.is_dir() {
-        let newest = BackupFolder::open(&told.file)?.newest()?;
-        eprintln!("{}", newest.display());
-        return archive::look(&newest);
+/// The file itself, or the newest backup in a folder.
+fn newest(path: &Path) -> Result<PathBuf, String> {
+    if !path.is_dir() {
+        return Ok(path.to_owned());
     }
-    archive::look(&told.file)
-}
-
-fn save(told: &Save) -> Result<Facts, String> {
-    told.trust.rule();
-    told.login.rule()?;
-    let Some(dir) = &told.into else {
-        let file = told.file.as_deref().ok_or("name a file, or a folder with --into")?;
-        return fetch(told, file);
-    };
-    let backups = BackupFolder::open(dir)?;
-    let file = backups.place(OffsetDateTime::now_utc())?;
-    let facts = fetch(told, &file)?;
-    eprintln!("{} is saved", file.display());
-    if let Some(keep) = told.keep {
-        for old in backups.clear(keep as usize)? {
-            eprintln!("{} is removed", old.display());
-        }
-    }
-    Ok(facts)
-}
-
-fn fetch(told: &Save, file: &Path) -> Result<Facts, String> {
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .map_err(|error| format!("cannot start the runtime: {error}"))?;
-    let mut reasons = Vec::new();
-    for endpoint in &told.endpoints {
-        let bar = bar("{bar:24} {bytes} of about {total_bytes}, {bytes_per_sec}");
-        let mut progress = |there, expected| {
-            bar.set_length(expected);
-            bar.set_position(there);
-        };
-        let saved = runtime.block_on(archive::save(endpoint, file, &mut progress));
-        bar.finish_and_clear();
-        match saved {
-            Ok(facts) => return Ok(facts),
-            Err(reason) => reasons.push(reason),
-        }
-    }
-    Err(reasons.join("; "))
+    let newest = BackupFolder::open(path)?.newest()?;
+    eprintln!("{}", newest.display());
+    Ok(newest)
 }
 
 /// Progress is only for terminals.
@@ -200,8 +147,16 @@ fn restore(told: &Restore) -> Result<Facts, String> {
     if told.mark_compacted != (told.bump_revision > 0) {
         return Err("--mark-compacted and --bump-revision, above 0, belong together".to_owned());
     }
+    match (&told.keyspace, &told.settings) {
+        (Some(name), _) => told.target.restore(name, &newest(&told.file)?, told.bump_revision),
+        (None, Some(settings)) => restore_node(told, settings),
+        (None, None) => Err("name a keyspace with --keyspace, or a node's settings with --settings".to_owned()),
+    }
+}
+
+fn restore_node(told: &Restore, settings: &Path) -> Result<Facts, String> {
     // With the environment, like the node itself: the settings of a pod may be variables.
-    let mut layers = Layers::new().with_file(&told.settings)?.with_environment(environment());
+    let mut layers = Layers::new().with_file(settings)?.with_environment(environment());
     let folder = told.data_dir.as_deref().map(named).transpose()?;
     for (key, value) in [("node", told.node.as_deref()), ("data_dir", folder)] {
         if let Some(value) = value {

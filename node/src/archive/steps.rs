@@ -1,0 +1,253 @@
+//! A backup as the steps of a copy, for a keyspace of a running cluster.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use ring::digest::{SHA256, digest};
+use storage::machine::auth::{Role, User};
+use storage::machine::{Content, CopiedVersion, CopyStep, Inventory, Leftovers, Progress};
+use storage::snapshot::{PIECE_BYTES, SnapshotError, Verifier};
+
+use super::convert::raised;
+use super::file::Facts;
+use super::saved::Saved;
+use super::shown;
+
+/// Bytes that a put has besides its key and value, for `limits.max_request_bytes`.
+const PUT: usize = 16;
+/// Maximum bytes of the numbers and lengths of one item in a step.
+const NUMBERS: usize = 64;
+
+/// A file that was checked completely, and fits into the log.
+pub struct Steps {
+    saved: Saved,
+    facts: Facts,
+    /// Names file and revision.
+    pub source: u64,
+    /// What the steps add up to.
+    pub inventory: Inventory,
+    progress: Progress,
+    /// The checksum of each piece, so that no step is made of another file.
+    pieces: Vec<[u8; 4]>,
+    /// Approximate size of a step.
+    step_bytes: usize,
+}
+
+/// The smallest part of a step.
+enum Item {
+    User(String, User),
+    Role(String, Role),
+    Lease(i64, i64),
+    Version(CopiedVersion),
+    /// Whether users are switched on, and the number of their changes.
+    Auth(bool, u64),
+}
+
+impl Steps {
+    /// Checks a snapshot or an etcd backup for a cluster whose requests have `largest` bytes at most. With `bump`, the revision is
+    /// raised by it, and the store is compacted there.
+    ///
+    /// # Errors
+    /// A sentence.
+    pub fn check(file: &Path, bump: u64, largest: usize) -> Result<Steps, String> {
+        let saved = Saved::open(file, &std::env::temp_dir())?;
+        let (mut inventory, mut pieces) = (Inventory::default(), Vec::new());
+        let (mut leases, mut last_key) = (BTreeSet::from([0]), Default::default());
+        let (facts, progress) = read(&saved, bump, &mut |checksum, items, progress| {
+            pieces.push(checksum);
+            for item in items {
+                item.fits(largest)
+                    .map_err(|reason| format!("{}: {reason}", file.display()))?;
+                match item {
+                    Item::User(..) | Item::Role(..) => inventory.accounts += 1,
+                    Item::Auth(enabled, revision) => {
+                        (inventory.auth_enabled, inventory.auth_revision) = (enabled, revision)
+                    }
+                    Item::Lease(id, _) => inventory.leases += u64::from(leases.insert(id)),
+                    Item::Version(version) => {
+                        let is_orphan = version.key != last_key && !leases.contains(&version.lease());
+                        if is_orphan || !version.is_possible(progress.revision.0) {
+                            let (file, key) = (file.display(), shown(&version.key));
+                            return Err(format!(
+                                "{file} is damaged: no store can have this version of the key {key}"
+                            ));
+                        }
+                        inventory.versions += 1;
+                        last_key = version.key;
+                    }
+                }
+            }
+            Ok(())
+        })?;
+        let name = digest(&SHA256, format!("{} {bump}", facts.checksum).as_bytes());
+        Ok(Steps {
+            saved,
+            source: u64::from_le_bytes(*name.as_ref().first_chunk().expect("a SHA-256 has 32 bytes")),
+            facts,
+            inventory,
+            progress,
+            pieces,
+            step_bytes: largest.min(PIECE_BYTES),
+        })
+    }
+
+    /// The first step.
+    #[must_use]
+    pub fn begin(&self) -> CopyStep {
+        CopyStep::Begin {
+            revision: self.progress.revision.0,
+            compacted: self.progress.compacted,
+        }
+    }
+
+    /// Reads the file again, and passes on all further steps in their order.
+    ///
+    /// # Errors
+    /// A sentence, or that of `take`.
+    pub fn rest(&self, take: &mut dyn FnMut(CopyStep) -> Result<(), String>) -> Result<(), String> {
+        let (mut pieces, mut filling) = (self.pieces.iter(), Filling::default());
+        let bump = (self.progress.revision.0 - self.facts.revision).unsigned_abs();
+        read(&self.saved, bump, &mut |checksum, items, _| {
+            if pieces.next() != Some(&checksum) {
+                return Err("the file changed while it was read".to_owned());
+            }
+            let mut full = items.into_iter().filter_map(|item| filling.push(item, self.step_bytes));
+            full.try_for_each(&mut *take)
+        })?;
+        let mut last = filling.step.into_iter().chain([CopyStep::Open(self.inventory)]);
+        last.try_for_each(take)
+    }
+
+    /// The content of the store after the restore.
+    #[must_use]
+    pub fn restored(self) -> Facts {
+        Facts {
+            revision: self.progress.revision.0,
+            compacted: self.progress.compacted.max(0),
+            ..self.facts
+        }
+    }
+}
+
+/// Gets the checksum and the items of each piece, with the progress of the restored store.
+type TakePiece<'t> = dyn FnMut([u8; 4], Vec<Item>, Progress) -> Result<(), String> + 't;
+
+/// Reads what a store keeps of the file if its revision is raised by `bump`.
+fn read(saved: &Saved, bump: u64, take: &mut TakePiece<'_>) -> Result<(Facts, Progress), String> {
+    let (mut verifier, mut refusal, mut progress) = (Verifier::new(), None, None);
+    // A store that is compacted at its end has only the newest versions.
+    let mut leftovers = Leftovers::new(if bump > 0 { i64::MAX } else { -1 });
+    let facts = saved.read(&mut |piece| {
+        let mut items = Vec::new();
+        verifier.take(piece, &mut |key, value| {
+            if !leftovers.drops(key, value) {
+                items.extend(Content::read(key, value)?.and_then(Item::of));
+            }
+            Ok(())
+        })?;
+        let header = verifier.header().expect("a piece was taken");
+        let checksum = *piece.last_chunk().expect("a piece ends with its checksum");
+        let taken = raised(header.progress, bump).and_then(|raised| take(checksum, items, *progress.insert(raised)));
+        taken.map_err(|reason| SnapshotError::Foreign {
+            what: refusal.insert(reason).clone(),
+        })
+    });
+    let facts = facts.map_err(|reason| refusal.unwrap_or(reason))?;
+    Ok((facts, progress.expect("a checked file has a piece")))
+}
+
+impl Item {
+    fn of(content: Content<'_>) -> Option<Item> {
+        Some(match content {
+            Content::Version { key, revision, put } => {
+                Item::Version(CopiedVersion::new(key.into_owned().into(), revision, put))
+            }
+            Content::Lease { id, ttl } => Item::Lease(id, ttl),
+            Content::Users { enabled, revision } => Item::Auth(enabled, revision),
+            Content::User(name, user) => Item::User(name, user),
+            Content::Role(name, role) => Item::Role(name, role),
+            Content::Attached { .. } | Content::Alarms(_) => return None,
+        })
+    }
+
+    /// Bytes of its keys, values and names.
+    fn size(&self) -> usize {
+        match self {
+            Item::Version(version) => version.key.len() + version.put.as_ref().map_or(0, |put| put.value.len()),
+            Item::User(name, user) => {
+                name.len() + user.password.len() + user.roles.iter().map(|role| role.len() + 4).sum::<usize>()
+            }
+            Item::Role(name, role) => {
+                let rights = role
+                    .permissions
+                    .keys()
+                    .map(|keys| keys.key.len() + keys.range_end.len() + 8);
+                name.len() + rights.sum::<usize>()
+            }
+            Item::Lease(..) | Item::Auth(..) => 0,
+        }
+    }
+
+    /// What goes through the log has the limit of a put.
+    fn fits(&self, largest: usize) -> Result<(), String> {
+        let size = self.size() + PUT;
+        let what = match self {
+            _ if size <= largest => return Ok(()),
+            Item::Version(version) => format!("the key {} in revision {}", shown(&version.key), version.revision),
+            Item::User(name, _) => format!("the user {name}"),
+            Item::Role(name, _) => format!("the role {name}"),
+            Item::Lease(..) | Item::Auth(..) => return Ok(()),
+        };
+        Err(format!(
+            "{what} is too large: it takes {size} bytes, and limits.max_request_bytes of this cluster is {largest}. Raise that \
+             limit on every node, or restore into a new cluster (--settings), which takes any size"
+        ))
+    }
+}
+
+/// The step that is being filled.
+#[derive(Default)]
+struct Filling {
+    step: Option<CopyStep>,
+    bytes: usize,
+    /// The number of versions so far.
+    versions: u64,
+}
+
+impl Filling {
+    /// Adds an item; returns the previous step if that is full, or of another kind.
+    fn push(&mut self, item: Item, most: usize) -> Option<CopyStep> {
+        let size = item.size() + NUMBERS;
+        let belongs = match (&self.step, &item) {
+            (_, Item::Auth(..)) => return None,
+            (Some(CopyStep::Users { .. }), Item::User(..) | Item::Role(..))
+            | (Some(CopyStep::Leases(_)), Item::Lease(..))
+            | (Some(CopyStep::Page { .. }), Item::Version(_)) => self.bytes + size <= most,
+            _ => false,
+        };
+        let full = self.step.take_if(|_| !belongs);
+        self.bytes = size + if belongs { self.bytes } else { 0 };
+        let step = self.step.get_or_insert_with(|| match item {
+            Item::Version(_) => CopyStep::Page {
+                after: self.versions,
+                versions: Vec::new(),
+            },
+            Item::Lease(..) => CopyStep::Leases(Vec::new()),
+            _ => CopyStep::Users {
+                users: Vec::new(),
+                roles: Vec::new(),
+            },
+        });
+        match (step, item) {
+            (CopyStep::Users { users, .. }, Item::User(name, user)) => users.push((name, user)),
+            (CopyStep::Users { roles, .. }, Item::Role(name, role)) => roles.push((name, role)),
+            (CopyStep::Leases(leases), Item::Lease(id, ttl)) => leases.push((id, ttl)),
+            (CopyStep::Page { versions, .. }, Item::Version(version)) => {
+                versions.push(version);
+                self.versions += 1;
+            }
+            _ => unreachable!("the step is of the item's kind"),
+        }
+        full
+    }
+}

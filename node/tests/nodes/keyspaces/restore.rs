@@ -1,0 +1,350 @@
+//! Backups of keyspaces: saved at the port for operators, and restored into a running cluster.
+
+use std::path::Path;
+use std::process::Output;
+
+use node::archive::Steps;
+use node::http::copy::Proposed;
+use node::http::keyspaces::Wish;
+use node::proto::etcdserverpb::auth_client::AuthClient;
+use node::proto::etcdserverpb::kv_client::KvClient;
+use node::proto::etcdserverpb::lease_client::LeaseClient;
+use node::proto::etcdserverpb::{
+    AuthEnableRequest, AuthRoleAddRequest, AuthUserAddRequest, AuthUserGrantRoleRequest, AuthenticateRequest,
+    CompactionRequest, DeleteRangeRequest, LeaseGrantRequest, PutRequest, RangeRequest,
+};
+use node::proto::mvccpb::KeyValue;
+use node::status::NodeStatus;
+use storage::machine::{CopyChange, CopyStep};
+use tonic::transport::Channel;
+use tonic::{Request, Status};
+
+use super::{shown, soon};
+use crate::backup::{self, facts, told};
+use crate::support::operator::{done, synod};
+use crate::support::{Cluster, Member, put};
+
+const DOMAIN: &str = "listen.domain=synod.example";
+
+async fn start(count: u64, settings: &str) -> Cluster {
+    let mut cluster = Cluster::prepare_with(count, "majority", &[], settings);
+    std::fs::write(cluster.folder.path().join("token"), "the-word-of-the-operators").expect("written");
+    for member in &mut cluster.members {
+        member.arguments = vec!["--set".to_owned(), DOMAIN.to_owned()];
+        member.start(true);
+    }
+    cluster.leader().await;
+    cluster
+}
+
+fn channel(member: &Member, name: &str) -> Channel {
+    let origin = format!("http://{name}.synod.example").parse().expect("a URL");
+    let endpoint = Channel::from_shared(member.endpoint()).expect("a URL");
+    endpoint.origin(origin).connect_lazy()
+}
+
+fn everything(revision: i64) -> RangeRequest {
+    RangeRequest {
+        key: "\0".into(),
+        range_end: "\0".into(),
+        revision,
+        ..RangeRequest::default()
+    }
+}
+
+async fn content(member: &Member, name: &str, revision: i64) -> Result<Vec<KeyValue>, Status> {
+    let mut client = KvClient::new(channel(member, name)).max_decoding_message_size(usize::MAX);
+    Ok(client.range(everything(revision)).await?.into_inner().kvs)
+}
+
+fn words(line: &str) -> Vec<&str> {
+    line.split(' ').collect()
+}
+
+async fn refused(cluster: &Cluster, line: &str, reason: &str) -> Output {
+    let output = synod(cluster, &words(line)).await;
+    let text = told(&output);
+    assert!(
+        output.status.code() == Some(1) && text.contains(reason),
+        "{line}: {text}"
+    );
+    output
+}
+
+/// Writes 3 MB in several versions, with a deletion and a lease, and compacts at revision 4; returns the last revision.
+async fn fill(member: &Member) -> i64 {
+    let channel = channel(member, "default");
+    let (mut kv, mut leases) = (KvClient::new(channel.clone()), LeaseClient::new(channel));
+    let lease = LeaseGrantRequest { id: 7, ttl: 3600 };
+    leases.lease_grant(lease).await.expect("granted");
+    for round in 0..12 {
+        let request = PutRequest {
+            lease: if round % 2 == 0 { 7 } else { 0 },
+            ..put(&format!("k{}", round % 5), &round.to_string().repeat(250_000))
+        };
+        kv.put(request).await.expect("written");
+    }
+    let deletion = DeleteRangeRequest {
+        key: "k2".into(),
+        ..DeleteRangeRequest::default()
+    };
+    let deleted = kv.delete_range(deletion).await.expect("deleted").into_inner();
+    let (revision, physical) = (4, false);
+    kv.compact(CompactionRequest { revision, physical })
+        .await
+        .expect("compacted");
+    deleted.header.expect("a header").revision
+}
+
+/// Creates a keyspace as a restore does, which then dies.
+async fn create_for_restore(cluster: &Cluster, name: &str) {
+    let member = &cluster.members[0];
+    let status = member.status().await.expect("it answers");
+    let wish = Wish::Create {
+        name: name.to_owned(),
+        home: "region-1".to_owned(),
+        configuration: status.genesis.expect("it is a founder"),
+        for_restore: true,
+    };
+    post(cluster, "/v1/keyspaces", &wish, "done").await;
+}
+
+async fn post(cluster: &Cluster, path: &str, request: &impl serde::Serialize, wanted: &str) {
+    let json = serde_json::to_string(request).expect("JSON");
+    soon(cluster, async || {
+        let answer = cluster.members[0].post(path, &json).await.unwrap_or_default();
+        answer.contains(wanted).then_some(()).ok_or(Status::unknown(answer))
+    })
+    .await;
+}
+
+/// Sends the steps of a file up to its first page.
+async fn restore_partly(cluster: &Cluster, file: &Path, name: &str) {
+    let steps = Steps::check(file, 0, 1 << 20).expect("a whole file");
+    let mut all = vec![steps.begin()];
+    let mut keep = |step| {
+        all.push(step);
+        Ok(())
+    };
+    steps.rest(&mut keep).expect("a whole file");
+    assert!(matches!(all[2..4], [CopyStep::Page { .. }, CopyStep::Page { .. }]));
+    for step in all.into_iter().take(3) {
+        let proposed = Proposed::of(CopyChange {
+            source: steps.source,
+            step,
+        });
+        post(
+            cluster,
+            &format!("/keyspaces/{name}/v1/copy"),
+            &proposed,
+            "\"open\":false",
+        )
+        .await;
+    }
+}
+
+/// Every node refuses the clients of `orders`, and says why. It serves the others.
+async fn assert_closed(cluster: &Cluster) {
+    for member in &cluster.members {
+        let mut client = KvClient::new(channel(member, "orders"));
+        let local = RangeRequest {
+            serializable: true,
+            ..everything(0)
+        };
+        soon(cluster, async || {
+            let read = client.range(local.clone()).await.expect_err("it is not open");
+            let written = client.put(put("early", "1")).await.expect_err("it is not open");
+            let other = [read, written]
+                .into_iter()
+                .find(|status| !status.message().contains("being restored"));
+            other.map_or(Ok(()), Err)
+        })
+        .await;
+        let page = member.get("/keyspaces/orders/readyz").await.expect("a page");
+        assert!(page.contains("being restored"), "{page}");
+        soon(cluster, async || {
+            match member.get("/readyz").await.unwrap_or_default() {
+                page if page == "ok\n" => Ok(()),
+                page => Err(Status::unknown(page)),
+            }
+        })
+        .await;
+    }
+    assert!(done(cluster, &words("keyspace list")).await.contains("being restored"));
+}
+
+/// Waits until all nodes have applied the same slots of `orders`; their digests must be equal.
+async fn assert_alike(cluster: &Cluster) {
+    soon(cluster, async || {
+        let mut seen = Vec::new();
+        for member in &cluster.members {
+            let page = member.get("/keyspaces/orders/v1/status").await.unwrap_or_default();
+            let status: NodeStatus = serde_json::from_str(&page).map_err(|_| Status::unknown(page))?;
+            seen.push((status.digest_slot, status.digest));
+        }
+        if seen.iter().any(|(slot, _)| *slot != seen[0].0) {
+            return Err(Status::unknown(format!("{seen:?}")));
+        }
+        assert!(seen.iter().all(|one| *one == seen[0]), "{seen:?}");
+        Ok(())
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn clients_see_nothing_of_a_restore_until_all_is_there() {
+    let mut cluster = start(3, "").await;
+    let last = fill(&cluster.members[0]).await;
+    done(&cluster, &words("snapshot save a.snap --keyspace default")).await;
+    let file = cluster.folder.path().join("a.snap");
+    let whole = std::fs::read(&file).expect("it is saved");
+    std::fs::write(file.with_file_name("cut.snap"), &whole[..whole.len() - 600]).expect("written");
+    refused(&cluster, "snapshot restore cut.snap --keyspace orders", "cut.snap").await;
+    assert!(!done(&cluster, &words("keyspace list")).await.contains("orders"));
+    refused(&cluster, "snapshot restore a.snap --keyspace default", "has data").await;
+
+    create_for_restore(&cluster, "orders").await;
+    assert_closed(&cluster).await;
+    restore_partly(&cluster, &file, "orders").await;
+    assert_alike(&cluster).await;
+    cluster.members[1].stop();
+    let checked = backup::synod(&["disk", "check", &cluster.members[1].data().display().to_string()]);
+    assert!(checked.status.success(), "{}", told(&checked));
+    cluster.members[1].start(false);
+    assert_closed(&cluster).await;
+    let raised = "snapshot restore a.snap --bump-revision 1000 --mark-compacted -o json --keyspace";
+    refused(&cluster, &format!("{raised} orders"), "another file").await;
+    let some = refused(&cluster, "snapshot save --all-keyspaces --into .", "not saved: orders").await;
+    assert!(told(&some).contains(&format!("default: revision {last}")));
+
+    let again = words("snapshot restore a.snap --keyspace orders");
+    tokio::join!(done(&cluster, &again), done(&cluster, &again));
+    for member in &cluster.members {
+        for revision in [0, 4, 9] {
+            let original = content(member, "default", revision).await.expect("a read");
+            assert!(content(member, "orders", revision).await.expect("it is open") == original);
+        }
+        content(member, "orders", 3).await.expect_err("it is compacted");
+    }
+    assert!(!shown(&cluster, "orders").await.restoring);
+    assert!(told(&synod(&cluster, &again).await).contains("already"));
+    let mut client = KvClient::new(channel(&cluster.members[2], "orders"));
+    let written = client.put(put("k0", "new")).await.expect("written").into_inner();
+    assert_eq!(written.header.expect("a header").revision, last + 1);
+    refused(&cluster, &again.join(" "), "synod keyspace purge orders").await;
+    assert_alike(&cluster).await;
+
+    // Two commands at once create the keyspace, too.
+    let raised = format!("{raised} later --home region-2");
+    let raised = words(&raised);
+    let (one, other) = tokio::join!(synod(&cluster, &raised), synod(&cluster, &raised));
+    assert_eq!(
+        (&facts(&one)["revision"], facts(&one)),
+        (&(last + 1000).into(), facts(&other))
+    );
+    let member = &cluster.members[1];
+    let original = content(member, "default", 0).await.expect("a read");
+    assert!(content(member, "later", last + 1000).await.expect("it is open") == original);
+    content(member, "later", last).await.expect_err("it is compacted");
+}
+
+/// Switches users on, with one user.
+async fn lock(channel: Channel) {
+    let mut auth = AuthClient::new(channel);
+    let root = || "root".to_owned();
+    let user = AuthUserAddRequest {
+        name: root(),
+        password: "secret".to_owned(),
+        ..AuthUserAddRequest::default()
+    };
+    auth.user_add(user).await.expect("added");
+    auth.role_add(AuthRoleAddRequest { name: root() }).await.expect("added");
+    let (user, role) = (root(), root());
+    let granted = auth.user_grant_role(AuthUserGrantRoleRequest { user, role }).await;
+    granted.expect("granted");
+    auth.auth_enable(AuthEnableRequest {}).await.expect("switched on");
+}
+
+async fn keys_for_root(channel: Channel) -> Vec<KeyValue> {
+    let (name, password) = ("root".to_owned(), "secret".to_owned());
+    let login = AuthClient::new(channel.clone())
+        .authenticate(AuthenticateRequest { name, password })
+        .await;
+    let token = login.expect("the password is right").into_inner().token;
+    let mut request = Request::new(everything(0));
+    request.metadata_mut().insert("token", token.parse().expect("a token"));
+    let answer = KvClient::new(channel).range(request).await;
+    answer.expect("root may read").into_inner().kvs
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_operator_saves_all_keyspaces_and_restores_backups_of_every_origin() {
+    let cluster = start(1, "[operators]\ntoken_file = \"token\"\n").await;
+    let (member, folder) = (&cluster.members[0], cluster.folder.path());
+    let run = async |line: &str| facts(&synod(&cluster, &words(&format!("{line} --token-file token -o json"))).await);
+    let restore = async |file: &str, name: &str| {
+        run(&format!(
+            "snapshot restore {file} --keyspace {name} --accept-risk one-disk"
+        ))
+        .await
+    };
+
+    crate::released::unpack("b2ec926", folder);
+    let golden = concat!(env!("CARGO_MANIFEST_DIR"), "/../storage/etcd/tests/golden/etcd-3.5.db");
+    std::fs::copy(golden, folder.join("etcd.db")).expect("copied");
+    refused(
+        &cluster,
+        "snapshot restore etcd.db --keyspace default",
+        "operators' token",
+    )
+    .await;
+    refused(&cluster, "snapshot save --all-keyspaces --into .", "operators' token").await;
+    let origins = [
+        restore("b2ec926/s.snap", "default").await,
+        restore("etcd.db", "moved").await,
+    ];
+
+    done(
+        &cluster,
+        &words("keyspace create locked --home region-1 --accept-risk one-disk --token-file token"),
+    )
+    .await;
+    let locked = channel(member, "locked");
+    let lease = LeaseGrantRequest { id: 7, ttl: 5 };
+    LeaseClient::new(locked.clone())
+        .lease_grant(lease)
+        .await
+        .expect("granted");
+    for (key, lease) in [("brief", 7), ("lasting", 0)] {
+        let request = PutRequest { lease, ..put(key, "v") };
+        KvClient::new(locked.clone()).put(request).await.expect("written");
+    }
+    let brief = run("snapshot save brief.snap --keyspace locked").await;
+    lock(locked).await;
+
+    let saved = run("snapshot save --all-keyspaces --into . --keep 1").await;
+    let names = [0, 1, 2].map(|index| saved[index]["keyspace"].as_str());
+    assert_eq!(names, ["default", "locked", "moved"].map(Some));
+    for (origin, saved) in origins.iter().zip([&saved[0], &saved[2]]) {
+        assert!(origin["keys"].as_u64() > Some(0));
+        for fact in ["revision", "compacted", "keys"] {
+            assert_eq!(origin[fact], saved[fact], "{fact} of {}", saved["keyspace"]);
+        }
+    }
+
+    restore("locked", "locked-again").await;
+    let stranger = content(member, "locked-again", 0)
+        .await
+        .expect_err("users are switched on");
+    assert!(stranger.message().contains("user name is empty"), "{stranger}");
+    let keys = keys_for_root(channel(member, "locked-again")).await;
+    assert_eq!(keys.last().map(|kv| &kv.key[..]), Some(&b"lasting"[..]));
+
+    // The time of a restored lease runs, and its key goes with it.
+    assert_eq!(restore("brief.snap", "brief").await["keys"], brief["keys"]);
+    soon(&cluster, async || match content(member, "brief", 0).await?.len() {
+        1 => Ok(()),
+        keys => Err(Status::unknown(format!("{keys} keys"))),
+    })
+    .await;
+}

@@ -1,0 +1,88 @@
+//! A value from a backup may be larger than any request, and than any message between nodes.
+
+use std::path::Path;
+
+use node::archive::Encoder;
+use node::proto::etcdserverpb::RangeRequest;
+use node::transport::frames::MAX_FRAME;
+use paxos::{ClusterId, Slot};
+use quorum::Epoch;
+use storage::machine::{Content, Progress, Revision, Version, progress_row};
+use storage::snapshot::{Composer, Header, Origin};
+
+use crate::backup::told;
+use crate::catch_up::alike;
+use crate::support::Cluster;
+use crate::support::operator::{done, synod};
+
+/// Writes a backup whose only key, `large`, has this value.
+fn write_backup(path: &Path, value: &[u8]) {
+    let progress = Progress {
+        applied: Slot(1),
+        revision: Revision(2),
+        digest: 0,
+        compacted: -1,
+    };
+    let origin = Origin {
+        cluster: "other".to_owned(),
+        cluster_id: ClusterId(1),
+        epoch: Epoch(1),
+    };
+    let version = Content::Version {
+        key: b"large"[..].into(),
+        revision: 2,
+        put: Some(Version {
+            create_revision: 2,
+            version: 1,
+            lease: 0,
+            value,
+        }),
+    };
+    let mut composer = Composer::new(&Header {
+        origin,
+        progress,
+        estimated_rows: 2,
+    });
+    let rows = [version.row(Slot(1)).expect("a row"), progress_row(progress, true)];
+    let mut pieces: Vec<_> = rows
+        .iter()
+        .filter_map(|(key, value)| composer.push(key, value))
+        .collect();
+    pieces.push(composer.finish());
+    let mut encoder = Encoder::default();
+    let mut parts: Vec<_> = pieces.iter().map(|piece| encoder.piece(&piece.payload)).collect();
+    parts.push(encoder.finish());
+    std::fs::write(path, parts.concat()).expect("written");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_large_value_reaches_every_member_or_is_refused_by_name() {
+    let mut cluster = Cluster::prepare(3, "majority");
+    let value: Vec<u8> = (0..MAX_FRAME + 1).map(|at| (at % 251) as u8).collect();
+    write_backup(&cluster.folder.path().join("large.snap"), &value);
+    for settings in ["n1.toml", "n2.toml", "n3.toml"] {
+        done(&cluster, &["snapshot", "restore", "large.snap", "--settings", settings]).await;
+    }
+    cluster.members.iter_mut().for_each(|member| member.start(false));
+    let victim = (cluster.leader().await + 1) % 3;
+    alike(&cluster).await;
+    cluster.members[victim].kill();
+    std::fs::remove_dir_all(cluster.members[victim].data().join("state")).expect("the folder");
+    cluster.members[victim].start(false);
+    alike(&cluster).await;
+    let client = cluster.members[victim].client().await.expect("it listens");
+    let request = RangeRequest {
+        key: "large".into(),
+        ..RangeRequest::default()
+    };
+    let answer = client.max_decoding_message_size(usize::MAX).range(request).await;
+    assert!(answer.expect("a read").into_inner().kvs[0].value == value);
+
+    let refused = synod(&cluster, &["snapshot", "restore", "large.snap", "--keyspace", "orders"]).await;
+    let reason = told(&refused);
+    assert!(
+        !refused.status.success() && reason.contains("the key \"large\" in revision 2 is too large"),
+        "{reason}"
+    );
+    assert!(!done(&cluster, &["keyspace", "list"]).await.contains("orders"));
+}

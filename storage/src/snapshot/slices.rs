@@ -1,0 +1,154 @@
+//! Pieces that are too long for a message between nodes, in slices.
+//!
+//! A piece has whole rows, and a row from a backup may be of any length. Peers request and number messages: one for each ordinary
+//! piece, and several for a long one.
+//!
+//! ```text
+//! slice = mark 6 | more 1 | a part of the piece
+//! ```
+//!
+//! The piece's own checksum covers all its slices.
+
+use bytes::{Bytes, BytesMut};
+
+use super::error::SnapshotError;
+use super::piece::Piece;
+use super::source::{PIECE_BYTES, Source};
+use crate::tables::{Frozen, TablesError};
+
+/// Builds without slices read this as a piece of a newer format, and say so.
+const MARK: &[u8; 6] = b"syns\0\x80";
+
+/// Maximum length of a piece, which holds about a mebibyte of rows, or one longer row.
+pub const LONGEST_PIECE: usize = 1 << 30;
+
+/// Reads the messages of a snapshot, in any order and repeatedly.
+pub struct Slicer<F> {
+    source: Source<F>,
+    /// The longest piece that is sent whole.
+    whole: usize,
+    /// The number of the first message of each piece so far, and of the next one.
+    firsts: Vec<u64>,
+    /// The piece that was read last.
+    held: Option<Piece>,
+}
+
+impl<F: Frozen> Slicer<F> {
+    /// Slices the pieces that are longer than `whole`.
+    #[must_use]
+    pub fn new(source: Source<F>, whole: usize) -> Slicer<F> {
+        Slicer {
+            source,
+            whole,
+            firsts: vec![0],
+            held: None,
+        }
+    }
+
+    /// The message with this number; `None` if there are fewer.
+    ///
+    /// # Errors
+    /// [`TablesError`] if the state cannot be read.
+    pub fn message(&mut self, number: u64) -> Result<Option<Piece>, TablesError> {
+        loop {
+            let at = self.firsts.partition_point(|first| *first <= number) - 1;
+            if self.held.as_ref().is_none_or(|held| held.number != at as u64) {
+                self.held = self.source.piece(at as u64)?;
+            }
+            let Some(Piece { last, payload, .. }) = &self.held else {
+                return Ok(None);
+            };
+            let is_whole = payload.len() <= self.whole;
+            let mut parts = payload.chunks(if is_whole { usize::MAX } else { PIECE_BYTES });
+            if self.firsts.len() == at + 1 {
+                self.firsts.push(self.firsts[at] + parts.len() as u64);
+            }
+            if let Some(part) = parts.nth(usize::try_from(number - self.firsts[at]).unwrap_or(usize::MAX)) {
+                let more = parts.len() > 0;
+                let payload = if is_whole {
+                    payload.clone()
+                } else {
+                    [MARK, &[u8::from(more)][..], part].concat().into()
+                };
+                let last = *last && !more;
+                return Ok(Some(Piece { number, last, payload }));
+            }
+        }
+    }
+}
+
+/// Makes pieces of the messages of a snapshot, which it gets in order.
+#[derive(Default)]
+pub struct Joiner {
+    begun: BytesMut,
+}
+
+impl Joiner {
+    /// Takes the message with this number; returns a piece once it is whole.
+    ///
+    /// # Errors
+    /// [`SnapshotError::Damaged`] if the slices make no piece.
+    pub fn take(&mut self, number: u64, message: Bytes) -> Result<Option<Bytes>, SnapshotError> {
+        match message.strip_prefix(MARK) {
+            None if self.begun.is_empty() => Ok(Some(message)),
+            Some([more @ (0 | 1), part @ ..]) if self.begun.len() + part.len() <= LONGEST_PIECE => {
+                self.begun.extend_from_slice(part);
+                Ok((*more == 0).then(|| std::mem::take(&mut self.begun).freeze()))
+            }
+            _ => Err(SnapshotError::Damaged {
+                number,
+                what: "it does not continue the slices of a piece".to_owned(),
+            }),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use paxos::ClusterId;
+    use quorum::Epoch;
+
+    use super::super::Origin;
+    use super::*;
+    use crate::tables::{MemoryTables, TableBatch, Tables};
+
+    const WHOLE: usize = 2 * PIECE_BYTES;
+
+    #[test]
+    fn no_message_is_too_long_and_together_they_are_the_pieces() {
+        for lengths in [[1, 1, 1], [3 * WHOLE, 1, WHOLE], [1, WHOLE + 1, WHOLE - 100]] {
+            let tables = MemoryTables::new();
+            let mut batch = tables.batch(0);
+            for (key, length) in [b"x", b"y", b"z"].into_iter().zip(lengths) {
+                batch.put(key, &vec![key[0]; length]);
+            }
+            tables.write(batch).expect("memory");
+            let source = || {
+                let origin = Origin {
+                    cluster: "c".to_owned(),
+                    cluster_id: ClusterId(5),
+                    epoch: Epoch(1),
+                };
+                Source::new(tables.freeze(), origin, 3, PIECE_BYTES).expect("memory")
+            };
+            let (mut slicer, mut joiner) = (Slicer::new(source(), WHOLE), Joiner::default());
+            let messages: Vec<_> = (0..)
+                .map_while(|number| slicer.message(number).expect("memory"))
+                .collect();
+            let mut backwards = Slicer::new(source(), WHOLE);
+            for (from_the_end, message) in messages.iter().rev().enumerate() {
+                assert!(message.payload.len() <= WHOLE && message.last == (from_the_end == 0));
+                assert!(backwards.message(message.number).expect("memory").as_ref() == Some(message));
+            }
+            let join = |message: Piece| joiner.take(message.number, message.payload).expect("in order");
+            let mut whole = source();
+            let pieces = (0..).map_while(|number| whole.piece(number).expect("memory"));
+            assert!(
+                messages
+                    .into_iter()
+                    .filter_map(join)
+                    .eq(pieces.map(|piece| piece.payload))
+            );
+        }
+    }
+}
