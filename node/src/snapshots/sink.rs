@@ -11,7 +11,7 @@ use paxos::{ClusterId, Input, SnapshotId};
 use storage::journal::Identity;
 use storage::snapshot::{Joiner, RocksSink, RocksSinkOptions, SnapshotError, Staging, discard_staged};
 use tokio::sync::mpsc;
-use tracing::{info, warn};
+use tracing::{Span, info, warn};
 
 use super::progress::STANDSTILL;
 use super::{Parts, Progress};
@@ -51,9 +51,10 @@ impl Sink {
             metrics: parts.metrics.clone(),
             progress: parts.progress.clone(),
         };
+        let span = Span::current();
         let thread = std::thread::Builder::new()
             .name("snapshot-sink".to_owned())
-            .spawn(move || work.run(&queue, &options))?;
+            .spawn(move || span.in_scope(|| work.run(&queue, &options)))?;
         Ok(Sink {
             jobs: Some(jobs),
             thread: Some(thread),

@@ -12,7 +12,7 @@ use storage::machine::Reader;
 use storage::snapshot::{Origin, PIECE_BYTES, Slicer, Source};
 use storage::tables::{RocksTables, Tables, TablesError};
 use tokio::sync::mpsc;
-use tracing::{info, warn};
+use tracing::{Span, info, warn};
 
 use super::{Parts, RateLimit};
 use crate::guard::StateGuard;
@@ -143,9 +143,10 @@ impl Sources {
             stop: self.stop.clone(),
             ended: ended.clone(),
         };
+        let span = Span::current();
         let thread = std::thread::Builder::new()
             .name("snapshot-source".to_owned())
-            .spawn(move || work.run(&asked));
+            .spawn(move || span.in_scope(|| work.run(&asked)));
         match thread {
             Ok(thread) => {
                 let served = Served {

@@ -129,7 +129,13 @@ fn line(name: &str, words: &[Word<'_>], timeout: Duration) -> Line {
         .extend(full.map(|word| (word.node.node, Abstention::DiskFull)));
     let closed = words.iter().filter(|word| word.shown.unserved.is_some());
     let closed: Vec<&NodeStatus> = closed.map(|word| word.node).collect();
-    of(name, status, &recent, &closed)
+    let mut line = of(name, status, &recent, &closed);
+    for word in words {
+        if let Some(trouble) = &word.shown.snapshot_trouble {
+            line.state += &format!("; {} CANNOT CATCH UP: {trouble}", word.node.name);
+        }
+    }
+    line
 }
 
 /// `closed` are nodes that do not serve it.

@@ -81,6 +81,7 @@ impl Now {
             }
             _ if self.is_short(phases, lasts) => Some("too few nodes vote"),
             None => Some("no leader"),
+            Some(status) if status.restoring => Some("a backup is being restored"),
             Some(status) => alarm(status),
         }
     }

@@ -50,7 +50,7 @@ pub(super) struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Saves the state of the first node that answers
+    /// Saves one keyspace, or all, from the first node that answers
     Save(Save),
     /// Checks a file completely and prints a summary
     Status(Status),

@@ -39,6 +39,9 @@ pub struct Shown {
     /// Whether it refuses clients, because a restore has not ended.
     #[serde(default)]
     pub restoring: bool,
+    /// Why the snapshot that this node needs of it does not advance.
+    #[serde(default)]
+    pub snapshot_trouble: Option<String>,
     /// The epoch of its newest configuration, as far as the log of `default` knows.
     #[serde(default)]
     pub epoch: u64,
@@ -113,6 +116,7 @@ impl Shown {
             leader: status.leader,
             leader_lacks_quorum: status.leader.is_some() && !status.commits(),
             revision: status.revision,
+            snapshot_trouble: status.snapshot_trouble.clone(),
             // A node that fetches its state does not know yet.
             restoring: status.restoring && status.catching_up.is_none(),
             quorum_system: status.quorum_system.clone(),

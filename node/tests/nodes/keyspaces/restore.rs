@@ -170,7 +170,13 @@ async fn assert_closed(cluster: &Cluster) {
         })
         .await;
     }
-    assert!(done(cluster, &words("keyspace list")).await.contains("being restored"));
+    for command in ["keyspace list", "status"] {
+        soon(cluster, async || match told(&synod(cluster, &words(command)).await) {
+            text if text.contains("being restored") => Ok(()),
+            text => Err(Status::unknown(text)),
+        })
+        .await;
+    }
 }
 
 /// Waits until all nodes have applied the same slots of `orders`; their digests must be equal.

@@ -27,6 +27,7 @@ export function judge(view) {
       "no leader": elections ? "There is no leader at the moment. An election should take a few seconds." : "There is no leader, and too few nodes answer to elect one.",
       "the leader reaches too few": "The leader reaches too few nodes to commit anything.",
       "too few nodes vote": "Too few nodes vote.",
+      "a backup is being restored": "A backup is being restored. If that has stopped, repeat its command.",
       "the disks are full": "The disks are full. Nodes accept writes again when there is free space.",
     }[view.no_writes];
     return { level: "bad", title: "Writes have stopped.", text: `${why} ${reasons} Acknowledged data is kept.` };
