@@ -51,7 +51,7 @@ pub(super) struct Arguments {
 #[derive(Debug, Subcommand)]
 enum Command {
     /// Saves one keyspace, or all, from the first node that answers
-    Save(Save),
+    Save(Box<Save>),
     /// Checks a file completely and prints a summary
     Status(Status),
     /// Restores a keyspace of a running cluster, or makes the data folder of one node of a new cluster
