@@ -58,7 +58,10 @@ backup:
   # For the CronJob, in UTC. It switches backups on.
   schedule: ""
   enabled: null
-  # The number of backups to keep.
+  # all: every keyspace, for which the nodes restart once with a token for operators. default: only that one.
+  # Empty is all, unless the topology has backups of its own.
+  keyspaces: ""
+  # The number of backups to keep, of each keyspace.
   keep: null
   size: ""
   # By default that of the nodes, unless their disks are local.

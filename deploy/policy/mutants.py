@@ -182,6 +182,7 @@ MUTANTS = [
     ("backups_are_made", NESTED, last(JOB("jobTemplate", "spec", "template", "metadata", "labels", "app.kubernetes.io/name", "synod"))),
     ("backups_are_made", NESTED, last(JOB("jobTemplate", "spec", "template", "metadata", "labels", "synod.dev/client", "false"))),
     ("backups_are_made", NESTED, last(JOB(*JOB_POD, "initContainers", 0, "args", 2, "--into=/tmp"))),
+    ("backups_are_made", NESTED, last(JOB(*JOB_POD, "initContainers", 0, "args", 4, "--all-keyspaces"))),
     ("backups_are_made", NESTED, last(JOB(*JOB_POD, "containers", 0, "args", ["--help"]))),
     ("backups_are_made", NESTED, last(JOB(*JOB_POD, "containers", 0, "image", "registry.example.com/synod:0.0.9"))),
     ("backups_are_made", NESTED, last(JOB(*JOB_POD, "containers", 0, "securityContext", {}))),

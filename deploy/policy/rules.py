@@ -18,7 +18,8 @@ WATCHDOG_SECONDS = 30
 
 # Objects that operators create by hand, as deploy/README.md describes.
 BROUGHT = {
-    ("Secret", "synod-certificates"), ("ConfigMap", "synod-authority"), ("ConfigMap", "synod-founding"), ("ConfigMap", "synod-join")
+    ("Secret", "synod-certificates"), ("ConfigMap", "synod-authority"), ("ConfigMap", "synod-founding"), ("ConfigMap", "synod-join"),
+    ("Secret", "synod-operators"),
 }
 
 REGION_RULES, TOPOLOGY_RULES = [], []
@@ -421,7 +422,7 @@ def disks_keep_up(region):
 
 @of_region
 def backups_are_made(region):
-    """A backup is fetched through the Service as a client, read back, and kept on a claim that is not a node's; nothing that counts
+    """A backup is fetched as a client or an operator, read back, and kept on a claim that is not a node's; nothing that counts
     nodes counts its pod, and its pod may do no more than a node's."""
     for job in region.all("CronJob"):
         spec = job["spec"]
@@ -437,13 +438,20 @@ def backups_are_made(region):
         if labels.get("synod.dev/client") != "true":
             yield "the job's pod may not reach a node"
         (save, *_), (verify,) = pod["initContainers"], pod["containers"]
-        clients = container_ports(region)["clients"]["containerPort"]
-        wanted = ["snapshot", "save", "--into=/backups", f"--endpoints=synod.synod.svc:{clients}"]
+        ports = {name: port["containerPort"] for name, port in container_ports(region).items()}
+        source, folder = [f"--endpoints=synod.synod.svc:{ports['clients']}"], "/backups"
+        if "--all-keyspaces" in save["args"]:
+            token = region.environment(0).get("SYNOD_OPERATORS_TOKEN_FILE")
+            nodes = [f"--endpoint=synod-{index}.synod-peers.synod.svc:{ports['http']}" for index in range(3)]
+            source, folder = ["--all-keyspaces", f"--token-file={token}", *nodes], "/backups/default"
+            if not (region.pod.get("hostNetwork") or region.find("NetworkPolicy", "synod-backup")):
+                yield "the job's pod may not reach the port for operators"
+        wanted = ["snapshot", "save", "--into=/backups", *source]
         if [argument for argument in save["args"] if not argument.startswith("--keep=")] != wanted:
             yield f"the job runs {save['args']}"
-        if verify["args"][:3] != ["snapshot", "status", "/backups"]:
+        if verify["args"][:3] != ["snapshot", "status", folder]:
             yield f"the second container must read the backup, but runs {verify['args']}"
-        (claim,) = [volume["persistentVolumeClaim"]["claimName"] for volume in pod["volumes"]]
+        (claim,) = [volume["persistentVolumeClaim"]["claimName"] for volume in pod["volumes"] if "persistentVolumeClaim" in volume]
         classes = region.all("StorageClass")
         hyperdisks = [item["metadata"]["name"] for item in classes if item.get("parameters", {}).get("type", "").startswith("hyperdisk")]
         if not (disk := region.find("PersistentVolumeClaim", claim)):

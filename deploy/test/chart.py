@@ -8,6 +8,8 @@ import argparse
 import copy
 import hashlib
 import json
+import os
+import subprocess
 import sys
 import tomllib
 from collections.abc import Iterator
@@ -37,7 +39,7 @@ CLUSTERS: list[tuple[str, Object]] = [
     ("one-cluster", {"founding": from_now(timedelta(minutes=15))}),
     ("one-cluster", NAMES | BACKUP | MONITORING | {"regions": ["no"], "certificates": "cert-manager", "storage": {"preset": "gcp"}}),
     ("one-cluster", BACKUP | {"storage": {"preset": "local", "size": "1Ti"}, "resources": {"cpu": 2, "memory": "8Gi"}}),
-    ("nested-3x3", NAMES | RANGES),
+    ("nested-3x3", NAMES | RANGES | {"backup": {"enabled": True, "keyspaces": "all"}}),
     ("nested-3x3", {"certificates": "secret", "storage": {"preset": "aws"}, "monitoring": {"enabled": False}}),
     ("grid-3x3", NAMES | RANGES | BACKUP | MONITORING | {"domain": "db.acme.test", "certificates": "cert-manager"}),
     ("five-node-2-2-1", NAMES | BACKUP | {"domain": "db.acme.test", "certificates": "cert-manager"}),
@@ -62,6 +64,9 @@ EFFECTS: list[tuple[Object, list[str], Object]] = [
         "PersistentVolumeClaim/synod-backups metadata annotations helm.sh/resource-policy": "keep",
         "PrometheusRule/synod metadata labels release": "watch", "PodMonitor/synod metadata labels release": "watch",
         "NetworkPolicy/synod spec ingress 2 from 0 namespaceSelector matchLabels kubernetes.io/metadata.name": "watch",
+    }),
+    ({"backup": {"enabled": True, "keyspaces": "default"}}, [], {
+        f"{JOB} initContainers 0 args -1": "--endpoints=synod.synod.svc:2379", "Secret/synod-operators": None,
     }),
     ({"spread": "none", "storage": {"class": "fast", "size": "5Gi", "accessMode": "ReadWriteOnce"}, "resources": {"cpu": 0.5}}, [], {
         f"{POD} topologySpreadConstraints": None, f"{NODE} resources requests cpu": "0.5", "PodMonitor/synod": None,
@@ -167,6 +172,16 @@ def policy_holds(synod: str, made: list[Object]) -> Iterator[str]:
             yield f"{topology} with {values} has the settings {settings}"
 
 
+def component_holds(synod: str) -> Iterator[str]:
+    """`backup-keyspaces` is in no topology, and must work with kustomize as well."""
+    with TemporaryDirectory() as folder:
+        deploy = os.path.relpath(manifests.DEPLOY, folder)
+        components = [f"{deploy}/components/{name}" for name in ("backup", "backup-keyspaces")]
+        Path(folder, "kustomization.yaml").write_text(json.dumps({"resources": [f"{deploy}/topologies/one-cluster/local"], "components": components}))
+        region = Region.load("one-cluster", "local", subprocess.check_output(["kubectl", "kustomize", folder], text=True))
+    yield from (f"backup-keyspaces: {rule}: {fault}" for rule, _, fault in check.judge({"one-cluster": [region]}, synod)[0])
+
+
 def values_take_effect(made: list[Object]) -> Iterator[str]:
     for values, options, wanted in EFFECTS:
         objects = template(values, *options)
@@ -187,7 +202,7 @@ def refused(values: Object, words: str, running: list[Object]) -> Iterator[str]:
 
 
 def what_runs_is_guarded() -> Iterator[str]:
-    """Values that would harm a running store are refused, and its authority is never replaced."""
+    """Values that would harm a running store are refused, and its authority and token are never replaced."""
     certificates, authority = ({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": name}} for name in ("synod-certificates", "synod-ca"))
     running = golden("one-cluster", "local").objects
     released = copy.deepcopy(running)
@@ -202,6 +217,11 @@ def what_runs_is_guarded() -> Iterator[str]:
     for values, objects in (({}, running), ({"image": IMAGE}, released), ({"certificates": "cert-manager"}, [authority])):
         if anew := {"Role/synod-certifier", "Certificate/synod-ca"} & set(by_name(template(values, running=[certificates, *objects]))):
             yield f"with {values}, {anew} would make another authority"
+    token = {"apiVersion": "v1", "kind": "Secret", "data": {"token": "b2xk"}}
+    for annotations, wanted in (({}, None), ({"meta.helm.sh/release-name": "synod"}, token["data"])):
+        secret = token | {"metadata": {"name": "synod-operators", "annotations": annotations}}
+        if at(template(BACKUP, running=[secret]), "Secret/synod-operators data") != wanted:
+            yield f"the operators' token with {annotations} is replaced"
 
 
 def faults(synod: str, versions: list[str]) -> Iterator[str]:
@@ -211,6 +231,7 @@ def faults(synod: str, versions: list[str]) -> Iterator[str]:
         yield from same_as_manifests(next(Path(folder).iterdir()))
     made: list[Object] = []
     yield from policy_holds(synod, made)
+    yield from component_holds(synod)
     yield from values_take_effect(made)
     yield from schemas.faults(schemas.distinct(made), versions)
     for values, words in REFUSALS:

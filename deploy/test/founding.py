@@ -1,4 +1,4 @@
-"""Runs the chart's `one-cluster` on this machine, from its Job for certificates to a founding that ends by itself."""
+"""Runs the chart's `one-cluster` on this machine, with its Job for certificates, its backup, and a founding that ends by itself."""
 
 import json
 import os
@@ -20,21 +20,43 @@ def from_now(ahead: timedelta) -> str:
 
 
 def certify(region: Region, synod: str, folder: Path) -> dict[str, dict[str, str]]:
-    """Runs the containers of the Job, one after the other; the Secrets that its kubectl would create."""
+    """Runs the containers of the Job, one after the other; the Secrets of the chart, and those that its kubectl would create."""
     (job,) = region.all("Job")
-    spec, secrets = job["spec"]["template"]["spec"], {}
+    spec, secrets = job["spec"]["template"]["spec"], region.all("Secret")
     with cluster() as environment:
         for container in spec["initContainers"] + spec["containers"]:
             arguments = [argument.replace("/certs", str(folder / "certs")) for argument in container["args"]]
             if container["image"] == region.container["image"]:
                 subprocess.run([synod, *arguments], stdout=subprocess.DEVNULL, check=True)
                 continue
-            secret = json.loads(subprocess.check_output(["kubectl", *arguments, "--dry-run=client", "--output=json"], env=environment))
-            secrets[secret["metadata"]["name"]] = {name: b64decode(text).decode() for name, text in secret["data"].items()}
-    return secrets
+            secrets.append(json.loads(subprocess.check_output(["kubectl", *arguments, "--dry-run=client", "--output=json"], env=environment)))
+    return {secret["metadata"]["name"]: {name: b64decode(text).decode() for name, text in secret["data"].items()} for secret in secrets}
 
 
-def trial(region: Region, pods: list[Pod]) -> Iterator[str]:
+def back_up(region: Region, pods: list[Pod], folder: Path) -> Iterator[str]:
+    """The CronJob saves every keyspace, although the first node that it asks is down."""
+    first = pods[0]
+    token = first.inside(first.environment["SYNOD_OPERATORS_TOKEN_FILE"])
+    operator = ["--token-file", token, "--endpoint", f"{first.address}:{first.port('http')}"]
+    subprocess.run([first.synod, "keyspace", "create", "shop", "--home", region.name, *operator], stdout=subprocess.DEVNULL, check=True)
+    kill(first)
+    folder.mkdir()
+    words = {"/backups": str(folder)} | {f"synod-{pod.index}.synod-peers.synod.svc": pod.address for pod in pods}
+    spec = region.one("CronJob", "synod-backup")["spec"]["jobTemplate"]["spec"]["template"]["spec"]
+    for container in spec["initContainers"] + spec["containers"]:
+        line = [first.synod, *map(first.below, container["args"])]
+        for word, meaning in words.items():
+            line = [argument.replace(word, meaning) for argument in line]
+        # Every optional Secret exists.
+        environment = {entry["name"]: "backup:secret" for entry in container.get("env", [])}
+        done = subprocess.run(line, env=environment, capture_output=True, text=True, check=False, timeout=120)
+        if done.returncode != 0:
+            yield f"{container['name']} of the CronJob fails: {done.stderr}"
+    if (saved := sorted(path.parent.name for path in folder.glob("*/*.snap"))) != ["default", "shop"]:
+        yield f"the CronJob has saved {saved}"
+
+
+def trial(region: Region, pods: list[Pod], folder: Path) -> Iterator[str]:
     for pod in pods:
         pod.start()
     wait_for("a write to the new cluster", lambda: etcdctl([pods[0].endpoint], "put", "founded", "yes")[0])
@@ -48,6 +70,8 @@ def trial(region: Region, pods: list[Pod]) -> Iterator[str]:
         kill(last)
         last.start()
         wait_for(f"{last.name} starts with its data and the time {end}", lambda: get_prefix([last.endpoint], "founded"))
+
+    yield from back_up(region, pods, folder / "backups")
 
     kill(last)
     last.lose_disk()
@@ -65,7 +89,7 @@ def kill(pod: Pod) -> None:
 
 
 def faults(synod: str) -> Iterator[str]:
-    values = {"cluster": "orders", "founding": from_now(timedelta(minutes=15)), "settings": {"log": {"level": "warn"}}}
+    values = {"cluster": "orders", "founding": from_now(timedelta(minutes=15)), "settings": {"log": {"level": "warn"}}, "backup": {"enabled": True}}
     region = Region("one-cluster", "local", template(values))
     with TemporaryDirectory() as name:
         folder = Path(name)
@@ -78,7 +102,7 @@ def faults(synod: str) -> Iterator[str]:
             for pod in pods:
                 pod.root.mkdir(0o755)
                 pod.prepare(secrets, names)
-            yield from trial(region, pods)
+            yield from trial(region, pods, folder)
         except TimeoutError as error:
             yield f"{error}: {[pod.last_words() for pod in pods]}"
         finally:

@@ -18,7 +18,7 @@ CHART = Path(__file__).resolve().parent.parent / "chart"
 KINDS = {
     "v1": ["ConfigMap", "Secret", "PersistentVolumeClaim", "Service", "ServiceAccount"],
     "apps/v1": ["StatefulSet"],
-    "batch/v1": ["Job"],
+    "batch/v1": ["Job", "CronJob"],
     "cert-manager.io/v1": ["Certificate", "Issuer"],
     "networking.k8s.io/v1": ["NetworkPolicy"],
     "policy/v1": ["PodDisruptionBudget"],

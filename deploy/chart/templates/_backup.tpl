@@ -4,17 +4,30 @@
   {{- $wanted := or $had $values.schedule }}
   {{- if kindIs "bool" $values.enabled }}
     {{- $wanted = $values.enabled }}
-  {{- else if and (not $wanted) (or $values.keep $values.size $values.class) }}
+  {{- else if and (not $wanted) (or $values.keyspaces $values.keep $values.size $values.class) }}
     {{- fail "backup: set backup.schedule or backup.enabled, or no backup is made" }}
   {{- end }}
   {{- if $wanted }}
     {{- if not $had }}
       {{- range list "backup/cronjob.yaml" "backup/claim.yaml" }}{{ include "synod.add" (list $ .) }}{{ end }}
     {{- end }}
+    {{- if eq ($values.keyspaces | default (ternary "" "all" $had)) "all" }}{{ include "synod.backup.keyspaces" . }}{{ end }}
     {{- include "synod.backup.job" . }}
     {{- include "synod.backup.claim" (list . $had) }}
   {{- else }}
     {{- range list "CronJob/synod-backup" "PersistentVolumeClaim/synod-backups" }}{{ $_ := unset $.objects . }}{{ end }}
+  {{- end }}
+{{- end }}
+
+{{- define "synod.backup.keyspaces" }}
+  {{- range list "statefulset" "cronjob" }}{{ include "synod.add" (list $ (printf "backup-keyspaces/%s.yaml" .)) }}{{ end }}
+  {{- if hasKey .objects "NetworkPolicy/synod" }}{{ include "synod.add" (list . "backup-keyspaces/networkpolicy.yaml") }}{{ end }}
+  {{- /* A token that exists stays, and one that the user has made is not the release's. */}}
+  {{- $running := lookup "v1" "Secret" .Release.Namespace "synod-operators" }}
+  {{- if or (not $running) (dig "metadata" "annotations" "meta.helm.sh/release-name" "" $running) }}
+    {{- $metadata := dict "name" "synod-operators" "namespace" .Release.Namespace "annotations" (dict "helm.sh/resource-policy" "keep") }}
+    {{- $data := $running.data | default (dict "token" (randAlphaNum 32 | b64enc)) }}
+    {{- $_ := set .objects "Secret/synod-operators" (dict "apiVersion" "v1" "kind" "Secret" "metadata" $metadata "data" $data) }}
   {{- end }}
 {{- end }}
 

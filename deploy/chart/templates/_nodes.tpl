@@ -81,6 +81,7 @@
       {{- $_ := set $claim "storageClassName" . }}
     {{- end }}
     {{- with .preset }}
+      {{- $_ := unset $.objects "StorageClass/synod" }}
       {{- include "synod.add" (list $ (printf "storage-%s/storageclass.yaml" .)) }}
       {{- $_ := set $claim "storageClassName" "synod" }}
       {{- $_ := set $claim "accessModes" (list (ternary "ReadWriteOnce" "ReadWriteOncePod" (eq . "local"))) }}

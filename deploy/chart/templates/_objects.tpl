@@ -11,14 +11,16 @@
   {{- end }}
 {{- end }}
 
-{{- /* Adds the objects of a file of components/. Arguments: store, path. */ -}}
+{{- /* Adds the objects of a file of components/, or merges them into those of the same names. Arguments: store, path. */ -}}
 {{- define "synod.add" }}
   {{- $store := first . }}
   {{- $text := $store.Files.Get (print "components/" (last .)) | replace ".synod.svc" (printf ".%s.svc" $store.Release.Namespace) }}
-  {{- include "synod.read" (list $store.objects $text) }}
+  {{- $added := dict }}
+  {{- include "synod.read" (list $added $text) }}
+  {{- include "synod.merge" (list $store.objects $added) }}
 {{- end }}
 
-{{- /* Merges a patch into a dictionary: lists of items with names by name, and null removes. Arguments: dictionary, patch. */ -}}
+{{- /* Merges a patch into a dictionary: lists of items with names by name; null and `$patch: delete` remove. Arguments: dictionary, patch. */ -}}
 {{- define "synod.merge" }}
   {{- $target := first . }}
   {{- range $key, $new := last . }}
@@ -33,11 +35,15 @@
       {{- include "synod.merge" (list $old $new) }}
     {{- else if $named }}
       {{- range $item := $new }}
-        {{- $found := false }}
-        {{- range $old }}
-          {{- if eq (get . "name") $item.name }}{{ $found = true }}{{ include "synod.merge" (list . $item) }}{{ end }}
+        {{- $found := dict }}
+        {{- range $old }}{{ if eq (get . "name") $item.name }}{{ $found = . }}{{ end }}{{ end }}
+        {{- if eq (get $item "$patch") "delete" }}
+          {{- $old = without $old $found }}
+        {{- else if $found }}
+          {{- include "synod.merge" (list $found $item) }}
+        {{- else }}
+          {{- $old = append $old (deepCopy $item) }}
         {{- end }}
-        {{- if not $found }}{{ $old = append $old (deepCopy $item) }}{{ end }}
       {{- end }}
       {{- $_ := set $target $key $old }}
     {{- else }}

@@ -1,0 +1,43 @@
+apiVersion: batch/v1
+kind: CronJob
+metadata:
+  name: synod-backup
+  namespace: synod
+spec:
+  jobTemplate:
+    spec:
+      template:
+        spec:
+          initContainers:
+            - name: save
+              args:
+                - snapshot
+                - save
+                - --into=/backups
+                - --keep=28
+                - --all-keyspaces
+                - --token-file=/etc/synod/operators/token
+                # The first that answers; a smaller region has only some of them.
+                - --endpoint=synod-0.synod-peers.synod.svc:7480
+                - --endpoint=synod-1.synod-peers.synod.svc:7480
+                - --endpoint=synod-2.synod-peers.synod.svc:7480
+              env:
+                - name: ETCDCTL_USER
+                  $patch: delete
+              volumeMounts:
+                - name: operators
+                  mountPath: /etc/synod/operators
+                  readOnly: true
+          containers:
+            # `save` has read each file back, and fails unless it has saved all keyspaces.
+            - name: verify
+              args:
+                - snapshot
+                - status
+                - /backups/default
+                - --output=json
+          volumes:
+            - name: operators
+              secret:
+                secretName: synod-operators
+                defaultMode: 0440
