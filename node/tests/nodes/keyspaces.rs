@@ -1,30 +1,22 @@
 //! Several keyspaces on the same nodes, each an independent store with a home region.
 
 mod burial;
+mod caller;
 mod commands;
 mod folders;
 mod restore;
 mod start;
+mod tenants;
 mod votes;
+mod ways;
 
-use std::path::Path;
-use std::sync::Arc;
 use std::time::Instant;
 
-use node::cli::certs::{Authority, CertificateFiles, Issued};
 use node::http::keyspaces::Shown;
 use node::proto::etcdserverpb::cluster_client::ClusterClient;
 use node::proto::etcdserverpb::kv_client::KvClient;
 use node::proto::etcdserverpb::{MemberListRequest, PutRequest, RangeRequest};
 use node::status::NodeStatus;
-use node::transport::Identity;
-use quorum::NodeId;
-use rustls::{ClientConfig, RootCertStore};
-use rustls_pki_types::pem::PemObject;
-use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
-use tokio_rustls::TlsConnector;
 use tonic::transport::{Channel, Uri};
 use tonic::{Code, Status};
 
@@ -253,71 +245,4 @@ async fn members_of_a_keyspace_follow_those_of_the_cluster() {
         .collect();
     assert_eq!(members, [(2, true), (3, true), (4, true)]);
     assert_eq!(shown(&cluster, "orders").await.following, None);
-}
-
-const WITH_TLS: &str = "\
-[client_tls]\ncert_file = \"certs/node-1.pem\"\nkey_file = \"certs/node-1.key\"\ntrusted_ca_file = \"certs/ca.pem\"\n\
-keyspace_ca_dir = \"tenants\"\n";
-
-/// The number of the cluster that answers at this port to a client with this certificate, when it calls the node by the name `host`.
-async fn cluster_at(port: u16, host: &str, certs: &Path, client: &Issued) -> std::io::Result<String> {
-    let files = CertificateFiles::of_client(certs, "someone");
-    client.write_to(&files, true).expect("written");
-    let mut roots = RootCertStore::empty();
-    let authority = CertificateDer::from_pem_file(certs.join("ca.pem")).expect("an authority");
-    roots.add(authority).expect("it is one");
-    let certificate = CertificateDer::from_pem_file(files.certificate).expect("a certificate");
-    let key = PrivateKeyDer::from_pem_file(files.key).expect("a key");
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let config = ClientConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()
-        .expect("known versions")
-        .with_root_certificates(roots)
-        .with_client_auth_cert(vec![certificate], key)
-        .expect("they fit together");
-    let stream = TcpStream::connect(("127.0.0.1", port)).await?;
-    let host = ServerName::try_from(host.to_owned()).expect("a name");
-    let mut stream = TlsConnector::from(Arc::new(config)).connect(host, stream).await?;
-    let request =
-        b"POST /v3/kv/range HTTP/1.1\r\nHost: x\r\nConnection: close\r\nContent-Length: 14\r\n\r\n{\"key\":\"aw==\"}";
-    stream.write_all(request).await?;
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).await?;
-    let number = answer
-        .split_once("\"cluster_id\":")
-        .and_then(|(_, rest)| rest.split([',', '}']).next());
-    number
-        .map(str::to_owned)
-        .ok_or_else(|| std::io::Error::other(answer.clone()))
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_certificate_for_one_keyspace_opens_no_other() {
-    let mut cluster = Cluster::prepare_with(1, "majority", &[], WITH_TLS);
-    let (folder, member) = (cluster.folder.path().to_owned(), &mut cluster.members[0]);
-    let (certs, port) = (folder.join("certs"), member.clients);
-    let authority = Authority::load(&certs, "test").expect("it was written");
-    let identity = Identity::new("test", NodeId(1), "region-1").expect("a name");
-    let hosts = ["n1.example".to_owned(), "*.synod.example".to_owned()];
-    let issued = authority.issue(&identity, &hosts, 30).expect("issued");
-    issued.write(&certs, &identity, true).expect("written");
-    let tenant = Authority::create("tenant", 30).expect("an authority");
-    let files = tenant.write(&folder.join("tenant"), false).expect("written");
-    std::fs::create_dir(folder.join("tenants")).expect("a folder");
-    std::fs::copy(files.certificate, folder.join("tenants").join("orders.pem")).expect("copied");
-    member
-        .arguments
-        .extend(["--set", "listen.domain=synod.example"].map(str::to_owned));
-    member.start(true);
-    cluster.leader().await;
-    done(&cluster, &["keyspace", "create", "orders", "--home", "region-1"]).await;
-
-    let (ours, theirs) = (authority.issue_client("us", 30), tenant.issue_client("them", 30));
-    let (ours, theirs) = (ours.expect("issued"), theirs.expect("issued"));
-    let ask = async |host: &str, client: &Issued| cluster_at(port, host, &certs, client).await;
-    let default = ask("n1.example", &ours).await.expect("it answers");
-    let orders = ask("orders.synod.example", &theirs).await.expect("it answers");
-    assert_ne!(default, orders, "each keyspace is a cluster to its clients");
-    assert!(ask("orders.synod.example", &ours).await.is_err());
-    assert!(ask("n1.example", &theirs).await.is_err());
 }

@@ -221,6 +221,10 @@ impl Clients {
                 Ok(verify_listed(&certificate, now)?)
             }
             (Ok(certificate), _) if certificate.version() == X509Version::V1 => Ok(self.verify_old(&certificate, now)?),
+            // The library would only say that an authority is no client.
+            (Ok(certificate), _) if certificate.is_ca() && certificate.subject() == certificate.issuer() => {
+                Err(CertificateError::UnknownIssuer.into())
+            }
             (_, Some(chains)) => chains.verify_client_cert(shown, between, now).map(drop),
             (_, None) => Err(CertificateError::UnknownIssuer.into()),
         }

@@ -200,7 +200,7 @@ fn a_certificate_that_is_listed_as_trusted_is_its_own_authority() {
     for kind in [CA, IsCa::NoCa, IsCa::ExplicitNoCa] {
         let (own, namesake) = (Holder::new("ann", kind, None), Holder::new("ann", kind, None));
         assert_eq!(judged(&[&own], &[&namesake, &own], &[]), Ok(()), "{kind:?}");
-        assert!(judged(&[&namesake], &[&own], &[]).is_err(), "{kind:?}");
+        assert_eq!(judged(&[&namesake], &[&own], &[]), unknown, "{kind:?}");
         assert_eq!(judged(&[&own], &[&own], &[&own]), Err(CertificateError::Revoked.into()));
         let made = Holder::new("root", IsCa::NoCa, Some(&own));
         assert_eq!(

@@ -1,0 +1,171 @@
+//! Keyspaces with an authority of their own for clients.
+
+use std::fs;
+use std::sync::Arc;
+
+use node::cli::certs::{Authority, CertificateFiles};
+use rustls::ClientConfig;
+use tonic::Status;
+
+use super::caller::{Caller, Outcome, Protocol, trusting, with_tls};
+use super::soon;
+use crate::support::operator::done;
+use crate::support::{Cluster, free_tcp_port};
+
+/// A node, a client of the cluster's authority, and one of the tenant's.
+struct Scene {
+    cluster: Cluster,
+    /// The port of `orders`.
+    port: u16,
+    clients: [Arc<ClientConfig>; 2],
+}
+
+/// Whether each of the two clients is served.
+const OURS: [bool; 2] = [true, false];
+const THEIRS: [bool; 2] = [false, true];
+const NOBODY: [bool; 2] = [false, false];
+
+impl Scene {
+    async fn served(&self, port: u16, called: &str, host: &str) -> [bool; 2] {
+        let mut served = NOBODY;
+        for (client, served) in self.clients.iter().zip(&mut served) {
+            let outcome = Caller::new(port, host).over(client, called).ask(Protocol::Range).await;
+            *served = matches!(outcome, Ok(Outcome::Served(_)));
+        }
+        served
+    }
+
+    async fn by_name(&self, name: &str) -> [bool; 2] {
+        let host = format!("{name}.synod.example");
+        self.served(self.cluster.members[0].clients, &host, &host).await
+    }
+
+    /// Waits until these clients are served in a keyspace.
+    async fn until(&self, name: &str, right: [bool; 2]) {
+        soon(&self.cluster, async || {
+            let served = self.by_name(name).await;
+            (served == right)
+                .then_some(())
+                .ok_or(Status::unknown(format!("{name}: {served:?}")))
+        })
+        .await;
+    }
+
+    /// Waits until a page of the node has this line.
+    async fn shows(&self, page: &str, line: &str) {
+        soon(&self.cluster, async || {
+            let text = self.cluster.members[0].get(page).await.unwrap_or_default();
+            text.lines()
+                .any(|own| own == line)
+                .then_some(())
+                .ok_or(Status::unknown(format!("no {line}")))
+        })
+        .await;
+    }
+
+    async fn restart(&mut self) {
+        self.cluster.members[0].stop();
+        self.cluster.members[0].start(false);
+        self.shows("/readyz", "ok").await;
+    }
+}
+
+async fn start() -> Scene {
+    let settings = "[client_tls]\ntrusted_ca_file = \"certs/ca.pem\"\n";
+    let (mut cluster, port) = (Cluster::prepare_with(1, "majority", &[], settings), free_tcp_port());
+    let folder = cluster.folder.path().to_owned();
+    let (certs, tenants) = (folder.join("certs"), folder.join("tenants"));
+    let tenant = Authority::create("tenant", 30).expect("an authority");
+    let files = tenant.write(&folder.join("tenant"), false).expect("written");
+    fs::create_dir(&tenants).expect("a folder");
+    for name in ["orders.pem", "linked.pem", "lifted.pem"] {
+        fs::copy(&files.certificate, tenants.join(name)).expect("copied");
+    }
+    let clients = [
+        ("us", Authority::load(&certs, "test").expect("it was written")),
+        ("them", tenant),
+    ]
+    .map(|(name, authority)| {
+        let files = CertificateFiles::of_client(&certs, name);
+        authority
+            .issue_client(name, 30)
+            .expect("issued")
+            .write_to(&files, false)
+            .expect("written");
+        trusting(&folder, Some(&files))
+    });
+    let mut arguments = with_tls(&cluster);
+    for setting in [
+        "listen.domain=synod.example",
+        &format!("listen.keyspaces=orders=127.0.0.1:{port}"),
+        &format!("client_tls.keyspace_ca_dir={}", tenants.display()),
+    ] {
+        arguments.extend(["--set", setting].map(str::to_owned));
+    }
+    cluster.members[0].arguments = arguments;
+    cluster.members[0].start(true);
+    cluster.leader().await;
+    for name in ["orders", "linked", "lifted", "misspelt"] {
+        done(&cluster, &["keyspace", "create", name, "--home", "region-1"]).await;
+    }
+    Scene { cluster, port, clients }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_tenants_authority_opens_no_other_keyspace_and_its_loss_opens_none() {
+    let mut scene = start().await;
+    let (common, folder) = (scene.cluster.members[0].clients, scene.cluster.folder.path().to_owned());
+    let (authority, file) = (folder.join("tenant/ca.pem"), |name: &str| {
+        folder.join("tenants").join(name)
+    });
+    for (name, right) in [("orders", THEIRS), ("misspelt", OURS), ("default", OURS), ("n1", OURS)] {
+        scene.until(name, right).await;
+    }
+    assert_eq!(scene.served(scene.port, "127.0.0.1", "127.0.0.1").await, THEIRS);
+    let (orders, n1) = ("orders.synod.example", "n1.synod.example");
+    for (called, host) in [(orders, n1), (n1, orders), ("127.0.0.1", orders)] {
+        assert_eq!(scene.served(common, called, host).await, NOBODY, "{called} {host}");
+    }
+    // Now the node has read the folder with all keyspaces in its catalogue.
+    scene.shows("/metrics", "synod_tls_certificate_stale 0").await;
+
+    fs::rename(file("orders.pem"), file("odrers.pem")).expect("renamed");
+    fs::remove_file(file("linked.pem")).expect("removed");
+    std::os::unix::fs::symlink("nowhere", file("linked.pem")).expect("a link");
+    fs::write(file("lifted.none"), "").expect("written");
+    fs::remove_file(file("lifted.pem")).expect("removed");
+    fs::copy(&authority, file("Misspelt.crt")).expect("copied");
+    scene.until("misspelt", NOBODY).await;
+    for _ in 0..2 {
+        scene.until("lifted", OURS).await;
+        for name in ["orders", "linked", "misspelt"] {
+            assert_eq!(scene.by_name(name).await, NOBODY, "{name}");
+        }
+        assert_eq!(scene.served(scene.port, "127.0.0.1", "127.0.0.1").await, NOBODY);
+        scene.shows("/metrics", "synod_tls_certificate_stale 1").await;
+        scene.restart().await;
+    }
+    let log = scene.cluster.members[0].logged();
+    for part in [
+        "orders.pem is gone",
+        "orders.none",
+        "odrers.pem guards nothing",
+        "Misspelt.crt is not named misspelt.pem",
+    ] {
+        assert!(log.contains(part), "{part} is not in\n{log}");
+    }
+
+    fs::rename(file("odrers.pem"), file("orders.pem")).expect("renamed");
+    scene.until("orders", THEIRS).await;
+
+    // Without the setting the lock is open, and the node says so.
+    let arguments = &mut scene.cluster.members[0].arguments;
+    arguments.truncate(arguments.len() - 2);
+    scene.restart().await;
+    scene.until("orders", OURS).await;
+    assert!(
+        scene.cluster.members[0]
+            .logged()
+            .contains("keyspace_ca_dir is not set any more")
+    );
+}

@@ -1,0 +1,438 @@
+//! Every way to name a keyspace, with every protocol and every state of the keyspace.
+//!
+//! Each keyspace that is served has another revision, so every answer shows where it comes from.
+
+use std::process::Command;
+use std::sync::Arc;
+
+use node::proto::etcdserverpb::RangeResponse;
+use prost::Message;
+use rustls::ClientConfig;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tonic::{Code, Status};
+
+use super::caller::{Caller, Http, Outcome, PROTOCOLS, Protocol, RANGE, revision, trusting, with_tls};
+use super::soon;
+use crate::support::operator::{done, synod};
+use crate::support::{Cluster, free_tcp_port};
+
+const DEFAULT: i64 = 2;
+const ORDERS: i64 = 3;
+const USERS: i64 = 4;
+
+/// What a client is to get.
+#[derive(Copy, Clone, Debug)]
+enum Right {
+    /// An answer with this revision.
+    Served(i64),
+    /// The HTTP status, the gRPC code, and a part of the reason.
+    Refused(u16, Code, &'static str),
+}
+
+/// The states, each as a keyspace of that state. Every way and every protocol leads to the same result.
+const STATES: [(&str, Right); 5] = [
+    ("orders", Right::Served(ORDERS)),
+    ("opening", Right::Refused(503, Code::Unavailable, "it is being opened")),
+    ("damaged", Right::Refused(503, Code::Unavailable, "journal")),
+    (
+        "deleted",
+        Right::Refused(404, Code::NotFound, "synod keyspace undelete deleted"),
+    ),
+    (
+        "unknown",
+        Right::Refused(404, Code::NotFound, "there is no keyspace \"unknown\""),
+    ),
+];
+
+#[derive(Copy, Clone, Debug, PartialEq, Eq)]
+enum Way {
+    /// The host in each request, or with TLS the name in the handshake, too.
+    HostName,
+    /// The name in the handshake alone.
+    TlsName,
+    Port,
+    /// `/keyspaces/NAME` at the port for operators.
+    Path,
+    /// The host at the port for operators.
+    HostOfOperators,
+}
+
+const MISDIRECTED: Right = Right::Refused(421, Code::FailedPrecondition, "connect to the host name or the port of");
+
+/// One node with a keyspace in each state, and a port for each.
+struct Node {
+    cluster: Cluster,
+    ports: [u16; STATES.len()],
+    /// Set while the ports for clients have TLS.
+    tls: Option<Arc<ClientConfig>>,
+}
+
+impl Node {
+    async fn start() -> Node {
+        let (mut cluster, ports) = (Cluster::prepare(1, "majority"), STATES.map(|_| free_tcp_port()));
+        let own = STATES
+            .iter()
+            .zip(ports)
+            .map(|((name, _), port)| format!("{name}=127.0.0.1:{port}"));
+        let own = format!("listen.keyspaces={}", own.collect::<Vec<_>>().join(","));
+        cluster.members[0].arguments = ["--set", &own, "--set", "listen.domain=synod.example"]
+            .map(str::to_owned)
+            .into();
+        cluster.members[0].start(true);
+        cluster.leader().await;
+        for name in ["damaged", "opening", "deleted", "orders", "users"] {
+            done(&cluster, &["keyspace", "create", name, "--home", "region-1"]).await;
+        }
+        done(&cluster, &["keyspace", "delete", "deleted"]).await;
+        let mut node = Node {
+            cluster,
+            ports,
+            tls: None,
+        };
+        for (name, last) in [("default", DEFAULT), ("orders", ORDERS), ("users", USERS)] {
+            for next in 2..=last {
+                let caller = node.caller(Way::HostName, name);
+                let (_, body) = caller
+                    .fetch(Http::One, "/v3/kv/put", r#"{"key":"aw=="}"#)
+                    .await
+                    .expect("an answer");
+                assert_eq!(revision(&body), Some(next), "{name}: {body}");
+            }
+        }
+        node.cluster.members[0].stop();
+        let folders = node.cluster.members[0].data().join("keyspaces");
+        std::fs::write(folders.join("1/journal/CURRENT"), "nonsense").expect("written");
+        // Nobody writes to this pipe, so the node waits for ever to read it.
+        let pipe = folders.join("2/journal/CURRENT");
+        std::fs::remove_file(&pipe).expect("it was there");
+        assert!(Command::new("mkfifo").arg(pipe).status().expect("it runs").success());
+        node.restart().await;
+        node
+    }
+
+    /// Starts it again, and waits until each keyspace has its state.
+    async fn restart(&mut self) {
+        self.cluster.members[0].kill();
+        self.cluster.members[0].start(false);
+        for (name, right) in [("default", Right::Served(DEFAULT)), ("users", Right::Served(USERS))]
+            .iter()
+            .chain(&STATES)
+        {
+            let caller = self.caller(Way::HostName, name);
+            soon(&self.cluster, async || {
+                let outcome = caller.ask(Protocol::Range).await?;
+                let wrong = Status::unknown(format!("{name}: {outcome:?}"));
+                is_right(&outcome, Protocol::Range, *right).then_some(()).ok_or(wrong)
+            })
+            .await;
+        }
+    }
+
+    fn caller(&self, way: Way, name: &str) -> Caller {
+        let (member, host) = (&self.cluster.members[0], format!("{name}.synod.example"));
+        match way {
+            Way::HostName => self.at(member.clients, &host, &host),
+            Way::TlsName => self.at(member.clients, &host, "upstream"),
+            Way::Port => {
+                let index = STATES.iter().position(|(state, _)| *state == name);
+                self.at(self.ports[index.expect("it has a port")], "127.0.0.1", "127.0.0.1")
+            }
+            Way::Path => Caller {
+                prefix: format!("/keyspaces/{name}"),
+                ..Caller::new(member.http, "127.0.0.1")
+            },
+            Way::HostOfOperators => Caller::new(member.http, &host),
+        }
+    }
+
+    /// A client at a port for clients; `called` is for the handshake, if there is one.
+    fn at(&self, port: u16, called: &str, host: &str) -> Caller {
+        let caller = Caller::new(port, host);
+        match &self.tls {
+            Some(tls) => caller.over(tls, called),
+            None => caller,
+        }
+    }
+}
+
+/// Whether a client has got the right thing, in the form of its protocol.
+fn is_right(outcome: &Outcome, protocol: Protocol, right: Right) -> bool {
+    match (outcome, right) {
+        (Outcome::Served(revision), Right::Served(right)) => *revision == right,
+        (Outcome::Refused(status, code, reason), Right::Refused(http, grpc, part)) => {
+            let form = match protocol {
+                Protocol::Range | Protocol::Status => (200, Some(grpc)),
+                Protocol::Json(_) | Protocol::WebSocket => (http, Some(grpc)),
+                Protocol::Page(_) => (http, None),
+            };
+            (*status, *code) == form && reason.replace('\\', "").contains(part)
+        }
+        _ => false,
+    }
+}
+
+async fn expect(caller: &Caller, protocol: Protocol, right: Right) {
+    let outcome = caller.ask(protocol).await;
+    let (called, Caller { port, host, prefix, .. }) = (caller.tls.as_ref().map(|(_, name)| name), caller);
+    assert!(
+        outcome.as_ref().is_ok_and(|outcome| is_right(outcome, protocol, right)),
+        "{protocol:?} at port {port}, handshake {called:?}, host {host}, path {prefix:?}: {outcome:?} instead of {right:?}"
+    );
+}
+
+async fn every_cell(node: &Node, ways: &[Way]) {
+    for (way, (name, right)) in ways.iter().flat_map(|way| STATES.map(|state| (*way, state))) {
+        let caller = node.caller(way, name);
+        for protocol in PROTOCOLS {
+            let right = match (way, protocol) {
+                (Way::HostName | Way::TlsName | Way::Port, _) => right,
+                // The port for operators speaks HTTP/1.1, and has pages only.
+                (_, Protocol::Range | Protocol::Status | Protocol::Json(Http::Two) | Protocol::Page(Http::Two)) => {
+                    Right::Refused(400, Code::Unavailable, "this is the port for operators")
+                }
+                // Any name may lead there.
+                (Way::HostOfOperators, Protocol::Page(_)) if name == "unknown" => Right::Served(DEFAULT),
+                (_, Protocol::Page(_)) => right,
+                (Way::Path, _) if name != "orders" => right,
+                _ => Right::Refused(404, Code::NotFound, "the API is at listen.clients"),
+            };
+            expect(&caller, protocol, right).await;
+        }
+        if let Right::Refused(status, ..) = right
+            && way != Way::HostOfOperators
+        {
+            let (got, body) = caller.fetch(Http::One, "/health", "").await.expect("an answer");
+            assert!(
+                got == status && body.contains(r#""health":"false""#),
+                "{way:?} {name}: {got} {body}"
+            );
+        }
+    }
+}
+
+/// Each path answers in a keyspace as it does in `default`.
+async fn every_path(node: &Node, ways: &[Way]) {
+    let table = include_str!("../../../src/api/gateway/paths.rs").lines();
+    let calls = table.filter_map(|line| Some(line.trim().strip_prefix("(\"")?.split_once('"')?.0));
+    let mut calls: Vec<String> = calls.map(|call| format!("/v3/{call}")).collect();
+    assert!(calls.len() > 50, "{calls:?}");
+    calls.extend(["/v3beta/kv/range", "/v3alpha/kv/range"].map(str::to_owned));
+    let default = node.caller(Way::HostName, "default");
+    for path in &calls {
+        // Nothing is changed with a lease, a key or a revision that does not exist.
+        let json = if path.ends_with("/compaction") {
+            r#"{"revision":"99"}"#
+        } else {
+            r#"{"key":"eA==","lease":"7"}"#
+        };
+        let (usual, _) = default.fetch(Http::One, path, json).await.expect("an answer");
+        for (way, http) in ways.iter().flat_map(|way| [(*way, Http::One), (*way, Http::Two)]) {
+            // The last snapshot may not have given up its place yet.
+            let (status, body) = soon(&node.cluster, async || {
+                match node.caller(way, "orders").fetch(http, path, json).await? {
+                    (429, body) => Err(Status::resource_exhausted(body)),
+                    answer => Ok(answer),
+                }
+            })
+            .await;
+            let is_own = revision(&body).is_none_or(|revision| revision == ORDERS);
+            assert!(
+                status == usual && is_own,
+                "{way:?} {http:?} {path}: {status} instead of {usual}: {body}"
+            );
+        }
+    }
+    let pages = [
+        "/livez",
+        "/livez/driver",
+        "/readyz?verbose",
+        "/readyz/caught_up",
+        "/health",
+        "/version",
+        "/metrics",
+    ];
+    for way in ways.iter().chain(&[Way::Path, Way::HostOfOperators]) {
+        for path in pages {
+            let (status, body) = node
+                .caller(*way, "orders")
+                .fetch(Http::One, path, "")
+                .await
+                .expect("an answer");
+            assert_eq!(status, 200, "{way:?} {path}: {body}");
+        }
+    }
+}
+
+async fn pages_of_operators(node: &Node) {
+    for (name, right) in [("orders", ORDERS), ("default", DEFAULT)] {
+        let (_, body) = node
+            .caller(Way::Path, name)
+            .fetch(Http::One, "/v1/status", "")
+            .await
+            .expect("an answer");
+        assert_eq!(revision(&body), Some(right), "{body}");
+    }
+    let by_host = node.caller(Way::HostOfOperators, "orders");
+    let (status, body) = by_host.fetch(Http::One, "/v1/status", "").await.expect("an answer");
+    assert!(status == 421 && body.contains("--keyspace orders"), "{status} {body}");
+}
+
+/// A range whose `:authority` is one that no library here would send, twice: the second has it from the table of fields.
+async fn range_with(port: u16, authority: &str, kind: &str) -> [Option<i64>; 2] {
+    let frame = |kind: u8, flags: u8, stream: u8, payload: &[u8]| {
+        [&[0, 0, payload.len() as u8, kind, flags, 0, 0, 0, stream][..], payload].concat()
+    };
+    let field = |name: u8, value: &str| [&[0x40 | name, value.len() as u8][..], value.as_bytes()].concat();
+    let first = [
+        vec![0x83, 0x86],
+        field(4, "/etcdserverpb.KV/Range"),
+        field(1, authority),
+        field(31, kind),
+    ]
+    .concat();
+    let mut socket = Caller::new(port, "").connect().await.expect("it listens");
+    let preface = [&b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"[..], &frame(4, 0, 0, b"")].concat();
+    socket.write_all(&preface).await.expect("written");
+    let mut revisions = [None; 2];
+    for ((stream, fields), revision) in [(1, &first[..]), (3, b"\x83\x86\xc0\xbf\xbe")]
+        .into_iter()
+        .zip(&mut revisions)
+    {
+        let request = [frame(1, 4, stream, fields), frame(0, 1, stream, RANGE)].concat();
+        socket.write_all(&request).await.expect("written");
+        loop {
+            let mut head = [0; 9];
+            socket.read_exact(&mut head).await.expect("a frame");
+            let mut payload = vec![0; usize::from(u16::from_be_bytes([head[1], head[2]]))];
+            socket.read_exact(&mut payload).await.expect("all of it");
+            match (head[3], head[4] & 1, head[8] == stream) {
+                (0, _, true) => {
+                    *revision = RangeResponse::decode(&payload[5..])
+                        .ok()
+                        .and_then(|answer| Some(answer.header?.revision))
+                }
+                (1, 1, true) => break,
+                (3, _, true) | (7, ..) => panic!("{authority}: the call ended without a status"),
+                _ => {}
+            }
+        }
+    }
+    revisions
+}
+
+async fn hosts_as_clients_write_them(node: &Node) {
+    let port = node.cluster.members[0].clients;
+    for (host, right) in [
+        ("ORDERS.Synod.Example.:2379", Some(ORDERS)),
+        ("orders.synod.example:2379/", Some(ORDERS)),
+        ("orders.synod.example:2379%2F", Some(ORDERS)),
+        (
+            "#initially=[http://users.synod.example:2379;users.synod.example:2380]",
+            Some(USERS),
+        ),
+        ("http://n1.synod.example:2379/", Some(DEFAULT)),
+        ("#initially=[orders.synod.example:2379;users.synod.example:2379]", None),
+        ("unknown.synod.example:2379/", None),
+        ("127.0.0.1:2379/keyspaces/orders", None),
+        (&format!("127.0.0.1:{}", node.ports[0]), None),
+    ] {
+        // The second kind leaves the fast path.
+        for kind in ["application/grpc", "application/grpc+other"] {
+            assert_eq!(range_with(port, host, kind).await, [right; 2], "{host} {kind}");
+        }
+        let outcome = Caller::new(port, host)
+            .ask(Protocol::Json(Http::One))
+            .await
+            .expect("an answer");
+        let is_refused = matches!(outcome, Outcome::Refused(400 | 404 | 421, Some(_), _));
+        assert!(
+            right.map_or(is_refused, |right| outcome == Outcome::Served(right)),
+            "{host}: {outcome:?}"
+        );
+    }
+}
+
+/// A request that names another keyspace than its port or its handshake.
+async fn two_names(node: &Node) {
+    let (common, own) = (node.cluster.members[0].clients, node.ports[0]);
+    let (orders, users, n1) = ("orders.synod.example", "users.synod.example", "n1.synod.example");
+    let mut cases = vec![
+        (own, "127.0.0.1", users, MISDIRECTED),
+        (own, "127.0.0.1", "default.synod.example", MISDIRECTED),
+        (own, orders, orders, Right::Served(ORDERS)),
+        (own, n1, n1, Right::Served(ORDERS)),
+        (common, n1, n1, Right::Served(DEFAULT)),
+    ];
+    if node.tls.is_some() {
+        cases.extend([
+            (common, orders, users, MISDIRECTED),
+            (common, orders, n1, MISDIRECTED),
+            (common, orders, "db.example.org", MISDIRECTED),
+            (common, n1, orders, MISDIRECTED),
+            (common, "127.0.0.1", orders, MISDIRECTED),
+            (own, users, "127.0.0.1", MISDIRECTED),
+        ]);
+    }
+    for (port, called, host, right) in cases {
+        for protocol in PROTOCOLS {
+            expect(&node.at(port, called, host), protocol, right).await;
+        }
+    }
+}
+
+/// A browser's page is no stranger at a name of the cluster. Any other name may be a foreign site's that leads here now.
+async fn origins(node: &Node) {
+    for (host, right) in [
+        ("orders.synod.example", 101),
+        ("n1.synod.example", 101),
+        ("example.org", 403),
+    ] {
+        let headers = format!("Origin: http://{host}\r\nUser-Agent: Mozilla/5.0\r\n");
+        let opened = Caller::new(node.cluster.members[0].clients, host).watch(&headers).await;
+        assert_eq!(opened.expect("an answer").0, right, "{host}");
+    }
+}
+
+/// No keyspace gets the host name of a node, and no node that of a keyspace.
+async fn namesakes(node: &Node) {
+    for (command, host) in [
+        (["keyspace", "create", "n1", "--home", "region-1"], "n1.synod.example"),
+        (
+            ["member", "update", "1", "--client-url", "http://users.synod.example:1"],
+            "users.synod.example means",
+        ),
+    ] {
+        let refused = synod(&node.cluster, &command).await;
+        let told = String::from_utf8_lossy(&refused.stderr);
+        assert!(!refused.status.success() && told.contains(host), "{command:?}: {told}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_request_is_served_by_the_keyspace_that_it_names_or_refused_in_the_form_of_its_protocol() {
+    let mut node = Node::start().await;
+    every_cell(&node, &[Way::HostName, Way::Port, Way::Path, Way::HostOfOperators]).await;
+    every_path(&node, &[Way::HostName, Way::Port]).await;
+    pages_of_operators(&node).await;
+    hosts_as_clients_write_them(&node).await;
+    two_names(&node).await;
+    origins(&node).await;
+    namesakes(&node).await;
+
+    let tls = with_tls(&node.cluster);
+    node.cluster.members[0].arguments.extend(tls);
+    node.tls = Some(trusting(node.cluster.folder.path(), None));
+    node.restart().await;
+    every_cell(&node, &[Way::HostName, Way::TlsName, Way::Port]).await;
+    every_path(&node, &[Way::TlsName, Way::Port]).await;
+    two_names(&node).await;
+    let plain = Caller::new(node.cluster.members[0].clients, "orders.synod.example");
+    for protocol in PROTOCOLS {
+        expect(
+            &plain,
+            protocol,
+            Right::Refused(400, Code::Unavailable, "speaks TLS only"),
+        )
+        .await;
+    }
+}
