@@ -17,9 +17,10 @@ use serde::{Deserialize, Deserializer, Serialize};
 use tracing::info;
 
 use super::Pages;
+use crate::builds;
 use crate::requests::{Failure, Reconfigured};
 use crate::settings::spelling::tidy;
-use crate::status::{ConfigurationStatus, MemberStatus, NodeStatus};
+use crate::status::{ConfigurationStatus, NodeStatus};
 
 /// The requested configuration.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -145,26 +146,9 @@ fn unread(status: &NodeStatus, wanted: &Configuration) -> Option<String> {
     if wanted.spec().is_known_of_old() || status.newest().is_some_and(is_in_log) {
         return None;
     }
-    let old = older(status, KNOWS_ALL_SYSTEMS, |member| member.wire_version);
-    (!old.is_empty()).then(|| {
-        format!(
-            "nodes of older builds cannot read the quorum system \"{}\", and would stop for good: {}. Upgrade every node first; \
-             all builds know majority, counts, zones and grids",
-            wanted.spec(),
-            old.join(", ")
-        )
-    })
-}
-
-/// Descriptions of the other members whose builds are older than a wire version, or unknown. `version` returns that of a member.
-pub(super) fn older(status: &NodeStatus, since: u16, version: fn(&MemberStatus) -> Option<u16>) -> Vec<String> {
-    let others = status.members.iter().filter(|member| member.node != status.node);
-    let old = others.filter(|member| version(member).is_none_or(|version| version < since));
-    let told = old.map(|member| match version(member) {
-        Some(version) => format!("{} speaks wire version {version}", member.name),
-        None => format!("{} is not connected, so its build is not known", member.name),
-    });
-    told.collect()
+    let what = format!("systems such as \"{}\"", wanted.spec());
+    let reason = builds::check(status, KNOWS_ALL_SYSTEMS, &what).err()?;
+    Some(format!("{reason}. All builds know majority, counts, zones and grids"))
 }
 
 pub(super) async fn reconfigure(State(pages): State<Arc<Pages>>, Json(wish): Json<Wish>) -> Response {
@@ -198,6 +182,7 @@ mod tests {
     use quorum::Epoch;
 
     use super::*;
+    use crate::status::MemberStatus;
 
     #[test]
     fn what_passes_may_be_asked_again_and_what_does_not_may_not() {
@@ -230,11 +215,12 @@ mod tests {
         toml::from_str(&text).expect("safe")
     }
 
-    fn member(node: u64, wire_version: Option<u16>) -> MemberStatus {
+    fn member(node: u64, spoke: Option<u16>) -> MemberStatus {
         MemberStatus {
             node,
             name: format!("n{node}"),
-            wire_version,
+            spoke,
+            voter: true,
             ..MemberStatus::default()
         }
     }
@@ -249,12 +235,10 @@ mod tests {
         assert_eq!(unread(&status, &configuration("counts 2/2")), None);
         let weighted = configuration("weighted 2 of (1, 2, 3)");
         let reason = unread(&status, &weighted).expect("two could not");
-        assert!(
-            reason.contains("n2 speaks wire version 5, n3 is not connected"),
-            "{reason}"
-        );
-        status.members[1].wire_version = Some(KNOWS_ALL_SYSTEMS);
-        status.members[2].wire_version = Some(KNOWS_ALL_SYSTEMS);
+        assert!(reason.contains("n2 speaks wire version 5"), "{reason}");
+        status.members[1].spoke = Some(KNOWS_ALL_SYSTEMS);
+        assert!(unread(&status, &weighted).is_some_and(|reason| reason.contains("never reached n3")));
+        status.members[2].spoke = Some(KNOWS_ALL_SYSTEMS);
         assert_eq!(unread(&status, &weighted), None);
     }
 
