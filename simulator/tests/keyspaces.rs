@@ -25,6 +25,15 @@ fn seeds_with_keyspaces_hold_and_something_happened_in_them() {
     }
 }
 
+/// A keyspace replaced a disk and promoted a learner while it kept a member that was to leave. One zone then held a quorum, so the leader
+/// refused the step for ever (R7).
+#[test]
+fn a_seed_with_keyspaces_that_once_failed_holds() {
+    if let Err(failure) = run(&Plan::new(1_798_225_443_000_408).with_keyspaces()) {
+        panic!("{failure}");
+    }
+}
+
 #[test]
 fn a_seed_with_keyspaces_repeats_itself_bit_for_bit() {
     let hash = |seed| {

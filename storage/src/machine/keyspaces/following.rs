@@ -23,10 +23,18 @@ impl Keyspace {
             let present = own.member(member.node);
             present.is_some_and(|present| present.incarnation != member.incarnation)
         };
-        if members.iter().any(is_replaced) {
-            // While others come back with empty disks, the log may need those that leave (R5).
-            let leaving = own.members().iter();
-            members.extend(leaving.filter(|member| cluster.member(member.node).is_none()).cloned());
+        let leaves = |member: &Member| cluster.member(member.node).is_none();
+        if members.iter().any(is_replaced) && own.members().iter().any(leaves) {
+            // While others come back with empty disks, the log may need those that leave (R5). Its voters stay the same until then: old
+            // and new ones together could have a risk that no operator has accepted (R7).
+            let staying = |present: &Member| {
+                let followed = members.iter().find(|member| member.node == present.node);
+                Member {
+                    role: present.role,
+                    ..followed.unwrap_or(present).clone()
+                }
+            };
+            members = own.members().iter().map(staying).collect();
         }
         let wanted = |members: Vec<Member>| {
             let (epoch, alpha, system) = (own.epoch(), own.proposal().alpha, fitting(own, &members));
@@ -218,6 +226,23 @@ mod tests {
         keyspace.admit(&first, Some(&changed));
         let second = keyspace.following(&first, &changed).expect("safe");
         assert_eq!(lives(&second), [(1, 1), (2, 2), (4, 2), (5, 1)]);
+    }
+
+    #[test]
+    fn those_that_leave_never_vote_together_with_those_that_come() {
+        use Role::{Learner, Voter};
+        let mut members: Vec<Member> = (1..=4).map(member).collect();
+        members[3].role = Learner;
+        let cluster = configuration("majority", members);
+        let (keyspace, own) = keyspace("majority", &cluster);
+        let changed = after(&cluster, |members| {
+            (members[1].incarnation, members[3].role) = (Incarnation(9), Voter);
+            members.remove(2);
+            members.push(member(5));
+        });
+        let first = keyspace.following(&own, &changed).expect("safe");
+        let same_voters = [(1, 1, Voter), (2, 2, Voter), (3, 1, Voter), (4, 1, Learner)];
+        assert_eq!(shown(&first).1, same_voters);
     }
 
     #[test]
