@@ -34,12 +34,14 @@ def certify(region: Region, synod: str, folder: Path) -> dict[str, dict[str, str
 
 
 def back_up(region: Region, pods: list[Pod], folder: Path) -> Iterator[str]:
-    """The CronJob saves every keyspace, although the first node that it asks is down."""
+    """The CronJob saves every keyspace, although the first node that it asks has stopped."""
     first = pods[0]
     token = first.inside(first.environment["SYNOD_OPERATORS_TOKEN_FILE"])
     operator = ["--token-file", token, "--endpoint", f"{first.address}:{first.port('http')}"]
     subprocess.run([first.synod, "keyspace", "create", "shop", "--home", region.name, *operator], stdout=subprocess.DEVNULL, check=True)
-    kill(first)
+    first.terminate()
+    if first.wait() != 0 or first.drained != 0:
+        yield f"with the operators' token, {first.name} is not drained: {first.last_words()}"
     folder.mkdir()
     words = {"/backups": str(folder)} | {f"synod-{pod.index}.synod-peers.synod.svc": pod.address for pod in pods}
     spec = region.one("CronJob", "synod-backup")["spec"]["jobTemplate"]["spec"]["template"]["spec"]

@@ -197,7 +197,8 @@ class Pod:
             return
         program, *arguments = self.region.container["lifecycle"]["preStop"]["exec"]["command"]
         assert program == "/usr/bin/synod", program
-        environment = self.region.environment(self.index) | {"SYNOD_ENDPOINT": f"{self.address}:{self.port('http')}"}
+        environment = {name: self.inside(value) for name, value in self.region.environment(self.index).items()}
+        environment["SYNOD_ENDPOINT"] = f"{self.address}:{self.port('http')}"
         self.began = time.monotonic()
         with self.log.open("ab") as log:
             self.farewell = subprocess.Popen(
