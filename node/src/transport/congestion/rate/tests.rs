@@ -21,7 +21,7 @@ struct Link {
 
 /// The control of a flow.
 enum Control {
-    Rate(Rate),
+    Rate(Box<Rate>),
     /// As TCP does: a packet more in each round trip, a third less after a loss.
     Additive {
         window: f64,
@@ -170,7 +170,7 @@ fn carry(link: &Link, mut flows: Vec<Flow>, start: Instant, seconds: u64) -> Vec
 }
 
 fn ours(start: Instant) -> Control {
-    Control::Rate(Rate::new(start, 256 << 10, MTU))
+    Control::Rate(Box::new(Rate::new(start, 256 << 10, MTU)))
 }
 
 fn theirs(start: Instant) -> Control {
@@ -284,7 +284,7 @@ fn what_waits_for_answers_leaves_as_fast_as_the_link_takes_it() {
         let all = 280_000;
         let mut control = Rate::new(start, 256 << 10, MTU);
         control.opening = false;
-        let mut flow = Flow::new(Control::Rate(control));
+        let mut flow = Flow::new(Control::Rate(Box::new(control)));
         flow.gulp = Some((all, all));
         let flow = &carry(&link, vec![flow], start, 20)[0];
         let ideal = all as f64 / (link.round_trip.as_secs_f64() + all as f64 / link.rate);
@@ -324,7 +324,7 @@ fn a_path_that_was_interrupted_carries_as_much_as_before() {
     let mut control = Rate::new(start, 256 << 10, MTU);
     (control.opening, control.margin, control.shortest) = (false, 0.5, link.round_trip);
     control.interrupted();
-    let flow = &run(&link, vec![Control::Rate(control)], start, 10)[0];
+    let flow = &run(&link, vec![Control::Rate(Box::new(control))], start, 10)[0];
     let (used, _) = shares(&link, flow, 10);
     std::println!("interrupted: {used:.2} used");
     assert!(used > 0.8, "{used:.2} used");
