@@ -9,14 +9,16 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use node::cli::certs::Authority;
+use node::http::keyspaces::Shown;
 use node::relay::Relay;
 use node::status::{NodeStatus, Role};
 use node::transport::Identity;
 use quorum::NodeId;
+use serde::de::DeserializeOwned;
 use simulator::random::{Concern, Random};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::plan::{CLUSTER, KEYSPACE, Plan};
+use crate::plan::{CLUSTER, KEYSPACE, Plan, TENANTS};
 use crate::process::Starter;
 use crate::seat::{Seat, State, first_port, free_ports, own_environment};
 
@@ -123,39 +125,51 @@ impl Cluster {
     /// The same about the clients' log.
     pub(crate) async fn client_statuses(&self) -> Vec<NodeStatus> {
         if self.plan.in_keyspace {
-            self.statuses_at(&format!("/keyspaces/{KEYSPACE}/v1/status")).await
+            self.statuses_in(KEYSPACE).await
         } else {
             self.statuses().await
         }
     }
 
+    /// The same about another keyspace than `default`.
+    pub(crate) async fn statuses_in(&self, keyspace: &str) -> Vec<NodeStatus> {
+        self.statuses_at(&format!("/keyspaces/{keyspace}/v1/status")).await
+    }
+
     async fn statuses_at(&self, page: &str) -> Vec<NodeStatus> {
         let mut answers = Vec::new();
         for port in self.http_ports() {
-            let answer = tokio::time::timeout(STATUS_TIMEOUT, ask_status(port, page)).await;
-            answers.extend(answer.ok().flatten());
+            answers.extend(ask::<NodeStatus>(port, page).await);
         }
         answers
     }
 
-    /// Creates the keyspace of the clients, if they use one.
-    pub(crate) async fn create_keyspace(&self) -> Result<(), String> {
+    /// The keyspaces as the leader of `default` lists them, that one first; none without a leader.
+    pub(crate) async fn keyspaces(&self) -> Vec<Shown> {
+        let Some(node) = leader(&self.statuses().await).map(|leader| NodeId(leader.node)) else {
+            return Vec::new();
+        };
+        self.keyspaces_at(node).await.unwrap_or_default()
+    }
+
+    /// The keyspaces as this node lists them, if it answers.
+    pub(crate) async fn keyspaces_at(&self, node: NodeId) -> Option<Vec<Shown>> {
+        let port = self.seat(node).ports.http;
+        ask(port, "/v1/keyspaces").await
+    }
+
+    /// Creates the keyspaces of clients and tenants, each at home in another region, if the plan has them.
+    pub(crate) async fn create_keyspaces(&self) -> Result<(), String> {
         if !self.plan.in_keyspace {
             return Ok(());
         }
-        let home = Plan::region(NodeId(1));
-        let create = [
-            "keyspace",
-            "create",
-            KEYSPACE,
-            "--home",
-            home,
-            "--system",
-            "majority",
-            "--accept-risk",
-            "one-zone",
-        ];
-        self.synod(&create.map(str::to_owned), FIRST_LEADER).await.map(drop)
+        for (name, node) in std::iter::once(KEYSPACE).chain(TENANTS).zip(self.plan.nodes()) {
+            let create = ["keyspace", "create", name, "--home", Plan::region(node)];
+            let how = ["--system", "majority", "--accept-risk", "one-zone"];
+            let arguments: Vec<String> = create.into_iter().chain(how).map(str::to_owned).collect();
+            self.synod(&arguments, FIRST_LEADER).await?;
+        }
+        Ok(())
     }
 
     /// Waits for the first leader.
@@ -254,14 +268,18 @@ pub(crate) fn leader(statuses: &[NodeStatus]) -> Option<&NodeStatus> {
     leaders.max_by_key(|status| status.ballot_round)
 }
 
-async fn ask_status(port: u16, page: &str) -> Option<NodeStatus> {
-    let mut stream = tokio::net::TcpStream::connect(("127.0.0.1", port)).await.ok()?;
-    let request = format!("GET {page} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n");
-    stream.write_all(request.as_bytes()).await.ok()?;
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).await.ok()?;
-    let (_, body) = answer.split_once("\r\n\r\n")?;
-    serde_json::from_str(body).ok()
+/// A page of JSON, if the node answers soon.
+async fn ask<T: DeserializeOwned>(port: u16, page: &str) -> Option<T> {
+    let asked = async {
+        let mut stream = tokio::net::TcpStream::connect(("127.0.0.1", port)).await.ok()?;
+        let request = format!("GET {page} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n");
+        stream.write_all(request.as_bytes()).await.ok()?;
+        let mut answer = String::new();
+        stream.read_to_string(&mut answer).await.ok()?;
+        let (_, body) = answer.split_once("\r\n\r\n")?;
+        serde_json::from_str(body).ok()
+    };
+    tokio::time::timeout(STATUS_TIMEOUT, asked).await.ok()?
 }
 
 fn certify(plan: &Plan, folder: &Path) -> Result<(), String> {
@@ -296,7 +314,12 @@ fn settings(plan: &Plan, relay: &Relay, seat: &Seat, seats: &[Seat]) -> Result<S
         .hand_back
         .map_or("0".to_owned(), |span| format!("{}ms", span.as_millis()));
     let keyspaces = if plan.in_keyspace {
-        format!("keyspaces = \"{KEYSPACE}=127.0.0.1:{}\"\n", seat.ports.keyspace)
+        let ports = TENANTS
+            .into_iter()
+            .zip(seat.ports.tenants)
+            .chain([(KEYSPACE, seat.ports.keyspace)]);
+        let ports: Vec<String> = ports.map(|(name, port)| format!("{name}=127.0.0.1:{port}")).collect();
+        format!("keyspaces = \"{}\"\n", ports.join(","))
     } else {
         String::new()
     };

@@ -7,6 +7,8 @@ use simulator::random::{Concern, Random};
 
 /// The keyspace of the clients, if they use one.
 pub(crate) const KEYSPACE: &str = "orders";
+/// Further keyspaces beside that one, which lose their homes and are restored.
+pub(crate) const TENANTS: [&str; 2] = ["billing", "stock"];
 /// The name of every cluster.
 pub(crate) const CLUSTER: &str = "chaos";
 pub(crate) const REGIONS: [&str; 3] = ["east", "west", "south"];
@@ -28,7 +30,8 @@ pub(crate) struct Plan {
     /// Slots of the journal that are kept for members that lag; a member that lags further fetches a snapshot.
     pub(crate) keep_slots: u64,
     pub(crate) clients: u64,
-    /// Whether clients use a keyspace beside `default`: its members follow those of the cluster, and its home moves.
+    /// Whether clients use a keyspace beside `default`: its members follow those of the cluster, its home moves, its folders get lost, and
+    /// there are [`TENANTS`].
     pub(crate) in_keyspace: bool,
     round_trips: [[Duration; REGIONS.len()]; REGIONS.len()],
     reluctance: [u32; REGIONS.len()],

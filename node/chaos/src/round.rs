@@ -10,9 +10,9 @@ use tokio::sync::watch;
 use tokio::task::{JoinHandle, JoinSet};
 
 use crate::cluster::Cluster;
-use crate::faults::{Lives, Network, Operator, Scene, Score};
+use crate::faults::{Lives, Network, Operator, Scene, Score, Tenant};
 use crate::key_history::{KeyHistory, Violation};
-use crate::plan::Plan;
+use crate::plan::{Plan, TENANTS};
 use crate::report::Round;
 use crate::sabotage::Sabotage;
 use crate::seat::State;
@@ -46,7 +46,7 @@ pub(crate) async fn play(game: Game<'_>) -> Result<Round, String> {
     let history = Arc::new(KeyHistory::open(&game.folder.join("history.jsonl"))?);
     let cluster = Arc::new(Cluster::start(game.plan.clone(), game.folder, game.synod)?);
     cluster.first_leader().await?;
-    cluster.create_keyspace().await?;
+    cluster.create_keyspaces().await?;
     let score = Arc::new(Score::default());
     let (storm_over, over) = watch::channel(false);
     let (round_over, ended) = watch::channel(false);
@@ -124,14 +124,20 @@ fn start_faults(scene: &Scene, seed: u64, sabotage: Option<Sabotage>) -> Vec<Inj
         random: Random::new(seed, Concern::Process),
     };
     let operator = Operator::new(scene.clone(), Random::new(seed, Concern::Operator));
-    vec![
+    let mut injectors = vec![
         tokio::spawn(async move {
             network.run().await;
             Ok(())
         }),
         tokio::spawn(lives.run()),
         tokio::spawn(operator.run()),
-    ]
+    ];
+    if scene.cluster.plan.in_keyspace {
+        let mut random = Random::new(seed, Concern::Disk);
+        let tenants = (0..TENANTS.len()).map(|index| Tenant::new(scene.clone(), random.fork(), index, sabotage));
+        injectors.extend(tenants.map(|tenant| tokio::spawn(tenant.run())));
+    }
+    injectors
 }
 
 /// Waits for the end of the faults: their time is over, a violation is found, or the user ends the run.
@@ -158,7 +164,7 @@ async fn calm(faults: Vec<Injector>, scene: &Scene) -> Result<(), String> {
             Ok(Err(panic)) => return Err(format!("a task that injects faults has failed: {panic}")),
             Err(_) => {
                 injector.abort();
-                return lost("the operator's changes did not come to their end");
+                return lost("the changes of operator and tenants did not come to their end");
             }
         }
     }

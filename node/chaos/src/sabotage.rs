@@ -30,6 +30,8 @@ pub(crate) enum Sabotage {
     KeptKey,
     /// Clients take the lock without waiting for it
     SharedLock,
+    /// Acknowledged keys of a tenant are removed; needs an odd seed
+    LostTenantKey,
 }
 
 impl Sabotage {

@@ -8,10 +8,13 @@ use std::time::{Duration, Instant};
 
 use quorum::NodeId;
 
+use crate::plan::TENANTS;
 use crate::process::{Starter, signal};
 
 /// Ports below the kernel's range for outgoing connections: otherwise a client's connection could take the port of a node that is down.
 const PORTS: std::ops::Range<u16> = 20_000..32_000;
+/// Where `keyspaces/` is in the data folder while it is not mounted.
+const UNMOUNTED: &str = "unmounted";
 const LOG_TAIL: usize = 12;
 
 /// The state of the process, and the task that controls it.
@@ -53,6 +56,7 @@ pub(crate) struct Ports {
     pub(crate) clients: u16,
     /// For clients of the keyspace beside `default`.
     pub(crate) keyspace: u16,
+    pub(crate) tenants: [u16; TENANTS.len()],
     pub(crate) http: u16,
 }
 
@@ -72,6 +76,7 @@ pub(crate) fn free_ports(from: &mut u16) -> Result<Ports, String> {
         peers: next(|port| UdpSocket::bind(("127.0.0.1", port)).is_ok())?,
         clients: next(tcp)?,
         keyspace: next(tcp)?,
+        tenants: [next(tcp)?, next(tcp)?],
         http: next(tcp)?,
     })
 }
@@ -219,13 +224,47 @@ impl Seat {
 
     /// The disk is lost.
     pub(crate) fn wipe(&mut self) {
-        let data = self.data();
-        let gone = fs::remove_dir_all(&data);
-        assert!(
-            gone.is_ok() || !data.exists(),
-            "cannot remove {}: {gone:?}",
-            data.display()
-        );
+        remove(&self.data());
+    }
+
+    /// The process is killed, and the folder of the keyspace with this number is lost, or those of all.
+    pub(crate) fn lose_keyspaces(&mut self, number: Option<u64>) {
+        if self.kill_member() {
+            let all = self.data().join("keyspaces");
+            remove(&number.map_or(all.clone(), |number| all.join(number.to_string())));
+        }
+    }
+
+    /// The process is killed, and `keyspaces/` is away until [`Seat::mount`].
+    pub(crate) fn unmount(&mut self) {
+        if self.kill_member() {
+            // A new member may have none yet.
+            let _ = fs::rename(self.data().join("keyspaces"), self.data().join(UNMOUNTED));
+        }
+    }
+
+    /// Puts back what was in `keyspaces/`, beside what the node has made there meanwhile.
+    pub(crate) fn mount(&self) -> Result<(), String> {
+        let (away, there) = (self.data().join(UNMOUNTED), self.data().join("keyspaces"));
+        let failed = |error: std::io::Error| format!("cannot put back {}: {error}", away.display());
+        for entry in fs::read_dir(&away).into_iter().flatten().flatten() {
+            fs::create_dir_all(&there).map_err(failed)?;
+            let place = there.join(entry.file_name());
+            if !place.exists() {
+                fs::rename(entry.path(), place).map_err(failed)?;
+            }
+        }
+        remove(&away);
+        Ok(())
+    }
+
+    /// Kills the process of a member, whatever it does; returns whether the seat has a member.
+    fn kill_member(&mut self) -> bool {
+        let is_member = State::MEMBERS.contains(&self.state);
+        if is_member {
+            self.kill();
+        }
+        is_member
     }
 
     /// Copies the disk of a node that is down, or restores the copy.
@@ -256,6 +295,15 @@ impl Seat {
         }
         self.kill();
     }
+}
+
+fn remove(folder: &Path) {
+    let gone = fs::remove_dir_all(folder);
+    assert!(
+        gone.is_ok() || !folder.exists(),
+        "cannot remove {}: {gone:?}",
+        folder.display()
+    );
 }
 
 /// Variables of this shell must not change the nodes' settings, and Ctrl-C must reach only this process.

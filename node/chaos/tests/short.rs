@@ -88,8 +88,14 @@ fn harm_done_on_purpose_is_found_and_told() {
         ("early-end", &["no lease ends before its time"]),
         ("kept-key", &["no key of an ended lease stays"]),
         ("shared-lock", &["no two hold a lock at once"]),
+        (
+            "lost-tenant-key",
+            &["a keyspace keeps what it acknowledged, or what its backup held"],
+        ),
     ] {
-        let (output, report) = run(&["--minutes", "0.5", "--seed", "2", "--rounds", "1", "--sabotage", kind]);
+        // An odd seed has keyspaces.
+        let seed = if kind == "lost-tenant-key" { "1" } else { "2" };
+        let (output, report) = run(&["--minutes", "0.5", "--seed", seed, "--rounds", "1", "--sabotage", kind]);
         assert_eq!(output.status.code(), Some(1), "{kind}: {report:#}");
         let found = report["violations"].as_array().expect("a list");
         let first = found[0]["property"].as_str().expect("a text");

@@ -1,10 +1,13 @@
-//! Three tasks that inject faults side by side: into the network, into the processes, and as an operator that changes the cluster.
+//! Tasks that inject faults side by side: into the network, into the processes, as an operator that changes the cluster, and as tenants
+//! whose keyspaces die.
 //!
 //! Each task has its own random numbers: a seed repeats the actions of each task in the same order, but not their times.
 
+mod folders;
 mod lives;
 mod network;
 mod operator;
+mod tenant;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -18,6 +21,7 @@ use crate::key_history::KeyHistory;
 pub(crate) use lives::Lives;
 pub(crate) use network::Network;
 pub(crate) use operator::Operator;
+pub(crate) use tenant::Tenant;
 
 /// The parts that every task of faults needs.
 #[derive(Clone)]
@@ -75,6 +79,15 @@ impl Scene {
         let mut over = self.over.clone();
         // An error means that the sender is gone; then the storm is over too.
         let _ = tokio::time::timeout(span, over.wait_for(|over| *over)).await;
+    }
+
+    /// Runs `synod` for at most `limit`, and notes its end in counts and history; returns whether it succeeded.
+    async fn command(&self, kind: &'static str, arguments: &[String], limit: Duration) -> bool {
+        let done = self.cluster.synod(arguments, limit).await;
+        self.score.change(kind, done.is_ok());
+        let end = done.as_ref().err().map_or("done", String::as_str);
+        self.history.note(&format!("synod {}: {end}", arguments.join(" ")));
+        done.is_ok()
     }
 
     /// Notes a fault in counts and history.

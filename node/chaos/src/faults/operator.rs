@@ -1,7 +1,7 @@
 //! An operator that changes quorum system, members and leader with Synod's own commands, during all other faults.
 //!
 //! Most changes may fail: if a command gives up, the next turn continues from the nodes' present configuration. The exception is a
-//! lost disk: until its node is back under a new identity, there is no other change and no other loss of a disk, because the
+//! lost disk or folder: until its node is back under a new identity, there is no other change and no other loss, because the
 //! quorum systems here survive only one.
 
 use std::time::Duration;
@@ -27,6 +27,8 @@ pub(crate) struct Operator {
     pub(crate) random: Random,
     /// The node whose disk is lost, until it is a member again.
     owed: Option<NodeId>,
+    /// The node that has lost folders of keyspaces, until it serves all again.
+    bereft: Option<NodeId>,
     /// A node that is being removed, and the last epoch in which it was a member.
     leaving: Option<(NodeId, u64)>,
 }
@@ -37,6 +39,7 @@ impl Operator {
             scene,
             random,
             owed: None,
+            bereft: None,
             leaving: None,
         }
     }
@@ -57,18 +60,41 @@ impl Operator {
             if let Some(newest) = &settled {
                 self.reconcile(newest).await?;
             }
-            match self.owed {
-                Some(node) => self.take_back(node).await?,
-                None if settled.is_some() => return Ok(()),
-                None => {}
+            if !self.repair().await?
+                && let Some(newest) = &settled
+                && self.scene.have_keyspaces_followed(newest).await
+                && self
+                    .leaving
+                    .is_none_or(|(node, _)| newest.members.iter().any(|member| member.node == node))
+            {
+                return Ok(());
             }
             tokio::time::sleep(SETTLING).await;
         }
     }
 
-    async fn turn(&mut self) -> Result<(), String> {
+    /// Brings back the node that has lost its disk or folders; returns whether there was one.
+    async fn repair(&mut self) -> Result<bool, String> {
         if let Some(node) = self.owed {
-            return self.take_back(node).await;
+            return self.take_back(node).await.map(|()| true);
+        }
+        let Some(node) = self.bereft else {
+            return Ok(false);
+        };
+        let missing = self.scene.missing_folders(node).await;
+        if missing.as_ref().is_some_and(Vec::is_empty) {
+            self.bereft = None;
+        }
+        for keyspace in missing.into_iter().flatten() {
+            let arguments = ["member", "replace", &format!("n{node}"), "--keyspace", &keyspace].map(str::to_owned);
+            self.go("a lost folder replaced", arguments.to_vec()).await;
+        }
+        Ok(self.bereft.is_some())
+    }
+
+    async fn turn(&mut self) -> Result<(), String> {
+        if self.repair().await? {
+            return Ok(());
         }
         let Some(newest) = self.settled().await else {
             // There may be a leader, with a change under way: also a good moment.
@@ -84,9 +110,8 @@ impl Operator {
         let learner = newest.members.iter().find(|member| member.role == Role::Learner);
         // Counts and grids seldom fit one more voter: a learner waits until the cluster has another system.
         let is_majority = newest.system.to_string() == "majority";
-        if self.scene.cluster.plan.in_keyspace && self.random.chance(300) {
-            self.move_home().await;
-            return Ok(());
+        if self.scene.cluster.plan.in_keyspace && self.random.chance(400) {
+            return self.trouble_keyspaces(&newest).await;
         }
         match self.random.below(100) {
             0..20 => self.move_leader().await,
@@ -111,7 +136,7 @@ impl Operator {
             }
             _ if is_majority => {
                 let node = self.random.pick(&newest.members).node;
-                if self.scene.cluster.seat(node).state != State::Up || leaders_without(&newest, node) == 0 {
+                if !self.may_lose(&newest, node).await {
                     return Ok(());
                 }
                 self.scene.strike("a disk lost", &format!("node {node}"));
@@ -130,6 +155,26 @@ impl Operator {
             }
         }
         Ok(())
+    }
+
+    async fn trouble_keyspaces(&mut self, newest: &Proposal) -> Result<(), String> {
+        let node = self.random.pick(&newest.members).node;
+        match self.random.below(100) {
+            0..20 => self.scene.unmount(&mut self.random).await?,
+            20..70 if self.may_lose(newest, node).await => {
+                self.bereft = Some(node);
+                self.scene.lose_folders(node, &mut self.random).await?;
+            }
+            _ => self.move_home().await,
+        }
+        Ok(())
+    }
+
+    /// Whether all logs survive the loss of what this node has.
+    async fn may_lose(&self, newest: &Proposal, node: NodeId) -> bool {
+        leaders_without(newest, node) > 0
+            && self.scene.have_keyspaces_followed(newest).await
+            && self.scene.cluster.seat(node).state == State::Up
     }
 
     /// One more voter becomes an acceptor, or an acceptor a voter.
@@ -163,7 +208,7 @@ impl Operator {
         let is_member = |node: NodeId| newest.members.iter().any(|member| member.node == node);
         if let Some((node, epoch)) = self.leaving {
             if newest.epoch.0 > epoch && !is_member(node) {
-                if self.have_keyspaces_followed(newest).await {
+                if self.scene.have_keyspaces_followed(newest).await {
                     self.vacate(node);
                 }
                 return Ok(true);
@@ -257,25 +302,11 @@ impl Operator {
         Ok(())
     }
 
-    /// Whether no keyspace counts on a node that was removed: a command that changes nothing waits for that.
-    async fn have_keyspaces_followed(&self, newest: &Proposal) -> bool {
-        if !self.scene.cluster.plan.in_keyspace {
-            return true;
-        }
-        let system = newest.system.to_string();
-        self.go(
-            "keyspaces follow",
-            ["quorum", "apply", "--system", &system].map(str::to_owned).to_vec(),
-        )
-        .await
-    }
-
     /// The clients' keyspace gets another home.
     async fn move_home(&mut self) {
         let home = *self.random.pick(&REGIONS);
         let arguments = ["keyspace", "move", KEYSPACE, "--home", home].map(str::to_owned);
-        let done = self.scene.cluster.synod(&arguments, LIMIT).await;
-        self.told("another home", &arguments, &done);
+        self.scene.command("another home", &arguments, LIMIT).await;
     }
 
     async fn move_leader(&mut self) {
@@ -284,8 +315,7 @@ impl Operator {
         if !nodes.is_empty() && self.random.chance(700) {
             arguments.extend(["--to".to_owned(), self.random.pick(&nodes).to_string()]);
         }
-        let done = self.scene.cluster.synod(&arguments, LIMIT).await;
-        self.told("leadership handed over", &arguments, &done);
+        self.scene.command("leadership handed over", &arguments, LIMIT).await;
     }
 
     /// Runs a command that changes the configuration; returns whether it reports the change as complete.
@@ -299,20 +329,7 @@ impl Operator {
             "one-zone",
         ];
         arguments.extend(how.map(str::to_owned));
-        let done = self.scene.cluster.synod(&arguments, LIMIT).await;
-        self.told(kind, &arguments, &done)
-    }
-
-    fn told(&self, kind: &'static str, arguments: &[String], done: &Result<String, String>) -> bool {
-        self.scene.score.change(kind, done.is_ok());
-        let end = match done {
-            Ok(_) => "done",
-            Err(reason) => reason,
-        };
-        self.scene
-            .history
-            .note(&format!("synod {}: {end}", arguments.join(" ")));
-        done.is_ok()
+        self.scene.command(kind, &arguments, LIMIT).await
     }
 }
 

@@ -1,6 +1,7 @@
 //! The clients' requests and answers in the etcd v3 API.
 
 pub(crate) mod lease;
+mod tenant;
 mod watch;
 
 use std::time::Duration;

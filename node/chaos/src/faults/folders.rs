@@ -1,0 +1,66 @@
+//! Faults of the folders of keyspaces (S2): lost for good on one node, or not mounted for a while on most.
+
+use std::time::Duration;
+
+use quorum::{NodeId, Proposal};
+use simulator::random::Random;
+
+use super::Scene;
+use crate::cluster::leader;
+use crate::seat::State;
+
+impl Scene {
+    /// Whether all keyspaces have the members of the cluster's `newest` configuration, and so survive the loss of one.
+    pub(super) async fn have_keyspaces_followed(&self, newest: &Proposal) -> bool {
+        if !self.cluster.plan.in_keyspace {
+            return true;
+        }
+        let list = self.cluster.keyspaces().await;
+        let Some((default, others)) = list.split_first() else {
+            return false;
+        };
+        for shown in others.iter().filter(|shown| shown.deleted.is_none()) {
+            let statuses = self.cluster.statuses_in(&shown.name).await;
+            let settled = leader(&statuses).filter(|leader| !leader.is_changing());
+            if shown.following.is_some() || settled.is_none_or(|leader| leader.epoch != shown.epoch) {
+                return false;
+            }
+        }
+        default.epoch == newest.epoch.0
+    }
+
+    /// A node loses the folder of one keyspace, or all of `keyspaces/`.
+    pub(super) async fn lose_folders(&self, node: NodeId, random: &mut Random) -> Result<(), String> {
+        let list = self.cluster.keyspaces().await;
+        let one = (list.len() > 1 && random.chance(500)).then(|| random.pick(&list[1..]));
+        let which = one.map_or("all keyspaces", |shown| &shown.name);
+        self.strike("folders lost", &format!("node {node}, {which}"));
+        self.cluster.seat(node).lose_keyspaces(one.map(|shown| shown.number));
+        self.cluster.restart(node, None)
+    }
+
+    /// The keyspaces whose folder a node misses; `None` if it does not answer, or may find more.
+    pub(super) async fn missing_folders(&self, node: NodeId) -> Option<Vec<String>> {
+        let list = self.cluster.keyspaces_at(node).await?;
+        let living = list.into_iter().filter(|shown| shown.deleted.is_none());
+        let unserved: Vec<(String, String)> = living.filter_map(|shown| Some((shown.name, shown.unserved?))).collect();
+        let is_missing = |(_, reason): &(String, String)| reason.contains("is missing");
+        let is_sure = unserved.is_empty() || unserved.iter().any(is_missing);
+        is_sure.then(|| unserved.into_iter().filter(is_missing).map(|(name, _)| name).collect())
+    }
+
+    /// Most nodes start without the volume of their keyspaces, and get it some seconds later.
+    pub(super) async fn unmount(&self, random: &mut Random) -> Result<(), String> {
+        let mut victims = self.cluster.nodes_in(&[State::Up]);
+        random.shuffle(&mut victims);
+        victims.truncate(victims.len() / 2 + 1);
+        self.strike("volumes not mounted", &format!("{victims:?}"));
+        for node in &victims {
+            self.cluster.seat(*node).unmount();
+            self.cluster.restart(*node, None)?;
+        }
+        let span = random.span(Duration::from_secs(1), Duration::from_secs(4));
+        self.rest(span).await;
+        victims.iter().try_for_each(|node| self.cluster.seat(*node).mount())
+    }
+}

@@ -1,0 +1,165 @@
+//! A tenant with a keyspace of its own, which loses its home now and then, and is buried and restored from a backup.
+//!
+//! The tenant writes one new key after the other and reads them all. Its commands run during all other faults, changes of members among
+//! them, and are repeated until they succeed.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use quorum::NodeId;
+use simulator::random::Random;
+
+use super::Scene;
+use crate::plan::{Plan, REGIONS, TENANTS};
+use crate::sabotage::Sabotage;
+use crate::seat::State;
+use crate::tenant_history::{Keys, TenantHistory};
+use crate::wire::{Ask, Link};
+
+/// Timeout of a command.
+const LIMIT: Duration = Duration::from_secs(40);
+/// Pause between two requests, and before a command is repeated.
+const PAUSE: Duration = Duration::from_millis(150);
+
+/// A client and the operator of one keyspace.
+pub(crate) struct Tenant {
+    scene: Scene,
+    random: Random,
+    /// Its place in [`TENANTS`].
+    index: usize,
+    sabotage: Option<Sabotage>,
+    history: TenantHistory,
+    /// The newest backup.
+    backup: Option<(PathBuf, Keys)>,
+}
+
+impl Tenant {
+    pub(crate) fn new(scene: Scene, random: Random, index: usize, sabotage: Option<Sabotage>) -> Tenant {
+        Tenant {
+            scene,
+            random,
+            index,
+            sabotage,
+            history: TenantHistory::new(TENANTS[index]),
+            backup: None,
+        }
+    }
+
+    /// Runs until the storm is over, and then until the keyspace takes a write and shows all.
+    pub(crate) async fn run(mut self) -> Result<(), String> {
+        while !self.scene.is_over() {
+            self.scene.rest(PAUSE).await;
+            self.write().await;
+            let Some(node) = self.read().await else { continue };
+            match self.random.below(100) {
+                0..8 => self.save(node).await,
+                8..10 if !self.scene.is_over() => self.lose_home().await?,
+                _ => {}
+            }
+        }
+        while !(self.scene.history.is_spoilt() || self.write().await && self.read().await.is_some()) {
+            tokio::time::sleep(PAUSE).await;
+        }
+        Ok(())
+    }
+
+    fn name(&self) -> &'static str {
+        TENANTS[self.index]
+    }
+
+    fn port(&self, node: NodeId) -> u16 {
+        self.scene.cluster.seat(node).ports.tenants[self.index]
+    }
+
+    /// A connection to any node.
+    async fn link(&mut self) -> Option<Link> {
+        let up = self.scene.cluster.nodes_in(&[State::Up]);
+        let node = (!up.is_empty()).then(|| *self.random.pick(&up))?;
+        Link::open(node.0, self.port(node)).await
+    }
+
+    /// Whether it was acknowledged.
+    async fn write(&mut self) -> bool {
+        let Some(mut link) = self.link().await else {
+            return false;
+        };
+        let key = self.history.next_key();
+        let Some(log) = link.add_key(&key).await else {
+            return false;
+        };
+        if self.sabotage == Some(Sabotage::LostTenantKey) {
+            link.ask(&Ask::Delete(key.clone())).await;
+        }
+        self.history.acknowledged(log, key)
+    }
+
+    /// Reads all keys and has them judged; returns the node that answered.
+    async fn read(&mut self) -> Option<NodeId> {
+        let mut link = self.link().await?;
+        let (log, keys) = link.all_keys().await?;
+        let judged = self.history.read(log, keys);
+        let is_present = judged.unwrap_or_else(|violation| {
+            self.scene.history.accuse(violation);
+            true
+        });
+        is_present.then_some(NodeId(link.node))
+    }
+
+    /// Saves a backup at a node that has just shown all keys.
+    async fn save(&mut self, node: NodeId) {
+        let keys = self.history.keys();
+        let file = format!("{}-{}.snap", self.name(), self.random.word());
+        let endpoint = format!("127.0.0.1:{}", self.port(node));
+        let save = ["snapshot", "save", &file, "--endpoints", &endpoint];
+        if self.command("a keyspace saved", &save).await {
+            self.backup = Some((self.scene.cluster.folder.join(file), keys));
+        }
+    }
+
+    /// The keyspace loses its folders in one region, and on so many other nodes that no quorum is left.
+    async fn lose_home(&mut self) -> Result<(), String> {
+        let (cluster, name) = (self.scene.cluster.clone(), self.name());
+        let Some((file, keys)) = self.backup.clone() else {
+            return Ok(());
+        };
+        let list = cluster.keyspaces().await;
+        let Some(shown) = list.iter().find(|shown| shown.name == name && shown.deleted.is_none()) else {
+            return Ok(());
+        };
+        let mut victims = cluster.nodes_in(&State::MEMBERS);
+        victims.sort_by_key(|node| Plan::region(*node) != shown.home);
+        victims.truncate(victims.len() / 2 + 1);
+        self.scene.strike("a home lost", &format!("{name} on {victims:?}"));
+        for node in victims {
+            cluster.seat(node).lose_keyspaces(Some(shown.number));
+            cluster.restart(node, None)?;
+        }
+        self.history.bury(keys);
+        let delete = ["keyspace", "delete", name, "--accept-risk", "lost-writes"];
+        self.insist("a keyspace buried", &delete).await;
+        self.insist("a keyspace purged", &["keyspace", "purge", name]).await;
+        let file = file.display().to_string();
+        // A restore whose last answer was lost is done all the same. One that is half done must show nothing.
+        while self.read().await.is_none() && !self.scene.history.is_spoilt() {
+            let home = *self.random.pick(&REGIONS);
+            let restore = ["snapshot", "restore", &file, "--keyspace", name, "--home", home];
+            let restore = [&restore[..], &["--system", "majority", "--accept-risk", "one-zone"]].concat();
+            if self.command("a keyspace restored", &restore).await {
+                break;
+            }
+            tokio::time::sleep(PAUSE).await;
+        }
+        Ok(())
+    }
+
+    async fn insist(&self, kind: &'static str, arguments: &[&str]) {
+        while !self.command(kind, arguments).await && !self.scene.history.is_spoilt() {
+            tokio::time::sleep(PAUSE).await;
+        }
+    }
+
+    async fn command(&self, kind: &'static str, arguments: &[&str]) -> bool {
+        let arguments: Vec<String> = arguments.iter().map(|word| (*word).to_owned()).collect();
+        self.scene.command(kind, &arguments, LIMIT).await
+    }
+}

@@ -1,0 +1,31 @@
+//! A tenant's requests. Each answer comes with the id of the log that gave it.
+
+use std::collections::BTreeSet;
+
+use node::proto::etcdserverpb::RangeRequest;
+use tokio::time::timeout;
+
+use super::{Link, PATIENCE, put, range, timed};
+
+impl Link {
+    /// Writes a key; `None` if that was not acknowledged.
+    pub(crate) async fn add_key(&mut self, key: &str) -> Option<u64> {
+        let answer = timeout(PATIENCE, self.client.put(timed(put(key, &[1])))).await;
+        Some(answer.ok()?.ok()?.into_inner().header?.cluster_id)
+    }
+
+    /// Reads all keys, linearizably.
+    pub(crate) async fn all_keys(&mut self) -> Option<(u64, BTreeSet<String>)> {
+        let request = RangeRequest {
+            range_end: vec![0].into(),
+            ..range("\0", false)
+        };
+        let answer = timeout(PATIENCE, self.client.range(timed(request))).await;
+        let answer = answer.ok()?.ok()?.into_inner();
+        let keys = answer
+            .kvs
+            .iter()
+            .map(|kv| String::from_utf8_lossy(&kv.key).into_owned());
+        Some((answer.header?.cluster_id, keys.collect()))
+    }
+}
