@@ -11,6 +11,8 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Resource, getrlimit, getuid};
 
+/// Keyspaces that are opened at the same time: each needs many files and threads meanwhile.
+pub(crate) const OPENED_AT_ONCE: usize = 4;
 /// Open files of a keyspace, without the sorted files of its state.
 const KEYSPACE_FILES: usize = 16;
 /// Threads of a keyspace, with those that RocksDB starts while it opens one.

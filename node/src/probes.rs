@@ -1,9 +1,11 @@
 //! The checks and answers of `/livez` and `/readyz`, at the port for operators ([`http`](crate::http)) and at the port for clients.
 //!
 //! * `/livez`: the driver runs. It never depends on peers, because a restart does not repair a network.
-//! * `/readyz`: this node has read its disk and is nearly up to date. The port for clients adds etcd's checks, which need a quorum.
+//! * `/readyz`: this node has read its disk, is nearly up to date, and has opened its keyspaces ([`Awaited`]). The port for clients adds etcd's checks, which need a quorum.
 //!
 //! As in etcd, `?verbose` lists every check, `?exclude=NAME` skips one, and `/livez/NAME` or `/readyz/NAME` runs only one.
+
+mod awaited;
 
 use std::time::Duration;
 
@@ -12,6 +14,7 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 
 use crate::status::{NodeStatus, RESTORING};
+pub(crate) use awaited::Awaited;
 
 /// A driver that has published nothing for this time counts as stuck.
 const STUCK_AFTER: Duration = Duration::from_secs(30);

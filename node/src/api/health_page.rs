@@ -18,7 +18,7 @@ use storage::machine::Range;
 use tonic::Status;
 
 use super::Api;
-use crate::probes::{Asked, Only, UrlQuery, live_checks, ready_checks};
+use crate::probes::{Asked, Awaited, Only, UrlQuery, live_checks, ready_checks};
 use crate::proto::etcdserverpb::AlarmType;
 use crate::status::RESTORING;
 
@@ -71,6 +71,7 @@ async fn readyz(State(api): State<Api>, only: Only, query: UrlQuery) -> Response
     let status = api.status();
     let mut checks = live_checks(&status);
     checks.extend(ready_checks(&status, api.ready_lag));
+    checks.extend(api.awaited.as_ref().map(Awaited::check));
     let corrupt = !api.alarms_of(AlarmType::Corrupt).is_empty();
     let undamaged = if corrupt {
         Err("alarm activated: CORRUPT".to_owned())

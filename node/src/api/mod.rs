@@ -79,6 +79,7 @@ use auth::{Passwords, Rights};
 
 use crate::leases::Leases;
 use crate::metrics::ApiMetrics;
+use crate::probes::Awaited;
 use crate::proto::etcdserverpb::ResponseHeader;
 use crate::requests::Requests;
 use crate::status::NodeStatus;
@@ -96,6 +97,8 @@ pub struct Api {
     token_life: Duration,
     /// Slots that the node may lag behind and still be ready.
     ready_lag: u64,
+    /// At `default`: the other keyspaces that must be open before the node is ready.
+    awaited: Option<Awaited>,
     /// The origins whose web pages may call.
     origins: Arc<Origins>,
     /// How clients call this keyspace, unless it is `default`.
@@ -194,6 +197,7 @@ impl Api {
             watches: None,
             token_life: TOKEN_LIFE,
             ready_lag: u64::MAX,
+            awaited: None,
             origins: Arc::new(Origins::none()),
             further: None,
             rights: None,
@@ -210,6 +214,12 @@ impl Api {
     #[must_use]
     pub fn with_ready_lag(self, ready_lag: u64) -> Api {
         Api { ready_lag, ..self }
+    }
+
+    /// Sets the other keyspaces for which `/readyz` waits.
+    #[must_use]
+    pub(crate) fn with_awaited(self, awaited: Option<Awaited>) -> Api {
+        Api { awaited, ..self }
     }
 
     /// Sets the origins whose web pages may call.

@@ -6,10 +6,10 @@ use std::sync::{Arc, PoisonError, RwLock};
 use axum::Router;
 use tracing::error;
 
-use super::Awaited;
 use crate::api::Served;
 use crate::failure::Failure;
 use crate::http::Pages;
+use crate::probes::Awaited;
 use crate::requests::Requests;
 
 /// A keyspace that this node serves. Cheap to clone.

@@ -13,8 +13,9 @@ use tokio::task::{JoinHandle, block_in_place};
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 use tracing::{Instrument, debug, error, info, info_span, warn};
 
-use super::serving::{AGAIN, AT_ONCE, Offer, SharedParts, serve};
+use super::serving::{AGAIN, Offer, SharedParts, serve};
 use super::{Directory, Roster, Unserved, folder};
+use crate::allowance::OPENED_AT_ONCE;
 use crate::clock::since_1970;
 use crate::group::{Common, Handles};
 use crate::settings::Settings;
@@ -75,7 +76,7 @@ impl Keeper {
             disk,
             directory,
             offer,
-            openings: Semaphore::new(AT_ONCE),
+            openings: Semaphore::new(OPENED_AT_ONCE),
         };
         let mut keeper = Keeper {
             shared: Arc::new(shared),

@@ -16,10 +16,8 @@
 //! * `keeper`: serves what the catalogue has, and the folders that are there; `serving` is one of them at work
 //! * `members`: has the members of a keyspace follow those of the cluster
 //! * [`Directory`]: finds a keyspace by its name
-//! * [`Awaited`]: the keyspaces for which a starting node is not ready
 //! * `names`: the keyspace that a client means
 
-mod awaited;
 mod directory;
 mod folder;
 mod keeper;
@@ -29,7 +27,6 @@ mod roster;
 mod serving;
 mod switch;
 
-pub use awaited::Awaited;
 pub use directory::{Directory, Entry, Open, Unserved};
 pub use keeper::Keeper;
 pub use names::{Lookup, is_called};

@@ -11,13 +11,14 @@
 //! Builds up to 3a7ed714 kept no roster. A node without a sound one assumes the worst: it has begun in every keyspace that named it as
 //! a member when it stopped.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
 use paxos::{MemberId, Slot};
 use quorum::{Incarnation, NodeId};
 use storage::Store;
+use storage::journal::last_without_gap;
 use storage::machine::Keyspaces;
 use tracing::warn;
 
@@ -49,7 +50,7 @@ impl Roster {
             None
         });
         let recovered = &store.recovered;
-        let last = recovered.log.last().map_or(recovered.chosen, |(slot, _)| *slot);
+        let last = last_without_gap(recovered);
         let mut roster = Roster {
             folder,
             node,
@@ -60,12 +61,14 @@ impl Roster {
         roster
     }
 
-    /// The numbers of the keyspaces in which the stopped node of this folder has begun; none if it keeps no roster.
-    ///
-    /// # Errors
-    /// A sentence: the roster is damaged.
-    pub fn numbers_in(data_dir: &Path) -> Result<Vec<u64>, String> {
-        Ok(read(data_dir)?.unwrap_or_default().into_keys().collect())
+    /// The numbers of the keyspaces in which the stopped node of this folder has begun; none without a sound roster.
+    #[must_use]
+    pub fn numbers_in(data_dir: &Path) -> BTreeSet<u64> {
+        read(data_dir)
+            .into_iter()
+            .flatten()
+            .flat_map(Begun::into_keys)
+            .collect()
     }
 
     /// Whether it was read or made anew. Until then the node must begin in no keyspace.

@@ -14,7 +14,7 @@ use tracing::info;
 use super::folder;
 use super::members::Follower;
 use super::{Directory, Open, Unserved};
-use crate::allowance::{admits_keyspaces, entries};
+use crate::allowance::{OPENED_AT_ONCE, admits_keyspaces, entries};
 use crate::api::listen::stopped;
 use crate::drain::{keep_from_leading, leave_to_another};
 use crate::failure::Failure;
@@ -27,9 +27,6 @@ pub(super) const AGAIN: Duration = Duration::from_secs(5);
 
 /// How often a keyspace looks whether this node was removed.
 const LOOK: Duration = Duration::from_secs(1);
-
-/// Keyspaces that are opened at the same time: each needs many files and threads meanwhile.
-pub(super) const AT_ONCE: usize = 4;
 
 /// The services for clients and operators of a log. `stop` turns true when it is about to stop.
 pub(super) type Offer = dyn Fn(&Settings, Handles, Registry, &watch::Receiver<bool>) -> Open + Send + Sync;
@@ -45,7 +42,7 @@ pub(super) struct SharedParts {
     pub(super) disk: MemberId,
     pub(super) directory: Directory,
     pub(super) offer: Box<Offer>,
-    /// Has [`AT_ONCE`] permits.
+    /// Has [`OPENED_AT_ONCE`] permits.
     pub(super) openings: Semaphore,
 }
 
@@ -129,7 +126,7 @@ fn open(shared: &SharedParts, record: &Record) -> Result<Serving, Failure> {
     if Store::found(&settings.data_dir) != Found::Something {
         return Err(Failure(folder::missing(&settings.data_dir, me.node, record.name())));
     }
-    let opening = AT_ONCE - shared.openings.available_permits();
+    let opening = OPENED_AT_ONCE - shared.openings.available_permits();
     admits_keyspaces(opening, entries(&settings.data_dir.join("state"))).map_err(Failure)?;
     let (shut, shutting) = watch::channel(false);
     let (stop, stopping) = watch::channel(false);

@@ -216,6 +216,7 @@ impl Edges {
         .with_watches(handles.watches.clone())
         .with_token_life(settings.timing.token_life)
         .with_ready_lag(settings.limits.ready_lag)
+        .with_awaited(others.as_ref().map(|others| others.directory.awaited().clone()))
         .with_origins(settings.cors.clone());
         let transport = self.transport.clone();
         let quorums = Arc::new(Quorums::new(Box::new(move |node| transport.round_trip(node))));

@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 use storage::{InspectError, Inspection, Looked, Verdict};
 
 use super::{faults, word};
+use crate::keyspaces::Roster;
 use crate::settings::keyspace::{FOLDER, Record};
 
 /// The findings about one keyspace.
@@ -21,20 +22,21 @@ pub(super) struct Checked {
     pub(super) faults: Vec<String>,
 }
 
-/// Checks each keyspace that has a folder or a record in the data folder of this node.
+/// Checks each keyspace that has a folder or a record in the data folder of this node, or is on its roster.
 pub(super) fn check(
     data_dir: &Path,
     node: Option<NodeId>,
     looked: &mut dyn FnMut(Looked),
 ) -> Result<Vec<Checked>, InspectError> {
     let mut all = Vec::new();
-    for number in numbers(data_dir)? {
+    let enrolled = Roster::numbers_in(data_dir);
+    for number in &numbers(data_dir)? | &enrolled {
         let (record, dir) = (Record::find(data_dir, number), Record::dir(data_dir, number));
         let (verdict, faults) = match Inspection::of(&dir, looked) {
             // A node writes the record again from a folder that is whole.
             Ok(inspection) => judge(&inspection, node),
             Err(InspectError::Missing { .. } | InspectError::HalfMade { .. }) => {
-                if !dir.with_extension("toml").exists() {
+                if !enrolled.contains(&number) && !dir.with_extension("toml").exists() {
                     // The node had not begun there.
                     continue;
                 }

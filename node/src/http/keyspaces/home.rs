@@ -6,6 +6,7 @@ use quorum::{Configuration, Epoch, Member, Proposal};
 use storage::machine::{Keyspace, KeyspaceChange, Keyspaces};
 
 use super::{Desk, Refused, row_in};
+use crate::allowance::{OPENED_AT_ONCE, admits_keyspaces};
 use crate::builds;
 use crate::keyspaces::DEFAULT;
 use crate::settings::keyspace::check_name;
@@ -37,6 +38,8 @@ impl Desk {
         let status = self.pages.requests.status();
         check_members(genesis.members(), members_of(&status)?)?;
         check_home(genesis.members(), &home)?;
+        // With the room that a start needs to open all keyspaces again.
+        admits_keyspaces(OPENED_AT_ONCE, 0).map_err(Refused::for_good)?;
         let id = RandomState::new().hash_one(&name);
         let keyspace = Keyspace::new(name, id, home, genesis);
         self.enter(KeyspaceChange::Create(keyspace)).await

@@ -4,7 +4,7 @@ use node::http::keyspaces::Shown;
 use tonic::Status;
 
 use super::{prepare, put_soon, soon, value, value_soon};
-use crate::support::operator::done;
+use crate::support::operator::{done, synod};
 use crate::support::{Cluster, put};
 
 /// Waits until the node says so about `orders`; returns its sentence.
@@ -39,6 +39,12 @@ async fn a_majority_without_its_folders_does_not_found_the_keyspace_anew() {
     for (there, away) in &places {
         std::fs::rename(there, away).expect("it was there");
     }
+    let checked = synod(&cluster, &["disk", "check", "data-2"]).await;
+    let told = String::from_utf8_lossy(&checked.stdout);
+    assert!(
+        checked.status.code() == Some(1) && told.contains("keyspaces/1 is missing"),
+        "{told}"
+    );
     // As after an upgrade from a build without a roster.
     std::fs::remove_file(cluster.members[2].data().join("journal/KEYSPACES")).expect("it was there");
     for index in [1, 2] {

@@ -7,7 +7,7 @@ use tokio::net::TcpStream;
 use tonic::Status;
 
 use super::soon;
-use crate::support::operator::done;
+use crate::support::operator::{done, synod};
 use crate::support::{Cluster, put};
 
 const KEYSPACES: usize = 10;
@@ -56,6 +56,10 @@ async fn a_node_is_ready_when_each_keyspace_is_served_or_refused_and_no_limit_en
     assert!((1..KEYSPACES).contains(&refused.len()), "{refused:?}");
     let limit = format!("may open {FILES} files");
     assert!(refused.iter().all(|reason| reason.contains(&limit)), "{refused:?}");
+
+    let more = synod(&cluster, &["keyspace", "create", "more", "--home", "region-1"]).await;
+    let told = String::from_utf8_lossy(&more.stderr);
+    assert!(!more.status.success() && told.contains(&limit), "{told}");
 
     // Clients take all that is left for them. The disk and operators still have theirs.
     let node = &cluster.members[0];

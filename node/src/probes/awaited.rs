@@ -6,18 +6,18 @@
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use crate::probes::Check;
+use super::Check;
 
 /// Their names. Clones share them.
 #[derive(Clone, Default)]
-pub struct Awaited(Arc<Mutex<BTreeSet<String>>>);
+pub(crate) struct Awaited(Arc<Mutex<BTreeSet<String>>>);
 
 impl Awaited {
-    pub(super) fn add(&self, name: &str) {
+    pub(crate) fn add(&self, name: &str) {
         self.names().insert(name.to_owned());
     }
 
-    pub(super) fn retain(&self, is_starting: impl Fn(&str) -> bool) {
+    pub(crate) fn retain(&self, is_starting: impl Fn(&str) -> bool) {
         self.names().retain(|name| is_starting(name));
     }
 
