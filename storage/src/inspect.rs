@@ -337,8 +337,12 @@ fn leftovers(dir: &Path) -> Result<Vec<Leftover>, InspectError> {
                 "describes the fault that was found in the journal while the node ran"
             } else if ["founded.toml", "join.toml", "restored.toml"].contains(&name.as_str()) {
                 "the first configuration of the cluster"
+            } else if name == "peers.toml" {
+                "the wire versions of other nodes"
+            } else if name == "tenants.txt" {
+                "the keyspaces that have had an authority of their own for clients"
             } else if name == "keyspaces" {
-                "the other keyspaces; each folder in it can be checked like this one"
+                "the other keyspaces"
             } else if name.starts_with("state") {
                 "a state that was set aside; remove it once the cause of the damage is known"
             } else {

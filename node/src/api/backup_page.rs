@@ -2,15 +2,19 @@
 
 use axum::body::Body;
 use axum::extract::{Query, State};
-use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, get};
-use futures_util::TryStreamExt as _;
+use futures_util::stream::{StreamExt as _, TryStreamExt as _, iter};
 use http::StatusCode;
 use serde::Deserialize;
+use tokio::sync::mpsc::Receiver;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
 use super::Api;
+use crate::proto::etcdserverpb::SnapshotResponse;
+
+const LOCKED: &str = "the keyspace has users, and this node has no token for operators. Set operators.token_file and pass --token-file, \
+                      or save the keyspace at its address for clients with --user\n";
 
 #[derive(Deserialize)]
 struct Wish {
@@ -20,22 +24,31 @@ struct Wish {
 }
 
 /// The page that streams the file. It has every write that was acknowledged before, except with `?serializable=true`.
-pub fn backup_page(api: Api) -> MethodRouter {
-    let answer = async |State(api): State<Api>, Query(wish): Query<Wish>| {
-        let refused = |status: Status| (StatusCode::SERVICE_UNAVAILABLE, format!("{}\n", status.message()));
-        api.backup(&wish).await.map_err(refused)
+///
+/// `has_token` is whether callers have shown the operators' token. Without one every program on the node's machine is an operator, which
+/// must not be enough to read past a keyspace's users.
+pub fn backup_page(api: Api, has_token: bool) -> MethodRouter {
+    let answer = async move |State(api): State<Api>, Query(wish): Query<Wish>| {
+        let unavailable = |status: Status| (StatusCode::SERVICE_UNAVAILABLE, format!("{}\n", status.message()));
+        let mut pieces = api.backup(&wish).await.map_err(unavailable)?;
+        // After the first piece the state of the backup is fixed, so users that are checked now are not older.
+        let first = pieces.recv().await;
+        if !has_token && api.may_tell().is_err() {
+            return Err((StatusCode::FORBIDDEN, LOCKED.to_owned()));
+        }
+        let blobs = iter(first).chain(ReceiverStream::new(pieces));
+        Ok(Body::from_stream(blobs.map_ok(|response| response.blob)))
     };
     get(answer).with_state(api)
 }
 
 impl Api {
-    async fn backup(&self, wish: &Wish) -> Result<Response, Status> {
+    async fn backup(&self, wish: &Wish) -> Result<Receiver<Result<SnapshotResponse, Status>>, Status> {
         if !wish.serializable {
             self.barrier(self.inner.default_deadline).await?;
         }
         self.state_is_whole()?;
         self.check_open().await?;
-        let blobs = ReceiverStream::new(self.stream_state(true)?).map_ok(|response| response.blob);
-        Ok(Body::from_stream(blobs).into_response())
+        self.stream_state(true)
     }
 }

@@ -234,7 +234,7 @@ impl Edges {
             listen: settings.listen,
             operator_token: settings.operator_token.clone(),
             commits: handles.consensus.commits(),
-            backup: api::backup_page(api.clone()),
+            backup: api::backup_page(api.clone(), settings.operator_token.is_some()),
             largest_request: limits.max_request_bytes,
             console: Console::new(api::json_calls(api.clone()), settings.http_tls.is_some()),
             others,

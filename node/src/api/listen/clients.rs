@@ -3,7 +3,7 @@
 //! rustls checks them, with additions as in etcd:
 //!
 //! * Certificates of X.509 version 1 are accepted, because `openssl x509 -req` makes them by default.
-//! * A certificate that is itself in the file of authorities is accepted. It vouches for others only if it is one of an authority.
+//! * A certificate that is itself in the file of authorities is accepted. It vouches for others unless it is marked as a client's.
 //! * A list may revoke certificates, and with that of an authority all below it.
 
 use std::collections::BTreeSet;
@@ -136,9 +136,14 @@ fn without_revoked(
     }
 }
 
-/// The library takes every listed certificate for an authority, so a listed client could make itself one with any user's name.
+/// The library takes every listed certificate for an authority, so a listed client could make itself one with any user's name. A
+/// certificate that says nothing about its use stays an authority, as in released builds.
 fn may_issue(certificate: &CertificateDer<'_>) -> bool {
-    parsed(certificate).is_ok_and(|certificate| certificate.version() == X509Version::V1 || certificate.is_ca())
+    parsed(certificate).is_ok_and(|certificate| {
+        let says_nothing =
+            matches!(certificate.basic_constraints(), Ok(None)) && matches!(certificate.extended_key_usage(), Ok(None));
+        certificate.is_ca() || says_nothing
+    })
 }
 
 fn verify_time(certificate: &X509Certificate<'_>, now: UnixTime) -> Result<(), CertificateError> {

@@ -284,6 +284,14 @@ async fn keys_for_root(channel: Channel) -> Vec<KeyValue> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_program_on_the_machine_of_a_node_does_not_read_past_users() {
+    let cluster = start(1, "").await;
+    done(&cluster, &words("snapshot save open.snap --keyspace default")).await;
+    lock(channel(&cluster.members[0], "default")).await;
+    refused(&cluster, "snapshot save locked.snap --keyspace default", "has users").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_operator_saves_all_keyspaces_and_restores_backups_of_every_origin() {
     let cluster = start(1, "[operators]\ntoken_file = \"token\"\n").await;
     let (member, folder) = (&cluster.members[0], cluster.folder.path());

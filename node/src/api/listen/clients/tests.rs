@@ -205,9 +205,18 @@ fn a_certificate_that_is_listed_as_trusted_is_its_own_authority() {
         let made = Holder::new("root", IsCa::NoCa, Some(&own));
         assert_eq!(
             judged(&[&made], &[&own], &[]),
-            if kind == CA { Ok(()) } else { unknown.clone() }
+            if kind == IsCa::ExplicitNoCa {
+                unknown.clone()
+            } else {
+                Ok(())
+            }
         );
     }
+    let client = Holder::with("carl", None, |params| {
+        params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth]
+    });
+    let made = Holder::new("root", IsCa::NoCa, Some(&client));
+    assert_eq!(judged(&[&made], &[&client], &[]), unknown);
     let pinned = Holder::new("bob", IsCa::NoCa, Some(&Holder::new("elsewhere", CA, None)));
     assert_eq!(judged(&[&pinned], &[&pinned], &[]), Ok(()));
     let old = Holder::with("old", None, |params| params.not_after = date_time_ymd(2001, 1, 1));
