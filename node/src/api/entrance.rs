@@ -5,12 +5,19 @@
 //! same keyspace, and refused otherwise.
 
 use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
 
 use super::Served;
 use super::listen::http::is_address;
 use super::listen::tls::Handshake;
 use super::listen::{Host, Refusal, before};
 use crate::keyspaces::DEFAULT;
+
+/// For how long a connection waits for a keyspace that its node is opening, and the interval of its looks.
+const OPENING: Duration = Duration::from_secs(10);
+const NAP: Duration = Duration::from_millis(20);
 
 /// What a node knows of the keyspaces beside `default`.
 pub trait Names: Send + Sync {
@@ -32,7 +39,12 @@ pub trait Names: Send + Sync {
     /// The services of a keyspace, if this node serves it.
     fn served(&self, name: &str) -> Option<Arc<Served>>;
 
-    /// Why it does not.
+    /// Whether this node has just started, and is still opening a keyspace.
+    fn is_starting(&self, _name: &str) -> bool {
+        false
+    }
+
+    /// Why it does not serve a keyspace.
     fn refusal(&self, name: &str) -> Refusal;
 }
 
@@ -121,6 +133,15 @@ impl Entrance {
     /// The keyspace of requests that name none.
     pub(super) fn keyspace(&self) -> &str {
         &self.keyspace
+    }
+
+    /// Waits while the starting node opens the keyspace of the connection. gRPC's clients use their other endpoints until this one
+    /// answers, but would not repeat a write that it refuses.
+    pub(super) async fn opened(&self) {
+        let end = Instant::now() + OPENING;
+        while self.names.is_starting(&self.keyspace) && Instant::now() < end {
+            sleep(NAP).await;
+        }
     }
 
     /// The services of a keyspace other than `default`.

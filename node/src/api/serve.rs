@@ -19,9 +19,10 @@ use tracing::{debug, warn};
 
 use super::Api;
 use super::dispatch::Dispatch;
-use super::entrance::Entrance;
+use super::entrance::{Entrance, Names};
 use super::fast_path::FastPath;
 use super::http2::Http2Service;
+use super::listen::tls::Handshake;
 use super::listen::{self, Guest, Port, Refusal, Speaks, hosts};
 use super::{gateway, health_page, reflection};
 use crate::keyspaces::DEFAULT;
@@ -96,47 +97,55 @@ pub async fn serve(api: Api, port: impl Into<Port>, stop: watch::Receiver<bool>)
     if let Ok(at) = port.listener.local_addr() {
         tokio::spawn(warn_of_open_door(api.clone(), at, stop.clone()));
     }
-    let (default, names) = (
-        Arc::new(Served::new(api, port.pages.clone(), &stop)),
-        port.names.clone(),
-    );
-    serve_each(port, stop, move |guest| {
-        let entrance = Arc::new(Entrance::new(names.clone(), None, guest.handshake.as_ref())?);
-        let own = match entrance.keyspace() {
-            DEFAULT => default.clone(),
-            name => entrance.served(name)?,
-        };
-        Ok(Reception { entrance, own })
-    })
-    .await;
+    let default = Arc::new(Served::new(api, port.pages.clone(), &stop));
+    serve_each(port, Owner::Default(default), stop).await;
 }
 
 /// Serves the clients at the port of one keyspace.
 pub async fn serve_one(keyspace: String, port: Port, stop: watch::Receiver<bool>) {
-    let names = port.names.clone();
-    serve_each(port, stop, move |guest| {
-        let entrance = Arc::new(Entrance::new(names.clone(), Some(&keyspace), guest.handshake.as_ref())?);
-        let own = entrance.served(&keyspace)?;
-        Ok(Reception { entrance, own })
-    })
-    .await;
+    serve_each(port, Owner::Other(keyspace), stop).await;
 }
 
-/// Serves each client with the keyspaces that `choose` returns.
-async fn serve_each(
-    port: Port,
-    stop: watch::Receiver<bool>,
-    choose: impl Fn(&Guest) -> Result<Reception, Refusal> + Send + Sync + 'static,
-) {
+/// The keyspace of a port. That of `default` is the common one.
+enum Owner {
+    Default(Arc<Served>),
+    Other(String),
+}
+
+impl Owner {
+    /// The keyspaces that a connection with this handshake reaches.
+    async fn receive(&self, names: Arc<dyn Names>, handshake: Option<&Handshake>) -> Result<Reception, Refusal> {
+        let port = match self {
+            Owner::Default(_) => None,
+            Owner::Other(keyspace) => Some(keyspace.as_str()),
+        };
+        let entrance = Arc::new(Entrance::new(names, port, handshake)?);
+        let own = match (self, entrance.keyspace()) {
+            (Owner::Default(default), DEFAULT) => default.clone(),
+            (_, name) => {
+                entrance.opened().await;
+                entrance.served(name)?
+            }
+        };
+        Ok(Reception { entrance, own })
+    }
+}
+
+async fn serve_each(port: Port, owner: Owner, stop: watch::Receiver<bool>) {
     if let Err(error) = notice_who_vanishes(&port.listener) {
         warn!(%error, "TCP keep-alive cannot be switched on: the node may keep connections whose clients are gone");
     }
-    let (stopping, choose) = (stop.clone(), Arc::new(choose));
+    let (stopping, owner, names) = (stop.clone(), Arc::new(owner), port.names.clone());
     let serve = move |guest: Guest| {
-        let (chosen, stopping) = (choose(&guest), stopping.clone());
+        let (stopping, owner, names) = (stopping.clone(), owner.clone(), names.clone());
         async move {
             let client = guest.reached.from;
-            let reception = match chosen {
+            let received = tokio::select! {
+                biased;
+                received = owner.receive(names, guest.handshake.as_ref()) => received,
+                () = listen::stopped(stopping.clone()) => return,
+            };
+            let reception = match received {
                 Ok(reception) => reception,
                 Err(refusal) => {
                     let refused = Box::pin(listen::http::refuse(guest, refusal));

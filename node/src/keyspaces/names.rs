@@ -74,6 +74,10 @@ impl Names for Lookup {
         (!self.is_removed()).then_some(open.clients)
     }
 
+    fn is_starting(&self, name: &str) -> bool {
+        self.directory.awaited().has(name) && matches!(self.directory.find(name), Some(Err(Unserved::Opening)))
+    }
+
     fn refusal(&self, name: &str) -> Refusal {
         match self.directory.find(name) {
             Some(Err(Unserved::Deleted)) => Refusal::gone(&format!(

@@ -17,6 +17,10 @@ impl Awaited {
         self.names().insert(name.to_owned());
     }
 
+    pub(crate) fn has(&self, name: &str) -> bool {
+        self.names().contains(name)
+    }
+
     pub(crate) fn retain(&self, is_starting: impl Fn(&str) -> bool) {
         self.names().retain(|name| is_starting(name));
     }

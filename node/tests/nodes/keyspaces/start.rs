@@ -8,7 +8,7 @@ use tonic::Status;
 
 use super::soon;
 use crate::support::operator::{done, synod};
-use crate::support::{Cluster, put};
+use crate::support::{Cluster, free_tcp_port, put};
 
 const KEYSPACES: usize = 10;
 /// Enough for some of them.
@@ -38,9 +38,24 @@ async fn a_node_is_ready_when_each_keyspace_is_served_or_refused_and_no_limit_en
     let node = &mut cluster.members[0];
     node.stop();
     // Opening takes long then.
-    node.arguments = ["--set", "sync_delay=100ms"].map(str::to_owned).to_vec();
+    let port = free_tcp_port();
+    let own_port = format!("listen.keyspaces=tenant-{}=127.0.0.1:{port}", KEYSPACES - 1);
+    node.arguments = ["--set", "sync_delay=100ms", "--set", &own_port]
+        .map(str::to_owned)
+        .to_vec();
     node.start(false);
-    assert_eq!(unserved_when_ready(&cluster).await, Vec::<String>::new());
+    let first_client = async {
+        let mut client = soon(&cluster, async || super::client(port).await).await;
+        client.put(put("k", "v")).await.err()
+    };
+    let (refused, unserved) = tokio::join!(first_client, unserved_when_ready(&cluster));
+    assert!(
+        refused
+            .as_ref()
+            .is_none_or(|status| !status.message().contains("opened")),
+        "{refused:?}"
+    );
+    assert_eq!(unserved, Vec::<String>::new());
 
     let (limited, node) = (cluster.folder.path().join("limited"), &mut cluster.members[0]);
     node.stop();
