@@ -31,8 +31,8 @@ Example, with nodes 2 and 3 of three gone:
 
 If only one keyspace has lost its quorum, no node need stop: nodes close the folder of a deleted keyspace.
   synod keyspace delete orders --accept-risk lost-writes
-  synod recover --unsafe --keyspace orders --settings node-1.toml --from /var/lib/synod --to orders.snap
-  synod keyspace purge orders
+  synod recover --unsafe --keyspace orders --settings node-1.toml --from /var/lib/synod --to orders.snap &&
+    synod keyspace purge orders
   synod snapshot restore orders.snap --keyspace orders --home us-east-1 --bump-revision 1000000000 --mark-compacted
 
 Exit codes: 0 the files are written; 1 not; 2 the command itself was wrong.")]
@@ -129,6 +129,7 @@ fn work(arguments: &Arguments) -> Result<(Recovered, PathBuf), String> {
         cluster_id: settings.cluster_id().0,
         genesis: &settings.genesis,
         folders: &folders,
+        keyspace: Some(arguments.keyspace.as_str()).filter(|name| *name != DEFAULT),
     };
     let bar = std::io::stderr().is_terminal().then(|| {
         let style = ProgressStyle::with_template("{msg} {bar:24} {bytes} of about {total_bytes}");

@@ -78,7 +78,7 @@ impl Follower {
         }
         let wanted = row.following(&present, &cluster).map_err(|faults| {
             format!(
-                "the quorum system {} does not fit them: {faults}. Choose another: synod quorum apply --keyspace {} --system SYSTEM",
+                "the quorum system {} does not fit them: {faults}. Choose another, such as majority: synod quorum apply --keyspace {} --system majority",
                 present.spec(),
                 row.name
             )

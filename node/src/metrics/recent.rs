@@ -62,8 +62,9 @@ impl Recent {
     }
 
     fn totals(&self) -> Totals {
+        let status = self.requests.status();
         Totals {
-            revision: self.requests.status().revision,
+            revision: if status.restoring { 0 } else { status.revision },
             ..self.metrics.totals()
         }
     }
@@ -103,9 +104,10 @@ impl Recent {
     }
 }
 
-/// Revisions per second. A node that starts knows none until it has read its disk, so the first that it knows counts.
+/// Revisions per second. A node that starts knows none until it has read its disk, and an empty store may jump to that of a backup. So
+/// the first revision of a store with data counts.
 fn written(samples: &VecDeque<(Instant, Totals)>, revision: i64, now: Instant) -> f64 {
-    let known = samples.iter().find(|(_, totals)| totals.revision > 0);
+    let known = samples.iter().find(|(_, totals)| totals.revision > 1);
     known.map_or(0.0, |(at, totals)| {
         (revision - totals.revision) as f64 / (now - *at).max(STEP).as_secs_f64()
     })

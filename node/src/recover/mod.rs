@@ -22,15 +22,20 @@ mod rebuild;
 mod report;
 
 use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
 
 use paxos::Slot;
 use quorum::{Configuration, NodeId, Phase};
 use storage::journal::Identity;
-use storage::{Looked, Survivor};
+use storage::{InspectError, Looked, Survivor, SurvivorError};
 
 use crate::archive::Facts;
 use governing::Governing;
 pub use report::Report;
+
+/// How long a node may take to close the folder of a deleted keyspace, and the interval of looks at it.
+const CLOSING: Duration = Duration::from_secs(15);
+const NAP: Duration = Duration::from_millis(100);
 
 /// The lost cluster, and its remaining disks.
 pub struct Wreck<'w> {
@@ -42,6 +47,8 @@ pub struct Wreck<'w> {
     pub genesis: &'w Configuration,
     /// The remaining data folders.
     pub folders: &'w [PathBuf],
+    /// The keyspace that has those folders, unless it is `default`.
+    pub keyspace: Option<&'w str>,
 }
 
 /// The outcome.
@@ -86,8 +93,7 @@ pub fn recover(wreck: &Wreck<'_>, to: &Path, looked: &mut dyn FnMut(&Path, Looke
 fn open_all(wreck: &Wreck<'_>, looked: &mut dyn FnMut(&Path, Looked)) -> Result<Vec<Survivor>, String> {
     let mut survivors: Vec<Survivor> = Vec::new();
     for folder in wreck.folders {
-        let survivor =
-            Survivor::open(folder, &mut |so_far| looked(folder, so_far)).map_err(|error| error.to_string())?;
+        let survivor = open(folder, wreck.keyspace, &mut |so_far| looked(folder, so_far))?;
         let identity = survivor.identity();
         belongs(wreck, identity).map_err(|what| format!("{} is of no use here: {what}", folder.display()))?;
         let whose = (identity.node, identity.incarnation);
@@ -103,6 +109,26 @@ fn open_all(wreck: &Wreck<'_>, looked: &mut dyn FnMut(&Path, Looked)) -> Result<
         survivors.push(survivor);
     }
     Ok(survivors)
+}
+
+/// Waits for the folder of another `keyspace` than `default`: a node closes it a moment after the deletion.
+fn open(folder: &Path, keyspace: Option<&str>, looked: &mut dyn FnMut(Looked)) -> Result<Survivor, String> {
+    let begun = Instant::now();
+    loop {
+        match (Survivor::open(folder, looked), keyspace) {
+            (Err(SurvivorError::Inspect(InspectError::InUse { .. })), Some(_)) if begun.elapsed() < CLOSING => {
+                std::thread::sleep(NAP)
+            }
+            (Err(SurvivorError::Inspect(InspectError::InUse { .. })), Some(name)) => {
+                return Err(format!(
+                    "a node still has {} open. It closes the folder when it hears of `synod keyspace delete {name} --accept-risk \
+                     lost-writes`, or when it stops. Do not purge {name} before this command has succeeded",
+                    folder.display()
+                ));
+            }
+            (opened, _) => return opened.map_err(|error| error.to_string()),
+        }
+    }
 }
 
 /// Whether a disk belongs to the cluster.

@@ -88,11 +88,7 @@ impl Comparison<'_> {
         }
         for Danger { sentence, name } in self.dangers() {
             writeln!(out, "RISK: {sentence}")?;
-            writeln!(
-                out,
-                "      refused unless you accept the risk: --accept-risk {}",
-                name.name()
-            )?;
+            writeln!(out, "      this needs your consent: --accept-risk {}", name.name())?;
         }
         Ok(())
     }

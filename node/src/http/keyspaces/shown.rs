@@ -158,7 +158,7 @@ impl Shown {
     fn block(&mut self, newest: &Configuration, fault: &str) {
         self.blocked = true;
         self.following = Some(format!(
-            "its quorum system {} {fault}. Choose another: synod quorum apply --keyspace {} --system SYSTEM",
+            "its quorum system {} {fault}. Choose another, such as majority: synod quorum apply --keyspace {} --system majority",
             newest.spec(),
             self.name
         ));

@@ -4,7 +4,7 @@ use rustix::process::Signal;
 use tonic::Status;
 
 use super::{prepare, put_at, put_soon, soon, value_soon};
-use crate::support::operator::{done, refused, synod};
+use crate::support::operator::{done, refused};
 use crate::support::{Cluster, put};
 
 /// Starts three nodes with the keyspace `orders`, in which each has the key `k`.
@@ -30,14 +30,8 @@ fn recover<'a>(settings: &'a str, data: &'a str) -> Vec<&'a str> {
 /// Saves what a running node has left, and does what `synod recover` then says, with the help of that node.
 async fn found_anew(cluster: &Cluster, node: usize) {
     let (settings, data) = (format!("n{node}.toml"), format!("data-{node}"));
-    // The node closes the folder a moment after the deletion.
-    let told = soon(cluster, async || {
-        let output = synod(cluster, &recover(&settings, &data)).await;
-        let told = String::from_utf8_lossy(&output.stdout).into_owned();
-        let failure = Status::unavailable(String::from_utf8_lossy(&output.stderr));
-        output.status.success().then_some(told).ok_or(failure)
-    })
-    .await;
+    // It waits for the node, which closes the folder a moment after the deletion.
+    let told = done(cluster, &recover(&settings, &data)).await;
     let steps: Vec<&str> = told.lines().filter_map(|line| line.strip_prefix("  synod ")).collect();
     assert_eq!(steps.len(), 3, "{told}");
     let endpoint = format!("127.0.0.1:{}", cluster.members[node - 1].http);
