@@ -1,12 +1,12 @@
 #!/usr/bin/env python3
 """Follows the handbooks by copy and paste: every block marked ```sh, on five machines in three regions.
 
-    handbook.py --synod PATH [--keep] [--debian FOLDER] [PAGE …]
+    handbook.py --synod PATH [--keep] [--debian FOLDER] [PAGE … | --script FILE [ARGUMENT …]]
 
 The machines are those of deploy/synod.toml, each with its own address, loopback, processes and files, in namespaces that end with this
 program and reach nothing outside. The operator has a machine too, with `ssh` and `scp` to the others. A block marked ```sh node is pasted
 into a shell on the first of them. Unlike on real machines, a small `systemctl` replaces systemd, and confines the node as the unit does.
-With --debian the machines are bare Debian with the real systemd: see booted.py.
+With --debian the machines are bare Debian with the real systemd: see booted.py. With --script the operator runs that file, such as day.sh.
 """
 
 from __future__ import annotations
@@ -14,6 +14,7 @@ from __future__ import annotations
 import argparse
 import os
 import re
+import shlex
 import shutil
 import subprocess
 import sys
@@ -94,8 +95,8 @@ def build(folder: Path, synod: str, debian: Path | None) -> str:
     run("ip", "link", "add", "lan", "type", "bridge")
     run("ip", "addr", "add", f"{DESK}/8", "dev", "lan")
     run("ip", "link", "set", "lan", "up")
-    # Two more machines: one to add a node, and one to restore a backup.
-    for number, host in enumerate([*hosts, "10.3.0.2"]):
+    # Two more machines: one to add a node, and one to replace it.
+    for number, host in enumerate([*hosts, "10.3.0.2", "10.3.0.3"]):
         machine(folder, host, number, debian)
     tools = folder / "bin"
     tools.mkdir()
@@ -106,8 +107,18 @@ def build(folder: Path, synod: str, debian: Path | None) -> str:
     return hosts[0]
 
 
-def follow(folder: Path, first: str, pages: list[str], namespaces: tuple[str, ...]) -> int:
-    """Pastes every block, one after the other, into one shell; the number of those that failed."""
+def pasted(pages: list[str], first: str) -> list[str]:
+    """The commands of every block, one after the other."""
+    lines = []
+    for page in pages:
+        for line, on_node, commands in blocks(page):
+            lines.append(f"echo; echo '=== {page}, line {line}' >&2; place='{page}, line {line}'")
+            lines.append(f"ssh root@{first} <<'PASTED'\n{commands}PASTED" if on_node else commands)
+    return lines
+
+
+def follow(folder: Path, commands: list[str], namespaces: tuple[str, ...]) -> int:
+    """Runs the commands in one shell of the operator, until one fails; its exit code."""
     desk = folder / "desk"
     # As a clone of the repository, which the pages suppose.
     desk.mkdir()
@@ -115,19 +126,12 @@ def follow(folder: Path, first: str, pages: list[str], namespaces: tuple[str, ..
         shutil.copytree(ROOT / name, desk / name)
     for name in ("CHANGELOG.md", "LICENSE"):
         shutil.copy(ROOT / name, desk / name)
-    lines = ["set -eu", f"cd {desk}"]
-    count = 0
-    for page in pages:
-        for line, on_node, commands in blocks(page):
-            count += 1
-            lines.append(f"echo; echo '=== {page}, line {line}' >&2; place='{page}, line {line}'")
-            lines.append(f"ssh root@{first} <<'PASTED'\n{commands}PASTED" if on_node else commands)
     script = folder / "pasted.sh"
-    trap = """trap 'echo "FAILED ($place): $BASH_COMMAND" >&2' ERR\nset -E\n"""
-    script.write_text(trap + "\n".join(lines) + "\n")
+    trap = """trap 'echo "FAILED (${place:-}): $BASH_COMMAND" >&2' ERR"""
+    script.write_text("\n".join([trap, "set -Eeu", f"cd {desk}", *commands]) + "\n")
     environment = {"PATH": f"{folder / 'bin'}:{os.environ['PATH']}", "HOME": str(desk), "MACHINES": str(folder), "LANG": "C.UTF-8", "NAMESPACES": " ".join(namespaces)}
     done = subprocess.run(["bash", str(script)], env=environment, stdin=subprocess.DEVNULL, check=False)
-    print(f"handbooks: {count} blocks in {len(pages)} pages pasted, {'a command failed' if done.returncode else '0 faults'}")
+    print(f"handbooks: {'a command failed' if done.returncode else '0 faults'}")
     return done.returncode
 
 
@@ -136,6 +140,7 @@ def main() -> int:
     parser.add_argument("--synod", required=True, type=lambda path: str(Path(path).resolve()))
     parser.add_argument("--keep", action="store_true", help="leave the files of the machines, and say where")
     parser.add_argument("--debian", type=lambda path: Path(path).resolve(), help="the files of a bare Debian, for machines with a real systemd")
+    parser.add_argument("--script", nargs="+", help="a file of commands in deploy/ and its arguments, in place of the pages")
     parser.add_argument("page", nargs="*", default=PAGES)
     arguments = parser.parse_args()
     if INSIDE not in os.environ:
@@ -144,7 +149,9 @@ def main() -> int:
     folder = Path(tempfile.mkdtemp(prefix="synod-handbook-"))
     try:
         namespaces = booted.NAMESPACES if arguments.debian else ("--net", "--mount")
-        code = follow(folder, build(folder, arguments.synod, arguments.debian), arguments.page, namespaces)
+        first = build(folder, arguments.synod, arguments.debian)
+        commands = [shlex.join(["source", *arguments.script])] if arguments.script else pasted(arguments.page, first)
+        code = follow(folder, commands, namespaces)
         if arguments.keep:
             print(f"the machines' files are in {folder}/*/changes")
         return code

@@ -15,7 +15,7 @@ from functools import cache
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent.parent
-PAGES = ["README.md", "deploy/README.md", "deploy/chart/README.md", "deploy/compose/compose.yaml", "docs/operations.md", "docs/certificates.md", "docs/recovery.md", "docs/backup.md", "docs/quorums.md", "docs/compaction.md"]
+PAGES = ["README.md", "deploy/README.md", "deploy/chart/README.md", "deploy/compose/compose.yaml", "docs/operations.md", "docs/certificates.md", "docs/recovery.md", "docs/backup.md", "docs/keyspaces.md", "docs/quorums.md", "docs/compaction.md"]
 # What kubectl takes everywhere.
 EVERYWHERE = {"--context", "-n", "--namespace", "--help", "-o", "-f", "-w", "-k"}
 
