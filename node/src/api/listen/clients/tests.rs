@@ -197,20 +197,18 @@ fn judged(chain: &[&Holder], trusted: &[&Holder], revoked: &[&Holder]) -> Result
 #[test]
 fn a_certificate_that_is_listed_as_trusted_is_its_own_authority() {
     let unknown = Err(CertificateError::UnknownIssuer.into());
-    for kind in [CA, IsCa::NoCa, IsCa::ExplicitNoCa] {
+    let forged = Err(CertificateError::BadSignature.into());
+    for (kind, of_namesake, of_made) in [
+        (CA, &unknown, &Ok(())),
+        (IsCa::NoCa, &forged, &Ok(())),
+        (IsCa::ExplicitNoCa, &unknown, &unknown),
+    ] {
         let (own, namesake) = (Holder::new("ann", kind, None), Holder::new("ann", kind, None));
         assert_eq!(judged(&[&own], &[&namesake, &own], &[]), Ok(()), "{kind:?}");
-        assert_eq!(judged(&[&namesake], &[&own], &[]), unknown, "{kind:?}");
+        assert_eq!(&judged(&[&namesake], &[&own], &[]), of_namesake, "{kind:?}");
         assert_eq!(judged(&[&own], &[&own], &[&own]), Err(CertificateError::Revoked.into()));
         let made = Holder::new("root", IsCa::NoCa, Some(&own));
-        assert_eq!(
-            judged(&[&made], &[&own], &[]),
-            if kind == IsCa::ExplicitNoCa {
-                unknown.clone()
-            } else {
-                Ok(())
-            }
-        );
+        assert_eq!(&judged(&[&made], &[&own], &[]), of_made, "{kind:?}");
     }
     let client = Holder::with("carl", None, |params| {
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth]
