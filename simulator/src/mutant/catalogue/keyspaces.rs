@@ -21,7 +21,7 @@ and forgotten it.",
             name: "folder-forgotten",
             title: "A lost folder, begun anew",
             change: "A member whose folder is lost begins with an empty one.",
-            outcome: "The node looks like one that has never taken part. So it writes down beside the folder that it has.",
+            outcome: "The node looks like one that has never taken part. So it writes down in a roster that it has.",
             expected: Killed(PromisesGrow),
         },
         Entry {
