@@ -6,6 +6,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Deserializer};
 
 use super::command::{Command, Put, Txn};
+use super::keyspaces::KeyspaceChange;
 
 /// The newest encoding of commands that this build writes and reads. The first byte of every payload is the oldest format
 /// that has the command, so that older builds stop only at unknown commands.
@@ -64,8 +65,8 @@ impl Command {
             | Command::Alarm(_) => 3,
             // A build that cannot read the inner command must stop, too.
             Command::Guarded(guarded) => guarded.payload.first().map_or(3, |format| (*format).max(3)),
+            Command::Keyspace(KeyspaceChange::Reads(_)) | Command::Copy(_) => 5,
             Command::Keyspace(_) => 4,
-            Command::Copy(_) => 5,
         }
     }
 }

@@ -40,7 +40,7 @@ const FORMAT: u8 = 4;
 const FORMAT_LEASES: u8 = 5;
 /// The layout from the first keyspace on. Builds without keyspaces refuse it.
 const FORMAT_KEYSPACES: u8 = 6;
-/// The layout of a store that is a copy. Builds without copies refuse it.
+/// The layout of a store that is a copy, or is read everywhere. Builds without copies refuse it.
 const FORMAT_COPIES: u8 = 7;
 const LEN_1: usize = 1 + 8 + 8 + 8;
 pub(super) const LEN: usize = LEN_1 + 8;
@@ -71,7 +71,7 @@ impl Progress {
         self.encode_as(FORMAT_KEYSPACES)
     }
 
-    /// [`encode`](Progress::encode) for a state that is, or is becoming, a copy.
+    /// [`encode`](Progress::encode) for a state that is, or is becoming, a copy, or is read everywhere.
     pub(super) fn encode_with_copy(self) -> [u8; LEN] {
         self.encode_as(FORMAT_COPIES)
     }

@@ -1,8 +1,9 @@
 //! Keyspaces: part of the replicated state.
 //!
 //! A keyspace is an etcd of its own, with a log of its own. The state of the keyspace `default` has the catalogue of all others:
-//! their names, and the first configuration of each log. The state of every keyspace says where that one is at home, and whether
-//! it is sealed. So a keyspace is served, and can move, even while `default` is unavailable.
+//! their names, and the first configuration of each log. The state of every keyspace says where that one is at home, where
+//! it is read, and whether it is sealed.
+//! So a keyspace is served, and can move, even while `default` is unavailable.
 //!
 //! * `catalogue`: what is known about a keyspace
 //! * `place`: whether a node takes part in it (S1 to S3)
@@ -16,6 +17,7 @@ mod testing;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use quorum::{Configuration, Epoch};
@@ -46,6 +48,35 @@ pub struct Keyspaces {
     pub sealed: bool,
     /// The epoch of the newest configuration of `default` by which members of this one were changed; 0 if they never were.
     pub followed: u64,
+    /// Where linearizable reads of this one are served. Only the second format of the row has it.
+    #[serde(skip)]
+    pub reads: Reads,
+}
+
+/// Where the linearizable reads of a keyspace are served.
+///
+/// The order of the variants is part of the encoding.
+#[derive(Copy, Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub enum Reads {
+    /// Every node asks the leader.
+    #[default]
+    AtLeader,
+    /// Every node serves them by itself, and writes show later.
+    Everywhere {
+        /// For how long a write may wait, so that several show together.
+        write_within: Duration,
+    },
+}
+
+impl Reads {
+    /// For how long a write may wait for others; `None` if reads are served at the leader.
+    #[must_use]
+    pub fn write_within(self) -> Option<Duration> {
+        match self {
+            Reads::AtLeader => None,
+            Reads::Everywhere { write_within } => Some(write_within),
+        }
+    }
 }
 
 impl Keyspaces {
@@ -111,6 +142,8 @@ pub enum KeyspaceChange {
         /// The configuration.
         cluster: Epoch,
     },
+    /// In a keyspace's own log: where it is read. Since format 5.
+    Reads(Reads),
 }
 
 impl KeyspaceChange {
@@ -136,6 +169,8 @@ impl KeyspaceChange {
 
 /// The first byte of the row.
 const FORMAT: u8 = 1;
+/// The same while the keyspace is read everywhere: [`Reads`] follows the other fields.
+const FORMAT_READS: u8 = 2;
 
 /// What is said about keyspaces, and whether the tables have it yet.
 #[derive(Default)]
@@ -164,6 +199,11 @@ impl Known {
         *self.keyspaces != Keyspaces::default()
     }
 
+    /// Whether the row has its second format, which needs the layout 7 of the tables.
+    pub(super) fn reads_everywhere(&self) -> bool {
+        self.keyspaces.reads != Reads::AtLeader
+    }
+
     /// Adds to a batch what the tables do not have yet.
     pub(super) fn drain_into(&mut self, batch: &mut impl TableBatch) {
         if std::mem::take(&mut self.unwritten) {
@@ -173,12 +213,22 @@ impl Known {
 }
 
 fn encode(keyspaces: &Keyspaces) -> Vec<u8> {
-    let row = postcard::to_extend(keyspaces, vec![FORMAT]);
+    let row = match keyspaces.reads {
+        Reads::AtLeader => postcard::to_extend(keyspaces, vec![FORMAT]),
+        reads @ Reads::Everywhere { .. } => postcard::to_extend(&(keyspaces, reads), vec![FORMAT_READS]),
+    };
     row.expect("writing to a vector does not fail")
 }
 
 fn decode(row: &[u8]) -> Option<Keyspaces> {
-    postcard::from_bytes(row.strip_prefix(&[FORMAT])?).ok()
+    match row.split_first()? {
+        (&FORMAT, rest) => postcard::from_bytes(rest).ok(),
+        (&FORMAT_READS, rest) => {
+            let (keyspaces, reads) = postcard::from_bytes(rest).ok()?;
+            Some(Keyspaces { reads, ..keyspaces })
+        }
+        _ => None,
+    }
 }
 
 /// Whether the row of keyspaces holds what it should; `true` for all others.
@@ -255,6 +305,10 @@ impl<T: Tables> Machine<T> {
                     return Err(KvError::KeyspaceAhead);
                 }
                 after.followed = cluster.0;
+                None
+            }
+            KeyspaceChange::Reads(reads) => {
+                after.reads = reads;
                 None
             }
         };
@@ -446,6 +500,27 @@ mod tests {
         let known = machine.reader().keyspaces();
         let stranger = known.catalogue["orders"].place(member_of(9, 1), true, Found::default());
         assert_eq!(stranger, Place::Outside);
+    }
+
+    #[test]
+    fn only_a_keyspace_that_is_read_everywhere_has_the_new_formats() {
+        let mut machine = Machine::open(MemoryTables::new(), 0).expect("empty tables");
+        let row = |machine: &Machine<MemoryTables>, key| machine.tables().get(key).expect("readable").expect("a row");
+        let home = Command::Keyspace(KeyspaceChange::Home { region: "r".to_owned() });
+        apply(&mut machine, &home);
+        // As released builds write it.
+        let released = [1, 0, 0, 1, b'r', 0, 0];
+        let write_within = Duration::from_millis(1500);
+        for (reads, layout) in [(Reads::Everywhere { write_within }, 7), (Reads::AtLeader, 6)] {
+            let command = Command::Keyspace(KeyspaceChange::Reads(reads));
+            assert_eq!((home.encode()[0], command.encode()[0]), (4, 5));
+            assert_eq!(apply(&mut machine, &command).result, Ok(Reply::Keyspace(None)));
+            machine = reopened(&machine);
+            let known = machine.reader().keyspaces();
+            assert_eq!((known.reads, known.home.as_str()), (reads, "r"));
+            assert_eq!(row(&machine, keys::META)[0], layout);
+            assert_eq!(row(&machine, keys::KEYSPACES)[..] == released, layout == 6);
+        }
     }
 
     #[test]
