@@ -12,7 +12,8 @@
 //! masks. This is the only way to get a [`Configuration`], also for decoding, so other crates need no further check.
 //! [`resilience`] and [`latency`] compute the survivable losses and the latency of a configuration,
 //! [`Configuration::slack`] the remaining tolerance while some members are down, [`Fate`] and [`Obstacle`] the effects
-//! of a change. [`planner`] finds the best system for given nodes; no decision of a node depends on it.
+//! of a change, [`everywhere`] the price of reads at every node. [`planner`] finds the best system for given nodes; no
+//! decision of a node depends on it.
 //!
 //! Not here: Paxos, ballots, slots, clocks, the network. The order in which members are asked is not here either, because it affects only speed.
 //! No code may reduce a quorum system to the sizes of its quorums: any three of six nodes are not a row of a grid.
@@ -27,6 +28,7 @@ mod clause_text;
 mod compiled;
 mod configuration;
 mod electorate;
+pub mod everywhere;
 mod fault;
 mod fingerprint;
 mod id;
