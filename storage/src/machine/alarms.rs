@@ -84,7 +84,8 @@ impl Command {
     #[must_use]
     pub fn adds(&self) -> bool {
         match self {
-            Command::Put(_) | Command::LeaseGrant(_) | Command::Copy(_) => true,
+            Command::Put(_) | Command::LeaseGrant(_) => true,
+            Command::Copy(change) => change.step.adds(),
             Command::Txn(txn) => adds(txn),
             _ => false,
         }

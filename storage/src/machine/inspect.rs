@@ -128,7 +128,7 @@ impl<T: Tables> Reader<T> {
 /// The highest revision that a version may have. `copy` is the row of a copy, whose versions come before it is open.
 fn newest(progress: Progress, copy: Option<&[u8]>) -> i64 {
     let copied = copy.and_then(|row| copying::decode(row).ok());
-    copied.map_or(0, |copied| copied.revision).max(progress.revision.0)
+    copied.map_or(0, |copied| copied.newest()).max(progress.revision.0)
 }
 
 /// Whether a row is a version of a key; an error if it is an invalid one.

@@ -104,6 +104,29 @@ impl Leases {
         self.news.extend(self.all.values().copied().map(LeaseNews::Granted));
     }
 
+    /// Removes the leases of a copy. Their keys stay attached.
+    pub(super) fn drop_all(&mut self) {
+        self.unwritten.extend(std::mem::take(&mut self.all).into_keys());
+    }
+
+    /// Whether a key is attached to a lease that does not exist.
+    pub(super) fn has_orphans(&self, tables: &impl Tables) -> Result<bool, TablesError> {
+        let mut ids: BTreeSet<i64> = self.moved.keys().map(|(id, _)| *id).collect();
+        tables.scan(keys::ATTACHED, Some(&keys::behind_attached(-1)), &mut |table_key, _| {
+            let id = table_key[keys::ATTACHED.len()..]
+                .first_chunk()
+                .map(|id| i64::from_be_bytes(*id));
+            ids.extend(id);
+            id.map_or(Step::Next, |id| Step::Seek(keys::behind_attached(id)))
+        })?;
+        for id in ids {
+            if !self.exists(id) && !self.keys_of(id, tables)?.is_empty() {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
     /// Records that a key is attached to another lease; 0: to none.
     pub(super) fn moves(&mut self, key: &Bytes, before: i64, after: i64) {
         if before == after {

@@ -31,7 +31,7 @@
 //! Keys may be attached to a lease (`leases`), and are deleted at its end. Leases end, and alarms (`alarms`) are raised, only by
 //! commands: there are no clocks here, and no gRPC.
 //!
-//! An empty store can become the copy of a backup, through its log (`copying`).
+//! An empty store can become the copy of a backup or of a live etcd, through its log (`copying`).
 //!
 //! `keyspaces` lists the other keyspaces, each of which has its own state machine.
 
@@ -83,7 +83,10 @@ pub use command::{
     LeaseRevoke, LeaseTerm, Op, Put, Range, SortOrder, SortTarget, Txn,
 };
 pub use contents::{Content, Version, progress_row};
-pub use copying::{Copied, CopiedPut, CopiedVersion, CopyChange, CopyStep, Inventory};
+pub use copying::{
+    Copied, CopiedPut, CopiedVersion, CopyChange, CopyStep, Extent, Fingerprint, Inventory, Mirror, MirrorChange,
+    MirrorStep, Objection, Origin, Round, Sighting,
+};
 pub use encoding::{FORMAT, MAX_DEPTH, Undecodable};
 pub use error::KvError;
 pub use founding::Founding;

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::copying::Copied;
+use super::copying::{Copied, Objection};
 use super::error::KvError;
 use super::keyspaces::Keyspace;
 
@@ -86,6 +86,8 @@ pub enum Reply {
     Keyspace(Option<Box<Keyspace>>),
     /// To a step of a copy: its progress.
     Copy(Box<Copied>),
+    /// To a step of a mirror that had no effect: why.
+    Objection(Objection),
 }
 
 /// The answer to a put.

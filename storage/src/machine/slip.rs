@@ -52,6 +52,50 @@ paxos::mutants! {
     OpenedEarly = "opened-early", "B4";
     /// A client's command takes effect in a copy that is not open.
     CopyWritten = "copy-written", "B5";
+    /// A mirror takes the steps of another original.
+    StrangerFollowed = "stranger-followed", "B6";
+    /// A step of a mirror takes effect after it is open.
+    OpenReclaimed = "open-reclaimed", "B6";
+    /// A step of a mirror takes effect after it was given up.
+    AbandonForgotten = "abandon-forgotten", "B6";
+    /// A step of an earlier turn takes effect.
+    TurnIgnored = "turn-ignored", "B6";
+    /// Changes take effect although they are not the next ones.
+    RevisionMissed = "revision-missed", "B7";
+    /// A mirror skips from any revision to any other.
+    SkipUnguarded = "skip-unguarded", "B7";
+    /// A change that does not follow from the last version of its key raises no doubt.
+    LossUnnoticed = "loss-unnoticed", "B7";
+    /// A page of any revision takes effect.
+    PageOvertaken = "page-overtaken", "B8";
+    /// A page takes effect although it is not the next of its round.
+    RangeOmitted = "range-omitted", "B8";
+    /// Keys with another fingerprint count as equal.
+    DifferenceIgnored = "difference-ignored", "B8";
+    /// A page adds a version that is not the newest of its key.
+    PastRewritten = "past-rewritten", "B9";
+    /// A mirror is compacted beyond the beginning of its last complete round.
+    CompactedUnverified = "compacted-unverified", "B9";
+    /// A mirror opens at another revision than the original's last.
+    OpenedBehind = "opened-behind", "B10";
+    /// A mirror opens although its last round was not equal.
+    OpenedUncompared = "opened-uncompared", "B10";
+    /// A mirror opens although the lease of a key is missing.
+    OrphanOpened = "orphan-opened", "B10";
+    /// A mirror keeps the history from the time when it was not equal.
+    HistoryClaimed = "history-claimed", "B10";
 }
 
 pub(in crate::machine) use mutated as slips;
+
+/// Checks that each case holds, and fails with its mutant.
+#[cfg(test)]
+pub(in crate::machine) fn assert_killed(cases: &[(Slip, fn())]) {
+    for &(slip, case) in cases {
+        case();
+        set(Some(slip));
+        let judged = std::panic::catch_unwind(case);
+        set(None);
+        assert!(judged.is_err(), "{slip:?} survives");
+    }
+}

@@ -27,6 +27,10 @@ impl<T: Tables> Surveyor<T> {
     /// # Errors
     /// [`TablesError`]: the node must stop, unless the result is [not wanted](TablesError::Unwanted) any more.
     pub fn step(&mut self, wanted: Wanted<'_>) -> Result<bool, TablesError> {
+        // A copy gets keys in revisions that are past, and is counted when it is open.
+        if self.shared.copied().is_some_and(|copied| !copied.open) {
+            return Ok(false);
+        }
         let Some(errand) = self.shared.census.errand() else {
             return Ok(false);
         };

@@ -51,7 +51,7 @@ const STEPS: u32 = 4;
 type VisitRecord<'v> = dyn FnMut(&[u8], i64, Record<'_>) -> ControlFlow<()> + 'v;
 
 /// A borrowed [`KeyValue`].
-#[derive(Copy, Clone, Debug)]
+#[derive(Copy, Clone, PartialEq, Eq, Debug)]
 pub struct Found<'a> {
     /// The key.
     pub key: &'a [u8],

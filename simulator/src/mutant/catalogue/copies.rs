@@ -1,4 +1,4 @@
-//! A store that becomes the copy of a backup.
+//! A store that becomes the copy of a backup, or of a live etcd.
 
 use super::Expected::Elsewhere;
 use super::{Chapter, Entry};
@@ -57,6 +57,126 @@ proposals come late, twice, or beside those of another backup.",
             change: "A client's command takes effect in a copy that is not open.",
             outcome: "It was accepted before the copy began, and gets a revision that the backup has given to another change.",
             expected: Elsewhere(Acknowledged),
+        },
+    ],
+};
+
+pub(super) const MIRRORS: Chapter = Chapter {
+    title: "A live etcd that moves in",
+    introduction: "A command copies a running etcd into a keyspace, follows its changes, fences it, and opens the keyspace. The command \
+may die or sleep at any step while another goes on, and etcd's watch may lose events.",
+    entries: &[
+        Entry {
+            name: "stranger-followed",
+            title: "Two etcds in one keyspace",
+            change: "A mirror takes the steps of another original.",
+            outcome: "The keyspace gets some keys of each, and is neither of them.",
+            expected: Elsewhere(RealTime),
+        },
+        Entry {
+            name: "open-reclaimed",
+            title: "Giving up after the switch",
+            change: "A step of a mirror takes effect after it is open.",
+            outcome: "The command believes that the keyspace will never open, and lets the old etcd write again. Both take writes.",
+            expected: Elsewhere(Acknowledged),
+        },
+        Entry {
+            name: "abandon-forgotten",
+            title: "A switch during the way back",
+            change: "A step of a mirror takes effect after it was given up.",
+            outcome: "One command opens the keyspace while another removes the fence and deletes the keyspace.",
+            expected: Elsewhere(Acknowledged),
+        },
+        Entry {
+            name: "turn-ignored",
+            title: "Asleep behind the fence",
+            change: "A step of an earlier turn takes effect.",
+            outcome: "One command sleeps, another removes the fence, and the first wakes and opens the keyspace. Both stores take writes.",
+            expected: Elsewhere(Acknowledged),
+        },
+        Entry {
+            name: "revision-missed",
+            title: "Revision 7 after revision 5",
+            change: "Changes take effect although they are not the next ones.",
+            outcome: "The writes of revision 6 are missing, and so are their events.",
+            expected: Elsewhere(Acknowledged),
+        },
+        Entry {
+            name: "skip-unguarded",
+            title: "A skip that comes late",
+            change: "A mirror skips from any revision to any other.",
+            outcome: "The revision goes back, behind changes that the store has already.",
+            expected: Elsewhere(RealTime),
+        },
+        Entry {
+            name: "loss-unnoticed",
+            title: "An event that etcd has lost",
+            change: "A change that does not follow from the last version of its key raises no doubt.",
+            outcome: "The last comparison still counts, and the keyspace opens with a hole in its history.",
+            expected: Elsewhere(Acknowledged),
+        },
+        Entry {
+            name: "page-overtaken",
+            title: "A page from the past",
+            change: "A page of any revision takes effect.",
+            outcome: "It was read before a key was created or deleted, and undoes that.",
+            expected: Elsewhere(Acknowledged),
+        },
+        Entry {
+            name: "range-omitted",
+            title: "A round with a short cut",
+            change: "A page takes effect although it is not the next of its round.",
+            outcome: "The round ends, and some keys were neither copied nor compared.",
+            expected: Elsewhere(Acknowledged),
+        },
+        Entry {
+            name: "difference-ignored",
+            title: "A comparison that cannot fail",
+            change: "Keys with another fingerprint count as equal.",
+            outcome: "A deletion that the watch has lost is never repaired.",
+            expected: Elsewhere(Acknowledged),
+        },
+        Entry {
+            name: "past-rewritten",
+            title: "A repair beneath a deletion",
+            change: "A page adds a version that is not the newest of its key.",
+            outcome: "The key is there on nodes that have swept the deletion, and missing on the others.",
+            expected: Elsewhere(RealTime),
+        },
+        Entry {
+            name: "compacted-unverified",
+            title: "A compaction before the repair",
+            change: "A mirror is compacted beyond the beginning of its last complete round.",
+            outcome: "A version that was missed is older than the compacted revision, and can never be added.",
+            expected: Elsewhere(Acknowledged),
+        },
+        Entry {
+            name: "opened-behind",
+            title: "The last writes stay behind",
+            change: "A mirror opens at another revision than the original's last.",
+            outcome: "The writes just before the fence are lost, and their revisions are given out again.",
+            expected: Elsewhere(Acknowledged),
+        },
+        Entry {
+            name: "opened-uncompared",
+            title: "Open after a skip",
+            change: "A mirror opens although its last round was not equal.",
+            outcome: "Keys that changed in the skipped revisions have their old values.",
+            expected: Elsewhere(Acknowledged),
+        },
+        Entry {
+            name: "orphan-opened",
+            title: "A lock for ever",
+            change: "A mirror opens although the lease of a key is missing.",
+            outcome: "No lease ends, so the key is never deleted.",
+            expected: Elsewhere(RealTime),
+        },
+        Entry {
+            name: "history-claimed",
+            title: "A past that never was",
+            change: "A mirror keeps the history from the time when it was not equal.",
+            outcome: "A read at an old revision misses keys, and a watch from there misses events.",
+            expected: Elsewhere(RealTime),
         },
     ],
 };

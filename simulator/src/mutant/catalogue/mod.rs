@@ -84,6 +84,7 @@ pub const CATALOGUE: &[Chapter] = &[
     changes::CHANGES,
     keyspaces::KEYSPACES,
     copies::COPIES,
+    copies::MIRRORS,
 ];
 
 /// All entries, in the order of the chapters.

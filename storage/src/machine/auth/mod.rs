@@ -187,6 +187,14 @@ impl<T: Tables> Machine<T> {
         }
     }
 
+    /// Removes the users and roles of a copy.
+    pub(super) fn drop_users(&mut self) {
+        let auth = Arc::make_mut(&mut self.users.auth);
+        let users = std::mem::take(&mut auth.users).into_keys().map(|name| user_key(&name));
+        let roles = std::mem::take(&mut auth.roles).into_keys().map(|name| role_key(&name));
+        self.users.unwritten.extend(users.chain(roles));
+    }
+
     /// Switches users on or off as in the original of a copy. Its tokens are invalid here.
     pub(super) fn adopt_auth(&mut self, enabled: bool, revision: u64) {
         let auth = Arc::make_mut(&mut self.users.auth);

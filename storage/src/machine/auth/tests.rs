@@ -141,12 +141,8 @@ fn put() -> Command {
 /// This test detects a state machine that breaks one of the two rules.
 #[test]
 fn a_state_machine_that_breaks_a_rule_is_noticed() {
-    for &broken in Slip::ALL.iter().filter(|slip| slip.rule().starts_with('U')) {
-        slip::set(Some(broken));
-        let judged = std::panic::catch_unwind(a_write_takes_effect_only_under_the_rights_that_it_was_allowed_under);
-        slip::set(None);
-        assert!(judged.is_err(), "no story notices {broken:?}");
-    }
+    let case = a_write_takes_effect_only_under_the_rights_that_it_was_allowed_under;
+    slip::assert_killed(&[(Slip::RightsOutlived, case), (Slip::UnguardedHeeded, case)]);
 }
 
 /// Even if the command was in the log for long.

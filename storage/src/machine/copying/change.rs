@@ -5,7 +5,10 @@ use serde::{Deserialize, Serialize};
 
 use super::super::auth::{Role, User};
 use super::super::contents::Version;
+use super::super::heads::Head;
 use super::super::record::Record;
+use super::super::view::Found;
+use super::mirror::{MirrorChange, MirrorStep};
 
 /// One step of a copy.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -46,6 +49,8 @@ pub enum CopyStep {
     },
     /// Shows the copy to clients.
     Open(Inventory),
+    /// Instead of all those, if the original is a live store.
+    Mirror(Box<MirrorChange>),
 }
 
 /// A version of a key, with the numbers that the original has given it.
@@ -88,6 +93,11 @@ pub struct Inventory {
 }
 
 impl CopyStep {
+    /// Whether it may add data. A mirror can be given up without room.
+    pub(in crate::machine) fn adds(&self) -> bool {
+        !matches!(self, CopyStep::Mirror(change) if matches!(change.step, MirrorStep::Claim(_) | MirrorStep::Abandon))
+    }
+
     /// Bytes of its encoding.
     pub(in crate::machine) fn size(&self) -> usize {
         postcard::experimental::serialized_size(self).expect("counting bytes does not fail")
@@ -118,6 +128,25 @@ impl CopiedVersion {
     #[must_use]
     pub fn lease(&self) -> i64 {
         self.put.as_ref().map_or(0, |put| put.lease)
+    }
+
+    pub(super) fn head(&self) -> Option<Head> {
+        self.put.as_ref().map(|put| Head {
+            create_revision: put.create_revision,
+            version: put.version,
+            lease: put.lease,
+        })
+    }
+
+    pub(super) fn found(&self) -> Option<Found<'_>> {
+        self.put.as_ref().map(|put| Found {
+            key: &self.key,
+            mod_revision: self.revision,
+            create_revision: put.create_revision,
+            version: put.version,
+            lease: put.lease,
+            value: &put.value,
+        })
     }
 
     pub(super) fn record(&self) -> Record<'_> {

@@ -4,8 +4,11 @@
 //!
 //! Until `Open` the store stays at its first revision. The copied versions have later revisions, so no reader sees them, and
 //! `Open` shows all of them at once by raising the revision.
+//!
+//! That is the copy of a backup. The copy of a store that still changes is a `mirror`.
 
 mod change;
+mod mirror;
 #[cfg(test)]
 mod tests;
 
@@ -15,6 +18,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 pub use change::{CopiedPut, CopiedVersion, CopyChange, CopyStep, Inventory};
+pub use mirror::{Extent, Fingerprint, Mirror, MirrorChange, MirrorStep, Objection, Origin, Round, Sighting};
 
 use super::apply::Machine;
 use super::command::Command;
@@ -23,7 +27,7 @@ use super::keys;
 use super::reader::Reader;
 use super::reply::{Reply, Revision};
 use super::slip::{Slip, slips};
-use crate::tables::{TableBatch, Tables, TablesError};
+use crate::tables::{Finder, TableBatch, Tables, TablesError};
 
 /// The progress of a copy. It stays in the state after the copy is open.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -32,7 +36,7 @@ pub struct Copied {
     pub source: u64,
     /// The original's revision.
     pub revision: i64,
-    /// Its compacted revision.
+    /// Its compacted revision; of a mirror, the revision from which its history is the original's.
     pub compacted: i64,
     /// The number of versions that are copied.
     pub versions: u64,
@@ -40,6 +44,16 @@ pub struct Copied {
     key: Bytes,
     /// Whether clients are served.
     pub open: bool,
+    /// If the original is a live store.
+    pub mirror: Option<Mirror>,
+}
+
+impl Copied {
+    /// The highest revision that a copied version may have.
+    #[cfg(feature = "rocks")]
+    pub(super) fn newest(&self) -> i64 {
+        self.revision + i64::from(self.mirror.as_ref().is_some_and(|mirror| mirror.part > 0))
+    }
 }
 
 /// The first byte of the row.
@@ -101,7 +115,7 @@ pub(super) fn decode(row: &[u8]) -> Result<Copied, TablesError> {
 /// The copy is not open, so no other store may be made of this state.
 pub(super) fn is_finished_copy(table_key: &[u8], value: &[u8]) -> Result<bool, TablesError> {
     if table_key == keys::COPY && !decode(value)?.open {
-        let what = "it was saved in the middle of a restore; use the backup that was being restored".to_owned();
+        let what = "it was saved in the middle of a restore or a take-over; use a backup of the original".to_owned();
         return Err(TablesError::Damaged { what });
     }
     Ok(table_key == keys::COPY)
@@ -109,9 +123,21 @@ pub(super) fn is_finished_copy(table_key: &[u8], value: &[u8]) -> Result<bool, T
 
 impl<T: Tables> Machine<T> {
     /// The answer has the progress of the copy, also if the step was done before.
-    pub(super) fn copy(&mut self, CopyChange { source, step }: CopyChange) -> Result<Reply, KvError> {
+    pub(super) fn copy(
+        &mut self,
+        CopyChange { source, step }: CopyChange,
+        finder: &mut Finder<'_>,
+    ) -> Result<Result<Reply, KvError>, TablesError> {
+        match step {
+            CopyStep::Mirror(change) => self.mirror(source, *change, finder).map(Ok),
+            step => Ok(self.restore(source, step)),
+        }
+    }
+
+    fn restore(&mut self, source: u64, step: CopyStep) -> Result<Reply, KvError> {
         let mut copied = match (&step, self.copying.copied.as_deref()) {
             (&CopyStep::Begin { revision, compacted }, None) => self.begin_copy(source, revision, compacted)?,
+            (_, Some(copied)) if copied.mirror.is_some() => return Err(KvError::NotEmpty),
             // B1: after a client's write this is no longer the copy that the caller wants.
             (CopyStep::Begin { .. }, Some(copied))
                 if copied.open && (copied.source, copied.revision) != (source, self.revision) =>
@@ -125,19 +151,23 @@ impl<T: Tables> Machine<T> {
         // B2.
         if !copied.open || slips(Slip::LateHeeded) {
             match step {
-                CopyStep::Begin { .. } => {}
+                CopyStep::Begin { .. } | CopyStep::Mirror(_) => {}
                 CopyStep::Users { users, roles } => self.adopt_users(users, roles),
                 CopyStep::Leases(leases) => self.adopt_leases(&leases)?,
                 CopyStep::Page { after, versions } => self.adopt_page(&mut copied, after, &versions)?,
                 CopyStep::Open(inventory) => self.open_copy(&mut copied, inventory)?,
             }
         }
+        Ok(self.note_copy(copied))
+    }
+
+    fn note_copy(&mut self, copied: Copied) -> Reply {
         if self.copying.copied.as_deref() != Some(&copied) {
             self.digest.bytes(&encode(&copied));
             self.copying.copied = Some(Arc::new(copied.clone()));
             self.copying.unwritten = true;
         }
-        Ok(Reply::Copy(Box::new(copied)))
+        Reply::Copy(Box::new(copied))
     }
 
     fn begin_copy(&self, source: u64, revision: i64, compacted: i64) -> Result<Copied, KvError> {
@@ -156,6 +186,7 @@ impl<T: Tables> Machine<T> {
             versions: 0,
             key: Bytes::new(),
             open: false,
+            mirror: None,
         })
     }
 

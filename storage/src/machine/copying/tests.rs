@@ -14,15 +14,15 @@ use super::super::{Content, Founding, LeaseNews, Leftovers, RangeReply, slip};
 use super::*;
 use crate::tables::{MemoryTables, Step};
 
-type Store = Machine<MemoryTables>;
+pub(super) type Store = Machine<MemoryTables>;
 
-const SOURCE: u64 = 7;
+pub(super) const SOURCE: u64 = 7;
 
-fn empty() -> Store {
+pub(super) fn empty() -> Store {
     Machine::open(MemoryTables::new(), 1 << 16).expect("empty tables")
 }
 
-fn put(key: &str, lease: i64) -> Command {
+pub(super) fn put(key: &str, lease: i64) -> Command {
     let (key, value) = (key.to_owned().into(), "v".into());
     Command::Put(Put {
         key,
@@ -32,18 +32,18 @@ fn put(key: &str, lease: i64) -> Command {
     })
 }
 
-fn delete(key: &str) -> Command {
+pub(super) fn delete(key: &str) -> Command {
     Command::DeleteRange(DeleteRange {
         key: key.to_owned().into(),
         ..DeleteRange::default()
     })
 }
 
-fn grant(id: i64) -> Command {
+pub(super) fn grant(id: i64) -> Command {
     Command::LeaseGrant(LeaseGrant { id, ttl: 60 })
 }
 
-fn after(commands: &[Command]) -> Store {
+pub(super) fn after(commands: &[Command]) -> Store {
     let mut store = empty();
     commands.iter().for_each(|command| _ = apply(&mut store, command));
     store
@@ -55,7 +55,7 @@ fn original() -> Store {
     after(&[grant(1), left, put("a", 0), kept, put("c", 0), delete("c")])
 }
 
-fn rows(store: &Store) -> Vec<(Vec<u8>, Vec<u8>)> {
+pub(super) fn rows(store: &Store) -> Vec<(Vec<u8>, Vec<u8>)> {
     let mut rows = Vec::new();
     let scanned = store.tables().scan(b"", None, &mut |key, value| {
         rows.push((key.to_vec(), value.to_vec()));
@@ -108,7 +108,7 @@ fn having(steps: &[CopyStep]) -> Store {
 }
 
 /// The keys at a revision, `limit` at most, and the number of all; or the error.
-fn seen(store: &Store, revision: i64, limit: i64) -> Result<RangeReply, String> {
+pub(super) fn seen(store: &Store, revision: i64, limit: i64) -> Result<RangeReply, String> {
     let all = Range {
         key: "\0".into(),
         range_end: "\0".into(),
@@ -137,7 +137,7 @@ fn assert_same(copy: &Store, original: &Store) {
     assert_eq!(leases(copy), leases(original));
 }
 
-fn commands() -> impl Strategy<Value = Vec<Command>> {
+pub(super) fn commands() -> impl Strategy<Value = Vec<Command>> {
     let one = prop_oneof![
         8 => ("[a-h]", 0..3i64).prop_map(|(key, lease)| put(&key, lease)),
         2 => "[a-h]".prop_map(|key| delete(&key)),
@@ -149,7 +149,7 @@ fn commands() -> impl Strategy<Value = Vec<Command>> {
 }
 
 /// The same commands in one batch, each in a slot of its own.
-fn at_once(commands: &[Command]) -> Store {
+pub(super) fn at_once(commands: &[Command]) -> Store {
     let entry = |(sequence, command): (u64, &Command)| {
         let (origin, payload) = (NodeId(1), command.encode());
         let id = CommandId {
@@ -292,21 +292,15 @@ fn clients_write_nothing_before_a_copy_is_open() {
 
 #[test]
 fn each_rule_holds_and_its_mutant_dies() {
-    for (slip, rule) in [
-        (Slip::DataOverwritten, a_store_with_data_does_not_become_a_copy as fn()),
+    slip::assert_killed(&[
+        (Slip::DataOverwritten, a_store_with_data_does_not_become_a_copy),
         (Slip::RivalHeeded, steps_of_another_copy_have_no_effect),
         (Slip::LateHeeded, late_steps_have_no_effect),
         (Slip::GapTaken, a_page_after_a_gap_has_no_effect),
         (Slip::PageRetaken, a_page_that_comes_twice_counts_once),
         (Slip::OpenedEarly, a_copy_opens_only_with_all_its_parts),
         (Slip::CopyWritten, clients_write_nothing_before_a_copy_is_open),
-    ] {
-        rule();
-        slip::set(Some(slip));
-        let judged = std::panic::catch_unwind(rule);
-        slip::set(None);
-        assert!(judged.is_err(), "{slip:?}");
-    }
+    ]);
 }
 
 #[test]

@@ -471,10 +471,10 @@ mod tests {
 
     #[test]
     fn the_rules_between_logs_hold_and_none_can_be_broken_unnoticed() {
-        for (slip, rule) in [
+        slip::assert_killed(&[
             (
                 Slip::DiskForgotten,
-                a_member_begins_on_the_disk_that_it_had_when_it_became_one as fn(),
+                a_member_begins_on_the_disk_that_it_had_when_it_became_one,
             ),
             (Slip::FolderForgotten, a_member_that_has_begun_does_not_begin_again),
             (
@@ -485,13 +485,7 @@ mod tests {
                 Slip::BehindFollowed,
                 a_keyspace_follows_no_older_configuration_than_before,
             ),
-        ] {
-            rule();
-            slip::set(Some(slip));
-            let judged = std::panic::catch_unwind(rule);
-            slip::set(None);
-            assert!(judged.is_err(), "{slip:?}");
-        }
+        ]);
     }
 
     #[test]

@@ -1,0 +1,67 @@
+//! A mirror takes the changes of its original, revision by revision (B7).
+
+use super::super::super::heads::Head;
+use super::super::super::slip::{Slip, slips};
+use super::super::CopiedVersion;
+use super::{Mirroring, Objection, Round, Verdict};
+use crate::tables::Tables;
+
+impl<T: Tables> Mirroring<'_, '_, T> {
+    pub(super) fn take_changes(&mut self, after: i64, part: u64, versions: &[CopiedVersion], more: bool) -> Verdict {
+        let (Some(first), Some(last)) = (versions.first(), versions.last()) else {
+            return Ok(Err(Objection::Malformed));
+        };
+        if !versions.iter().all(|version| version.is_possible(i64::MAX - 1)) {
+            return Ok(Err(Objection::Malformed));
+        }
+        let is_next = (after, part) == (self.machine.revision, self.mirror.part) && first.revision - 1 == after;
+        let is_dense = versions.is_sorted_by(|a, b| matches!(b.revision - a.revision, 0 | 1));
+        if !(is_next && is_dense || slips(Slip::RevisionMissed)) {
+            return Ok(Err(Objection::Misplaced));
+        }
+        for version in versions {
+            // The first round will bring the others.
+            if self.mirror.covers(&version.key) {
+                let before = self.machine.head(&version.key, self.finder)?;
+                if !succeeds(before, version) && !slips(Slip::LossUnnoticed) {
+                    self.spoil();
+                }
+                self.adopt(version, before);
+            }
+        }
+        let unfinished = versions.iter().filter(|version| version.revision == last.revision);
+        let earlier = if last.revision == first.revision { part } else { 0 };
+        self.mirror.part = if more { earlier + unfinished.count() as u64 } else { 0 };
+        self.machine.revision = last.revision - i64::from(more);
+        Ok(Ok(()))
+    }
+
+    pub(super) fn skip(&mut self, after: i64, revision: i64) -> Result<(), Objection> {
+        if (after != self.machine.revision || revision <= after) && !slips(Slip::SkipUnguarded) {
+            return Err(Objection::Misplaced);
+        }
+        (self.machine.revision, self.mirror.part) = (revision, 0);
+        self.mirror.round = Round::default();
+        self.spoil();
+        Ok(())
+    }
+
+    /// Gives a key its newest version. The census counts the keys when the mirror opens.
+    pub(super) fn adopt(&mut self, version: &CopiedVersion, before: Option<Head>) {
+        let (key, head) = (&version.key, version.head());
+        self.machine.add_version(key, version.revision, version.record());
+        let lease = before.map_or(0, |head| head.lease);
+        self.machine.leases.moves(key, lease, version.lease());
+        self.machine.heads.note(key, head);
+        self.mirror.keys = self.mirror.keys + u64::from(head.is_some()) - u64::from(before.is_some());
+    }
+}
+
+/// Whether no change of the key is missing between these two.
+fn succeeds(before: Option<Head>, version: &CopiedVersion) -> bool {
+    match (before, &version.put) {
+        (before, None) => before.is_some(),
+        (None, Some(put)) => put.version == 1,
+        (Some(head), Some(put)) => (put.create_revision, put.version - 1) == (head.create_revision, head.version),
+    }
+}
