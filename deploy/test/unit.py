@@ -53,7 +53,7 @@ OPERATORS = """
 [operators]
 token_file = "certificates/operators.token"
 """
-# With those that the unit sets, these are all settings that name a file or a folder; a test of node/src/settings/keys.rs sees to that.
+# With those that the unit sets, these are all settings that name a file or a folder; a test of node/settings/src/keys.rs sees to that.
 EVERY_PATH = """
 SYNOD_JOIN=/etc/synod/certificates/joining
 SYNOD_OPERATORS_TOKEN_FILE=/etc/synod/certificates/operators.token

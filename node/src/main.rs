@@ -1,4 +1,7 @@
-//! The `synod` binary.
+//! # `synod`: the program
+//!
+//! Everything that uses a socket, a clock, a signal or a terminal is in the crates of the folder `node`; docs/architecture.md has their
+//! map. This one only prepares the process and calls [`cli`].
 
 /// Small writes are mostly allocations; this allocator increases the measured throughput by an eighth.
 #[global_allocator]
@@ -7,7 +10,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 fn main() -> std::process::ExitCode {
     keep_pages_small();
     allow_many_files();
-    node::cli::run()
+    cli::run()
 }
 
 /// A node has every file of its store open, and a socket for each client. The soft limit of open files is often 1024, for old programs

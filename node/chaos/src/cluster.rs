@@ -8,15 +8,14 @@ use std::process::Output;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use node::cli::certs::Authority;
-use node::http::keyspaces::Shown;
-use node::relay::Relay;
-use node::status::{NodeStatus, Role};
-use node::transport::Identity;
+use cli::certs::Authority;
 use quorum::NodeId;
+use relay::Relay;
 use serde::de::DeserializeOwned;
 use simulator::random::{Concern, Random};
+use status::{KeyspaceStatus, NodeStatus, Role};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use transport::Identity;
 
 use crate::plan::{CLUSTER, KEYSPACE, Plan, TENANTS};
 use crate::process::Starter;
@@ -145,7 +144,7 @@ impl Cluster {
     }
 
     /// The keyspaces as the leader of `default` lists them, that one first; none without a leader.
-    pub(crate) async fn keyspaces(&self) -> Vec<Shown> {
+    pub(crate) async fn keyspaces(&self) -> Vec<KeyspaceStatus> {
         let Some(node) = leader(&self.statuses().await).map(|leader| NodeId(leader.node)) else {
             return Vec::new();
         };
@@ -153,7 +152,7 @@ impl Cluster {
     }
 
     /// The keyspaces as this node lists them, if it answers.
-    pub(crate) async fn keyspaces_at(&self, node: NodeId) -> Option<Vec<Shown>> {
+    pub(crate) async fn keyspaces_at(&self, node: NodeId) -> Option<Vec<KeyspaceStatus>> {
         let port = self.seat(node).ports.http;
         ask(port, "/v1/keyspaces").await
     }
@@ -283,7 +282,7 @@ async fn ask<T: DeserializeOwned>(port: u16, page: &str) -> Option<T> {
 }
 
 fn certify(plan: &Plan, folder: &Path) -> Result<(), String> {
-    let sentence = |error: node::cli::certs::CertsError| error.to_string();
+    let sentence = |error: cli::certs::CertsError| error.to_string();
     let dir = folder.join("certs");
     let authority = Authority::create(CLUSTER, 30).map_err(sentence)?;
     authority.write(&dir, false).map_err(sentence)?;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use node::status::NodeStatus;
+use status::NodeStatus;
 use tokio::sync::watch;
 
 use crate::cluster::Cluster;

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { readFile } from "node:fs/promises";
 import { test } from "node:test";
 
-const source = await readFile(new URL("../../src/http/console/page/bytes.js", import.meta.url));
+const source = await readFile(new URL("../../server/src/http/console/page/bytes.js", import.meta.url));
 const { behind, fromBase64, shown, toBase64, typed } = await import(`data:text/javascript;base64,${source.toString("base64")}`);
 
 test("what is shown can be typed", () => {

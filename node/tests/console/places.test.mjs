@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { readFile } from "node:fs/promises";
 import { test } from "node:test";
 
-const source = await readFile(new URL("../../src/http/console/page/places.js", import.meta.url));
+const source = await readFile(new URL("../../server/src/http/console/page/places.js", import.meta.url));
 const { places } = await import(`data:text/javascript;base64,${source.toString("base64")}`);
 
 const far = ([x, y], [u, v]) => Math.hypot(x - u, y - v);

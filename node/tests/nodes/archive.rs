@@ -1,6 +1,6 @@
 //! Files of snapshots: decoded from chunks of any size, and refused with a single flipped bit.
 
-use node::archive::{Decoder, Encoder, Fault};
+use archive::{Decoder, Encoder, Fault};
 use paxos::ClusterId;
 use proptest::prelude::*;
 use quorum::Epoch;

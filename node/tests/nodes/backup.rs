@@ -6,8 +6,9 @@ use std::process::{Command, Output};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use proto::etcdserverpb::RangeRequest;
+
 use crate::support::{Cluster, Member, put};
-use node::proto::etcdserverpb::RangeRequest;
 
 pub(crate) const ETCDCTL: &str = "/usr/bin/etcdctl";
 
@@ -50,7 +51,7 @@ fn load(member: &Member, stop: &Arc<AtomicBool>) -> tokio::task::JoinHandle<u64>
     tokio::spawn(async move {
         let channel = tonic::transport::Channel::from_shared(endpoint).expect("a URL");
         let channel = channel.connect().await.expect("it listens");
-        let mut client = node::proto::etcdserverpb::kv_client::KvClient::new(channel);
+        let mut client = proto::etcdserverpb::kv_client::KvClient::new(channel);
         let mut number = 0;
         while !stop.load(Ordering::SeqCst) {
             number += 1;

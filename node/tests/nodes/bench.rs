@@ -1,6 +1,6 @@
 //! The load generator against real nodes.
 
-use node::proto::etcdserverpb::RangeRequest;
+use proto::etcdserverpb::RangeRequest;
 use tokio::io::copy_bidirectional;
 use tokio::net::{TcpListener, TcpStream};
 

@@ -2,10 +2,10 @@
 
 use std::time::{Duration, Instant};
 
+use proto::etcdserverpb::RangeRequest;
+use status::{CatchingUp, NodeStatus};
+
 use crate::support::{Cluster, PATIENCE, put, read_prefix};
-use node::proto::etcdserverpb::RangeRequest;
-use node::status::CatchingUp;
-use node::status::NodeStatus;
 
 /// Journals that keep hardly anything, and snapshots that take some seconds.
 pub(crate) const SETTINGS: &str =

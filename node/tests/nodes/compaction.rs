@@ -4,10 +4,11 @@ use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use crate::support::{Cluster, Member, PATIENCE, put, read_prefix};
-use node::proto::etcdserverpb::maintenance_client::MaintenanceClient;
-use node::proto::etcdserverpb::{CompactionRequest, HashKvRequest, HashKvResponse, RangeRequest};
+use proto::etcdserverpb::maintenance_client::MaintenanceClient;
+use proto::etcdserverpb::{CompactionRequest, HashKvRequest, HashKvResponse, RangeRequest};
 use tonic::transport::Channel;
+
+use crate::support::{Cluster, Member, PATIENCE, put, read_prefix};
 
 const ETCDCTL: &str = "/usr/bin/etcdctl";
 

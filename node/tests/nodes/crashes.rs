@@ -154,8 +154,8 @@ async fn page_says(cluster: &Cluster, index: usize, page: &str, text: &str, says
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_runs_out_of_room_says_so_and_recovers_by_itself() {
-    use node::proto::etcdserverpb::maintenance_client::MaintenanceClient;
-    use node::proto::etcdserverpb::{AlarmRequest, AlarmType};
+    use proto::etcdserverpb::maintenance_client::MaintenanceClient;
+    use proto::etcdserverpb::{AlarmRequest, AlarmType};
 
     let Some(mut disk) = FaultyDisk::mount(env!("CARGO"), None) else {
         return;

@@ -4,8 +4,9 @@
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
+use proto::etcdserverpb::RangeRequest;
+
 use crate::support::{Cluster, put};
-use node::proto::etcdserverpb::RangeRequest;
 
 const KEYS: u64 = 400;
 

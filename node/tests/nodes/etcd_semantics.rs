@@ -47,8 +47,8 @@ mod users;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use node::proto::etcdserverpb::RangeRequest;
-use node::proto::etcdserverpb::kv_client::KvClient;
+use proto::etcdserverpb::RangeRequest;
+use proto::etcdserverpb::kv_client::KvClient;
 use tokio::task::JoinSet;
 use tonic::Code;
 use tonic::transport::{Channel, Uri};

@@ -5,9 +5,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use crate::support::{Cluster, Member, PATIENCE, progress, put};
-use node::proto::etcdserverpb::RangeRequest;
+use proto::etcdserverpb::RangeRequest;
 use tokio::task::JoinHandle;
+
+use crate::support::{Cluster, Member, PATIENCE, progress, put};
 
 /// The error for a write of unknown outcome.
 const IN_DOUBT: &str = "possibly due to previous leader failure";

@@ -2,8 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use node::proto::etcdserverpb::MemberAddRequest;
-use node::proto::etcdserverpb::cluster_client::ClusterClient;
+use proto::etcdserverpb::MemberAddRequest;
+use proto::etcdserverpb::cluster_client::ClusterClient;
 use tonic::Code;
 use tonic::transport::Channel;
 

@@ -12,11 +12,10 @@ mod ways;
 
 use std::time::Instant;
 
-use node::http::keyspaces::Shown;
-use node::proto::etcdserverpb::cluster_client::ClusterClient;
-use node::proto::etcdserverpb::kv_client::KvClient;
-use node::proto::etcdserverpb::{MemberListRequest, PutRequest, RangeRequest};
-use node::status::NodeStatus;
+use proto::etcdserverpb::cluster_client::ClusterClient;
+use proto::etcdserverpb::kv_client::KvClient;
+use proto::etcdserverpb::{MemberListRequest, PutRequest, RangeRequest};
+use status::{KeyspaceStatus, NodeStatus};
 use tonic::transport::{Channel, Uri};
 use tonic::{Code, Status};
 
@@ -44,9 +43,9 @@ fn name_keyspaces(member: &mut Member, port: u16) {
     member.arguments.extend(settings.map(str::to_owned));
 }
 
-async fn shown(cluster: &Cluster, name: &str) -> Shown {
+async fn shown(cluster: &Cluster, name: &str) -> KeyspaceStatus {
     let text = done(cluster, &["keyspace", "list", "-o", "json"]).await;
-    let all: Vec<Shown> = serde_json::from_str(&text).expect("a list");
+    let all: Vec<KeyspaceStatus> = serde_json::from_str(&text).expect("a list");
     all.into_iter().find(|shown| shown.name == name).expect("it is there")
 }
 

@@ -2,13 +2,13 @@
 
 use std::path::Path;
 
-use node::archive::Encoder;
-use node::proto::etcdserverpb::RangeRequest;
-use node::transport::frames::MAX_FRAME;
+use archive::Encoder;
 use paxos::{ClusterId, Slot};
+use proto::etcdserverpb::RangeRequest;
 use quorum::Epoch;
 use storage::machine::{Content, Progress, Revision, Version, progress_row};
 use storage::snapshot::{Composer, Header, Origin};
+use transport::frames::MAX_FRAME;
 
 use crate::backup::told;
 use crate::catch_up::alike;

@@ -4,10 +4,10 @@ use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use node::cli::certs::{Authority, CertificateFiles};
-use node::transport::Identity;
+use cli::certs::{Authority, CertificateFiles};
 use quorum::NodeId;
 use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair, date_time_ymd};
+use transport::Identity;
 
 use crate::support::{Cluster, Member, PATIENCE};
 

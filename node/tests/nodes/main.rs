@@ -38,6 +38,7 @@ mod released;
 mod restart;
 mod restarted;
 mod restored;
+mod rooms;
 mod takeover;
 mod transport;
 mod upgrade;

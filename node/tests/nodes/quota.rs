@@ -2,9 +2,9 @@
 
 use std::time::{Duration, Instant};
 
-use node::proto::etcdserverpb::alarm_request::AlarmAction;
-use node::proto::etcdserverpb::maintenance_client::MaintenanceClient;
-use node::proto::etcdserverpb::{AlarmRequest, AlarmType, CompactionRequest, DefragmentRequest, DeleteRangeRequest};
+use proto::etcdserverpb::alarm_request::AlarmAction;
+use proto::etcdserverpb::maintenance_client::MaintenanceClient;
+use proto::etcdserverpb::{AlarmRequest, AlarmType, CompactionRequest, DefragmentRequest, DeleteRangeRequest};
 use tonic::transport::Channel;
 
 use crate::support::{Cluster, Member, PATIENCE, put};

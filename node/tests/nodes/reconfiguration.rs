@@ -5,13 +5,13 @@
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use node::proto::etcdserverpb::cluster_client::ClusterClient;
-use node::proto::etcdserverpb::lease_client::LeaseClient;
-use node::proto::etcdserverpb::{
+use proto::etcdserverpb::cluster_client::ClusterClient;
+use proto::etcdserverpb::lease_client::LeaseClient;
+use proto::etcdserverpb::{
     LeaseKeepAliveRequest, LeaseKeepAliveResponse, MemberAddRequest, MemberPromoteRequest, RangeRequest,
 };
-use node::relay::rtt::RttTable;
 use quorum::{Proposal, Role};
+use relay::rtt::RttTable;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;

@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use proto::etcdserverpb::RangeRequest;
+
 use crate::backup::{synod, told};
 use crate::support::{Cluster, Member, put};
-use node::proto::etcdserverpb::RangeRequest;
 
 fn text(path: &Path) -> &str {
     path.to_str().expect("a plain path")

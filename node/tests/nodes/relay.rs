@@ -5,8 +5,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-use node::relay::Relay;
 use quorum::NodeId;
+use relay::Relay;
 
 const A: NodeId = NodeId(1);
 const B: NodeId = NodeId(2);

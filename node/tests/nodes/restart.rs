@@ -10,10 +10,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use crate::support::{Cluster, Member, put};
-use node::proto::etcdserverpb::kv_client::KvClient;
-use node::proto::etcdserverpb::{RangeRequest, RequestOp, TxnRequest, request_op};
+use proto::etcdserverpb::kv_client::KvClient;
+use proto::etcdserverpb::{RangeRequest, RequestOp, TxnRequest, request_op};
 use tonic::transport::Channel;
+
+use crate::support::{Cluster, Member, put};
 
 /// Keys in one transaction, and transactions in flight.
 const TOGETHER: u64 = 100;

@@ -4,11 +4,11 @@ use std::time::{Duration, Instant};
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use futures_util::future::try_join_all;
-use node::proto::etcdserverpb::auth_client::AuthClient;
-use node::proto::etcdserverpb::kv_client::KvClient;
-use node::proto::etcdserverpb::lease_client::LeaseClient;
-use node::proto::etcdserverpb::maintenance_client::MaintenanceClient;
-use node::proto::etcdserverpb::{
+use proto::etcdserverpb::auth_client::AuthClient;
+use proto::etcdserverpb::kv_client::KvClient;
+use proto::etcdserverpb::lease_client::LeaseClient;
+use proto::etcdserverpb::maintenance_client::MaintenanceClient;
+use proto::etcdserverpb::{
     AuthUserAddRequest, AuthenticateRequest, LeaseKeepAliveRequest, RangeRequest, StatusRequest,
 };
 use tonic::transport::Channel;

@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use node::proto::etcdserverpb::kv_client::KvClient;
-use node::proto::mvccpb::Event;
 use prost::Message;
+use proto::etcdserverpb::kv_client::KvClient;
+use proto::mvccpb::Event;
 use rustix::process::Signal;
 use tokio::io::copy_bidirectional;
 use tokio::net::{TcpListener, TcpStream};

@@ -5,15 +5,13 @@ mod refusals;
 use std::{collections::BTreeMap, path::Path, time::Duration};
 
 use bytes::Bytes;
-use node::{
-    cli::certs::{Authority, CertificateFiles},
-    relay::Relay,
-    transport::{Class, Credentials, Identity, Inbound, PeerAddress, QueueLimits, Transport, TransportSettings},
-};
+use cli::certs::{Authority, CertificateFiles};
 use prometheus::Registry;
 use quorum::NodeId;
+use relay::Relay;
 use tempfile::TempDir;
 use tokio::sync::mpsc;
+use transport::{Class, Credentials, Identity, Inbound, PeerAddress, QueueLimits, Transport, TransportSettings};
 
 const CLUSTER: &str = "orders";
 const CLUSTER_ID: u64 = 0x5eed;

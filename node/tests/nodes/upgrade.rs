@@ -4,11 +4,12 @@
 
 use std::time::{Duration, Instant};
 
+use transport::wire::VERSIONS;
+
 use crate::support::holder::Holder;
 use crate::support::operator::{done, synod};
 use crate::support::writer::Writers;
 use crate::support::{Cluster, Member, PATIENCE};
-use node::transport::wire::VERSIONS;
 
 const NODES: usize = 3;
 

@@ -3,11 +3,12 @@
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use crate::support::{Cluster, Member, PATIENCE, put};
-use node::cli::certs::Authority;
-use node::status::Role;
-use node::transport::Identity;
+use cli::certs::Authority;
 use quorum::NodeId;
+use status::Role;
+use transport::Identity;
+
+use crate::support::{Cluster, Member, PATIENCE, put};
 
 fn drain(member: &Member) -> (bool, String) {
     let output = Command::new(env!("CARGO_BIN_EXE_synod"))

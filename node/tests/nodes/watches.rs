@@ -7,14 +7,14 @@ pub(crate) mod script;
 
 use std::time::Duration;
 
-use follower::Follower;
-use node::proto::etcdserverpb::lease_client::LeaseClient;
-use node::proto::etcdserverpb::{CompactionRequest, LeaseKeepAliveRequest};
+use proto::etcdserverpb::lease_client::LeaseClient;
+use proto::etcdserverpb::{CompactionRequest, LeaseKeepAliveRequest};
 use tonic::Request;
 use tonic::transport::Channel;
 
 use crate::support::writer::Writers;
 use crate::support::{Cluster, PATIENCE};
+use follower::Follower;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_watch_may_begin_at_a_compacted_deletion() {

@@ -6,9 +6,9 @@
 
 use std::time::Duration;
 
-use node::status::NodeStatus;
 use quorum::{Member, NodeId, Proposal, Role};
 use simulator::random::Random;
+use status::NodeStatus;
 
 use super::Scene;
 use crate::cluster::leader;

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use node::proto::etcdserverpb::lease_client::LeaseClient;
-use node::proto::etcdserverpb::{
+use proto::etcdserverpb::lease_client::LeaseClient;
+use proto::etcdserverpb::{
     LeaseGrantRequest, LeaseKeepAliveRequest, LeaseLeasesRequest, LeaseRevokeRequest, PutRequest, TxnRequest,
 };
-use node::proto::v3lockpb::lock_client::LockClient;
-use node::proto::v3lockpb::{LockRequest, UnlockRequest};
+use proto::v3lockpb::lock_client::LockClient;
+use proto::v3lockpb::{LockRequest, UnlockRequest};
 use tonic::codegen::tokio_stream;
 use tonic::{Code, Request, Status};
 

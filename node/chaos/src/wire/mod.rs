@@ -6,11 +6,11 @@ mod watch;
 
 use std::time::Duration;
 
-use node::proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
-use node::proto::etcdserverpb::kv_client::KvClient;
-use node::proto::etcdserverpb::request_op::Request as Step;
-use node::proto::etcdserverpb::response_op::Response as Answer;
-use node::proto::etcdserverpb::{
+use proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
+use proto::etcdserverpb::kv_client::KvClient;
+use proto::etcdserverpb::request_op::Request as Step;
+use proto::etcdserverpb::response_op::Response as Answer;
+use proto::etcdserverpb::{
     Compare, DeleteRangeRequest, PutRequest, RangeRequest, RangeResponse, RequestOp, ResponseHeader, TxnRequest,
 };
 use tonic::transport::{Channel, Endpoint};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use node::proto::etcdserverpb::RangeRequest;
+use proto::etcdserverpb::RangeRequest;
 use tokio::time::timeout;
 
 use super::{Link, PATIENCE, put, range, timed};

@@ -1,11 +1,10 @@
 //! A watch: its request, and its events.
 
-use node::proto::Message;
-use node::proto::etcdserverpb::watch_client::WatchClient;
-use node::proto::etcdserverpb::watch_request::RequestUnion;
-use node::proto::etcdserverpb::{WatchCreateRequest, WatchProgressRequest, WatchRequest, WatchResponse};
-use node::proto::mvccpb;
-use node::proto::mvccpb::event::EventType;
+use proto::etcdserverpb::watch_client::WatchClient;
+use proto::etcdserverpb::watch_request::RequestUnion;
+use proto::etcdserverpb::{WatchCreateRequest, WatchProgressRequest, WatchRequest, WatchResponse};
+use proto::mvccpb::event::EventType;
+use proto::{Message, mvccpb};
 use tokio::sync::mpsc::{Sender, channel};
 use tonic::codegen::tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Streaming};

@@ -1,8 +1,8 @@
 //! Proxies that pass a request on in other frames than its client has sent.
 
 use bytes::Bytes;
-use node::proto::etcdserverpb::RangeRequest;
 use prost::Message as _;
+use proto::etcdserverpb::RangeRequest;
 
 use crate::support::Cluster;
 

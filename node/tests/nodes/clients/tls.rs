@@ -3,9 +3,9 @@
 use std::path::Path;
 use std::time::Duration;
 
-use node::cli::certs::{Authority, CertificateFiles};
-use node::transport::Identity;
+use cli::certs::{Authority, CertificateFiles};
 use quorum::NodeId;
+use transport::Identity;
 
 use super::{etcdctl, expect, refused, said, synod};
 use crate::support::Cluster;

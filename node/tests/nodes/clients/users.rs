@@ -2,10 +2,10 @@
 
 use std::process::{Command, Output};
 
-use node::proto::authpb::Permission;
-use node::proto::authpb::permission::Type;
-use node::proto::etcdserverpb::auth_client::AuthClient;
-use node::proto::etcdserverpb::*;
+use proto::authpb::Permission;
+use proto::authpb::permission::Type;
+use proto::etcdserverpb::auth_client::AuthClient;
+use proto::etcdserverpb::*;
 use tonic::transport::Channel;
 
 use super::said;

@@ -2,8 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use node::proto::etcdserverpb::request_op::Request as Op;
-use node::proto::etcdserverpb::{Compare, RangeRequest, RequestOp, TxnRequest};
+use proto::etcdserverpb::request_op::Request as Op;
+use proto::etcdserverpb::{Compare, RangeRequest, RequestOp, TxnRequest};
 
 use super::json::get;
 use crate::support::{Cluster, PATIENCE, put};

@@ -4,8 +4,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use node::proto::etcdserverpb::RangeRequest;
-use node::proto::etcdserverpb::kv_client::KvClient;
+use proto::etcdserverpb::RangeRequest;
+use proto::etcdserverpb::kv_client::KvClient;
 use simulator::linearizable::register::{Content, Held, Op, Register, Reply};
 use simulator::linearizable::{History, Verdict, check};
 use tokio::task::JoinHandle;

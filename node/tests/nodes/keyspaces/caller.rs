@@ -5,10 +5,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use node::cli::certs::{Authority, CertificateFiles};
-use node::proto::etcdserverpb::{RangeResponse, ResponseHeader, StatusResponse};
-use node::transport::Identity;
+use cli::certs::{Authority, CertificateFiles};
 use prost::Message;
+use proto::etcdserverpb::{RangeResponse, ResponseHeader, StatusResponse};
 use quorum::NodeId;
 use rustls::{ClientConfig, RootCertStore};
 use rustls_pki_types::pem::PemObject;
@@ -17,6 +16,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tonic::{Code, Status};
+use transport::Identity;
 
 use crate::support::{Cluster, PATIENCE};
 

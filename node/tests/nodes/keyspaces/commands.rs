@@ -1,7 +1,7 @@
 //! `synod keyspace` is safe to repeat, works during an outage, and names the next step when it refuses.
 
-use node::proto::etcdserverpb::MemberListRequest;
-use node::proto::etcdserverpb::cluster_client::ClusterClient;
+use proto::etcdserverpb::MemberListRequest;
+use proto::etcdserverpb::cluster_client::ClusterClient;
 use tonic::Status;
 use tonic::transport::Channel;
 

@@ -1,6 +1,6 @@
 //! S2: a node whose folders are lost has forgotten its promises, and must know that.
 
-use node::http::keyspaces::Shown;
+use status::KeyspaceStatus;
 use tonic::Status;
 
 use super::{prepare, put_soon, soon, value, value_soon};
@@ -11,7 +11,7 @@ use crate::support::{Cluster, put};
 async fn misses_its_folder(cluster: &Cluster, index: usize) -> String {
     soon(cluster, async || {
         let page = cluster.members[index].get("/v1/keyspaces").await.unwrap_or_default();
-        let all: Vec<Shown> = serde_json::from_str(&page).unwrap_or_default();
+        let all: Vec<KeyspaceStatus> = serde_json::from_str(&page).unwrap_or_default();
         let orders = all.into_iter().find(|shown| shown.name == "orders");
         let reason = orders.and_then(|orders| orders.unserved);
         reason

@@ -3,18 +3,18 @@
 use std::path::Path;
 use std::process::Output;
 
-use node::archive::Steps;
-use node::http::copy::Proposed;
-use node::http::keyspaces::Wish;
-use node::proto::etcdserverpb::auth_client::AuthClient;
-use node::proto::etcdserverpb::kv_client::KvClient;
-use node::proto::etcdserverpb::lease_client::LeaseClient;
-use node::proto::etcdserverpb::{
+use archive::Steps;
+use proto::etcdserverpb::auth_client::AuthClient;
+use proto::etcdserverpb::kv_client::KvClient;
+use proto::etcdserverpb::lease_client::LeaseClient;
+use proto::etcdserverpb::{
     AuthEnableRequest, AuthRoleAddRequest, AuthUserAddRequest, AuthUserGrantRoleRequest, AuthenticateRequest,
     CompactionRequest, DeleteRangeRequest, LeaseGrantRequest, PutRequest, RangeRequest,
 };
-use node::proto::mvccpb::KeyValue;
-use node::status::NodeStatus;
+use proto::mvccpb::KeyValue;
+use server::http::copy::Proposed;
+use server::http::keyspaces::KeyspaceRequest;
+use status::NodeStatus;
 use storage::machine::{CopyChange, CopyStep};
 use tonic::transport::Channel;
 use tonic::{Request, Status};
@@ -100,7 +100,7 @@ async fn fill(member: &Member) -> i64 {
 async fn create_for_restore(cluster: &Cluster, name: &str) {
     let member = &cluster.members[0];
     let status = member.status().await.expect("it answers");
-    let wish = Wish::Create {
+    let wish = KeyspaceRequest::Create {
         name: name.to_owned(),
         home: "region-1".to_owned(),
         configuration: status.genesis.expect("it is a founder"),

@@ -2,7 +2,7 @@
 
 use std::os::unix::fs::PermissionsExt;
 
-use node::http::keyspaces::Shown;
+use status::KeyspaceStatus;
 use tokio::net::TcpStream;
 use tonic::Status;
 
@@ -23,7 +23,7 @@ async fn unserved_when_ready(cluster: &Cluster) -> Vec<String> {
     })
     .await;
     let page = node.get("/v1/keyspaces").await.expect("it answers");
-    let all: Vec<Shown> = serde_json::from_str(&page).expect("a list");
+    let all: Vec<KeyspaceStatus> = serde_json::from_str(&page).expect("a list");
     assert_eq!(all.len(), KEYSPACES + 1, "{page}");
     all.into_iter().filter_map(|shown| shown.unserved).collect()
 }

@@ -3,7 +3,7 @@
 use std::fs;
 use std::sync::Arc;
 
-use node::cli::certs::{Authority, CertificateFiles};
+use cli::certs::{Authority, CertificateFiles};
 use rustls::ClientConfig;
 use tonic::Status;
 

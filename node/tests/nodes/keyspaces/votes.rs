@@ -1,7 +1,7 @@
 //! Health counts votes: a node that answers and does not vote is away, on every page and for every command.
 
-use node::status::Abstention;
 use serde_json::Value;
+use status::Abstention;
 use tonic::Status;
 
 use super::{prepare, put_soon, soon, value_soon};

@@ -5,8 +5,8 @@
 use std::process::Command;
 use std::sync::Arc;
 
-use node::proto::etcdserverpb::RangeResponse;
 use prost::Message;
+use proto::etcdserverpb::RangeResponse;
 use rustls::ClientConfig;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tonic::{Code, Status};
@@ -212,7 +212,7 @@ async fn every_cell(node: &Node, ways: &[Way]) {
 
 /// Each path answers in a keyspace as it does in `default`.
 async fn every_path(node: &Node, ways: &[Way]) {
-    let table = include_str!("../../../src/api/gateway/paths.rs").lines();
+    let table = include_str!("../../../api/src/edge/gateway/paths.rs").lines();
     let calls = table.filter_map(|line| Some(line.trim().strip_prefix("(\"")?.split_once('"')?.0));
     let mut calls: Vec<String> = calls.map(|call| format!("/v3/{call}")).collect();
     assert!(calls.len() > 50, "{calls:?}");

@@ -15,9 +15,9 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use node::proto::etcdserverpb::auth_client::AuthClient;
-use node::proto::etcdserverpb::lease_client::LeaseClient;
-use node::proto::etcdserverpb::{AuthUserListRequest, LeaseLeasesRequest};
+use proto::etcdserverpb::auth_client::AuthClient;
+use proto::etcdserverpb::lease_client::LeaseClient;
+use proto::etcdserverpb::{AuthUserListRequest, LeaseLeasesRequest};
 use serde_json::Value;
 use tonic::transport::Endpoint;
 

@@ -1,10 +1,10 @@
 //! Steps with alarms that are raised by hand. They end with none.
 
-use node::proto::etcdserverpb::alarm_request::AlarmAction::{self, Activate, Deactivate, Get};
-use node::proto::etcdserverpb::lease_client::LeaseClient;
-use node::proto::etcdserverpb::maintenance_client::MaintenanceClient;
-use node::proto::etcdserverpb::request_op::Request as Op;
-use node::proto::etcdserverpb::{AlarmRequest, AlarmType, CompactionRequest, LeaseGrantRequest, RequestOp, TxnRequest};
+use proto::etcdserverpb::alarm_request::AlarmAction::{self, Activate, Deactivate, Get};
+use proto::etcdserverpb::lease_client::LeaseClient;
+use proto::etcdserverpb::maintenance_client::MaintenanceClient;
+use proto::etcdserverpb::request_op::Request as Op;
+use proto::etcdserverpb::{AlarmRequest, AlarmType, CompactionRequest, LeaseGrantRequest, RequestOp, TxnRequest};
 
 use super::requests::{delete, key, put};
 use super::steps::Script;

@@ -4,16 +4,16 @@ use std::path::Path;
 use std::sync::{Arc, Condvar, Mutex};
 use std::time::Duration;
 
+use api::watch::{Dispatcher, Terms, Watches};
+use api::{Api, AppliedState, Identity, Unread};
+use base::clock::Clock;
 use bytes::Bytes;
-use node::api::watch::{Dispatcher, Terms, Watches};
-use node::api::{self, Api, AppliedState, Identity, Unread};
-use node::clock::Clock;
-use node::leases::{self, Keeper, Leases};
-use node::metrics::{ApiMetrics, LeaseMetrics, WatchMetrics};
-use node::requests::{self, Inbox};
-use node::status::{self, ConfigurationStatus, NodeStatus};
+use engine::leases::{self, Keeper, Leases};
+use engine::metrics::{ApiMetrics, LeaseMetrics, WatchMetrics};
+use engine::requests::{self, Inbox};
 use paxos::{Ballot, Batch, Command, CommandId, Entry, Input, Inquirer, MemberId, Outcome, Question, Slot, Value};
 use quorum::{Epoch, Incarnation, Member, NodeId, Proposal, Role, SystemSpec};
+use status::{ConfigurationStatus, NodeStatus};
 use storage::machine::auth::Auth;
 use storage::machine::watch::Bounds;
 use storage::machine::{

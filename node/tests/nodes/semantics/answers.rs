@@ -2,11 +2,9 @@
 
 use std::fmt::Debug;
 
-use node::proto::etcdserverpb::response_op::Response as OpResponse;
-use node::proto::etcdserverpb::{
-    DeleteRangeResponse, PutResponse, RangeResponse, ResponseHeader, ResponseOp, TxnResponse,
-};
-use node::proto::mvccpb::KeyValue;
+use proto::etcdserverpb::response_op::Response as OpResponse;
+use proto::etcdserverpb::{DeleteRangeResponse, PutResponse, RangeResponse, ResponseHeader, ResponseOp, TxnResponse};
+use proto::mvccpb::KeyValue;
 
 /// The part of a header that is the same everywhere.
 pub(crate) fn show_header(header: &Option<ResponseHeader>) -> String {

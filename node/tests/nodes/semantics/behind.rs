@@ -1,19 +1,19 @@
 //! A node that has not applied the newest changes of users and leases: its clients get their present rights, not the old ones.
 
 use bytes::Bytes;
-use node::proto::authpb::Permission;
-use node::proto::authpb::permission::Type;
-use node::proto::etcdserverpb::auth_client::AuthClient;
-use node::proto::etcdserverpb::cluster_client::ClusterClient;
-use node::proto::etcdserverpb::kv_client::KvClient;
-use node::proto::etcdserverpb::lease_client::LeaseClient;
-use node::proto::etcdserverpb::maintenance_client::MaintenanceClient;
-use node::proto::etcdserverpb::watch_client::WatchClient;
-use node::proto::etcdserverpb::*;
-use node::proto::v3electionpb::election_client::ElectionClient;
-use node::proto::v3electionpb::{CampaignRequest, LeaderKey, LeaderRequest, ProclaimRequest};
-use node::proto::v3lockpb::LockRequest;
-use node::proto::v3lockpb::lock_client::LockClient;
+use proto::authpb::Permission;
+use proto::authpb::permission::Type;
+use proto::etcdserverpb::auth_client::AuthClient;
+use proto::etcdserverpb::cluster_client::ClusterClient;
+use proto::etcdserverpb::kv_client::KvClient;
+use proto::etcdserverpb::lease_client::LeaseClient;
+use proto::etcdserverpb::maintenance_client::MaintenanceClient;
+use proto::etcdserverpb::watch_client::WatchClient;
+use proto::etcdserverpb::*;
+use proto::v3electionpb::election_client::ElectionClient;
+use proto::v3electionpb::{CampaignRequest, LeaderKey, LeaderRequest, ProclaimRequest};
+use proto::v3lockpb::LockRequest;
+use proto::v3lockpb::lock_client::LockClient;
 use storage::machine::auth::{Access, AuthChange, Keys};
 use storage::machine::{Command, Put};
 use tonic::transport::Channel;

@@ -1,7 +1,7 @@
 //! Steps with compactions. They come last, so that the steps before them find the whole history.
 
-use node::proto::etcdserverpb::maintenance_client::MaintenanceClient;
-use node::proto::etcdserverpb::{CompactionRequest, DefragmentRequest, HashKvRequest, RangeRequest};
+use proto::etcdserverpb::maintenance_client::MaintenanceClient;
+use proto::etcdserverpb::{CompactionRequest, DefragmentRequest, HashKvRequest, RangeRequest};
 use tonic::transport::Channel;
 
 use super::answers::show_header;

@@ -1,7 +1,7 @@
 //! One client's long reads do not stop other clients.
 
-use node::proto::etcdserverpb::RangeRequest;
-use node::proto::etcdserverpb::kv_client::KvClient;
+use proto::etcdserverpb::RangeRequest;
+use proto::etcdserverpb::kv_client::KvClient;
 use tonic::transport::Endpoint;
 
 use super::alone::{HELD, Node};

@@ -5,8 +5,8 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use node::proto::etcdserverpb::RangeRequest;
-use node::proto::etcdserverpb::kv_client::KvClient;
+use proto::etcdserverpb::RangeRequest;
+use proto::etcdserverpb::kv_client::KvClient;
 use tonic::transport::Channel;
 
 const BINARY: &str = "/usr/bin/etcd";

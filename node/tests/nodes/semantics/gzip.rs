@@ -1,6 +1,6 @@
 //! Clients that compress.
 
-use node::proto::etcdserverpb::kv_client::KvClient;
+use proto::etcdserverpb::kv_client::KvClient;
 use tonic::Code;
 use tonic::codec::CompressionEncoding::Gzip;
 use tonic::transport::Endpoint;

@@ -2,18 +2,16 @@
 
 use std::time::Duration;
 
-use node::proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
-use node::proto::etcdserverpb::lease_client::LeaseClient;
-use node::proto::etcdserverpb::{
+use proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
+use proto::etcdserverpb::lease_client::LeaseClient;
+use proto::etcdserverpb::{
     Compare, LeaseGrantRequest, LeaseKeepAliveRequest, LeaseLeasesRequest, LeaseRevokeRequest, LeaseTimeToLiveRequest,
     PutRequest,
 };
-use node::proto::v3electionpb::election_client::ElectionClient;
-use node::proto::v3electionpb::{
-    CampaignRequest, LeaderKey, LeaderRequest, LeaderResponse, ProclaimRequest, ResignRequest,
-};
-use node::proto::v3lockpb::lock_client::LockClient;
-use node::proto::v3lockpb::{LockRequest, UnlockRequest};
+use proto::v3electionpb::election_client::ElectionClient;
+use proto::v3electionpb::{CampaignRequest, LeaderKey, LeaderRequest, LeaderResponse, ProclaimRequest, ResignRequest};
+use proto::v3lockpb::lock_client::LockClient;
+use proto::v3lockpb::{LockRequest, UnlockRequest};
 use tonic::Status;
 use tonic::transport::Channel;
 
@@ -177,7 +175,7 @@ impl Script {
             name: name.into(),
             lease,
         };
-        let show = |answer: Result<tonic::Response<node::proto::v3lockpb::LockResponse>, Status>| {
+        let show = |answer: Result<tonic::Response<proto::v3lockpb::LockResponse>, Status>| {
             let answer = answer?.into_inner();
             Ok(format!("{}{:?}", show_header(&answer.header), answer.key))
         };

@@ -2,14 +2,14 @@
 
 use std::fmt::Debug;
 
-use node::proto::etcdserverpb::alarm_request::AlarmAction;
-use node::proto::etcdserverpb::kv_client::KvClient;
-use node::proto::etcdserverpb::lease_client::LeaseClient;
-use node::proto::etcdserverpb::maintenance_client::MaintenanceClient;
-use node::proto::etcdserverpb::{AlarmMember, AlarmRequest, AlarmType, LeaseGrantRequest, StatusRequest};
-use node::proto::v3lockpb::LockRequest;
-use node::proto::v3lockpb::lock_client::LockClient;
-use node::status::NodeStatus;
+use proto::etcdserverpb::alarm_request::AlarmAction;
+use proto::etcdserverpb::kv_client::KvClient;
+use proto::etcdserverpb::lease_client::LeaseClient;
+use proto::etcdserverpb::maintenance_client::MaintenanceClient;
+use proto::etcdserverpb::{AlarmMember, AlarmRequest, AlarmType, LeaseGrantRequest, StatusRequest};
+use proto::v3lockpb::LockRequest;
+use proto::v3lockpb::lock_client::LockClient;
+use status::NodeStatus;
 use tonic::{Code, Response, Status};
 
 use super::alone::Node;

@@ -1,7 +1,7 @@
 //! A range in pieces is the range.
 
-use node::proto::etcdserverpb::kv_client::KvClient;
-use node::proto::etcdserverpb::{RangeRequest, RangeResponse};
+use proto::etcdserverpb::kv_client::KvClient;
+use proto::etcdserverpb::{RangeRequest, RangeResponse};
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Status};
 

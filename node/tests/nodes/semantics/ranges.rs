@@ -1,7 +1,7 @@
 //! Steps that read ranges: their ends, limits, orders and filters.
 
-use node::proto::etcdserverpb::RangeRequest;
-use node::proto::etcdserverpb::range_request::{SortOrder, SortTarget};
+use proto::etcdserverpb::RangeRequest;
+use proto::etcdserverpb::range_request::{SortOrder, SortTarget};
 
 use super::requests::{put, span};
 use super::steps::Script;

@@ -1,8 +1,8 @@
 //! Requests in few words.
 
-use node::proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
-use node::proto::etcdserverpb::request_op::Request as Op;
-use node::proto::etcdserverpb::{Compare, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest};
+use proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
+use proto::etcdserverpb::request_op::Request as Op;
+use proto::etcdserverpb::{Compare, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest};
 
 pub(crate) fn key(text: &str) -> RangeRequest {
     RangeRequest {

@@ -2,10 +2,10 @@
 
 use std::fmt::Write;
 
-use node::proto::etcdserverpb::cluster_client::ClusterClient;
-use node::proto::etcdserverpb::kv_client::KvClient;
-use node::proto::etcdserverpb::maintenance_client::MaintenanceClient;
-use node::proto::etcdserverpb::{
+use proto::etcdserverpb::cluster_client::ClusterClient;
+use proto::etcdserverpb::kv_client::KvClient;
+use proto::etcdserverpb::maintenance_client::MaintenanceClient;
+use proto::etcdserverpb::{
     AlarmRequest, DeleteRangeRequest, MemberListRequest, PutRequest, RangeRequest, StatusRequest, TxnRequest,
 };
 use tonic::Status;

@@ -1,11 +1,11 @@
 //! A stream ends when its user loses the right to it.
 
 use futures_util::StreamExt;
-use node::proto::etcdserverpb::auth_client::AuthClient;
-use node::proto::etcdserverpb::kv_client::KvClient;
-use node::proto::etcdserverpb::lease_client::LeaseClient;
-use node::proto::etcdserverpb::maintenance_client::MaintenanceClient;
-use node::proto::etcdserverpb::*;
+use proto::etcdserverpb::auth_client::AuthClient;
+use proto::etcdserverpb::kv_client::KvClient;
+use proto::etcdserverpb::lease_client::LeaseClient;
+use proto::etcdserverpb::maintenance_client::MaintenanceClient;
+use proto::etcdserverpb::*;
 use storage::machine::Command;
 use storage::machine::auth::AuthChange;
 use tokio::sync::mpsc;

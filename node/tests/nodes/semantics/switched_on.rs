@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use node::proto::etcdserverpb::auth_client::AuthClient;
-use node::proto::etcdserverpb::kv_client::KvClient;
-use node::proto::etcdserverpb::{
+use proto::etcdserverpb::auth_client::AuthClient;
+use proto::etcdserverpb::kv_client::KvClient;
+use proto::etcdserverpb::{
     AuthEnableRequest, AuthRoleAddRequest, AuthUserAddRequest, AuthUserGrantRoleRequest, AuthenticateRequest,
 };
-use node::proto::v3lockpb::lock_client::LockClient;
-use node::proto::v3lockpb::{LockRequest, UnlockRequest};
+use proto::v3lockpb::lock_client::LockClient;
+use proto::v3lockpb::{LockRequest, UnlockRequest};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tonic::transport::{Channel, Endpoint};

@@ -1,7 +1,7 @@
 //! Steps with comparisons and transactions.
 
-use node::proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
-use node::proto::etcdserverpb::{DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest};
+use proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
+use proto::etcdserverpb::{DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest};
 
 use super::requests::{always, compare, delete, key, never, op, put, span, txn};
 use super::steps::Script;

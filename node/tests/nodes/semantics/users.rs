@@ -1,12 +1,12 @@
 //! Steps with users and roles. They begin and end with users switched off.
 
 use bytes::Bytes;
-use node::proto::authpb::permission::Type;
-use node::proto::authpb::{Permission, UserAddOptions};
-use node::proto::etcdserverpb::auth_client::AuthClient;
-use node::proto::etcdserverpb::kv_client::KvClient;
-use node::proto::etcdserverpb::maintenance_client::MaintenanceClient;
-use node::proto::etcdserverpb::*;
+use proto::authpb::permission::Type;
+use proto::authpb::{Permission, UserAddOptions};
+use proto::etcdserverpb::auth_client::AuthClient;
+use proto::etcdserverpb::kv_client::KvClient;
+use proto::etcdserverpb::maintenance_client::MaintenanceClient;
+use proto::etcdserverpb::*;
 use tonic::transport::Channel;
 use tonic::{Request, Status};
 

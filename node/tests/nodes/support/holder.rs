@@ -2,8 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use node::proto::etcdserverpb::lease_client::LeaseClient;
-use node::proto::etcdserverpb::{LeaseGrantRequest, LeaseKeepAliveRequest, PutRequest};
+use proto::etcdserverpb::lease_client::LeaseClient;
+use proto::etcdserverpb::{LeaseGrantRequest, LeaseKeepAliveRequest, PutRequest};
 use tonic::Status;
 use tonic::transport::Channel;
 
@@ -34,9 +34,7 @@ impl Holder {
             lease: granted.id,
             ..super::put(key, "held")
         };
-        node::proto::etcdserverpb::kv_client::KvClient::new(channel)
-            .put(put)
-            .await?;
+        proto::etcdserverpb::kv_client::KvClient::new(channel).put(put).await?;
         Ok(Holder {
             client,
             id: granted.id,

@@ -13,14 +13,14 @@ use std::process::{Child, Command, Stdio};
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
-use node::cli::certs::Authority;
-use node::proto::etcdserverpb::kv_client::KvClient;
-use node::proto::etcdserverpb::{PutRequest, RangeRequest, RangeResponse};
-use node::relay::Relay;
-use node::status::NodeStatus;
-use node::transport::Identity;
+use cli::certs::Authority;
+use proto::etcdserverpb::kv_client::KvClient;
+use proto::etcdserverpb::{PutRequest, RangeRequest, RangeResponse};
 use quorum::NodeId;
+use relay::Relay;
+use status::NodeStatus;
 use tonic::transport::Channel;
+use transport::Identity;
 
 /// Timeout for everything in these tests.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(60);

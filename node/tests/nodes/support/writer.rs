@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use node::proto::etcdserverpb::kv_client::KvClient;
+use proto::etcdserverpb::kv_client::KvClient;
 use tokio::task::JoinHandle;
 
 use super::{Cluster, progress, put};

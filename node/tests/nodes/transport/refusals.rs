@@ -1,13 +1,13 @@
 //! Refused peers, and the reports of both sides.
 
 use bytes::Bytes;
-use node::cli::certs::CertificateFiles;
-use node::transport::frames::Encoder;
-use node::transport::wire::{Hello, Kind, VERSIONS, Versions};
-use node::transport::{Class, Credentials, Inbound, Transport, TransportError, TransportSettings};
+use cli::certs::CertificateFiles;
 use prometheus::Registry;
 use quorum::NodeId;
 use tokio::sync::mpsc;
+use transport::frames::Encoder;
+use transport::wire::{Hello, Kind, VERSIONS, Versions};
+use transport::{Class, Credentials, Inbound, Transport, TransportError, TransportSettings};
 
 use super::{CLUSTER, CLUSTER_ID, Node, Office, PATIENCE, identity, settings, until};
 

@@ -4,8 +4,8 @@ use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use node::proto::mvccpb::Event;
 use prost::Message;
+use proto::mvccpb::Event;
 use tokio::task::JoinHandle;
 
 use super::script::Watcher;

@@ -1,9 +1,9 @@
 //! A client that watches, and its responses.
 
-use node::proto::etcdserverpb::kv_client::KvClient;
-use node::proto::etcdserverpb::watch_client::WatchClient;
-use node::proto::etcdserverpb::watch_request::RequestUnion;
-use node::proto::etcdserverpb::{
+use proto::etcdserverpb::kv_client::KvClient;
+use proto::etcdserverpb::watch_client::WatchClient;
+use proto::etcdserverpb::watch_request::RequestUnion;
+use proto::etcdserverpb::{
     CompactionRequest, DeleteRangeRequest, WatchCreateRequest, WatchProgressRequest, WatchRequest, WatchResponse,
 };
 use tokio::sync::mpsc;

@@ -1,0 +1,189 @@
+//! From a request's path to the service that it names.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+
+use proto::etcdserverpb::auth_server::AuthServer;
+use proto::etcdserverpb::cluster_server::{Cluster, ClusterServer};
+use proto::etcdserverpb::kv_server::{Kv, KvServer};
+use proto::etcdserverpb::lease_server::{Lease, LeaseServer};
+use proto::etcdserverpb::maintenance_server::{Maintenance, MaintenanceServer};
+use proto::etcdserverpb::watch_server::{Watch, WatchServer};
+use proto::v3electionpb::election_server::{Election, ElectionServer};
+use proto::v3lockpb::lock_server::{Lock, LockServer};
+use storage::machine::Limits;
+use tonic::body::Body;
+use tonic::codec::CompressionEncoding::Gzip;
+use tonic::codegen::{BoxFuture, Service as _, StdError};
+use tonic::{Request, Status};
+
+use super::fast_path::call::{self, Message, Reply, Replying};
+use super::intake::Intake;
+use crate::Api;
+use crate::reads::answer;
+use crate::services::auth::Guard;
+use crate::services::cluster::Called;
+use crate::services::holding::Held;
+use crate::services::open_stream::{needs_leader, says_it_needs_leader};
+
+/// The library accepts messages that are larger than the largest request by this number of bytes. So a request that is
+/// slightly too large gets etcd's error, not the library's.
+const OVERHEAD: usize = 512 << 10;
+
+/// Maximum size of a message where no other limit is set: the library's default.
+const OTHERS: usize = 4 << 20;
+
+/// Bytes of the longest message that any service reads.
+pub(crate) fn longest(limits: Limits) -> usize {
+    (limits.max_request_bytes + OVERHEAD).max(OTHERS)
+}
+
+/// Chooses the service by the first part of the path. Some comparisons cost less than a general router.
+#[derive(Clone)]
+pub(crate) struct Dispatch {
+    api: Api,
+    open: Services<Api>,
+    /// The services while users are switched on.
+    guarded: Services<Guard>,
+    auth: AuthServer<Guard>,
+}
+
+/// All services for which a user may lack the right.
+#[derive(Clone)]
+struct Services<A> {
+    /// The handler behind `kv`, for the fast path.
+    handler: Arc<A>,
+    kv: KvServer<A>,
+    lease: LeaseServer<A>,
+    cluster: ClusterServer<A>,
+    maintenance: MaintenanceServer<A>,
+    watch: WatchServer<A>,
+    lock: LockServer<A>,
+    election: ElectionServer<A>,
+}
+
+impl Dispatch {
+    /// The memory limit for incomplete requests.
+    pub(crate) fn intake(&self) -> &Arc<Intake> {
+        &self.api.inner.intake
+    }
+
+    pub(crate) fn new(api: Api) -> Dispatch {
+        let largest = api.inner.limits.max_request_bytes + OVERHEAD;
+        Dispatch {
+            open: Services::new(api.clone(), largest),
+            guarded: Services::new(api.guarded(), largest),
+            auth: AuthServer::new(api.guarded()).accept_compressed(Gzip),
+            api,
+        }
+    }
+}
+
+impl<A: Kv + Lease + Cluster + Maintenance + Watch + Lock + Election + Clone> Services<A> {
+    fn new(api: A, largest: usize) -> Services<A> {
+        // Requests may be compressed; `compression` compresses the answers.
+        let handler = Arc::new(api.clone());
+        Services {
+            kv: KvServer::from_arc(handler.clone())
+                .accept_compressed(Gzip)
+                .max_decoding_message_size(largest)
+                .max_encoding_message_size(usize::MAX),
+            lease: LeaseServer::new(api.clone())
+                .accept_compressed(Gzip)
+                .max_encoding_message_size(usize::MAX),
+            cluster: ClusterServer::new(api.clone()).accept_compressed(Gzip),
+            watch: WatchServer::new(api.clone())
+                .accept_compressed(Gzip)
+                .max_encoding_message_size(usize::MAX),
+            maintenance: MaintenanceServer::new(api.clone()).accept_compressed(Gzip),
+            lock: LockServer::new(api.clone()).accept_compressed(Gzip),
+            election: ElectionServer::new(api).accept_compressed(Gzip),
+            handler,
+        }
+    }
+
+    fn call<B>(&self, request: http::Request<B>) -> BoxFuture<http::Response<Body>, Infallible>
+    where
+        B: tonic::codegen::Body<Data: Send, Error: Into<StdError> + Send> + Send + 'static,
+    {
+        let path = request.uri().path();
+        if path == "/etcdserverpb.KV/Range" {
+            let call = self.kv.clone().call(request);
+            Box::pin(async move { call.await.map(answer::unpack) })
+        } else if path.starts_with("/etcdserverpb.KV/") {
+            self.kv.clone().call(request)
+        } else if path.starts_with("/etcdserverpb.Lease/") {
+            self.lease.clone().call(request)
+        } else if path.starts_with("/etcdserverpb.Maintenance/") {
+            self.maintenance.clone().call(request)
+        } else if path.starts_with("/etcdserverpb.Watch/") {
+            self.watch.clone().call(request)
+        } else if path.starts_with("/etcdserverpb.Cluster/") {
+            self.cluster.clone().call(Called::noted(request))
+        } else if path.starts_with("/v3lockpb.Lock/") {
+            self.lock.clone().call(request)
+        } else if path.starts_with("/v3electionpb.Election/") {
+            self.election.clone().call(request)
+        } else {
+            let service = path.split('/').nth(1).unwrap_or_default();
+            let status = Status::unimplemented(format!("synod: the service {service} is not served yet"));
+            Box::pin(std::future::ready(Ok(status.into_http())))
+        }
+    }
+}
+
+impl Dispatch {
+    /// Answers one call, wherever it came from.
+    pub(crate) fn call<B>(&self, mut request: http::Request<B>) -> BoxFuture<http::Response<Body>, Infallible>
+    where
+        B: tonic::codegen::Body<Data: Send, Error: Into<StdError> + Send> + Send + 'static,
+    {
+        let needs_leader = says_it_needs_leader(request.headers());
+        let Some(held) = self.api.hold(request.uri().path(), needs_leader) else {
+            return self.call_now(request);
+        };
+        request.extensions_mut().insert(Held);
+        let this = self.clone();
+        Box::pin(async move {
+            match held.await {
+                Ok(()) => this.call_now(request).await,
+                Err(status) => Ok(status.into_http()),
+            }
+        })
+    }
+
+    fn call_now<B>(&self, request: http::Request<B>) -> BoxFuture<http::Response<Body>, Infallible>
+    where
+        B: tonic::codegen::Body<Data: Send, Error: Into<StdError> + Send> + Send + 'static,
+    {
+        if request.uri().path().starts_with("/etcdserverpb.Auth/") {
+            self.auth.clone().call(request)
+        } else if self.api.asks_who() {
+            self.guarded.call(request)
+        } else {
+            self.open.call(request)
+        }
+    }
+
+    /// Answers a call of KV whose message was read already.
+    pub(crate) fn answer_kv(&self, request: Request<Message>) -> Replying {
+        let Some(held) = self.api.hold("/etcdserverpb.KV/", needs_leader(request.metadata())) else {
+            return self.answer_kv_now(request);
+        };
+        let this = self.clone();
+        Box::pin(async move {
+            match held.await {
+                Ok(()) => this.answer_kv_now(request).await,
+                Err(status) => Reply::Error(status),
+            }
+        })
+    }
+
+    fn answer_kv_now(&self, request: Request<Message>) -> Replying {
+        if self.api.asks_who() {
+            Box::pin(call::answer(self.guarded.handler.clone(), request))
+        } else {
+            Box::pin(call::answer(self.open.handler.clone(), request))
+        }
+    }
+}

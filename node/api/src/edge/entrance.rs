@@ -1,0 +1,370 @@
+//! Which keyspace serves a request.
+//!
+//! A client names a keyspace by the port, by the name in its TLS handshake, or by the host in each request. The first two tie the
+//! connection to one keyspace, because the client's certificate was checked for that one. A request is served if all that it names is the
+//! same keyspace, and refused otherwise.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use settings::keyspace::DEFAULT;
+use tokio::time::{Instant, sleep};
+
+use crate::Served;
+use crate::listen::http::is_address;
+use crate::listen::tls::Handshake;
+use crate::listen::{Host, Refusal, before};
+
+/// For how long a connection waits for a keyspace that its node is opening, and the interval of its looks.
+const OPENING: Duration = Duration::from_secs(10);
+const NAP: Duration = Duration::from_millis(20);
+
+/// What a node knows of the keyspaces beside `default`.
+pub trait Names: Send + Sync {
+    /// `listen.domain`.
+    fn domain(&self) -> Option<&str>;
+
+    /// The keyspace that has this port of the node for itself.
+    fn at_port(&self, port: u16) -> Option<&str>;
+
+    /// Whether this node has heard of such a keyspace, be it served or not.
+    fn has(&self, name: &str) -> bool;
+
+    /// Whether this node is up to date, and has heard of no such keyspace.
+    fn lacks(&self, name: &str) -> bool;
+
+    /// Whether a [word](Host::words) is the host name of a node.
+    fn is_node(&self, word: &str) -> bool;
+
+    /// The services of a keyspace, if this node serves it.
+    fn served(&self, name: &str) -> Option<Arc<Served>>;
+
+    /// Whether this node has just started, and is still opening a keyspace.
+    fn is_starting(&self, _name: &str) -> bool {
+        false
+    }
+
+    /// Why it does not serve a keyspace.
+    fn refusal(&self, name: &str) -> Refusal;
+}
+
+/// For a server that has one log.
+pub struct OnlyDefault;
+
+impl Names for OnlyDefault {
+    fn domain(&self) -> Option<&str> {
+        None
+    }
+
+    fn at_port(&self, _: u16) -> Option<&str> {
+        None
+    }
+
+    fn has(&self, _: &str) -> bool {
+        false
+    }
+
+    fn lacks(&self, _: &str) -> bool {
+        true
+    }
+
+    fn is_node(&self, _: &str) -> bool {
+        false
+    }
+
+    fn served(&self, _: &str) -> Option<Arc<Served>> {
+        None
+    }
+
+    fn refusal(&self, name: &str) -> Refusal {
+        Refusal::gone(&format!("there is no keyspace \"{name}\" in this cluster"))
+    }
+}
+
+/// How a connection is tied to its keyspace.
+enum Tie {
+    /// Not at all: each request may name another.
+    None,
+    /// The port is the keyspace's own.
+    Port,
+    /// By this handshake.
+    Handshake(Handshake),
+}
+
+/// The way by which one connection has come in.
+pub(crate) struct Entrance {
+    names: Arc<dyn Names>,
+    /// The keyspace of requests that name none.
+    keyspace: String,
+    tie: Tie,
+}
+
+impl Entrance {
+    /// For a connection at the port of this keyspace, or else at the common port.
+    ///
+    /// # Errors
+    /// The handshake was for another keyspace.
+    pub(crate) fn new(
+        names: Arc<dyn Names>,
+        port: Option<&str>,
+        handshake: Option<&Handshake>,
+    ) -> Result<Entrance, Refusal> {
+        let mut entrance = Entrance {
+            names,
+            keyspace: port.unwrap_or(DEFAULT).to_owned(),
+            tie: if port.is_some() { Tie::Port } else { Tie::None },
+        };
+        let Some(handshake) = handshake else {
+            return Ok(entrance);
+        };
+        if let Some(named) = entrance.other(handshake.called.iter().map(String::as_bytes))? {
+            entrance.keyspace = named;
+        }
+        // A file that is named after a node must not let its tenant into `default`.
+        if let Some(tenant) = handshake.tenant.as_ref().filter(|tenant| **tenant != entrance.keyspace) {
+            return Err(entrance.names.refusal(tenant));
+        }
+        if port.is_none() {
+            entrance.tie = Tie::Handshake(handshake.clone());
+        }
+        Ok(entrance)
+    }
+
+    /// The keyspace of requests that name none.
+    pub(crate) fn keyspace(&self) -> &str {
+        &self.keyspace
+    }
+
+    /// Waits while the starting node opens the keyspace of the connection. gRPC's clients use their other endpoints until this one
+    /// answers, but would not repeat a write that it refuses.
+    pub(crate) async fn opened(&self) {
+        let end = Instant::now() + OPENING;
+        while self.names.is_starting(&self.keyspace) && Instant::now() < end {
+            sleep(NAP).await;
+        }
+    }
+
+    /// The services of a keyspace other than `default`.
+    pub(crate) fn served(&self, name: &str) -> Result<Arc<Served>, Refusal> {
+        self.names.served(name).ok_or_else(|| self.names.refusal(name))
+    }
+
+    /// The keyspace of a request with these hosts, if it is not [that of the connection](Entrance::keyspace).
+    ///
+    /// # Errors
+    /// The request names two keyspaces, or one that this connection is not for.
+    pub(crate) fn other<'h>(&self, hosts: impl Iterator<Item = &'h [u8]>) -> Result<Option<String>, Refusal> {
+        let (mut named, mut hinted) = (None::<String>, None);
+        for host in hosts.map(Host::read) {
+            for name in host.words().filter_map(|word| self.meaning(word)) {
+                let first = named.get_or_insert_with(|| name.to_owned());
+                if first != name {
+                    return Err(Refusal::unclear(&format!(
+                        "this request names two keyspaces, {first} and {name}: give the client endpoints of one only"
+                    )));
+                }
+            }
+            // Go's clients name their first endpoint at all others, also at those that they learn from the list of members.
+            let is_open = matches!(self.tie, Tie::None) && named.is_none() && self.names.domain().is_some();
+            let port = || {
+                host.port()
+                    .filter(|_| is_open)
+                    .and_then(|port| self.names.at_port(port))
+            };
+            hinted = hinted.or_else(|| host.path().or_else(port).map(str::to_owned));
+        }
+        let meant = named.as_deref().unwrap_or(&self.keyspace);
+        if let Some(hinted) = hinted.filter(|hinted| hinted != meant) {
+            return Err(Refusal::misdirected(&format!(
+                "the client's endpoint is one of the keyspace {hinted}, but leads to {meant} here: \
+                 give it only host names of {hinted} (listen.domain), or only its ports (listen.keyspaces)"
+            )));
+        }
+        let (own, next) = (&self.keyspace, "connect to the host name or the port of");
+        match &self.tie {
+            _ if meant == own => Ok(None),
+            Tie::None => Ok(named),
+            Tie::Port => Err(Refusal::misdirected(&format!(
+                "this port is for the keyspace {own}, and the client names {meant}: {next} {meant}"
+            ))),
+            Tie::Handshake(_) => Err(Refusal::misdirected(&format!(
+                "this TLS connection was opened for the keyspace {own}, and the request names {meant}: \
+                 {next} {meant}, with that name in the handshake"
+            ))),
+        }
+    }
+
+    /// The keyspace that one word of a host names.
+    fn meaning<'w>(&self, word: &'w str) -> Option<&'w str> {
+        let domain = self.names.domain()?;
+        match (before(word, domain), &self.tie) {
+            (Some(name), _) if name == DEFAULT || self.names.has(name) => Some(name),
+            // Every other name may lead to a keyspace's port.
+            (_, Tie::Port) => None,
+            (Some(_), _) if self.names.is_node(word) => Some(DEFAULT),
+            (Some(unknown), _) => Some(unknown),
+            // Clients use one connection for all names of the certificate.
+            (None, Tie::Handshake(handshake)) if handshake.certifies(word) && !is_address(word) => Some(DEFAULT),
+            (None, _) => None,
+        }
+    }
+
+    /// Whether operators have given this host to the cluster, so that no foreign web page has it.
+    pub(crate) fn is_own(&self, host: &str) -> bool {
+        let host = Host::read(host.as_bytes());
+        let is_keyspace = |word| {
+            let name = self.names.domain().and_then(|domain| before(word, domain));
+            name.is_some_and(|name| name == DEFAULT || self.names.has(name))
+        };
+        let name = host.words().next();
+        name.is_some_and(|name| is_keyspace(name) || self.names.is_node(name))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::listen::authority::mended;
+
+    struct Shop;
+
+    impl Names for Shop {
+        fn domain(&self) -> Option<&str> {
+            Some("synod.example")
+        }
+
+        fn at_port(&self, port: u16) -> Option<&str> {
+            (port == 2479).then_some("orders")
+        }
+
+        fn has(&self, name: &str) -> bool {
+            ["orders", "team-7"].contains(&name)
+        }
+
+        fn lacks(&self, name: &str) -> bool {
+            !self.has(name)
+        }
+
+        fn is_node(&self, word: &str) -> bool {
+            word == "n1.synod.example"
+        }
+
+        fn served(&self, _: &str) -> Option<Arc<Served>> {
+            None
+        }
+
+        fn refusal(&self, name: &str) -> Refusal {
+            OnlyDefault.refusal(name)
+        }
+    }
+
+    fn handshake(called: &str) -> Handshake {
+        let certified = ["*.synod.example", "db.example.org", "*.db.example.org", "localhost"];
+        Handshake {
+            called: Some(called.to_owned()).filter(|called| !called.is_empty()),
+            tenant: None,
+            certified: certified.map(str::to_owned).into(),
+        }
+    }
+
+    /// The keyspace of a request, or the gRPC code of its refusal.
+    fn reached(port: Option<&str>, handshake: Option<&Handshake>, hosts: &[&[u8]]) -> String {
+        let reached = Entrance::new(Arc::new(Shop), port, handshake).and_then(|entrance| {
+            let other = entrance.other(hosts.iter().copied())?;
+            Ok(other.unwrap_or(entrance.keyspace))
+        });
+        reached.unwrap_or_else(|refusal| format!("{:?}", refusal.status().code()))
+    }
+
+    const TWO: &str = "InvalidArgument";
+    const MISDIRECTED: &str = "FailedPrecondition";
+
+    #[test]
+    fn a_host_means_the_same_keyspace_however_it_is_written() {
+        for (host, meant) in [
+            (&b""[..], DEFAULT),
+            (b"10.1.0.1:2379", DEFAULT),
+            (b"[::1]:2379", DEFAULT),
+            (b"/run/keyspaces/etcd.sock", DEFAULT),
+            (b"synod.example:2379", DEFAULT),
+            (b"orders.notsynod.example", DEFAULT),
+            (b"orders.synod.example.org", DEFAULT),
+            (b"default.synod.example.", DEFAULT),
+            (b"http://N1.synod.example:2379/", DEFAULT),
+            (b"ORDERS.Synod.Example.:2379", "orders"),
+            (b"orders.synod.example:", "orders"),
+            (b"orders.synod.example:2379/", "orders"),
+            (b"orders.synod.example:2379%2F", "orders"),
+            (b"http:%2F%2Fteam-7%2Esynod.example", "team-7"),
+            (b"dns:///team-7.synod.example:2379", "team-7"),
+            (b"ann:secret@orders.synod.example", "orders"),
+            (b"orders.synod.example\xff", "orders"),
+            (b"#initially=[orders.synod.example:1;orders.synod.example:2]", "orders"),
+            (b"#initially=[10.1.0.1:2479;http://orders.synod.example:2379]", "orders"),
+            (b"#initially=[orders.synod.example:1;team-7.synod.example:1]", TWO),
+            (b"#initially=[orders.synod.example:1;n1.synod.example:1]", TWO),
+            (b"odrers.synod.example/", "odrers"),
+            (b"eu.orders.synod.example", "eu.orders"),
+            (b"my_orders.synod.example/", "my_orders"),
+            (b"10.1.0.1:2379/keyspaces/orders", MISDIRECTED),
+            (b"orders.synod.example:2379/keyspaces/orders", "orders"),
+            (b"10.1.0.1:2479", MISDIRECTED),
+        ] {
+            let as_http2 = mended(host).unwrap_or(host.to_vec());
+            for said in [host, &as_http2] {
+                assert_eq!(reached(None, None, &[said]), meant, "{}", said.escape_ascii());
+            }
+        }
+        let (orders, team) = (&b"orders.synod.example"[..], &b"team-7.synod.example"[..]);
+        assert_eq!(reached(None, None, &[b"10.1.0.1", orders]), "orders");
+        assert_eq!(reached(None, None, &[team, orders]), TWO);
+    }
+
+    #[test]
+    fn a_connection_that_is_tied_to_a_keyspace_serves_no_request_for_another() {
+        let (orders, common) = (Some("orders"), None);
+        for (port, called, host, meant) in [
+            (orders, None, "10.1.0.1:2479", "orders"),
+            (orders, None, "n1.synod.example", "orders"),
+            (orders, None, "balancer.synod.example", "orders"),
+            (orders, None, "team-7.synod.example", MISDIRECTED),
+            (orders, None, "default.synod.example", MISDIRECTED),
+            (orders, Some("db.example.org"), "db.example.org", "orders"),
+            (orders, Some("team-7.synod.example"), "upstream", MISDIRECTED),
+            (common, Some("orders.synod.example"), "upstream", "orders"),
+            (common, Some("orders.synod.example"), "10.1.0.1:2479", "orders"),
+            (common, Some("orders.synod.example"), "localhost", "orders"),
+            (
+                common,
+                Some("orders.synod.example"),
+                "team-7.synod.example",
+                MISDIRECTED,
+            ),
+            (
+                common,
+                Some("orders.synod.example"),
+                "odrers.synod.example",
+                MISDIRECTED,
+            ),
+            (common, Some("orders.synod.example"), "n1.synod.example", MISDIRECTED),
+            (common, Some("orders.synod.example"), "db.example.org:2379", MISDIRECTED),
+            (common, Some("orders.synod.example"), "a.db.example.org", MISDIRECTED),
+            (common, Some("n1.synod.example"), "db.example.org", DEFAULT),
+            (common, Some("n1.synod.example"), "orders.synod.example", MISDIRECTED),
+            (common, Some(""), "orders.synod.example", MISDIRECTED),
+            (common, Some(""), "n1.synod.example", DEFAULT),
+        ] {
+            let reached = reached(port, called.map(handshake).as_ref(), &[host.as_bytes()]);
+            assert_eq!(reached, meant, "port {port:?}, handshake {called:?}, host {host}");
+        }
+    }
+
+    #[test]
+    fn an_authority_that_is_named_after_a_node_does_not_open_default() {
+        let handshake = Handshake {
+            tenant: Some("n1".to_owned()),
+            ..handshake("n1.synod.example")
+        };
+        assert_eq!(reached(None, Some(&handshake), &[]), "NotFound");
+    }
+}

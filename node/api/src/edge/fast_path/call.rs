@@ -1,0 +1,132 @@
+//! Calls of KV without HTTP: the request's message, its handler, and the response's message.
+
+use std::pin::Pin;
+use std::sync::Arc;
+
+use bytes::{BufMut, Bytes, BytesMut};
+use prost::Message as _;
+use proto::etcdserverpb::kv_server::Kv;
+use proto::etcdserverpb::{DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest};
+use tonic::{Request, Response, Status};
+
+use super::headers::Call;
+use crate::reads::answer::packed;
+use crate::reads::budget::Unsent;
+
+/// Whether the message is compressed, and its length.
+const PREFIX: usize = 5;
+
+/// The calls that are served here.
+#[derive(Copy, Clone, Debug, PartialEq, Eq)]
+pub(super) enum Method {
+    Range,
+    Put,
+    DeleteRange,
+    Txn,
+}
+
+impl Method {
+    /// The method that a path names.
+    pub(super) fn at(path: &[u8]) -> Option<Method> {
+        Some(match path {
+            b"/etcdserverpb.KV/Range" => Method::Range,
+            b"/etcdserverpb.KV/Put" => Method::Put,
+            b"/etcdserverpb.KV/DeleteRange" => Method::DeleteRange,
+            b"/etcdserverpb.KV/Txn" => Method::Txn,
+            _ => return None,
+        })
+    }
+}
+
+/// What a client asks for.
+#[derive(Debug)]
+pub(crate) enum Message {
+    Range(RangeRequest),
+    Put(PutRequest),
+    DeleteRange(DeleteRangeRequest),
+    Txn(TxnRequest),
+}
+
+/// Whether the body of a request is one message, whole and not compressed.
+pub(super) fn is_whole(body: &[u8]) -> bool {
+    let prefix = body.split_first_chunk::<PREFIX>();
+    prefix.is_some_and(|([compressed, length @ ..], message)| {
+        *compressed == 0 && u32::from_be_bytes(*length) as usize == message.len()
+    })
+}
+
+impl Message {
+    /// Reads the body of an ordinary request.
+    pub(super) fn read(method: Method, body: &[u8]) -> Option<Message> {
+        if !is_whole(body) {
+            return None;
+        }
+        // A copy of its size: keys and values stay slices of it, and would keep the connection's buffer.
+        let message = Bytes::copy_from_slice(&body[PREFIX..]);
+        Some(match method {
+            Method::Range => Message::Range(RangeRequest::decode(message).ok()?),
+            Method::Put => Message::Put(PutRequest::decode(message).ok()?),
+            Method::DeleteRange => Message::DeleteRange(DeleteRangeRequest::decode(message).ok()?),
+            Method::Txn => Message::Txn(TxnRequest::decode(message).ok()?),
+        })
+    }
+}
+
+/// What a client gets.
+pub(crate) enum Reply {
+    /// A message behind its prefix.
+    Message(Bytes),
+    /// The same in pieces.
+    Pieces(Arc<Unsent>),
+    /// No message, and the reason.
+    Error(Status),
+}
+
+pub(crate) type Replying = Pin<Box<dyn Future<Output = Reply> + Send>>;
+
+/// A service that answers calls.
+pub(crate) trait Calls {
+    /// Begins a call.
+    fn begin(&self, call: &Call, message: Message) -> Replying;
+}
+
+/// Has a handler answer a call.
+pub(crate) async fn answer(handler: Arc<impl Kv>, request: Request<Message>) -> Reply {
+    let (metadata, extensions, message) = request.into_parts();
+    let answered = match message {
+        Message::Range(message) => {
+            let request = Request::from_parts(metadata, extensions, message);
+            let answered = handler.range(request).await;
+            answered.and_then(|mut response| {
+                packed(&mut response).map_or_else(|| whole(response), |unsent| Ok(Reply::Pieces(unsent)))
+            })
+        }
+        Message::Put(message) => {
+            let request = Request::from_parts(metadata, extensions, message);
+            handler.put(request).await.and_then(whole)
+        }
+        Message::DeleteRange(message) => {
+            let request = Request::from_parts(metadata, extensions, message);
+            handler.delete_range(request).await.and_then(whole)
+        }
+        Message::Txn(message) => {
+            let request = Request::from_parts(metadata, extensions, message);
+            handler.txn(request).await.and_then(whole)
+        }
+    };
+    answered.unwrap_or_else(Reply::Error)
+}
+
+fn whole(response: Response<impl prost::Message>) -> Result<Reply, Status> {
+    let message = response.into_inner();
+    let length = message.encoded_len();
+    let told = u32::try_from(length)
+        .map_err(|_| Status::out_of_range("synod: the answer is larger than a message can be: ask for less"))?;
+    let mut bytes = BytesMut::with_capacity(PREFIX + length);
+    bytes.put_u8(0);
+    bytes.put_u32(told);
+    message
+        .encode(&mut bytes)
+        .map_err(|error| Status::internal(error.to_string()))?;
+    Ok(Reply::Message(bytes.freeze()))
+}

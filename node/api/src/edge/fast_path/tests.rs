@@ -1,0 +1,656 @@
+//! The fast path beside the library alone: clients see no difference.
+
+use std::convert::Infallible;
+use std::io;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::task::{Context, Poll, ready};
+
+use bytes::{Bytes, BytesMut};
+use futures_util::future::join_all;
+use h2::Reason;
+use http::{HeaderMap, HeaderValue};
+use hyper::body::Incoming;
+use hyper::service::Service;
+use prometheus::IntGauge;
+use proptest::prelude::*;
+use prost::Message as _;
+use proto::etcdserverpb::kv_server::{Kv, KvServer};
+use proto::etcdserverpb::*;
+use proto::mvccpb::KeyValue;
+use storage::machine::{Found, Page, Summary};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, DuplexStream, ReadBuf, duplex};
+use tokio::sync::{oneshot, watch};
+use tokio::task::yield_now;
+use tonic::body::Body;
+use tonic::codegen::Service as _;
+use tonic::{Request, Response, Status};
+
+use super::super::connection::{Connection, MAX_RESET_STREAMS};
+use super::super::http2::Answer;
+use super::call::{self, Calls, Message, Replying};
+use super::frame::{self, Head};
+use super::{Call, FastPath, Serves};
+use crate::reads::answer::{self, Answer as Keys};
+use crate::reads::budget::ResponseBudget;
+
+/// Answers with as many bytes as it is asked for, and with what it was told.
+struct Echo {
+    budget: Arc<ResponseBudget>,
+    /// Whether puts are answered.
+    gate: watch::Sender<bool>,
+}
+
+/// What `note` in the metadata says, after as many turns as `turns` says.
+async fn note<M>(request: &Request<M>) -> Result<Bytes, Status> {
+    let metadata: &HeaderMap = request.metadata().as_ref();
+    let number = |name: &str| {
+        metadata
+            .get(name)
+            .and_then(|value| value.to_str().ok()?.parse::<i32>().ok())
+    };
+    for _ in 0..number("turns").unwrap_or(0) {
+        yield_now().await;
+    }
+    match number("code") {
+        Some(code) => Err(Status::new(code.into(), "no: \u{fc} %\n")),
+        None => Ok(metadata
+            .get("note")
+            .map(|note| Bytes::copy_from_slice(note.as_bytes()))
+            .unwrap_or_default()),
+    }
+}
+
+#[tonic::async_trait]
+impl Kv for Echo {
+    async fn range(&self, request: Request<RangeRequest>) -> Result<Response<RangeResponse>, Status> {
+        let note = note(&request).await?;
+        let RangeRequest { key, limit, .. } = request.into_inner();
+        let mut keys = Keys::new(usize::MAX);
+        let value = vec![b'v'; usize::try_from(limit).unwrap_or(0)];
+        for key in [&key, &note] {
+            keys.take(&Found {
+                key,
+                value: &value,
+                create_revision: 1,
+                mod_revision: 2,
+                version: 3,
+                lease: 0,
+            });
+        }
+        keys.send(
+            &ResponseHeader::default(),
+            Summary { more: false, count: 2 },
+            &self.budget,
+        )
+    }
+
+    type RangeStreamStream = crate::reads::range_stream::Pieces;
+
+    async fn range_stream(&self, _: Request<RangeRequest>) -> Result<Response<Self::RangeStreamStream>, Status> {
+        Err(Status::unimplemented("not here"))
+    }
+
+    async fn put(&self, request: Request<PutRequest>) -> Result<Response<PutResponse>, Status> {
+        _ = self.gate.subscribe().wait_for(|is_open| *is_open).await;
+        let note = note(&request).await?;
+        let PutRequest { key, value, lease, .. } = request.into_inner();
+        let value = [&value[..], &note].concat().into();
+        let prev_kv = Some(KeyValue {
+            key,
+            value,
+            lease,
+            ..KeyValue::default()
+        });
+        Ok(Response::new(PutResponse { header: None, prev_kv }))
+    }
+
+    async fn delete_range(
+        &self,
+        request: Request<DeleteRangeRequest>,
+    ) -> Result<Response<DeleteRangeResponse>, Status> {
+        let deleted = note(&request).await?.len() as i64;
+        Ok(Response::new(DeleteRangeResponse {
+            deleted,
+            ..DeleteRangeResponse::default()
+        }))
+    }
+
+    async fn txn(&self, request: Request<TxnRequest>) -> Result<Response<TxnResponse>, Status> {
+        note(&request).await?;
+        let succeeded = request.get_ref().success.is_empty();
+        Ok(Response::new(TxnResponse {
+            succeeded,
+            ..TxnResponse::default()
+        }))
+    }
+
+    async fn compact(&self, request: Request<CompactionRequest>) -> Result<Response<CompactionResponse>, Status> {
+        note(&request).await?;
+        Ok(Response::new(CompactionResponse::default()))
+    }
+}
+
+/// Serves the echo both ways, and counts the calls of each.
+#[derive(Clone)]
+struct Shop {
+    echo: Arc<Echo>,
+    fast: Arc<AtomicUsize>,
+    slow: Arc<AtomicUsize>,
+}
+
+impl Shop {
+    fn new() -> Shop {
+        let gauge = IntGauge::new("bytes", "under way").expect("a name");
+        let budget = ResponseBudget::new(gauge);
+        let gate = watch::Sender::new(true);
+        Shop {
+            echo: Arc::new(Echo { budget, gate }),
+            fast: Arc::default(),
+            slow: Arc::default(),
+        }
+    }
+}
+
+impl Service<http::Request<Incoming>> for Shop {
+    type Response = http::Response<Body>;
+    type Error = Infallible;
+    type Future = Answer;
+
+    fn call(&self, request: http::Request<Incoming>) -> Answer {
+        self.slow.fetch_add(1, Ordering::Relaxed);
+        let answer = KvServer::from_arc(self.echo.clone()).call(request);
+        Answer::plain(Box::pin(async move { answer.await.map(answer::unpack) }))
+    }
+}
+
+impl Calls for Shop {
+    fn begin(&self, call: &Call, message: Message) -> Replying {
+        self.fast.fetch_add(1, Ordering::Relaxed);
+        let metadata = tonic::metadata::MetadataMap::from_headers(call.metadata.clone());
+        let request = Request::from_parts(metadata, http::Extensions::new(), message);
+        Box::pin(call::answer(self.echo.clone(), request))
+    }
+}
+
+impl Serves for Shop {}
+
+/// A connection that reads and writes at most so many bytes at a time.
+struct Cut(DuplexStream, usize);
+
+impl AsyncRead for Cut {
+    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        let mut piece = vec![0; self.1.min(buffer.remaining())];
+        let mut piece = ReadBuf::new(&mut piece);
+        ready!(Pin::new(&mut self.0).poll_read(cx, &mut piece))?;
+        buffer.put_slice(piece.filled());
+        Poll::Ready(Ok(()))
+    }
+}
+
+impl AsyncWrite for Cut {
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        let length = self.1.min(bytes.len());
+        Pin::new(&mut self.0).poll_write(cx, &bytes[..length])
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.0).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.0).poll_shutdown(cx)
+    }
+}
+
+/// Room in a connection: two ends that both write and do not read would wait for each other.
+const ROOM: usize = 16 << 20;
+
+/// Serves a client until `stop` is dropped.
+async fn serve(shop: Shop, socket: Cut, is_fast: bool, stop: oneshot::Receiver<()>) -> bool {
+    let stop = async { _ = stop.await };
+    if is_fast {
+        FastPath::new(socket, BytesMut::new(), shop, stop).await.is_ok()
+    } else {
+        Connection::new(socket, shop, Arc::default()).serve(stop).await.is_ok()
+    }
+}
+
+/// One request of a client.
+#[derive(Clone, Debug)]
+struct Ask {
+    kind: u8,
+    /// Bytes of the message, and of the answer.
+    size: usize,
+    turns: u8,
+    note: Vec<u8>,
+    code: Option<u8>,
+    /// Whether something about it is not ordinary.
+    is_odd: bool,
+    /// Whether the client says only later that this was all.
+    ends_late: bool,
+    /// Whether the client gives it up.
+    is_cancelled: bool,
+}
+
+fn message(ask: &Ask) -> Vec<u8> {
+    let key = Bytes::from_static(b"key");
+    let value = Bytes::from(vec![b'w'; ask.size]);
+    let limit = ask.size as i64;
+    let message = match ask.kind {
+        0 => RangeRequest {
+            key,
+            limit,
+            ..RangeRequest::default()
+        }
+        .encode_to_vec(),
+        1 => PutRequest {
+            key,
+            value,
+            lease: 7,
+            ..PutRequest::default()
+        }
+        .encode_to_vec(),
+        2 => DeleteRangeRequest {
+            key,
+            ..DeleteRangeRequest::default()
+        }
+        .encode_to_vec(),
+        3 => TxnRequest::default().encode_to_vec(),
+        _ => CompactionRequest::default().encode_to_vec(),
+    };
+    let length = (message.len() as u32).to_be_bytes();
+    [&[0], &length[..], &message].concat()
+}
+
+const METHODS: [&str; 5] = ["Range", "Put", "DeleteRange", "Txn", "Compact"];
+
+/// What the client hears: header fields, the message, and the fields behind it. Nothing, if it has given up.
+type Heard = Option<(HeaderMap, Vec<u8>, Option<HeaderMap>)>;
+
+async fn ask(client: &h2::client::SendRequest<Bytes>, ask: Ask) -> Heard {
+    let mut client = client.clone().ready().await.expect("the connection lives");
+    let mut request = http::Request::post(format!(
+        "http://node:1/etcdserverpb.KV/{}",
+        METHODS[usize::from(ask.kind)]
+    ))
+    .header("content-type", "application/grpc")
+    .header("te", "trailers")
+    .header("turns", ask.turns.to_string());
+    if !ask.note.is_empty() {
+        request = request.header("note", HeaderValue::from_bytes(&ask.note).expect("it may stand there"));
+    }
+    if let Some(code) = ask.code {
+        request = request.header("code", code.to_string());
+    }
+    if ask.is_odd {
+        request = request.header("expect", "nothing");
+    }
+    let request = request.body(()).expect("a request");
+    let (response, mut stream) = client.send_request(request, false).expect("sent");
+    stream.send_data(message(&ask).into(), !ask.ends_late).expect("sent");
+    if ask.ends_late {
+        stream.send_data(Bytes::new(), true).expect("sent");
+    }
+    if ask.is_cancelled {
+        yield_now().await;
+        stream.send_reset(Reason::CANCEL);
+        return None;
+    }
+    let response = response.await.expect("an answer");
+    let (head, mut body) = response.into_parts();
+    let mut bytes = Vec::new();
+    while let Some(piece) = body.data().await {
+        let piece = piece.expect("the rest of it");
+        bytes.extend_from_slice(&piece);
+        body.flow_control().release_capacity(piece.len()).expect("it was taken");
+    }
+    let trailers = body.trailers().await.expect("the rest of it");
+    Some((head.headers, bytes, trailers))
+}
+
+/// The answers to a client that sends all these requests at once, with windows of this size.
+async fn hear(asks: &[Ask], is_fast: bool, cut: usize, window: u32, shop: &Shop) -> Vec<Heard> {
+    let (near, far) = duplex(ROOM);
+    let (stop, stopped) = oneshot::channel();
+    let server = tokio::spawn(serve(shop.clone(), Cut(far, cut), is_fast, stopped));
+    let (client, connection) = h2::client::Builder::new()
+        .initial_window_size(window)
+        .handshake(near)
+        .await
+        .expect("HTTP/2");
+    let connection = tokio::spawn(connection);
+    let heard = join_all(asks.iter().map(|one| ask(&client, one.clone()))).await;
+    drop(client);
+    connection
+        .await
+        .expect("no panic")
+        .expect("the server has broken no rule");
+    server.await.expect("no panic");
+    drop(stop);
+    heard
+}
+
+fn any_ask() -> impl Strategy<Value = Ask> {
+    let size = prop_oneof![4 => 0..100_usize, 2 => 0..20_000_usize, 1 => 0..200_000_usize];
+    let note = prop_oneof![
+        3 => Just(Vec::new()),
+        2 => prop::collection::vec((32..=255_u8).prop_filter("DEL", |byte| *byte != 127), 1..40),
+    ];
+    let code = prop_oneof![9 => Just(None), 1 => (1..16_u8).prop_map(Some)];
+    let rarely = || prop::bool::weighted(0.2);
+    (0..5_u8, size, 0..4_u8, note, code, [rarely(), rarely(), rarely()]).prop_map(
+        |(kind, size, turns, note, code, [is_odd, ends_late, is_cancelled])| {
+            let note = note.trim_ascii().to_vec();
+            Ask {
+                kind,
+                size,
+                turns,
+                note,
+                code,
+                is_odd,
+                ends_late,
+                is_cancelled,
+            }
+        },
+    )
+}
+
+fn run<T>(work: impl Future<Output = T>) -> T {
+    let mut runtime = tokio::runtime::Builder::new_current_thread();
+    runtime.enable_time().build().expect("a runtime").block_on(work)
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(200))]
+
+    /// With any mix of requests, any division into reads, and any window.
+    #[test]
+    fn a_client_hears_the_same_on_both_ways(
+        asks in prop::collection::vec(any_ask(), 1..30),
+        cut in prop_oneof![1..40_usize, 40..100_000_usize],
+        window in prop_oneof![1..200_u32, 200..1_000_000_u32],
+    ) {
+        // Small pieces of large answers take long.
+        let most = 100 * cut.min(window as usize);
+        let asks: Vec<_> = asks.into_iter().map(|ask| Ask { size: ask.size.min(most), ..ask }).collect();
+        let [slow, fast] = [false, true].map(|is_fast| run(hear(&asks, is_fast, cut, window, &Shop::new())));
+        prop_assert_eq!(slow, fast);
+    }
+
+    #[test]
+    fn nonsense_ends_a_connection_and_not_the_node(
+        frames in prop::collection::vec((0..11_u8, any::<u8>(), 0..8_u8, prop::collection::vec(any::<u8>(), 0..40)), 0..20),
+        is_cut in any::<bool>(),
+    ) {
+        run(async {
+            let (near, far) = duplex(ROOM);
+            let far = Cut(far, if is_cut { 1 } else { ROOM });
+            let (_stop, stopped) = oneshot::channel();
+            let server = tokio::spawn(serve(Shop::new(), far, true, stopped));
+            let mut bytes = BytesMut::from(PREFACE);
+            for (kind, flags, stream, payload) in &frames {
+                frame::write(*kind, *flags, u32::from(*stream), payload, &mut bytes);
+            }
+            let (mut reader, mut writer) = tokio::io::split(near);
+            let write = async {
+                // It may have heard enough before.
+                _ = writer.write_all(&bytes).await;
+                _ = writer.shutdown().await;
+            };
+            let mut heard = Vec::new();
+            _ = tokio::join!(write, reader.read_to_end(&mut heard));
+            server.await.expect("no panic");
+        });
+    }
+}
+
+/// What a connection begins with, and settings that change nothing.
+const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
+
+/// A client that sends frames by hand.
+struct Raw(DuplexStream);
+
+impl Raw {
+    /// Meets a server, and sends this.
+    async fn meet(shop: &Shop, is_fast: bool, bytes: &[u8]) -> (Raw, oneshot::Sender<()>) {
+        let (near, far) = duplex(ROOM);
+        let (stop, stopped) = oneshot::channel();
+        tokio::spawn(serve(shop.clone(), Cut(far, ROOM), is_fast, stopped));
+        let mut raw = Raw(near);
+        raw.0.write_all(bytes).await.expect("there is room");
+        (raw, stop)
+    }
+
+    async fn next(&mut self) -> Option<(Head, Vec<u8>)> {
+        let mut head = [0; frame::HEAD];
+        self.0.read_exact(&mut head).await.ok()?;
+        let head = Head::read(&head)?;
+        let mut payload = vec![0; head.length];
+        self.0.read_exact(&mut payload).await.ok()?;
+        Some((head, payload))
+    }
+
+    /// The next frame of this kind.
+    async fn wait(&mut self, kind: u8) -> Option<(Head, Vec<u8>)> {
+        loop {
+            let (head, payload) = self.next().await?;
+            if head.kind == kind {
+                return Some((head, payload));
+            }
+        }
+    }
+
+    /// The reason for which the server ends the connection.
+    async fn reason(&mut self) -> Option<u32> {
+        let (_, payload) = self.wait(frame::GOAWAY).await?;
+        Some(u32::from_be_bytes(*payload[4..].first_chunk()?))
+    }
+}
+
+/// The header block of a call, without any table.
+fn block(method: &str) -> Vec<u8> {
+    let path = format!("/etcdserverpb.KV/{method}");
+    [
+        &b"\x83\x86\x04"[..],
+        &[path.len() as u8],
+        path.as_bytes(),
+        b"\x0f\x10\x10application/grpc",
+    ]
+    .concat()
+}
+
+/// A call with an empty message.
+fn request(stream: u32, method: &str) -> BytesMut {
+    let mut bytes = BytesMut::new();
+    frame::write_headers(0, stream, &block(method), &mut bytes);
+    frame::write(frame::DATA, frame::END_STREAM, stream, &[0; 5], &mut bytes);
+    bytes
+}
+
+#[tokio::test]
+async fn ordinary_calls_never_reach_the_library_and_others_do() {
+    let shop = Shop::new();
+    let ordinary = |kind| Ask {
+        kind,
+        size: 10,
+        turns: 1,
+        note: b"x".to_vec(),
+        code: None,
+        is_odd: false,
+        ends_late: kind % 2 == 0,
+        is_cancelled: false,
+    };
+    let asks: Vec<_> = (0..4).map(ordinary).collect();
+    hear(&asks, true, 1 << 16, 1 << 16, &shop).await;
+    let count = |count: &AtomicUsize| count.load(Ordering::Relaxed);
+    assert_eq!((count(&shop.fast), count(&shop.slow)), (4, 0));
+    let odd = Ask {
+        is_odd: true,
+        ..ordinary(0)
+    };
+    let long = Ask {
+        size: 20_000,
+        ..ordinary(1)
+    };
+    hear(&[odd, long, ordinary(4)], true, 1 << 16, 1 << 16, &shop).await;
+    assert_eq!((count(&shop.fast), count(&shop.slow)), (4, 3));
+}
+
+#[tokio::test]
+async fn a_client_that_breaks_the_rules_is_told_so_on_both_ways() {
+    let frames = |write: &dyn Fn(&mut BytesMut)| {
+        let mut bytes = BytesMut::from(PREFACE);
+        write(&mut bytes);
+        bytes
+    };
+    let wrong = [
+        (
+            "DATA on no stream",
+            frames(&|to| frame::write(frame::DATA, 1, 0, b"x", to)),
+        ),
+        (
+            "DATA on an idle stream",
+            frames(&|to| frame::write(frame::DATA, 1, 5, b"x", to)),
+        ),
+        (
+            "RST_STREAM on an idle stream",
+            frames(&|to| frame::write_reset(5, Reason::CANCEL, to)),
+        ),
+        (
+            "WINDOW_UPDATE by nothing",
+            frames(&|to| frame::write_window_update(0, 0, to)),
+        ),
+        (
+            "too wide a window",
+            frames(&|to| frame::write_window_update(0, u32::MAX >> 1, to)),
+        ),
+        (
+            "CONTINUATION of nothing",
+            frames(&|to| frame::write(frame::CONTINUATION, 4, 1, b"", to)),
+        ),
+        (
+            "a stream of the server",
+            frames(&|to| frame::write_headers(1, 2, &block("Put"), to)),
+        ),
+        (
+            "a field that the table does not have",
+            frames(&|to| frame::write_headers(1, 1, b"\xff\x00", to)),
+        ),
+        (
+            "a frame between a block's",
+            frames(&|to| {
+                frame::write(frame::HEADERS, 0, 1, &block("Put"), to);
+                frame::write(frame::PING, 0, 0, &[0; 8], to);
+            }),
+        ),
+        (
+            "a frame that is too long",
+            frames(&|to| frame::write(frame::DATA, 0, 1, &vec![0; frame::LONGEST + 1], to)),
+        ),
+        (
+            "a stream that begins again",
+            frames(&|to| {
+                to.extend_from_slice(&request(3, "Put"));
+                to.extend_from_slice(&request(1, "Put"));
+                to.extend_from_slice(&request(3, "Put"));
+            }),
+        ),
+        (
+            "endless header blocks",
+            frames(&|to| {
+                frame::write(frame::HEADERS, 0, 1, b"", to);
+                (0..20).for_each(|_| frame::write(frame::CONTINUATION, 0, 1, b"", to));
+            }),
+        ),
+        (
+            "streams that are given up at once",
+            frames(&|to| {
+                for stream in 0..=MAX_RESET_STREAMS as u32 {
+                    to.extend_from_slice(&request(2 * stream + 1, "Put"));
+                    frame::write_reset(2 * stream + 1, Reason::CANCEL, to);
+                }
+            }),
+        ),
+    ];
+    for (what, bytes) in wrong {
+        for is_fast in [false, true] {
+            let shop = Shop::new();
+            let (mut raw, _stop) = Raw::meet(&shop, is_fast, &bytes).await;
+            let reason = raw.reason().await;
+            assert!(
+                reason.is_some_and(|reason| reason != 0),
+                "{what}, {is_fast}: {reason:?}"
+            );
+            assert_eq!(raw.next().await, None, "{what}, {is_fast}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn nothing_comes_before_the_client_lets_it_come() {
+    let mut bytes = BytesMut::from(&PREFACE[..24]);
+    // Streams begin without any window.
+    frame::write(frame::SETTINGS, 0, 0, b"\0\x04\0\0\0\0", &mut bytes);
+    bytes.extend_from_slice(&request(1, "Range"));
+    let (mut raw, _stop) = Raw::meet(&Shop::new(), true, &bytes).await;
+    assert_eq!(raw.wait(frame::HEADERS).await.map(|(head, _)| head.stream), Some(1));
+    let mut whole = Vec::new();
+    for bytes in [1, 2, 100] {
+        let mut more = BytesMut::new();
+        frame::write_window_update(1, bytes, &mut more);
+        raw.0.write_all(&more).await.expect("there is room");
+        let (head, payload) = raw.wait(frame::DATA).await.expect("some of it");
+        assert!(head.stream == 1 && (payload.len() == bytes as usize || bytes == 100));
+        whole.extend_from_slice(&payload);
+    }
+    assert_eq!(
+        whole.len(),
+        5 + u32::from_be_bytes(*whole[1..].first_chunk().expect("a length")) as usize
+    );
+    let (head, _) = raw.wait(frame::HEADERS).await.expect("the end of it");
+    assert!(head.has(frame::END_STREAM));
+
+    // A wider window of every stream counts from when the client hears that it is known.
+    raw.0.write_all(&request(3, "Range")).await.expect("there is room");
+    assert_eq!(raw.wait(frame::HEADERS).await.map(|(head, _)| head.stream), Some(3));
+    let mut more = BytesMut::new();
+    frame::write(frame::SETTINGS, 0, 0, b"\0\x04\0\0\x10\0", &mut more);
+    raw.0.write_all(&more).await.expect("there is room");
+    let (head, _) = raw.next().await.expect("an acknowledgement");
+    assert!(head.kind == frame::SETTINGS && head.has(frame::ACK));
+    let (head, payload) = raw.next().await.expect("the message");
+    assert!(head.kind == frame::DATA && payload.len() == whole.len());
+}
+
+#[tokio::test]
+async fn a_stopping_server_finishes_requests_that_have_begun_and_names_the_last() {
+    let shop = Shop::new();
+    shop.echo.gate.send_replace(false);
+    let mut bytes = BytesMut::from(PREFACE);
+    for stream in [1, 3, 5] {
+        bytes.extend_from_slice(&request(stream, "Put"));
+    }
+    let (mut raw, stop) = Raw::meet(&shop, true, &bytes).await;
+    drop(stop);
+    let last = |payload: &[u8]| payload.first_chunk().map(|last| u32::from_be_bytes(*last));
+    let (_, payload) = raw.wait(frame::GOAWAY).await.expect("it says so");
+    assert_eq!(last(&payload), Some(u32::MAX >> 1));
+    let (_, ping) = raw.wait(frame::PING).await.expect("it asks when that was heard");
+    let mut more = request(7, "Put");
+    frame::write(frame::PING, frame::ACK, 0, &ping, &mut more);
+    more.extend_from_slice(&request(9, "Put"));
+    raw.0.write_all(&more).await.expect("there is room");
+    let (_, payload) = raw.wait(frame::GOAWAY).await.expect("it says where it ends");
+    assert_eq!(last(&payload), Some(7));
+    shop.echo.gate.send_replace(true);
+    let mut ended = Vec::new();
+    while let Some((head, _)) = raw.next().await {
+        if head.kind == frame::HEADERS && head.has(frame::END_STREAM) {
+            ended.push(head.stream);
+        }
+    }
+    ended.sort_unstable();
+    assert_eq!(ended, [1, 3, 5, 7]);
+}

@@ -1,0 +1,258 @@
+//! etcd's JSON gateway: the calls of the API for clients with HTTP and JSON only.
+//!
+//! `POST /v3/kv/range` with `{"key":"Zm9v"}` is the call `KV.Range`. As in protobuf's JSON, bytes are base64, 64-bit numbers are
+//! strings, and fields with default values are omitted. A call is translated to gRPC frames and handled like all others
+//! ([`Dispatch`]), so every gRPC call is available here. The message descriptors come from the same files as the generated code.
+//!
+//! A call with a stream of answers returns one line for each: `{"result":{…}}`. Watches are also served over WebSocket ([`socket`]).
+
+pub(crate) mod origin;
+mod paths;
+mod socket;
+mod stream;
+
+use std::sync::{Arc, LazyLock};
+
+use axum::body::Body;
+use axum::extract::{Path, State};
+use axum::response::{IntoResponse, Response};
+use axum::routing::post;
+use axum::{Extension, Router, middleware};
+use bytes::{BufMut, Bytes, BytesMut};
+use futures_util::StreamExt;
+use http::{HeaderMap, HeaderName, HeaderValue, Request, StatusCode, header};
+use prost::Message;
+use prost_reflect::{
+    DescriptorPool, DeserializeOptions, DynamicMessage, MessageDescriptor, MethodDescriptor, SerializeOptions,
+};
+use proto::DESCRIBED;
+use serde::Serialize;
+use settings::Origins;
+use tonic::{Code, Status};
+
+use super::dispatch::Dispatch;
+use super::http2::as_etcd;
+use crate::listen::Reached;
+use stream::Answers;
+
+/// All messages and services of the API.
+static API: LazyLock<DescriptorPool> =
+    LazyLock::new(|| DescriptorPool::decode(DESCRIBED).expect("the files were compiled with this program"));
+
+/// Factor by which a request may be longer in JSON: base64 needs a third more, and the rest is for names and blanks.
+const LONGER: usize = 2;
+/// The first part of the gateway's paths. The last two are those of etcd 3.3 and 3.4.
+const VERSIONS: [&str; 3] = ["v3", "v3beta", "v3alpha"];
+/// Prefix of gRPC metadata in HTTP headers.
+const METADATA: &str = "grpc-metadata-";
+
+/// The gateway at the port for clients, for programs, for its own pages and for those of these origins.
+pub(crate) fn for_clients(calls: Dispatch, origins: Arc<Origins>) -> Router {
+    router(calls).layer(middleware::from_fn_with_state(origins, origin::admit))
+}
+
+/// The pages of the gateway.
+pub(crate) fn router(calls: Dispatch) -> Router {
+    let mut router = Router::new();
+    for version in VERSIONS {
+        router = router.route(&format!("/{version}/{{*path}}"), post(answer).get(socket::answer));
+    }
+    router.with_state(calls)
+}
+
+/// Whether a path is one of the gateway, or was meant as one.
+pub(crate) fn has(path: &str) -> bool {
+    path.split('/').any(|part| VERSIONS.contains(&part))
+}
+
+async fn answer(
+    State(calls): State<Dispatch>,
+    Path(path): Path<String>,
+    reached: Option<Extension<Reached>>,
+    uri: http::Uri,
+    mut headers: HeaderMap,
+    body: Body,
+) -> Response {
+    // HTTP/2 names the host in the URL.
+    if let Some(host) = uri
+        .authority()
+        .and_then(|host| HeaderValue::try_from(host.as_str()).ok())
+    {
+        headers.entry(header::HOST).or_insert(host);
+    }
+    let Some(call) = paths::call(&path) else {
+        return (StatusCode::NOT_FOUND, "Not Found\n").into_response();
+    };
+    match translate(&calls, call, (&headers, reached), body).await {
+        Ok(response) => response,
+        Err(status) => refusal(&status),
+    }
+}
+
+async fn translate(
+    calls: &Dispatch,
+    call: &str,
+    (headers, reached): (&HeaderMap, Option<Extension<Reached>>),
+    body: Body,
+) -> Result<Response, Status> {
+    let method = method(call).ok_or_else(|| Status::unimplemented(format!("synod: {call} is not served yet")))?;
+    let intake = calls.intake();
+    let json = intake.read(body, LONGER * intake.longest()).await?;
+    let frames = frames(&json.bytes, &method)?;
+    // The decoded request is no larger than one over gRPC.
+    drop(json);
+    // A client of a watch sends nothing more, and continues to read.
+    let body = if call == socket::WATCH {
+        let first = futures_util::stream::iter([Ok::<_, std::convert::Infallible>(frames)]);
+        Body::from_stream(first.chain(futures_util::stream::pending()))
+    } else {
+        Body::from(frames)
+    };
+    let mut request = request(call, headers, body)?;
+    if let Some(Extension(reached)) = reached {
+        request.extensions_mut().insert(reached);
+    }
+    // Services of the API fail only with a status.
+    let Ok(mut response) = calls.call(request).await;
+    as_etcd(response.headers_mut());
+    if let Some(status) = Status::from_header_map(response.headers()).filter(|status| status.code() != Code::Ok) {
+        return Err(status);
+    }
+    let mut answers = Answers::new(response.into_body());
+    let output = method.output();
+    if method.is_server_streaming() {
+        let lines = answers.lines(move |message| to_json(&output, message));
+        return Ok(json_response(Body::from_stream(lines)));
+    }
+    let message = answers
+        .next()
+        .await
+        .unwrap_or_else(|| Err(Status::internal("synod: no answer")))?;
+    Ok(json_response(Body::from(to_json(&output, message)?)))
+}
+
+/// Whether there is a service of this name.
+pub(crate) fn knows(service: &str) -> bool {
+    API.get_service_by_name(service).is_some()
+}
+
+/// The descriptions of all files, as the reflection service gives them to tools.
+pub(crate) fn described() -> &'static [u8] {
+    DESCRIBED
+}
+
+/// `etcdserverpb.KV/Range`, if it is served.
+fn method(call: &str) -> Option<MethodDescriptor> {
+    let (service, name) = call.split_once('/')?;
+    let service = API.get_service_by_name(service)?;
+    service.methods().find(|method| method.name() == name)
+}
+
+/// Converts the JSON of one message, or of several if the call takes a stream, to gRPC frames.
+fn frames(json: &[u8], method: &MethodDescriptor) -> Result<Bytes, Status> {
+    let input = method.input();
+    let mut frames = BytesMut::new();
+    let mut documents = serde_json::Deserializer::from_slice(json).into_iter::<serde_json::Value>();
+    loop {
+        let message = match documents.next() {
+            Some(Ok(value)) => read(&input, value)?,
+            Some(Err(error)) => return Err(Status::invalid_argument(error.to_string())),
+            // No body is an empty message.
+            None if frames.is_empty() => DynamicMessage::new(input.clone()),
+            None => return Ok(frames.freeze()),
+        };
+        let length = u32::try_from(message.encoded_len()).unwrap_or(u32::MAX);
+        frames.put_u8(0);
+        frames.put_u32(length);
+        message
+            .encode(&mut frames)
+            .map_err(|error| Status::internal(error.to_string()))?;
+        if !method.is_client_streaming() {
+            return Ok(frames.freeze());
+        }
+    }
+}
+
+fn read(kind: &MessageDescriptor, json: serde_json::Value) -> Result<DynamicMessage, Status> {
+    // As in etcd, unknown fields are ignored.
+    let options = DeserializeOptions::new().deny_unknown_fields(false);
+    DynamicMessage::deserialize_with_options(kind.clone(), json, &options)
+        .map_err(|error| Status::invalid_argument(error.to_string()))
+}
+
+fn to_json(kind: &MessageDescriptor, message: Bytes) -> Result<Vec<u8>, Status> {
+    let broken = |error: &dyn std::fmt::Display| Status::internal(format!("synod: the answer is not JSON: {error}"));
+    let message = DynamicMessage::decode(kind.clone(), message).map_err(|error| broken(&error))?;
+    let options = SerializeOptions::new().use_proto_field_name(true);
+    let mut json = Vec::new();
+    let mut serializer = serde_json::Serializer::new(&mut json);
+    message
+        .serialize_with_options(&mut serializer, &options)
+        .map_err(|error| broken(&error))?;
+    Ok(json)
+}
+
+/// The call as a gRPC request, with the client's metadata.
+fn request(call: &str, headers: &HeaderMap, body: Body) -> Result<Request<Body>, Status> {
+    let mut request = Request::new(body);
+    *request.method_mut() = http::Method::POST;
+    *request.version_mut() = http::Version::HTTP_2;
+    *request.uri_mut() = format!("/{call}")
+        .parse()
+        .map_err(|_| Status::internal("synod: no such call"))?;
+    let told = request.headers_mut();
+    told.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
+    told.insert(header::TE, HeaderValue::from_static("trailers"));
+    for (name, value) in headers {
+        let name = match name.as_str() {
+            "authorization" | "grpc-timeout" | "host" => name.clone(),
+            other => match other.strip_prefix(METADATA).map(HeaderName::try_from) {
+                Some(Ok(name)) if name != header::CONTENT_TYPE && name != header::TE => name,
+                _ => continue,
+            },
+        };
+        told.append(name, value.clone());
+    }
+    Ok(request)
+}
+
+fn json_response(body: Body) -> Response {
+    ([(header::CONTENT_TYPE, "application/json")], body).into_response()
+}
+
+/// An error as etcd's gateway writes it.
+#[derive(Serialize)]
+struct ErrorBody<'a> {
+    error: &'a str,
+    message: &'a str,
+    code: i32,
+}
+
+pub(crate) fn refusal(status: &Status) -> Response {
+    let said = ErrorBody {
+        error: status.message(),
+        message: status.message(),
+        code: status.code().into(),
+    };
+    let json = serde_json::to_string(&said).expect("texts and numbers are JSON");
+    let mut response = json_response(Body::from(json));
+    *response.status_mut() = http_status(status.code());
+    response
+}
+
+fn http_status(code: Code) -> StatusCode {
+    match code {
+        Code::Ok => StatusCode::OK,
+        Code::Cancelled => StatusCode::REQUEST_TIMEOUT,
+        Code::InvalidArgument | Code::FailedPrecondition | Code::OutOfRange => StatusCode::BAD_REQUEST,
+        Code::DeadlineExceeded => StatusCode::GATEWAY_TIMEOUT,
+        Code::NotFound => StatusCode::NOT_FOUND,
+        Code::AlreadyExists | Code::Aborted => StatusCode::CONFLICT,
+        Code::PermissionDenied => StatusCode::FORBIDDEN,
+        Code::Unauthenticated => StatusCode::UNAUTHORIZED,
+        Code::ResourceExhausted => StatusCode::TOO_MANY_REQUESTS,
+        Code::Unimplemented => StatusCode::NOT_IMPLEMENTED,
+        Code::Unavailable => StatusCode::SERVICE_UNAVAILABLE,
+        Code::Unknown | Code::Internal | Code::DataLoss => StatusCode::INTERNAL_SERVER_ERROR,
+    }
+}

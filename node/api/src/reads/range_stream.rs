@@ -1,0 +1,188 @@
+//! `etcdserverpb.KV/RangeStream`, of etcd 3.7: a range in pieces, so that neither side needs memory for all of it.
+//!
+//! All pieces are of one revision, which the header at the end names: a watch from there on includes all writes during the stream. The
+//! next piece is read when the connection has room for it; together they equal the answer of `Range` at the beginning of the stream. If
+//! the store is compacted beyond the revision meanwhile, the stream ends with etcd's error.
+
+use std::pin::Pin;
+use std::time::Instant;
+
+use bytes::{BufMut, Bytes, BytesMut};
+use engine::requests::Failure;
+use futures_util::stream::{Stream, StreamExt, try_unfold};
+use proto::etcdserverpb::{RangeRequest, RangeResponse, RangeStreamResponse};
+use proto::mvccpb::KeyValue;
+use storage::machine::{Found, Page, Range, Revision, SortOrder, SortTarget, Wanted, validate_range};
+use tonic::{Request, Response, Status};
+
+use super::reading::until;
+use crate::error::{of_failure, of_kv};
+use crate::services::auth::Standing;
+use crate::services::convert;
+use crate::{Api, AppliedState};
+
+/// Approximate size of keys and values in a piece; it has at least one key.
+const PIECE: usize = 1 << 20;
+
+/// The answer's stream.
+pub(crate) type Pieces = Pin<Box<dyn Stream<Item = Result<RangeStreamResponse, Status>> + Send>>;
+
+impl Api {
+    pub(crate) async fn stream_range(&self, request: Request<RangeRequest>) -> Result<Response<Pieces>, Status> {
+        let until = until(request.metadata());
+        let asked = request.get_ref();
+        let standing = self.standing_of_reader(&request, &asked.key, &asked.range_end);
+        let (deadline, request) = self.admit(request)?;
+        let (serializable, revision) = (request.serializable, request.revision);
+        let mut range = convert::range(request).map_err(of_kv)?;
+        validate_range(&range).map_err(of_kv)?;
+        check(&range)?;
+        self.see(serializable, revision, deadline).await?;
+        let is_now = range.revision <= 0;
+        if is_now {
+            range.revision = self.inner.store.revision().0;
+        }
+        let counted = Range {
+            count_only: true,
+            limit: 0,
+            ..range.clone()
+        };
+        let count =
+            move |store: &dyn AppliedState, wanted: Wanted<'_>| store.range(&counted, &mut Piece::default(), wanted);
+        let (whole, now) = self.read(until, count).await?;
+        self.may_tell()?;
+        let rest = Rest {
+            api: self.clone(),
+            standing,
+            until,
+            count: whole.count,
+            more: !range.count_only && (1..whole.count).contains(&range.limit),
+            begun: if is_now { Revision(range.revision) } else { now },
+            range,
+        };
+        let pieces = try_unfold(Some(rest), |rest| async move {
+            match rest {
+                Some(rest) => rest.next().await.map(Some),
+                None => Ok(None),
+            }
+        });
+        Ok(Response::new(pieces.boxed()))
+    }
+}
+
+/// As in etcd, requests that need the whole answer in memory are refused, and clients then use `Range`.
+fn check(range: &Range) -> Result<(), Status> {
+    if range.sort_target != SortTarget::Key || range.sort_order == SortOrder::Descend {
+        return Err(Status::unimplemented("RangeStream does not support custom sort orders"));
+    }
+    let filters = [
+        range.min_mod_revision,
+        range.max_mod_revision,
+        range.min_create_revision,
+        range.max_create_revision,
+    ];
+    if filters != [0; 4] {
+        return Err(Status::unimplemented("RangeStream does not support revision filters"));
+    }
+    Ok(())
+}
+
+/// The rest of the range.
+struct Rest {
+    api: Api,
+    standing: Standing,
+    until: Option<Instant>,
+    range: Range,
+    /// The store's revision when the stream began.
+    begun: Revision,
+    /// Number of keys in the whole range.
+    count: i64,
+    /// Whether the client's limit excludes some keys.
+    more: bool,
+}
+
+impl Rest {
+    /// The next piece, and the rest after it.
+    async fn next(mut self) -> Result<(RangeStreamResponse, Option<Rest>), Status> {
+        if *self.api.inner.leases.stopping.borrow() {
+            return Err(of_failure(Failure::Stopping, &self.api.status()));
+        }
+        let range = self.range.clone();
+        let read = move |store: &dyn AppliedState, wanted: Wanted<'_>| {
+            let mut piece = Piece::default();
+            let read = store.range(&range, &mut piece, wanted)?;
+            Ok((read.is_some() || piece.is_full).then_some(piece))
+        };
+        let piece = self.api.read_much(self.until, read).await?;
+        self.standing.holds()?;
+        let taken = i64::try_from(piece.kvs.len()).unwrap_or(i64::MAX);
+        let last = piece.kvs.last().filter(|_| piece.is_full);
+        let left = last.map(|last| {
+            let mut behind = BytesMut::from(&last.key[..]);
+            behind.put_u8(0);
+            behind.freeze()
+        });
+        let mut answer = RangeResponse {
+            kvs: piece.kvs,
+            ..RangeResponse::default()
+        };
+        let rest = match left {
+            Some(key) => {
+                self.range.key = key;
+                // A limit of 0 means none; the piece was full before the limit was reached, so the remaining limit is above 0.
+                self.range.limit = if self.range.limit > 0 {
+                    self.range.limit - taken
+                } else {
+                    0
+                };
+                Some(self)
+            }
+            None => {
+                // The last piece has the header and the count.
+                answer.header = Some(self.api.header(self.begun));
+                (answer.count, answer.more) = (self.count, self.more);
+                None
+            }
+        };
+        let response = RangeStreamResponse {
+            range_response: Some(answer),
+        };
+        Ok((response, rest))
+    }
+}
+
+/// Collects keys up to the size of a piece.
+#[derive(Default)]
+struct Piece {
+    kvs: Vec<KeyValue>,
+    bytes: usize,
+    is_full: bool,
+}
+
+impl Page for Piece {
+    fn take(&mut self, found: &Found<'_>) -> bool {
+        let bytes = found.key.len() + found.value.len();
+        self.is_full = !self.kvs.is_empty() && self.bytes + bytes > PIECE;
+        if !self.is_full {
+            self.bytes += bytes;
+            self.kvs.push(KeyValue {
+                key: Bytes::copy_from_slice(found.key),
+                create_revision: found.create_revision,
+                mod_revision: found.mod_revision,
+                version: found.version,
+                value: Bytes::copy_from_slice(found.value),
+                lease: found.lease,
+            });
+        }
+        !self.is_full
+    }
+
+    /// The stream is not sorted, so keys need not wait.
+    fn holds(&mut self, _: usize) -> bool {
+        true
+    }
+
+    fn clear(&mut self) {
+        *self = Piece::default();
+    }
+}

@@ -1,0 +1,51 @@
+//! Rights on leases, which are the rights to their keys, as in etcd.
+//!
+//! | call | needs for every key of the lease |
+//! |---|---|
+//! | keep-alive, revocation, a put that attaches a key | the right to write |
+//! | time to live with keys, the list of all leases | the right to read |
+
+use bytes::Bytes;
+use storage::machine::auth::Access;
+use tonic::Status;
+
+use super::guard::{Asker, allow};
+use crate::Api;
+use crate::error::of_unread;
+use crate::reads::reading::aside;
+
+impl Api {
+    /// The keys that are attached to a lease.
+    pub(crate) async fn keys_of_lease(&self, lease: i64) -> Result<Vec<Bytes>, Status> {
+        let store = self.inner.store.clone();
+        let keys = aside(move || store.lease_keys(lease)).await?;
+        keys.map_err(|unread| of_unread(unread, &self.status()))
+    }
+
+    /// Whether `user` may keep a lease alive. Only a refusal waits for the cluster, so a keep-alive takes one round trip.
+    pub(crate) async fn may_keep_alive(&self, user: &str, lease: i64) -> Result<(), Status> {
+        if self.has_keys_of(user, Access::Write, vec![lease]).await? {
+            return Ok(());
+        }
+        // The right may be a moment old, or the key gone, and this node has not heard of it.
+        self.barrier(self.inner.default_deadline).await?;
+        allow(self.has_keys_of(user, Access::Write, vec![lease]).await?)
+    }
+
+    /// Whether `user` has this access to all keys of these leases.
+    pub(super) async fn has_keys_of(&self, user: &str, access: Access, leases: Vec<i64>) -> Result<bool, Status> {
+        let (store, user) = (self.inner.store.clone(), user.to_owned());
+        let permitted = aside(move || {
+            let auth = store.auth();
+            let asker = Asker::new(&user, &auth);
+            for lease in leases {
+                let keys = store.lease_keys(lease)?;
+                if keys.iter().any(|key| asker.may(access, key, b"").is_err()) {
+                    return Ok(!auth.enabled);
+                }
+            }
+            Ok(true)
+        });
+        permitted.await?.map_err(|unread| of_unread(unread, &self.status()))
+    }
+}

@@ -1,0 +1,389 @@
+//! `etcdserverpb.Auth`: users, roles and logins.
+//!
+//! ```text
+//! dispatch ─▶ guard (may they?) ─▶ kv │ lease │ cluster │ maintenance │ …     while users are switched on
+//!        └──────────────────────▶ kv │ lease │ …                             otherwise
+//! ```
+//!
+//! `services` lists the rights that each call needs; `guard` handles rights that change during a request. A `token` is valid at every
+//! node. `password` computes the hashes of passwords on separate threads.
+
+mod guard;
+mod leases;
+mod login;
+mod password;
+mod queue;
+mod renewal;
+mod services;
+mod standing;
+mod token;
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use storage::machine::KvError;
+use storage::machine::auth::{Access, Auth as Users, AuthChange, Keys};
+use tonic::{Request, Response, Status};
+
+pub use guard::CertificateName;
+use guard::{Asker, Proof};
+pub(crate) use guard::{Guard, Rights};
+pub(crate) use password::Passwords;
+pub(crate) use standing::Standing;
+
+use proto::authpb::{Permission, permission};
+use proto::etcdserverpb::auth_server::Auth;
+use proto::etcdserverpb::*;
+
+use crate::Api;
+use crate::error::of_kv;
+
+type Answer<R> = Result<Response<R>, Status>;
+
+/// Maximum number of ranges remembered for a stream of watches.
+const LISTED: usize = 1024;
+
+/// The client of a stream of watches, and the ranges that it was allowed.
+pub(crate) struct Viewer {
+    shown: Proof,
+    /// The user; nothing while users are switched off.
+    name: Option<String>,
+    /// Whether users were switched on at the last check, and the revision of the users then.
+    judged: Option<(bool, u64)>,
+    /// The watched ranges to which it had a right.
+    ranges: Vec<(Bytes, Bytes)>,
+    /// Whether it watches other ranges, too: as root, because users were switched off, or because there are too many to remember.
+    unlisted: bool,
+}
+
+impl Viewer {
+    pub(crate) fn of<M>(request: &Request<M>) -> Viewer {
+        Viewer {
+            shown: Proof::of(request.metadata(), request.extensions()),
+            name: None,
+            judged: None,
+            ranges: Vec::new(),
+            unlisted: false,
+        }
+    }
+}
+
+impl Api {
+    /// Whether the client may see the keys of a range.
+    pub(crate) fn may_watch(&self, viewer: &mut Viewer, key: &Bytes, range_end: &Bytes) -> Result<(), Status> {
+        let auth = self.inner.store.auth();
+        if !auth.enabled {
+            viewer.unlisted = true;
+            return Ok(());
+        }
+        let name = match viewer.name.take() {
+            Some(name) => name,
+            None => viewer.shown.name(&auth)?,
+        };
+        let (permitted, is_root) = (auth.permits(&name, Access::Read, key, range_end), auth.is_root(&name));
+        viewer.name = Some(name);
+        guard::allow(permitted)?;
+        if is_root || viewer.ranges.len() == LISTED {
+            viewer.unlisted = true;
+        } else {
+            viewer.ranges.push((key.clone(), range_end.clone()));
+        }
+        Ok(())
+    }
+
+    /// Whether the client may still see all watched keys: users may have changed. If not, the stream ends with an error after which
+    /// clients open another one, where each watch is checked again.
+    pub(crate) fn may_watch_on(&self, viewer: &mut Viewer) -> Result<(), Status> {
+        let auth = self.inner.store.auth();
+        let now = (auth.enabled, auth.revision);
+        let before = viewer.judged.replace(now);
+        if before.is_none_or(|before| before == now) || !auth.enabled {
+            return Ok(());
+        }
+        let sees = |name: &String| {
+            let permitted = |(key, end): &(Bytes, Bytes)| auth.permits(name, Access::Read, key, end);
+            let is_he = viewer.shown.name(&auth).is_ok_and(|still| still == *name);
+            is_he && (auth.is_root(name) || !viewer.unlisted && viewer.ranges.iter().all(permitted))
+        };
+        if viewer.name.as_ref().map_or(!viewer.unlisted, sees) {
+            Ok(())
+        } else {
+            Err(Status::unavailable(
+                "synod: the rights of users have changed: watch again",
+            ))
+        }
+    }
+
+    /// Whether clients must log in.
+    pub(crate) fn asks_who(&self) -> bool {
+        self.inner.store.auth().enabled
+    }
+
+    /// The same API behind a guard.
+    pub(crate) fn guarded(&self) -> Guard {
+        Guard { api: self.clone() }
+    }
+
+    /// Changes users or roles.
+    async fn change_users(&self, change: AuthChange, deadline: Duration) -> Result<ResponseHeader, Status> {
+        self.all_know("users")?;
+        let (revision, ()) = self.propose_plain(change, deadline).await?;
+        Ok(self.header(revision))
+    }
+}
+
+impl Guard {
+    /// Changes users or roles, as `change` reads the request, if root sent it.
+    async fn change<M: Clone, R, F: Future<Output = Result<AuthChange, Status>>>(
+        &self,
+        request: Request<M>,
+        change: impl Fn(Api, M) -> F,
+        response: fn(Option<ResponseHeader>) -> R,
+    ) -> Answer<R> {
+        let root = |asker: &Asker<'_>, _: &M| asker.is_root();
+        let change = &change;
+        self.pass(request, root, |api, request| async move {
+            let (deadline, message) = api.admit(request)?;
+            let change = change(api.clone(), message).await?;
+            let header = api.change_users(change, deadline).await?;
+            Ok(Response::new(response(Some(header))))
+        })
+        .await
+    }
+
+    /// Answers from the newest users and roles, if `check` allows it.
+    async fn tell<M: Clone, R>(
+        &self,
+        request: Request<M>,
+        check: impl Fn(&Asker<'_>, &M) -> Result<(), Status>,
+        tell: impl Fn(&Users, M, Option<ResponseHeader>) -> Result<R, Status>,
+    ) -> Answer<R> {
+        let tell = &tell;
+        self.show(request, check, |api, request| async move {
+            let (deadline, message) = api.admit(request)?;
+            api.barrier(deadline).await?;
+            let header = Some(api.header(api.inner.store.revision()));
+            tell(&api.inner.store.auth(), message, header).map(Response::new)
+        })
+        .await
+    }
+}
+
+/// Answers for root only.
+fn root<M>(asker: &Asker<'_>, _: &M) -> Result<(), Status> {
+    asker.is_root()
+}
+
+#[tonic::async_trait]
+impl Auth for Guard {
+    async fn auth_enable(&self, request: Request<AuthEnableRequest>) -> Answer<AuthEnableResponse> {
+        let enable = |_, _| async {
+            Ok(AuthChange::Enable {
+                secret: renewal::draw()?,
+            })
+        };
+        self.change(request, enable, |header| AuthEnableResponse { header })
+            .await
+    }
+
+    async fn auth_disable(&self, request: Request<AuthDisableRequest>) -> Answer<AuthDisableResponse> {
+        let disable = |_, _| async { Ok(AuthChange::Disable) };
+        self.change(request, disable, |header| AuthDisableResponse { header })
+            .await
+    }
+
+    async fn auth_status(&self, request: Request<AuthStatusRequest>) -> Answer<AuthStatusResponse> {
+        self.tell(request, root, |auth, _, header| {
+            Ok(AuthStatusResponse {
+                header,
+                enabled: auth.enabled,
+                auth_revision: auth.revision,
+            })
+        })
+        .await
+    }
+
+    async fn authenticate(&self, request: Request<AuthenticateRequest>) -> Answer<AuthenticateResponse> {
+        self.api.log_in(request).await
+    }
+
+    async fn user_add(&self, request: Request<AuthUserAddRequest>) -> Answer<AuthUserAddResponse> {
+        let add = |api: Api, user: AuthUserAddRequest| async move {
+            if user.name.is_empty() {
+                return Err(of_kv(KvError::EmptyUser));
+            }
+            let password = if user.options.is_some_and(|options| options.no_password) {
+                String::new()
+            } else {
+                api.inner.passwords.take(user.password, &user.hashed_password).await?
+            };
+            Ok(AuthChange::AddUser {
+                name: user.name,
+                password,
+            })
+        };
+        self.change(request, add, |header| AuthUserAddResponse { header }).await
+    }
+
+    async fn user_get(&self, request: Request<AuthUserGetRequest>) -> Answer<AuthUserGetResponse> {
+        let own_or_root = |asker: &Asker<'_>, get: &AuthUserGetRequest| {
+            if asker.user == get.name {
+                Ok(())
+            } else {
+                asker.is_root()
+            }
+        };
+        self.tell(request, own_or_root, |auth, get, header| {
+            let user = auth.users.get(&get.name).ok_or_else(|| of_kv(KvError::UserNotFound))?;
+            let roles = user.roles.iter().cloned().collect();
+            Ok(AuthUserGetResponse { header, roles })
+        })
+        .await
+    }
+
+    async fn user_list(&self, request: Request<AuthUserListRequest>) -> Answer<AuthUserListResponse> {
+        self.tell(request, root, |auth, _, header| {
+            let users = auth.users.keys().cloned().collect();
+            Ok(AuthUserListResponse { header, users })
+        })
+        .await
+    }
+
+    async fn user_delete(&self, request: Request<AuthUserDeleteRequest>) -> Answer<AuthUserDeleteResponse> {
+        let delete = |_, user: AuthUserDeleteRequest| async { Ok(AuthChange::DeleteUser { name: user.name }) };
+        self.change(request, delete, |header| AuthUserDeleteResponse { header })
+            .await
+    }
+
+    async fn user_change_password(
+        &self,
+        request: Request<AuthUserChangePasswordRequest>,
+    ) -> Answer<AuthUserChangePasswordResponse> {
+        let change = |api: Api, user: AuthUserChangePasswordRequest| async move {
+            let password = api.inner.passwords.take(user.password, &user.hashed_password).await?;
+            Ok(AuthChange::ChangePassword {
+                name: user.name,
+                password,
+            })
+        };
+        self.change(request, change, |header| AuthUserChangePasswordResponse { header })
+            .await
+    }
+
+    async fn user_grant_role(&self, request: Request<AuthUserGrantRoleRequest>) -> Answer<AuthUserGrantRoleResponse> {
+        let grant = |_, grant: AuthUserGrantRoleRequest| async {
+            Ok(AuthChange::GrantRole {
+                user: grant.user,
+                role: grant.role,
+            })
+        };
+        self.change(request, grant, |header| AuthUserGrantRoleResponse { header })
+            .await
+    }
+
+    async fn user_revoke_role(
+        &self,
+        request: Request<AuthUserRevokeRoleRequest>,
+    ) -> Answer<AuthUserRevokeRoleResponse> {
+        let revoke = |_, revoke: AuthUserRevokeRoleRequest| async {
+            Ok(AuthChange::RevokeRole {
+                user: revoke.name,
+                role: revoke.role,
+            })
+        };
+        self.change(request, revoke, |header| AuthUserRevokeRoleResponse { header })
+            .await
+    }
+
+    async fn role_add(&self, request: Request<AuthRoleAddRequest>) -> Answer<AuthRoleAddResponse> {
+        let add = |_, role: AuthRoleAddRequest| async { Ok(AuthChange::AddRole { name: role.name }) };
+        self.change(request, add, |header| AuthRoleAddResponse { header }).await
+    }
+
+    async fn role_get(&self, request: Request<AuthRoleGetRequest>) -> Answer<AuthRoleGetResponse> {
+        let own_or_root = |asker: &Asker<'_>, get: &AuthRoleGetRequest| {
+            if asker.has(&get.role) { Ok(()) } else { asker.is_root() }
+        };
+        self.tell(request, own_or_root, |auth, get, header| {
+            let role = auth.roles.get(&get.role).ok_or_else(|| of_kv(KvError::RoleNotFound))?;
+            let perm = role.permissions.iter().map(|(keys, access)| told(keys, *access));
+            Ok(AuthRoleGetResponse {
+                header,
+                perm: perm.collect(),
+            })
+        })
+        .await
+    }
+
+    async fn role_list(&self, request: Request<AuthRoleListRequest>) -> Answer<AuthRoleListResponse> {
+        self.tell(request, root, |auth, _, header| {
+            let roles = auth.roles.keys().cloned().collect();
+            Ok(AuthRoleListResponse { header, roles })
+        })
+        .await
+    }
+
+    async fn role_delete(&self, request: Request<AuthRoleDeleteRequest>) -> Answer<AuthRoleDeleteResponse> {
+        let delete = |_, role: AuthRoleDeleteRequest| async { Ok(AuthChange::DeleteRole { name: role.role }) };
+        self.change(request, delete, |header| AuthRoleDeleteResponse { header })
+            .await
+    }
+
+    async fn role_grant_permission(
+        &self,
+        request: Request<AuthRoleGrantPermissionRequest>,
+    ) -> Answer<AuthRoleGrantPermissionResponse> {
+        let grant = |_, grant: AuthRoleGrantPermissionRequest| async {
+            let Permission {
+                perm_type,
+                key,
+                range_end,
+            } = grant
+                .perm
+                .ok_or_else(|| Status::invalid_argument("etcdserver: permission not given"))?;
+            let access = match permission::Type::try_from(perm_type) {
+                Ok(permission::Type::Read) => Access::Read,
+                Ok(permission::Type::Write) => Access::Write,
+                Ok(permission::Type::Readwrite) => Access::ReadWrite,
+                Err(_) => return Err(of_kv(KvError::InvalidAuth)),
+            };
+            Ok(AuthChange::GrantPermission {
+                role: grant.name,
+                keys: Keys { key, range_end },
+                access,
+            })
+        };
+        self.change(request, grant, |header| AuthRoleGrantPermissionResponse { header })
+            .await
+    }
+
+    async fn role_revoke_permission(
+        &self,
+        request: Request<AuthRoleRevokePermissionRequest>,
+    ) -> Answer<AuthRoleRevokePermissionResponse> {
+        let revoke = |_, revoke: AuthRoleRevokePermissionRequest| async {
+            Ok(AuthChange::RevokePermission {
+                role: revoke.role,
+                keys: Keys {
+                    key: revoke.key,
+                    range_end: revoke.range_end,
+                },
+            })
+        };
+        self.change(request, revoke, |header| AuthRoleRevokePermissionResponse { header })
+            .await
+    }
+}
+
+fn told(keys: &Keys, access: Access) -> Permission {
+    let kind = match access {
+        Access::Read => permission::Type::Read,
+        Access::Write => permission::Type::Write,
+        Access::ReadWrite => permission::Type::Readwrite,
+    };
+    Permission {
+        perm_type: kind.into(),
+        key: keys.key.clone(),
+        range_end: keys.range_end.clone(),
+    }
+}

@@ -1,0 +1,88 @@
+//! Rights of clients with open streams, which may change while the stream is open.
+//!
+//! They are checked again when users or roles have changed: before a message of the client is processed, and before the client gets another one.
+//! A token that was valid when the stream was opened stays valid for the stream, unless its user is deleted or the password changes.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use storage::machine::auth::Access;
+use tonic::{Request, Status};
+
+use super::guard::{Asker, Proof};
+use super::services::holder;
+use crate::Api;
+
+type Needs = Box<dyn Fn(&Asker<'_>) -> Result<(), Status> + Send + Sync>;
+
+/// The client of a stream, and the rights that it needs.
+pub(crate) struct Standing {
+    api: Api,
+    shown: Proof,
+    needs: Needs,
+    /// Whether users were switched on at the last check, and the revision of the users then.
+    judged: Option<(bool, u64)>,
+    limited: Option<Arc<str>>,
+}
+
+impl Standing {
+    /// Whether the stream may go on.
+    pub(crate) fn holds(&mut self) -> Result<(), Status> {
+        let auth = self.api.inner.store.auth();
+        let now = (auth.enabled, auth.revision);
+        if self.judged == Some(now) {
+            return Ok(());
+        }
+        self.limited = None;
+        if auth.enabled {
+            let user = self.shown.name(&auth)?;
+            (self.needs)(&Asker::new(&user, &auth))?;
+            self.limited = (!auth.is_root(&user)).then(|| user.into());
+        }
+        self.judged = Some(now);
+        Ok(())
+    }
+
+    /// The user at the last check; nothing if the client may do everything.
+    pub(crate) fn limited_user(&self) -> Option<Arc<str>> {
+        self.limited.clone()
+    }
+}
+
+impl Api {
+    fn standing<M>(
+        &self,
+        request: &Request<M>,
+        needs: impl Fn(&Asker<'_>) -> Result<(), Status> + Send + Sync + 'static,
+    ) -> Standing {
+        Standing {
+            api: self.clone(),
+            shown: Proof::of(request.metadata(), request.extensions()),
+            needs: Box::new(needs),
+            judged: None,
+            limited: None,
+        }
+    }
+
+    /// For a stream that any user may open.
+    pub(crate) fn standing_of_user<M>(&self, request: &Request<M>) -> Standing {
+        self.standing(request, |asker| asker.exists())
+    }
+
+    /// For a stream that only root may open.
+    pub(crate) fn standing_of_root<M>(&self, request: &Request<M>) -> Standing {
+        self.standing(request, |asker| asker.is_root())
+    }
+
+    /// For a stream that shows the holder of an election or a lock.
+    pub(crate) fn standing_in_queue<M>(&self, request: &Request<M>, name: &Bytes) -> Standing {
+        let name = name.clone();
+        self.standing(request, move |asker| holder(asker, &name))
+    }
+
+    /// For a stream that shows keys.
+    pub(crate) fn standing_of_reader<M>(&self, request: &Request<M>, key: &[u8], range_end: &[u8]) -> Standing {
+        let (key, range_end) = (key.to_vec(), range_end.to_vec());
+        self.standing(request, move |asker| asker.may(Access::Read, &key, &range_end))
+    }
+}

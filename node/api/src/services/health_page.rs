@@ -1,0 +1,150 @@
+//! The health pages of the port for clients, as in etcd.
+//!
+//! * `/health`: whether requests succeed and no alarm is raised. `?serializable=true` checks local reads only, `?exclude=NOSPACE` ignores
+//!   an alarm.
+//! * `/livez`, `/readyz`: see [`probes`](engine::probes). `/readyz?exclude=linearizable_read` also succeeds in a partition, where the node
+//!   serves serializable reads.
+
+use std::time::{Duration, Instant};
+
+use axum::extract::{Path, Query, State};
+use axum::response::{IntoResponse, Response};
+use axum::routing::get;
+use axum::{Json, Router};
+use bytes::Bytes;
+use engine::probes::{Asked, Awaited, Only, UrlQuery, live_checks, ready_checks};
+use http::StatusCode;
+use proto::etcdserverpb::AlarmType;
+use serde_json::json;
+use status::RESTORING;
+use storage::machine::Range;
+use tonic::Status;
+
+use crate::Api;
+
+/// Timeout of a probe for the cluster's answer; clients of these pages seldom wait longer.
+const PATIENCE: Duration = Duration::from_secs(2);
+
+/// etcd's names of checks.
+const UNDAMAGED: &str = "data_corruption";
+const SERIALIZABLE: &str = "serializable_read";
+const LINEARIZABLE: &str = "linearizable_read";
+const VOTER: &str = "non_learner";
+
+pub(crate) fn router(api: Api) -> Router {
+    Router::new()
+        .route("/health", get(answer))
+        .route("/livez", get(livez))
+        .route("/livez/{check}", get(livez))
+        .route("/readyz", get(readyz))
+        .route("/readyz/{check}", get(readyz))
+        .with_state(api)
+}
+
+/// The pages of etcd's checks alone. The port for operators has them, too, but its `/readyz` needs no quorum.
+pub(crate) fn single_checks(api: Api) -> Router {
+    let only = |name: &str| Some(Path(name.to_owned()));
+    let live = get(move |api, query| livez(api, only(SERIALIZABLE), query));
+    let mut router = Router::new().route(&format!("/livez/{SERIALIZABLE}"), live);
+    for name in [UNDAMAGED, SERIALIZABLE, LINEARIZABLE, VOTER] {
+        let ready = get(move |api, query| readyz(api, only(name), query));
+        router = router.route(&format!("/readyz/{name}"), ready);
+    }
+    router.with_state(api)
+}
+
+async fn livez(State(api): State<Api>, only: Only, query: UrlQuery) -> Response {
+    let asked = Asked::new(only, query);
+    let status = api.status();
+    let mut checks = live_checks(&status);
+    if asked.wants(SERIALIZABLE) {
+        // A restart would not help a node that reads its journal or fetches a state.
+        let has_state = status.recovered && api.state_is_whole().is_ok();
+        let read = if has_state { api.state_answers().await } else { Ok(()) };
+        checks.push((SERIALIZABLE, read));
+    }
+    asked.answer(checks)
+}
+
+async fn readyz(State(api): State<Api>, only: Only, query: UrlQuery) -> Response {
+    let asked = Asked::new(only, query);
+    let status = api.status();
+    let mut checks = live_checks(&status);
+    checks.extend(ready_checks(&status, api.ready_lag));
+    checks.extend(api.awaited.as_ref().map(Awaited::check));
+    let corrupt = !api.alarms_of(AlarmType::Corrupt).is_empty();
+    let undamaged = if corrupt {
+        Err("alarm activated: CORRUPT".to_owned())
+    } else {
+        Ok(())
+    };
+    checks.push((UNDAMAGED, undamaged));
+    if asked.wants(SERIALIZABLE) {
+        checks.push((SERIALIZABLE, api.state_answers().await));
+    }
+    if asked.wants(LINEARIZABLE) {
+        checks.push((LINEARIZABLE, api.reads_succeed().await));
+    }
+    // A learner serves all calls here, unlike etcd's. So it is ready, and fails only this check's own page.
+    if status.member(status.node).is_none_or(|member| member.voter) {
+        checks.push((VOTER, Ok(())));
+    } else if asked.is_single() {
+        checks.push((VOTER, Err("not supported for learner".to_owned())));
+    }
+    asked.answer(checks)
+}
+
+impl Api {
+    /// Whether this node's own state answers a read.
+    async fn state_answers(&self) -> Result<(), String> {
+        let told = |status: Status| status.message().to_owned();
+        self.state_is_whole().map_err(told)?;
+        let any = Range {
+            key: Bytes::from_static(&[0]),
+            keys_only: true,
+            ..Range::default()
+        };
+        let read = self.answer(any, Some(Instant::now() + PATIENCE)).await;
+        read.map(drop).map_err(told)
+    }
+
+    /// Whether the cluster answers reads. If this node already knows that it does not, the answer is immediate.
+    async fn reads_succeed(&self) -> Result<(), String> {
+        let status = self.status();
+        match status.leader {
+            None => Err("etcdserver: no leader".to_owned()),
+            Some(_) if !status.healthy => Err("etcdserver: no quorum".to_owned()),
+            Some(_) => self
+                .barrier(PATIENCE)
+                .await
+                .map_err(|status| status.message().to_owned()),
+        }
+    }
+}
+
+async fn answer(State(api): State<Api>, Query(asked): Query<Vec<(String, String)>>) -> Response {
+    match fault(&api, &asked) {
+        None => Json(json!({ "health": "true", "reason": "" })).into_response(),
+        Some(reason) => {
+            let page = Json(json!({ "health": "false", "reason": reason }));
+            (StatusCode::SERVICE_UNAVAILABLE, page).into_response()
+        }
+    }
+}
+
+fn fault(api: &Api, asked: &[(String, String)]) -> Option<String> {
+    let asks = |name: &str, value: &str| asked.iter().any(|(key, given)| key == name && given == value);
+    let alarms = api.alarms_of(AlarmType::None);
+    let mut alarms = alarms.iter().map(|alarm| alarm.alarm().as_str_name());
+    if let Some(alarm) = alarms.find(|alarm| !asks("exclude", alarm)) {
+        return Some(format!("ALARM {alarm}"));
+    }
+    let status = api.status();
+    match status.leader {
+        _ if status.restoring => Some(RESTORING.to_owned()),
+        _ if asks("serializable", "true") => None,
+        None => Some("RAFT NO LEADER".to_owned()),
+        Some(_) if !status.commits() => Some("etcdserver: no quorum".to_owned()),
+        Some(_) => None,
+    }
+}

@@ -1,0 +1,213 @@
+//! `etcdserverpb.KV`.
+
+use std::time::Duration;
+
+use engine::metrics::{Consistency, Operation};
+use engine::requests::Failure;
+use paxos::Slot;
+use proto::etcdserverpb::kv_server::Kv;
+use proto::etcdserverpb::request_op::Request as Op;
+use proto::etcdserverpb::{
+    CompactionRequest, CompactionResponse, DeleteRangeRequest, DeleteRangeResponse, PutRequest, PutResponse,
+    RangeRequest, RangeResponse, RequestOp, TxnRequest, TxnResponse,
+};
+use storage::machine::{Compact, Wanted, validate_range, validate_txn};
+use tonic::metadata::MetadataMap;
+use tonic::{Request, Response, Status};
+
+use super::convert;
+use super::open_stream::needs_leader;
+use crate::error::{of_failure, of_kv, of_read_failure, without_state};
+use crate::reads::range_stream::Pieces;
+use crate::reads::reading::until;
+use crate::{Api, AppliedState, deadline};
+
+/// Whether a transaction only reads, and all its ranges are serializable, as in etcd. A transaction that only
+/// compares cannot ask for that, and is linearizable.
+fn is_serializable(txn: &TxnRequest) -> bool {
+    let mut ops = txn.success.iter().chain(&txn.failure).peekable();
+    let is_content = |op: &RequestOp| matches!(&op.request, Some(Op::RequestRange(range)) if range.serializable);
+    ops.peek().is_some() && ops.all(is_content)
+}
+
+/// The newest revision that a transaction asks for by its number; 0 if there is none.
+fn newest_asked(txn: &TxnRequest) -> i64 {
+    let asked = |op: &RequestOp| match &op.request {
+        Some(Op::RequestRange(range)) => range.revision,
+        _ => 0,
+    };
+    let ops = txn.success.iter().chain(&txn.failure);
+    ops.map(asked).max().unwrap_or_default()
+}
+
+#[tonic::async_trait]
+impl Kv for Api {
+    async fn range(&self, request: Request<RangeRequest>) -> Result<Response<RangeResponse>, Status> {
+        let consistency = Consistency::of(request.get_ref().serializable);
+        self.measured(Operation::Range, consistency, self.serve_range(request))
+            .await
+    }
+
+    type RangeStreamStream = Pieces;
+
+    async fn range_stream(&self, request: Request<RangeRequest>) -> Result<Response<Pieces>, Status> {
+        let consistency = Consistency::of(request.get_ref().serializable);
+        self.measured(Operation::Range, consistency, self.stream_range(request))
+            .await
+    }
+
+    async fn put(&self, request: Request<PutRequest>) -> Result<Response<PutResponse>, Status> {
+        self.measured(Operation::Put, Consistency::Linearizable, self.serve_put(request))
+            .await
+    }
+
+    async fn delete_range(
+        &self,
+        request: Request<DeleteRangeRequest>,
+    ) -> Result<Response<DeleteRangeResponse>, Status> {
+        self.measured(
+            Operation::Delete,
+            Consistency::Linearizable,
+            self.serve_delete_range(request),
+        )
+        .await
+    }
+
+    async fn txn(&self, request: Request<TxnRequest>) -> Result<Response<TxnResponse>, Status> {
+        let consistency = Consistency::of(is_serializable(request.get_ref()));
+        self.measured(Operation::Txn, consistency, self.serve_txn(request))
+            .await
+    }
+
+    async fn compact(&self, request: Request<CompactionRequest>) -> Result<Response<CompactionResponse>, Status> {
+        self.measured(
+            Operation::Compact,
+            Consistency::Linearizable,
+            self.serve_compact(request),
+        )
+        .await
+    }
+}
+
+impl Api {
+    async fn serve_range(&self, request: Request<RangeRequest>) -> Result<Response<RangeResponse>, Status> {
+        let until = until(request.metadata());
+        let (deadline, request) = self.admit(request)?;
+        let (serializable, asked) = (request.serializable, request.revision);
+        let range = convert::range(request).map_err(of_kv)?;
+        validate_range(&range).map_err(of_kv)?;
+        self.see(serializable, asked, deadline).await?;
+        let answer = self.answer(range, until).await?;
+        self.may_tell()?;
+        Ok(answer)
+    }
+
+    async fn serve_put(&self, request: Request<PutRequest>) -> Result<Response<PutResponse>, Status> {
+        let (deadline, request) = self.admit(request)?;
+        let (revision, reply) = self.propose(Operation::Put, convert::put(request), deadline).await?;
+        Ok(Response::new(convert::put_response(self.header(revision), reply)))
+    }
+
+    async fn serve_delete_range(
+        &self,
+        request: Request<DeleteRangeRequest>,
+    ) -> Result<Response<DeleteRangeResponse>, Status> {
+        let (deadline, request) = self.admit(request)?;
+        let delete = convert::delete_range(request);
+        let (revision, reply) = self.propose(Operation::Delete, delete, deadline).await?;
+        let response = convert::delete_range_response(self.header(revision), reply);
+        Ok(Response::new(response))
+    }
+
+    async fn serve_txn(&self, request: Request<TxnRequest>) -> Result<Response<TxnResponse>, Status> {
+        let until = until(request.metadata());
+        let (deadline, request) = self.admit(request)?;
+        let (serializable, asked) = (is_serializable(&request), newest_asked(&request));
+        let txn = convert::txn(request)?;
+        let (revision, reply) = if txn.is_read_only() {
+            validate_txn(&txn, self.inner.limits).map_err(of_kv)?;
+            self.see(serializable, asked, deadline).await?;
+            let read = move |store: &dyn AppliedState, wanted: Wanted<'_>| store.read_txn(&txn, wanted);
+            let (reply, revision) = self.read(until, read).await?;
+            self.may_tell()?;
+            (revision, reply)
+        } else {
+            self.propose(Operation::Txn, txn, deadline).await?
+        };
+        Ok(Response::new(convert::txn_response(self.header(revision), reply)))
+    }
+
+    /// Compacts the store, at every node. With `physical` the client also waits until this node has removed the old
+    /// versions; as in etcd, only the client's deadline limits this.
+    async fn serve_compact(&self, request: Request<CompactionRequest>) -> Result<Response<CompactionResponse>, Status> {
+        let (deadline, CompactionRequest { revision: at, physical }) = self.admit(request)?;
+        self.hear_that_users_are_off(deadline).await?;
+        let compact = Compact { revision: at };
+        let (revision, ()) = self.propose(Operation::Compact, compact, deadline).await?;
+        if physical {
+            let swept = self
+                .inner
+                .store
+                .swept()
+                .wait_for(|swept| *swept >= at)
+                .await
+                .map(|_| ());
+            swept.map_err(|_closed| of_failure(Failure::Stopping, &self.status()))?;
+        }
+        Ok(Response::new(CompactionResponse {
+            header: Some(self.header(revision)),
+        }))
+    }
+
+    /// The time for a request and its message. A client that requires a leader gets an error at once if there is none with a quorum.
+    pub(crate) fn admit<T>(&self, request: Request<T>) -> Result<(Duration, T), Status> {
+        let metadata: &MetadataMap = request.metadata();
+        let deadline = deadline::of(metadata, self.inner.default_deadline);
+        if self.status().may_stop.is_some() {
+            // As a removed etcd member answers: its clients use other nodes.
+            return Err(Status::unavailable("etcdserver: server stopped"));
+        }
+        if needs_leader(metadata) && !self.status().is_led() {
+            return Err(Status::unavailable("etcdserver: no leader"));
+        }
+        Ok((deadline, request.into_inner()))
+    }
+
+    /// Resolves when local state is new enough for a read, which may ask for a revision by its number.
+    pub(crate) async fn see(&self, serializable: bool, asked: i64, deadline: Duration) -> Result<(), Status> {
+        if !serializable {
+            return self.barrier(deadline).await;
+        }
+        if asked > self.inner.store.revision().0 {
+            // The client may know it from a node that is ahead. If it does not come, the read says so.
+            let _ = self.barrier(deadline).await;
+        }
+        self.state_is_whole()
+    }
+
+    /// Refuses serializable reads while there is no state. A linearizable read waits for it instead.
+    pub(crate) fn state_is_whole(&self) -> Result<(), Status> {
+        if self.is_restored() && self.inner.store.is_whole(Slot(self.status().known_chosen)) {
+            Ok(())
+        } else {
+            Err(without_state())
+        }
+    }
+
+    /// Resolves when local state is new enough for a linearizable read.
+    pub(crate) async fn barrier(&self, deadline: Duration) -> Result<(), Status> {
+        let barrier = self.inner.requests.read_barrier(deadline).await;
+        barrier
+            .map(|_slot| ())
+            .map_err(|failure| of_read_failure(failure, &self.status()))
+    }
+
+    async fn measured<T>(
+        &self,
+        operation: Operation,
+        consistency: Consistency,
+        call: impl Future<Output = Result<Response<T>, Status>>,
+    ) -> Result<Response<T>, Status> {
+        self.inner.metrics.request(operation, consistency, call).await
+    }
+}

@@ -1,0 +1,185 @@
+//! `etcdserverpb.Lease`.
+//!
+//! Grants and revocations go through the log. Only the leader's node knows the remaining time of a lease, so the client's
+//! node sends keep-alives and that question to it (`leases`).
+
+use std::hash::{BuildHasher, Hasher, RandomState};
+use std::pin::Pin;
+use std::time::Duration;
+
+use engine::leases::too_old;
+use futures_util::stream::{Stream, StreamExt};
+use proto::etcdserverpb::lease_server::Lease;
+use proto::etcdserverpb::{
+    LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest, LeaseKeepAliveResponse, LeaseLeasesRequest,
+    LeaseLeasesResponse, LeaseRevokeRequest, LeaseRevokeResponse, LeaseStatus, LeaseTimeToLiveRequest,
+    LeaseTimeToLiveResponse,
+};
+use storage::machine::{KvError, LeaseGrant, LeaseRevoke, Revision};
+use tonic::{Request, Response, Status, Streaming};
+
+use super::open_stream::needs_leader;
+use crate::Api;
+use crate::error::{is, of_kv, of_read_failure};
+
+/// Maximum number of pending keep-alives of one stream. Answers keep the order of the requests.
+const AT_ONCE: usize = 1024;
+
+type KeepAlives = Pin<Box<dyn Stream<Item = Result<LeaseKeepAliveResponse, Status>> + Send>>;
+
+#[tonic::async_trait]
+impl Lease for Api {
+    async fn lease_grant(&self, request: Request<LeaseGrantRequest>) -> Result<Response<LeaseGrantResponse>, Status> {
+        let (deadline, LeaseGrantRequest { ttl, id }) = self.admit(request)?;
+        let (revision, id, ttl) = self.grant(id, ttl, deadline).await?;
+        Ok(Response::new(LeaseGrantResponse {
+            header: Some(self.header(revision)),
+            id,
+            ttl,
+            error: String::new(),
+        }))
+    }
+
+    async fn lease_revoke(
+        &self,
+        request: Request<LeaseRevokeRequest>,
+    ) -> Result<Response<LeaseRevokeResponse>, Status> {
+        let (deadline, LeaseRevokeRequest { id }) = self.admit(request)?;
+        // A lease that does not exist need not be revoked through the log, where builds without leases would stop at the command.
+        self.barrier(deadline).await?;
+        if !self.inner.leases.keeper.knows(id) {
+            return Err(of_kv(KvError::LeaseNotFound));
+        }
+        let (revision, ()) = self.propose_plain(LeaseRevoke { id }, deadline).await?;
+        Ok(Response::new(LeaseRevokeResponse {
+            header: Some(self.header(revision)),
+        }))
+    }
+
+    type LeaseKeepAliveStream = KeepAlives;
+
+    async fn lease_keep_alive(
+        &self,
+        request: Request<Streaming<LeaseKeepAliveRequest>>,
+    ) -> Result<Response<KeepAlives>, Status> {
+        let mut standing = self.standing_of_user(&request);
+        let needs_leader = needs_leader(request.metadata());
+        let (_, questions) = self.admit(request)?;
+        let api = self.clone();
+        let open = self.inner.metrics.streams().keep_alive();
+        let answers = questions.map(move |question| {
+            // The stream counts as open until it is dropped.
+            let _open = &open;
+            let question = standing.holds().and(question);
+            let (api, user) = (api.clone(), standing.limited_user());
+            async move {
+                let LeaseKeepAliveRequest { id } = question?;
+                if let Some(user) = user {
+                    api.may_keep_alive(&user, id).await?;
+                }
+                api.keep_alive(id).await
+            }
+        });
+        // The first failure ends the stream, as in etcd, and clients open another.
+        let answers = answers.buffered(AT_ONCE);
+        Ok(Response::new(self.until_closed(answers, needs_leader)))
+    }
+
+    async fn lease_time_to_live(
+        &self,
+        request: Request<LeaseTimeToLiveRequest>,
+    ) -> Result<Response<LeaseTimeToLiveResponse>, Status> {
+        let (deadline, LeaseTimeToLiveRequest { id, keys: with_keys }) = self.admit(request)?;
+        let left = self.inner.leases.client.left(id, deadline).await;
+        let left = left.map_err(|failure| of_read_failure(failure, &self.status()))?;
+        let header = Some(self.header(self.inner.store.revision()));
+        let Some((granted_ttl, ttl)) = left else {
+            return Ok(Response::new(LeaseTimeToLiveResponse {
+                header,
+                id,
+                ttl: -1,
+                ..LeaseTimeToLiveResponse::default()
+            }));
+        };
+        let keys = if with_keys {
+            self.barrier(deadline).await?;
+            self.keys_of_lease(id).await?
+        } else {
+            Vec::new()
+        };
+        self.may_tell()?;
+        Ok(Response::new(LeaseTimeToLiveResponse {
+            header,
+            id,
+            ttl,
+            granted_ttl,
+            keys,
+        }))
+    }
+
+    async fn lease_leases(
+        &self,
+        request: Request<LeaseLeasesRequest>,
+    ) -> Result<Response<LeaseLeasesResponse>, Status> {
+        let (deadline, _) = self.admit(request)?;
+        self.barrier(deadline).await?;
+        let leases = self.inner.leases.keeper.names();
+        self.may_tell()?;
+        Ok(Response::new(LeaseLeasesResponse {
+            header: Some(self.header(self.inner.store.revision())),
+            leases: leases.into_iter().map(|id| LeaseStatus { id }).collect(),
+        }))
+    }
+}
+
+impl Api {
+    /// Grants a lease, with a random id if `id` is 0; returns its id and its time to live in seconds.
+    pub(crate) async fn grant(&self, id: i64, ttl: i64, deadline: Duration) -> Result<(Revision, i64, i64), Status> {
+        if ttl > LeaseGrant::MAX_TTL {
+            return Err(of_kv(KvError::LeaseTtlTooLarge));
+        }
+        self.all_know("leases")?;
+        let ttl = ttl.max(self.inner.leases.shortest);
+        loop {
+            let name = if id == 0 { draw() } else { id };
+            match self.propose_plain(LeaseGrant { id: name, ttl }, deadline).await {
+                Ok((revision, (id, ttl))) => return Ok((revision, id, ttl)),
+                // The random id exists already, which is improbable: take another one.
+                Err(status) if id == 0 && is(&status, KvError::LeaseExists) => {}
+                Err(status) => return Err(status),
+            }
+        }
+    }
+
+    /// Refuses commands at which members of an earlier build would stop.
+    pub(crate) fn all_know(&self, what: &str) -> Result<(), Status> {
+        too_old(&self.status()).map_or(Ok(()), |member| {
+            Err(Status::failed_precondition(format!(
+                "synod: there are no {what} until every node runs a build that knows them: upgrade node {} ({})",
+                member.node, member.name
+            )))
+        })
+    }
+
+    async fn keep_alive(&self, id: i64) -> Result<LeaseKeepAliveResponse, Status> {
+        // The revision in the answer's header is not newer than the renewal.
+        let header = Some(self.header(self.inner.store.revision()));
+        let kept = self.inner.leases.client.keep_alive(id).await;
+        let ttl = kept.map_err(|failure| of_read_failure(failure, &self.status()))?;
+        Ok(LeaseKeepAliveResponse {
+            header,
+            id,
+            ttl: ttl.unwrap_or(0),
+        })
+    }
+}
+
+/// A random id, positive as in etcd.
+fn draw() -> i64 {
+    loop {
+        let id = (RandomState::new().build_hasher().finish() >> 1).cast_signed();
+        if id > 0 {
+            return id;
+        }
+    }
+}

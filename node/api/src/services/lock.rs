@@ -1,0 +1,39 @@
+//! `v3lockpb.Lock`: etcd's locks.
+
+use bytes::Bytes;
+use proto::v3lockpb::lock_server::Lock;
+use proto::v3lockpb::{LockRequest, LockResponse, UnlockRequest, UnlockResponse};
+use storage::machine::DeleteRange;
+use tonic::{Request, Response, Status};
+
+use super::lock_queue::Leaving;
+use crate::Api;
+
+#[tonic::async_trait]
+impl Lock for Api {
+    async fn lock(&self, request: Request<LockRequest>) -> Result<Response<LockResponse>, Status> {
+        let (deadline, LockRequest { name, lease }) = self.admit(request)?;
+        let place = self.enqueue(&name, lease, Bytes::new(), deadline).await?;
+        let leaving = Leaving::new(self, &place, deadline);
+        let Some(revision) = self.comes_first(&place).await? else {
+            return Err(Status::unknown("mutex: session is expired"));
+        };
+        leaving.stay();
+        Ok(Response::new(LockResponse {
+            header: Some(self.header(revision)),
+            key: place.key,
+        }))
+    }
+
+    async fn unlock(&self, request: Request<UnlockRequest>) -> Result<Response<UnlockResponse>, Status> {
+        let (deadline, UnlockRequest { key }) = self.admit(request)?;
+        let delete = DeleteRange {
+            key,
+            ..DeleteRange::default()
+        };
+        let (revision, _) = self.propose_plain(delete, deadline).await?;
+        Ok(Response::new(UnlockResponse {
+            header: Some(self.header(revision)),
+        }))
+    }
+}

@@ -1,0 +1,37 @@
+//! `storage.quota_bytes`: the maximum size of the store, like etcd's `--quota-backend-bytes`.
+//!
+//! The size of a store differs between nodes, so no command in the log may depend on it. The client's node checks its own store before it
+//! proposes anything. If the store is too large, it raises an alarm through the log, under which every node refuses the same requests.
+
+use std::time::Duration;
+
+use storage::machine::{Alarm, AlarmChange, Command, KvError};
+use tonic::Status;
+
+use crate::Api;
+use crate::error::of_kv;
+
+impl Api {
+    /// Refuses requests that add data to a store at its maximum size, and raises the alarm.
+    pub(crate) async fn has_room_for(&self, command: &Command, deadline: Duration) -> Result<(), Status> {
+        let status = self.status();
+        let quota = status.store_quota_bytes;
+        if quota == 0 || !command.adds() || status.store_bytes.saturating_add(command.size() as u64) < quota {
+            return Ok(());
+        }
+        self.raise_no_space(deadline).await;
+        Err(of_kv(KvError::NoSpace))
+    }
+
+    async fn raise_no_space(&self, deadline: Duration) {
+        let (alarm, member) = (Alarm::NoSpace, self.inner.identity.member);
+        let is_up = self.inner.store.alarms().0.contains(&(alarm, member));
+        if is_up || self.all_know("alarms").is_err() {
+            return;
+        }
+        let raise = true;
+        let change = Command::Alarm(AlarmChange { raise, alarm, member });
+        // If this fails, the next request above the quota raises it.
+        let _ = self.inner.requests.propose(self.encode(&change), deadline).await;
+    }
+}

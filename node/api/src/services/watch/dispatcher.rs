@@ -1,0 +1,330 @@
+//! The thread that sends events to watches.
+
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::thread::JoinHandle;
+use std::time::Duration;
+
+use engine::metrics::WatchMetrics;
+use settings::Timing;
+use storage::machine::watch::{Closed, Hub, Mailbox, OpenWatches, Pass, Request};
+use storage::tables::{Tables, TablesError};
+use tokio::runtime::Handle;
+use tokio::sync::oneshot;
+use tonic::Status;
+
+use super::of_closed;
+
+/// Maximum number of client requests that wait for the thread, which handles a million a second.
+const MOST_COMMANDS: usize = 1 << 16;
+
+/// Number of times that watches which are behind are served before the thread checks for new events.
+const TURNS: usize = 8;
+
+/// Number of versions that a pass through the tables visits before other passes continue.
+const STRIDE: usize = 20_000;
+
+/// The limits for clients.
+#[derive(Copy, Clone, Debug)]
+pub struct Terms {
+    /// Interval of progress notifications without events, if the client requests them; up to a tenth longer.
+    pub progress: Duration,
+    /// Time without a known leader after which streams that require a leader end.
+    pub leaderless: Duration,
+}
+
+impl Terms {
+    /// As this node is set up.
+    #[must_use]
+    pub fn new(timing: &Timing) -> Terms {
+        Terms {
+            progress: timing.watch_progress,
+            leaderless: 3 * timing.election_timeout,
+        }
+    }
+}
+
+/// The handle of clients' tasks to the thread; it stays valid when another thread takes over. Cheap to clone.
+#[derive(Clone)]
+pub struct Watches {
+    inbox: Arc<Inbox>,
+    terms: Terms,
+}
+
+/// The thread; dropping this ends it, and every watch.
+pub struct Dispatcher {
+    inbox: Arc<Inbox>,
+    thread: Option<JoinHandle<OpenWatches>>,
+}
+
+/// The registration of a client at the dispatcher, until this is dropped.
+pub(super) struct Seat {
+    pub(super) number: u64,
+    /// The events for the client.
+    pub(super) mailbox: Arc<Mailbox>,
+    inbox: Arc<Inbox>,
+}
+
+impl Drop for Seat {
+    fn drop(&mut self) {
+        self.inbox.tell(Command::Close(self.number));
+    }
+}
+
+/// A client's command.
+pub(super) enum Command {
+    Open(bool, oneshot::Sender<Seat>),
+    Close(u64),
+    Watch(u64, Request),
+    Deny(u64),
+    Cancel(u64, i64),
+    Progress(u64),
+    Remind(u64),
+    Room(u64),
+    Dismiss(Closed),
+}
+
+#[derive(Default)]
+struct Inbox {
+    waiting: Mutex<Waiting>,
+    changed: Condvar,
+}
+
+/// The work that waits for the thread.
+#[derive(Default)]
+struct Waiting {
+    commands: Vec<Command>,
+    /// There are new events, or a pass has finished a step.
+    news: bool,
+    /// The thread must release the state; waiting work is for the next thread.
+    leave: bool,
+    stop: bool,
+}
+
+impl Inbox {
+    fn waiting(&self) -> MutexGuard<'_, Waiting> {
+        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn nudge(&self) {
+        self.waiting().news = true;
+        self.changed.notify_one();
+    }
+
+    fn tell(&self, command: Command) {
+        let mut waiting = self.waiting();
+        if waiting.stop {
+            // There will be no answer. The drop here, without the lock, notifies a waiting client.
+            drop(waiting);
+            return;
+        }
+        waiting.commands.push(command);
+        drop(waiting);
+        self.changed.notify_one();
+    }
+}
+
+impl Watches {
+    /// Also for clients that arrive before the thread has started.
+    #[must_use]
+    pub fn new(terms: Terms) -> Watches {
+        Watches {
+            inbox: Arc::default(),
+            terms,
+        }
+    }
+
+    /// Starts the thread; the one before must have [left](Dispatcher::leave). `failed` is called if the tables cannot be read: the node
+    /// must stop then. Long reads run on the blocking threads of the present runtime.
+    ///
+    /// # Errors
+    /// The system has no room for another thread.
+    pub fn serve<T: Tables>(
+        &self,
+        hub: Hub<T>,
+        metrics: WatchMetrics,
+        failed: impl Fn(&TablesError) + Send + 'static,
+    ) -> std::io::Result<Dispatcher> {
+        let inbox = self.inbox.clone();
+        let news = inbox.clone();
+        hub.on_news(move || news.nudge());
+        let work = DispatcherThread {
+            hub,
+            inbox: inbox.clone(),
+            returned: Arc::default(),
+            runtime: Handle::current(),
+            metrics,
+            shut: false,
+        };
+        let run = move || {
+            work.run().unwrap_or_else(|error| {
+                if error != TablesError::Closing {
+                    failed(&error);
+                }
+                OpenWatches::default()
+            })
+        };
+        let thread = std::thread::Builder::new().name("watches".to_owned()).spawn(run)?;
+        Ok(Dispatcher {
+            inbox,
+            thread: Some(thread),
+        })
+    }
+
+    pub(crate) fn terms(&self) -> Terms {
+        self.terms
+    }
+
+    /// Registers a client.
+    pub(super) async fn open(&self, needs_leader: bool) -> Result<Seat, Status> {
+        let (sender, opened) = oneshot::channel();
+        self.ask(Command::Open(needs_leader, sender))?;
+        opened.await.map_err(|_ended| of_closed(Closed::Stopping))
+    }
+
+    /// Queues a client's command.
+    pub(super) fn ask(&self, command: Command) -> Result<(), Status> {
+        if self.inbox.waiting().commands.len() >= MOST_COMMANDS {
+            return Err(Status::resource_exhausted("etcdserver: too many requests"));
+        }
+        self.tell(command);
+        Ok(())
+    }
+
+    /// Queues a command that a client cannot cause more often than it receives responses.
+    pub(super) fn tell(&self, command: Command) {
+        self.inbox.tell(command);
+    }
+
+    pub(super) fn dismiss(&self, why: Closed) {
+        self.tell(Command::Dismiss(why));
+    }
+}
+
+impl Dispatcher {
+    /// Ends the thread and releases the state. Clients stay, for a hub that [takes them over](Hub::take_over).
+    #[must_use]
+    pub fn leave(mut self) -> OpenWatches {
+        self.inbox.waiting().leave = true;
+        self.join()
+    }
+
+    fn join(&mut self) -> OpenWatches {
+        self.inbox.changed.notify_one();
+        // A panic has ended the process already.
+        let left = self.thread.take().and_then(|thread| thread.join().ok());
+        left.unwrap_or_default()
+    }
+}
+
+impl Drop for Dispatcher {
+    fn drop(&mut self) {
+        if self.thread.is_some() {
+            self.inbox.waiting().stop = true;
+            self.join();
+        }
+    }
+}
+
+/// Passes that have finished a step, or failed.
+type Returned<T> = Arc<Mutex<Vec<Result<Box<Pass<T>>, TablesError>>>>;
+
+struct DispatcherThread<T: Tables> {
+    hub: Hub<T>,
+    inbox: Arc<Inbox>,
+    returned: Returned<T>,
+    runtime: Handle,
+    metrics: WatchMetrics,
+    /// All streams have ended, and no new ones are accepted.
+    shut: bool,
+}
+
+impl<T: Tables> DispatcherThread<T> {
+    /// Runs until the end; returns the remaining watches if the thread only leaves.
+    fn run(mut self) -> Result<OpenWatches, TablesError> {
+        // Watches that were taken over count as behind.
+        let mut busy = true;
+        let mut ended = Ok(());
+        while ended.is_ok()
+            && let Some(commands) = self.wait(busy)
+        {
+            ended = self.round(commands).map(|more| busy = more);
+        }
+        if ended.is_ok() && std::mem::take(&mut self.inbox.waiting().leave) {
+            return Ok(self.hub.leave());
+        }
+        // From now on no command can wait forever.
+        self.inbox.waiting().stop = true;
+        let late = std::mem::take(&mut self.inbox.waiting().commands);
+        drop(late);
+        self.hub.dismiss(Closed::Stopping);
+        self.metrics.set(self.hub.counts());
+        ended.map(|()| OpenWatches::default())
+    }
+
+    /// The clients' commands, as soon as there is anything to do; `None` at the end.
+    fn wait(&self, busy: bool) -> Option<Vec<Command>> {
+        let idle = |waiting: &mut Waiting| {
+            !busy && !waiting.news && !waiting.leave && !waiting.stop && waiting.commands.is_empty()
+        };
+        let waiting = self.inbox.changed.wait_while(self.inbox.waiting(), idle);
+        let mut waiting = waiting.unwrap_or_else(PoisonError::into_inner);
+        waiting.news = false;
+        (!waiting.leave && !waiting.stop).then(|| std::mem::take(&mut waiting.commands))
+    }
+
+    /// Does all urgent work, and a part of the rest; returns whether more is left.
+    fn round(&mut self, commands: Vec<Command>) -> Result<bool, TablesError> {
+        self.hub.hear()?;
+        commands.into_iter().for_each(|command| self.obey(command));
+        let returned = std::mem::take(&mut *self.returned.lock().unwrap_or_else(PoisonError::into_inner));
+        for pass in returned {
+            self.hub.passed(pass?);
+        }
+        let mut busy = true;
+        for _ in 0..TURNS {
+            busy = busy && self.hub.catch_up()?;
+        }
+        while let Some(pass) = self.hub.next_pass() {
+            self.read(pass);
+        }
+        self.metrics.set(self.hub.counts());
+        Ok(busy)
+    }
+
+    fn obey(&mut self, command: Command) {
+        match command {
+            // Dropping this notifies the caller.
+            Command::Open(..) if self.shut => {}
+            Command::Open(needs_leader, opened) => {
+                let (number, mailbox) = self.hub.open(needs_leader);
+                // Dropping this ends the registration of a client that is gone.
+                let _ = opened.send(Seat {
+                    number,
+                    mailbox,
+                    inbox: self.inbox.clone(),
+                });
+            }
+            Command::Close(stream) => self.hub.close(stream),
+            Command::Watch(stream, request) => self.hub.watch(stream, request),
+            Command::Deny(stream) => self.hub.deny(stream),
+            Command::Cancel(stream, watch) => self.hub.cancel(stream, watch),
+            Command::Progress(stream) => self.hub.ask_progress(stream),
+            Command::Remind(stream) => self.hub.remind(stream),
+            Command::Room(stream) => self.hub.on_room(stream),
+            Command::Dismiss(why) => {
+                self.shut |= why == Closed::Stopping;
+                self.hub.dismiss(why);
+            }
+        }
+    }
+
+    /// Continues a pass on a blocking thread.
+    fn read(&self, mut pass: Box<Pass<T>>) {
+        let (returned, inbox) = (self.returned.clone(), self.inbox.clone());
+        self.runtime.spawn_blocking(move || {
+            let read = pass.step(STRIDE).map(|()| pass);
+            returned.lock().unwrap_or_else(PoisonError::into_inner).push(read);
+            inbox.nudge();
+        });
+    }
+}

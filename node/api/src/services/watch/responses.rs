@@ -1,0 +1,242 @@
+//! Conversion of the hub's letters to etcd's responses.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use prost::Message;
+use proto::etcdserverpb::watch_create_request::FilterType;
+use proto::etcdserverpb::{ResponseHeader, WatchCreateRequest, WatchResponse};
+use proto::mvccpb;
+use storage::machine::watch::{Event, Letter, Told, Wants, WatchError};
+use storage::machine::{KeyValue, KvError, watch};
+use tonic::Status;
+
+/// The watch id in responses for the whole stream.
+const NONE: i64 = -1;
+
+/// A client's request as the hub's type.
+pub(super) fn request(wire: WatchCreateRequest) -> watch::Request {
+    let leaves_out = |filter: FilterType| wire.filters.contains(&filter.into());
+    watch::Request {
+        wants: Wants {
+            puts: !leaves_out(FilterType::Noput),
+            deletions: !leaves_out(FilterType::Nodelete),
+            previous: wire.prev_kv,
+        },
+        // The smallest key.
+        key: if wire.key.is_empty() {
+            Bytes::from_static(&[0])
+        } else {
+            wire.key
+        },
+        range_end: wire.range_end,
+        start: wire.start_revision,
+        watch: wire.watch_id,
+        progress: wire.progress_notify,
+        fragment: wire.fragment,
+    }
+}
+
+/// Converts a letter to one or more `responses`. Responses with events are split at about `most` bytes.
+pub(super) fn of_letter(
+    letter: Letter,
+    header: ResponseHeader,
+    most: usize,
+    responses: &mut impl Extend<WatchResponse>,
+) {
+    let empty = WatchResponse {
+        header: Some(header),
+        watch_id: NONE,
+        ..WatchResponse::default()
+    };
+    let response = match letter.told {
+        Told::Created(watch_id) => WatchResponse {
+            watch_id,
+            created: true,
+            ..empty
+        },
+        Told::Refused(refusal) => WatchResponse {
+            created: true,
+            canceled: true,
+            cancel_reason: reason(refusal),
+            ..empty
+        },
+        Told::Cancelled(watch_id) => WatchResponse {
+            watch_id,
+            canceled: true,
+            ..empty
+        },
+        Told::Compacted { watch, revision } => WatchResponse {
+            watch_id: watch,
+            canceled: true,
+            compact_revision: revision,
+            ..empty
+        },
+        Told::Progress(watch) => WatchResponse {
+            watch_id: watch.unwrap_or(NONE),
+            ..empty
+        },
+        Told::Events {
+            watch,
+            events,
+            previous,
+            fragment,
+        } => {
+            let parts = cut(&events.list, previous, fragment, most);
+            let last = parts.len() - 1;
+            responses.extend(parts.into_iter().enumerate().map(|(part, events)| WatchResponse {
+                watch_id: watch,
+                fragment: fragment && part < last,
+                events,
+                ..empty.clone()
+            }));
+            return;
+        }
+    };
+    responses.extend([response]);
+}
+
+fn reason(refusal: WatchError) -> String {
+    match refusal {
+        WatchError::EmptyRange => "mvcc: watcher range is empty".to_owned(),
+        WatchError::Duplicate => "mvcc: duplicate watch ID provided on the WatchStream".to_owned(),
+        WatchError::Compacted => KvError::Compacted.to_string(),
+        WatchError::TooMany => "etcdserver: too many requests".to_owned(),
+        WatchError::Denied => "etcdserver: permission denied".to_owned(),
+    }
+}
+
+/// Encoded events, in parts of about `most` bytes. A single revision is split only for clients that accept fragments.
+fn cut(events: &[Arc<Event>], previous: bool, fragment: bool, most: usize) -> Vec<Vec<Bytes>> {
+    let mut parts = vec![Vec::new()];
+    let (mut bytes, mut last) = (0, 0);
+    for event in events {
+        let encoded = event.encoded(previous, encode);
+        let whole = fragment || event.revision() != last;
+        if bytes > 0 && bytes + encoded.len() > most && whole {
+            parts.push(Vec::new());
+            bytes = 0;
+        }
+        (bytes, last) = (bytes + encoded.len(), event.revision());
+        parts.last_mut().expect("there is one from the start").push(encoded);
+    }
+    parts
+}
+
+fn encode(event: &Event, with_previous: bool) -> Bytes {
+    let kind = if event.deleted {
+        mvccpb::event::EventType::Delete
+    } else {
+        mvccpb::event::EventType::Put
+    };
+    let previous = event.previous().filter(|_| with_previous);
+    let wire = mvccpb::Event {
+        r#type: kind.into(),
+        kv: Some(key_value(&event.kv)),
+        prev_kv: previous.map(key_value),
+    };
+    wire.encode_to_vec().into()
+}
+
+fn key_value(kv: &KeyValue) -> mvccpb::KeyValue {
+    mvccpb::KeyValue {
+        key: kv.key.clone(),
+        create_revision: kv.create_revision,
+        mod_revision: kv.mod_revision,
+        version: kv.version,
+        value: kv.value.clone(),
+        lease: kv.lease,
+    }
+}
+
+/// The refusal of a watch without the right to its keys.
+pub(super) fn denied(header: ResponseHeader, reason: &Status) -> WatchResponse {
+    WatchResponse {
+        header: Some(header),
+        watch_id: -1,
+        created: true,
+        canceled: true,
+        // As Go prints an error.
+        cancel_reason: format!("rpc error: code = {:?} desc = {}", reason.code(), reason.message()),
+        ..WatchResponse::default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::task::{Context, Poll, Waker};
+
+    use paxos::{Batch, Command, CommandId, Entry, Slot, Value};
+    use quorum::NodeId;
+    use storage::machine::{Machine, Op, Put, Txn};
+    use storage::tables::MemoryTables;
+
+    use super::*;
+
+    /// The responses to a watch from the first revision on: one put of 100 bytes, then three in one revision.
+    fn told(fragment: bool, most: usize) -> Vec<(usize, bool)> {
+        let put = |key: &'static str| Put {
+            key: key.into(),
+            value: vec![b'-'; 100].into(),
+            ..Put::default()
+        };
+        let three = Txn {
+            success: ["a", "b", "c"].map(|key| Op::Put(put(key))).into(),
+            ..Txn::default()
+        };
+        let commands = [
+            storage::machine::Command::Put(put("a")),
+            storage::machine::Command::Txn(three),
+        ];
+        let mut machine = Machine::open(MemoryTables::new(), 1 << 10).expect("memory does not fail");
+        for (slot, command) in (1..).zip(commands) {
+            let id = CommandId {
+                origin: NodeId(1),
+                boot: 1,
+                sequence: slot,
+            };
+            let payload = command.encode();
+            let value = Value::Commands(Batch::pack(&[Command { id, payload }]));
+            let entry = Entry {
+                slot: Slot(slot),
+                value,
+            };
+            let applied = machine.apply(&[entry], |_| false, |_, _| {});
+            applied.expect("memory does not fail");
+        }
+        let mut hub = machine.hub(watch::Bounds::default());
+        let (stream, mailbox) = hub.open(false);
+        let wanted = WatchCreateRequest {
+            range_end: Bytes::from_static(&[0]),
+            start_revision: 1,
+            fragment,
+            ..WatchCreateRequest::default()
+        };
+        hub.watch(stream, request(wanted));
+        hub.catch_up().expect("memory does not fail");
+        let mut pass = hub.next_pass().expect("a client watches old events");
+        while !pass.is_done() {
+            pass.step(100).expect("memory does not fail");
+        }
+        hub.passed(pass);
+        hub.catch_up().expect("memory does not fail");
+        let mut responses: Vec<WatchResponse> = Vec::new();
+        while let Poll::Ready(Ok(delivery)) = mailbox.poll(&mut Context::from_waker(Waker::noop())) {
+            of_letter(delivery.letter, ResponseHeader::default(), most, &mut responses);
+        }
+        assert!(responses.remove(0).created);
+        responses
+            .iter()
+            .map(|response| (response.events.len(), response.fragment))
+            .collect()
+    }
+
+    #[test]
+    fn only_a_client_that_accepts_fragments_gets_a_revision_in_parts() {
+        assert_eq!(told(false, 1000), [(4, false)]);
+        assert_eq!(told(true, 1000), [(4, false)]);
+        assert_eq!(told(false, 150), [(1, false), (3, false)]);
+        assert_eq!(told(true, 150), [(1, true), (1, true), (1, true), (1, false)]);
+        assert_eq!(told(true, 300), [(2, true), (2, false)]);
+    }
+}

@@ -1,0 +1,190 @@
+//! One client's stream of watches.
+
+use std::collections::VecDeque;
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use engine::metrics::OpenStream;
+use proto::etcdserverpb::watch_request::RequestUnion;
+use proto::etcdserverpb::{WatchRequest, WatchResponse};
+use storage::machine::Revision;
+use storage::machine::watch::{Told, WatchError};
+use tokio::time::{Sleep, sleep};
+use tonic::{Status, Streaming};
+
+use super::dispatcher::{Command, Seat, Watches};
+use super::{of_closed, responses};
+use crate::Api;
+use crate::services::auth::Viewer;
+
+/// A watch that was refused by what this node knows of users, and the wait for all changes that came before it.
+type Doubted = (WatchRequest, Pin<Box<dyn Future<Output = ()> + Send>>);
+
+/// The responses to a client. The connection polls it whenever it has room; only then requests of the client are read, too. So a
+/// client that does not read responses cannot send requests either.
+pub struct Stream {
+    api: Api,
+    watches: Watches,
+    seat: Seat,
+    /// `None` once the client has closed its side.
+    requests: Option<Streaming<WatchRequest>>,
+    viewer: Viewer,
+    ready: VecDeque<WatchResponse>,
+    doubted: Option<Doubted>,
+    /// Refusals of watches that are not sent yet.
+    denied: VecDeque<Status>,
+    /// The time of the next progress notification; `None` while no watch requests them.
+    reminder: Option<Pin<Box<Sleep>>>,
+    ended: bool,
+    _open: OpenStream,
+}
+
+impl Stream {
+    pub(super) fn new(
+        api: Api,
+        watches: Watches,
+        seat: Seat,
+        requests: Streaming<WatchRequest>,
+        viewer: Viewer,
+    ) -> Stream {
+        Stream {
+            _open: api.inner.metrics.streams().watch(),
+            api,
+            watches,
+            seat,
+            requests: Some(requests),
+            viewer,
+            ready: VecDeque::new(),
+            doubted: None,
+            denied: VecDeque::new(),
+            reminder: None,
+            ended: false,
+        }
+    }
+
+    /// Handles the client's next request; an error ends the stream.
+    fn poll_request(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Status>> {
+        if let Some((_, heard)) = &mut self.doubted {
+            ready!(heard.as_mut().poll(context));
+        }
+        if let Some((request, _)) = self.doubted.take() {
+            return Poll::Ready(self.pass_on(request, true));
+        }
+        let Some(requests) = &mut self.requests else {
+            return Poll::Pending;
+        };
+        Poll::Ready(
+            match ready!(tokio_stream::Stream::poll_next(Pin::new(requests), context)) {
+                Some(request) => request.and_then(|request| self.pass_on(request, false)),
+                None => {
+                    // Its watches continue.
+                    self.requests = None;
+                    Ok(())
+                }
+            },
+        )
+    }
+
+    /// `certain`: this node has heard of all changes of users that came before the request.
+    fn pass_on(&mut self, request: WatchRequest, certain: bool) -> Result<(), Status> {
+        let command = match request.request_union {
+            Some(RequestUnion::CreateRequest(create)) => {
+                let wanted = responses::request(create.clone());
+                self.api.may_watch_on(&mut self.viewer)?;
+                if let Err(reason) = self.api.may_watch(&mut self.viewer, &wanted.key, &wanted.range_end) {
+                    if !certain && self.api.status().healthy {
+                        // User, password or right may be a moment old, and come from another node.
+                        let api = self.api.clone();
+                        let heard = async move {
+                            let _ = api.barrier(api.inner.default_deadline).await;
+                        };
+                        let request_union = Some(RequestUnion::CreateRequest(create));
+                        self.doubted = Some((WatchRequest { request_union }, Box::pin(heard)));
+                        return Ok(());
+                    }
+                    // The refusal takes the same way as all responses, so it arrives after those to earlier requests.
+                    self.denied.push_back(reason);
+                    return self.watches.ask(Command::Deny(self.seat.number));
+                }
+                if wanted.progress && self.reminder.is_none() {
+                    self.reminder = Some(Box::pin(sleep(self.interval())));
+                }
+                Command::Watch(self.seat.number, wanted)
+            }
+            Some(RequestUnion::CancelRequest(wanted)) => Command::Cancel(self.seat.number, wanted.watch_id),
+            Some(RequestUnion::ProgressRequest(_)) => Command::Progress(self.seat.number),
+            None => return Ok(()),
+        };
+        self.watches.ask(command)
+    }
+
+    /// Up to a tenth longer than the interval, so that notifications of clients that connected together spread out.
+    fn interval(&self) -> Duration {
+        let interval = self.watches.terms().progress;
+        interval + interval.mul_f64(self.seat.number as f64 * 0.618 % 1.0 / 10.0)
+    }
+}
+
+impl tokio_stream::Stream for Stream {
+    type Item = Result<WatchResponse, Status>;
+
+    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        let this = &mut *self;
+        if this.ended {
+            return Poll::Ready(None);
+        }
+        // One at a time even while events wait: a watch with many must not hold up other watches of the stream, nor its own end.
+        if let Poll::Ready(Err(status)) = this.poll_request(context) {
+            this.ended = true;
+            return Poll::Ready(Some(Err(status)));
+        }
+        loop {
+            if let Some(response) = this.ready.pop_front() {
+                return Poll::Ready(Some(Ok(response)));
+            }
+            match this.seat.mailbox.poll(context) {
+                Poll::Ready(Ok(delivery)) => {
+                    if let Err(status) = this.api.may_watch_on(&mut this.viewer) {
+                        this.ended = true;
+                        return Poll::Ready(Some(Err(status)));
+                    }
+                    if delivery.room {
+                        this.watches.tell(Command::Room(this.seat.number));
+                    }
+                    let header = this.api.header(Revision(delivery.letter.revision));
+                    if let Told::Refused(WatchError::Denied) = delivery.letter.told {
+                        let reason = this.denied.pop_front().expect("each refusal has its reason");
+                        this.ready.push_back(responses::denied(header, &reason));
+                        continue;
+                    }
+                    let most = this.api.inner.limits.max_request_bytes;
+                    responses::of_letter(delivery.letter, header, most, &mut this.ready);
+                    continue;
+                }
+                Poll::Ready(Err(closed)) => {
+                    this.ended = true;
+                    return Poll::Ready(Some(Err(of_closed(closed))));
+                }
+                Poll::Pending => {}
+            }
+            match this.poll_request(context) {
+                Poll::Ready(Ok(())) => continue,
+                Poll::Ready(Err(status)) => {
+                    this.ended = true;
+                    return Poll::Ready(Some(Err(status)));
+                }
+                Poll::Pending => {}
+            }
+            let interval = this.interval();
+            if let Some(reminder) = &mut this.reminder
+                && reminder.as_mut().poll(context).is_ready()
+            {
+                this.watches.tell(Command::Remind(this.seat.number));
+                reminder.set(sleep(interval));
+                continue;
+            }
+            return Poll::Pending;
+        }
+    }
+}

@@ -1,0 +1,287 @@
+//! Converts an etcd backup to a snapshot.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use std::time::Duration;
+
+use engine::leases::shortest;
+use etcd_backup::{Backup, Change, Fault, Sorted, Sorter, messages};
+use paxos::{ClusterId, Slot};
+use quorum::Epoch;
+use storage::machine::auth::{Access, Keys, Role, User};
+use storage::machine::{Content, Leftovers, Progress, Revision, Version, progress_row};
+use storage::snapshot::{Composer, Header, LONGEST_PIECE, Origin, PIECE_BYTES, Piece};
+use storage::tables::TablesError;
+
+use super::convert::{MEMORY, Tell, raised};
+use super::shown;
+
+/// The cluster's name in the file. No cluster can be called that, so a file can be restored into any.
+const CLUSTER: &str = "(etcd)";
+/// The slot of the state: the log begins after it.
+const BORN: Slot = Slot(1);
+/// A store that was never compacted.
+const NEVER: i64 = -1;
+/// The election timeout unless it is set, from which the shortest lease follows.
+const ELECTION: Duration = Duration::from_secs(1);
+
+/// A state that can be written.
+pub(super) struct Import {
+    header: Header,
+    rows: Sorted,
+    /// The keys of each lease: these rows follow from others, but must be written before them.
+    attached: Sorted,
+    leases: BTreeSet<i64>,
+    /// Keys whose lease does not exist.
+    pub(super) released: u64,
+    /// Raised alarms.
+    pub(super) alarms: usize,
+}
+
+impl Import {
+    /// Reads the whole backup, and sorts it in `dir`.
+    pub(super) fn gather(backup: &Backup, dir: &Path, bump: u64, tell: &mut Tell<'_>) -> Result<Import, Fault> {
+        let mut rows = Rows(Sorter::new(dir, MEMORY));
+        let plain = rows.users(backup)?;
+        let leases = rows.leases(backup)?;
+        let compacted = backup.compacted()?;
+        let highest = rows.changes(backup, tell)?;
+        let progress = Progress {
+            applied: BORN,
+            revision: Revision(highest.max(compacted).max(Revision::FIRST.0)),
+            digest: 0,
+            compacted: if compacted > 0 { compacted } else { NEVER },
+        };
+        let progress = raised(progress, bump).map_err(Fault::Refused)?;
+        let (key, value) = progress_row(progress, plain && leases.is_empty());
+        rows.0.put(&key, &value)?;
+        let rows = rows.0.finish()?;
+        let (attached, released, count) = attach(&rows, &leases, dir)?;
+        let origin = Origin {
+            cluster: CLUSTER.to_owned(),
+            cluster_id: ClusterId(0),
+            epoch: Epoch(1),
+        };
+        Ok(Import {
+            header: Header {
+                origin,
+                progress,
+                estimated_rows: count,
+            },
+            rows,
+            attached,
+            leases,
+            released,
+            alarms: backup.alarms()?.len(),
+        })
+    }
+
+    /// Writes the snapshot's pieces.
+    pub(super) fn pieces(
+        &self,
+        tell: &mut Tell<'_>,
+        take: &mut dyn FnMut(Piece) -> Result<(), Fault>,
+    ) -> Result<(), Fault> {
+        let mut composer = Composer::new(&self.header);
+        let (mut rows, mut attached) = (self.rows.rows()?, self.attached.rows()?);
+        let mut waiting = attached.next()?;
+        let (mut newest, mut count) = (newest(), 0);
+        while let Some((key, mut value)) = rows.next()? {
+            while let Some((key, value)) = waiting.take_if(|(waiting, _)| *waiting < key) {
+                composer.push(&key, &value).map_or(Ok(()), &mut *take)?;
+                waiting = attached.next()?;
+            }
+            if !newest.drops(&key, &value) && self.released > 0 {
+                value = self.release(&key, value)?;
+            }
+            if let Some(piece) = composer.push(&key, &value) {
+                tell("writing", count, self.header.estimated_rows);
+                take(piece)?;
+            }
+            count += 1;
+        }
+        take(composer.finish())
+    }
+
+    /// Removes a lease that does not exist from the newest version of a key.
+    fn release(&self, table_key: &[u8], value: Vec<u8>) -> Result<Vec<u8>, Fault> {
+        match Content::read(table_key, &value).map_err(unexpected)? {
+            Some(Content::Version {
+                key,
+                revision,
+                put: Some(put),
+            }) if put.lease != 0 && !self.leases.contains(&put.lease) => {
+                let put = Some(Version { lease: 0, ..put });
+                Ok(row(&Content::Version { key, revision, put }).1)
+            }
+            _ => Ok(value),
+        }
+    }
+}
+
+/// Finds the newest version of each existing key.
+fn newest() -> Leftovers {
+    Leftovers::new(i64::MAX)
+}
+
+/// The keys of each lease, the number of keys whose lease does not exist, and the number of rows.
+fn attach(rows: &Sorted, leases: &BTreeSet<i64>, dir: &Path) -> Result<(Sorted, u64, u64), Fault> {
+    let mut attached = Sorter::new(dir, MEMORY);
+    let (mut newest, mut released, mut count) = (newest(), 0, 0);
+    let mut rows = rows.rows()?;
+    while let Some((key, value)) = rows.next()? {
+        count += 1;
+        if newest.drops(&key, &value) {
+            continue;
+        }
+        if let Some(Content::Version {
+            key, put: Some(put), ..
+        }) = Content::read(&key, &value).map_err(unexpected)?
+        {
+            let lease = put.lease;
+            if leases.contains(&lease) {
+                let (key, value) = row(&Content::Attached { lease, key });
+                attached.put(&key, &value)?;
+            } else if lease != 0 {
+                released += 1;
+            }
+        }
+    }
+    Ok((attached.finish()?, released, count))
+}
+
+fn unexpected(error: TablesError) -> Fault {
+    Fault::Refused(error.to_string())
+}
+
+fn row(content: &Content<'_>) -> (Vec<u8>, Vec<u8>) {
+    content.row(BORN).expect("all but alarms have a row")
+}
+
+/// The rows of the state, in order.
+struct Rows(Sorter);
+
+impl Rows {
+    fn put(&mut self, content: &Content<'_>) -> Result<(), Fault> {
+        let (key, value) = row(content);
+        Ok(self.0.put(&key, &value)?)
+    }
+
+    /// Converts users and roles; returns whether there never were any.
+    fn users(&mut self, backup: &Backup) -> Result<bool, Fault> {
+        let (enabled, revision) = backup.auth()?;
+        if !enabled && revision <= 1 {
+            return Ok(true);
+        }
+        self.put(&Content::Users { enabled, revision })?;
+        backup.roles(&mut |role| {
+            let permissions = role.permissions.into_iter().map(permission);
+            let permissions = permissions.collect::<Result<BTreeMap<_, _>, _>>()?;
+            self.put(&Content::Role(name(role.name)?, Role { permissions }))
+        })?;
+        backup.users(&mut |user| {
+            let user_name = name(user.name)?;
+            let user = User {
+                password: name(user.password)?,
+                since: 0,
+                roles: user.roles.into_iter().collect(),
+            };
+            self.put(&Content::User(user_name, user))
+        })?;
+        Ok(false)
+    }
+
+    /// Converts all leases, with their full time.
+    fn leases(&mut self, backup: &Backup) -> Result<BTreeSet<i64>, Fault> {
+        let mut leases = BTreeSet::new();
+        backup.leases(&mut |messages::Lease { id, ttl, .. }| {
+            leases.insert(id);
+            let ttl = ttl.max(shortest(ELECTION));
+            self.put(&Content::Lease { id, ttl })
+        })?;
+        Ok(leases)
+    }
+
+    /// Converts all versions of keys; returns the highest revision.
+    fn changes(&mut self, backup: &Backup, tell: &mut Tell<'_>) -> Result<i64, Fault> {
+        let (mut highest, mut bytes) = (0, 0);
+        backup.changes(&mut |revision, change| {
+            highest = revision;
+            match change {
+                Change::Bumped => Ok(()),
+                Change::Deleted(key) => self.put(&Content::Version {
+                    key: key.into(),
+                    revision,
+                    put: None,
+                }),
+                Change::Put(kv) => {
+                    bytes += (kv.key.len() + kv.value.len()) as u64;
+                    tell("sorting", bytes, backup.bytes());
+                    self.version(revision, &kv)
+                }
+            }
+        })?;
+        Ok(highest)
+    }
+
+    fn version(&mut self, revision: i64, kv: &messages::KeyValue) -> Result<(), Fault> {
+        let messages::KeyValue {
+            key,
+            create_revision,
+            version,
+            value,
+            lease,
+            ..
+        } = kv;
+        if key.is_empty() || *version < 1 || !(1..=revision).contains(create_revision) {
+            let what = format!(
+                "revision {revision} has version {version} of the key \"{}\", created in revision {create_revision}",
+                key.escape_ascii()
+            );
+            return Err(Fault::Damaged { what });
+        }
+        // A zero byte of a key takes two in a row.
+        if 2 * key.len() + value.len() > LONGEST_PIECE - PIECE_BYTES {
+            return Err(Fault::Refused(format!(
+                "the key {} is too large in revision {revision}: a key with its value has 1 GiB at most. Delete it in etcd, and compact there",
+                shown(key)
+            )));
+        }
+        self.put(&Content::Version {
+            key: key.into(),
+            revision,
+            put: Some(Version {
+                create_revision: *create_revision,
+                version: *version,
+                lease: *lease,
+                value,
+            }),
+        })
+    }
+}
+
+fn permission(right: messages::Permission) -> Result<(Keys, Access), Fault> {
+    let access = match right.access {
+        0 => Access::Read,
+        1 => Access::Write,
+        2 => Access::ReadWrite,
+        other => {
+            let what = format!("a role has a right of kind {other}");
+            return Err(Fault::Damaged { what });
+        }
+    };
+    let keys = Keys {
+        key: right.key.into(),
+        range_end: right.range_end.into(),
+    };
+    Ok((keys, access))
+}
+
+fn name(bytes: Vec<u8>) -> Result<String, Fault> {
+    String::from_utf8(bytes).map_err(|error| {
+        let bytes = error.as_bytes().escape_ascii();
+        Fault::Refused(format!(
+            "the user or role \"{bytes}\" has a name that is not text: rename it in etcd first"
+        ))
+    })
+}

@@ -1,0 +1,74 @@
+//! A rate limit that several threads share.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+/// Interval in which a sleeping thread checks whether it must end.
+const NAP: Duration = Duration::from_millis(50);
+
+/// Clones share the limit.
+#[derive(Clone, Debug)]
+pub struct RateLimit {
+    bytes_per_second: u64,
+    /// The time when the next byte may be sent or read.
+    free_at: Arc<Mutex<Instant>>,
+}
+
+impl RateLimit {
+    /// Bytes a second, at least 1.
+    #[must_use]
+    pub fn new(bytes_per_second: u64) -> RateLimit {
+        RateLimit {
+            bytes_per_second: bytes_per_second.max(1),
+            free_at: Arc::new(Mutex::new(Instant::now())),
+        }
+    }
+
+    /// Waits until `bytes` more may be sent; returns false if `stop` became true meanwhile.
+    pub fn wait(&self, bytes: usize, stop: &AtomicBool) -> bool {
+        let turn = self.reserve(bytes as u64, Instant::now());
+        loop {
+            if stop.load(Ordering::Relaxed) {
+                return false;
+            }
+            let left = turn.saturating_duration_since(Instant::now());
+            if left.is_zero() {
+                return true;
+            }
+            std::thread::sleep(left.min(NAP));
+        }
+    }
+
+    /// Reserves the next time span for these bytes; returns its beginning. Unused time does not accumulate.
+    pub fn reserve(&self, bytes: u64, now: Instant) -> Instant {
+        let mut free_at = self.free_at.lock().unwrap_or_else(PoisonError::into_inner);
+        let turn = now.max(*free_at);
+        *free_at = turn + Duration::from_secs_f64(bytes as f64 / self.bytes_per_second as f64);
+        turn
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn bytes_leave_at_the_pace_and_pauses_are_not_made_up_for() {
+        let limit = RateLimit::new(1000);
+        let start = Instant::now() + Duration::from_secs(1);
+        let second = |n: u64| start + Duration::from_secs(n);
+        assert_eq!(limit.reserve(1000, start), start);
+        assert_eq!(limit.reserve(3000, start), second(1));
+        assert_eq!(limit.reserve(1000, second(2)), second(4));
+        assert_eq!(limit.reserve(1000, second(100)), second(100));
+        assert_eq!(limit.reserve(1000, second(100)), second(101));
+    }
+
+    #[test]
+    fn a_node_that_stops_does_not_wait() {
+        let limit = RateLimit::new(1);
+        limit.reserve(1 << 30, Instant::now());
+        assert!(!limit.wait(1, &AtomicBool::new(true)));
+    }
+}

@@ -1,0 +1,369 @@
+//! The generator's command line.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use base::format::Format;
+use clap::{Args, Subcommand, ValueEnum};
+use client::reach::{Login, Trust};
+use settings::parse_duration;
+use settings::spelling::host_and_port;
+
+use super::keep_alives::KeepAlive;
+use super::plan::{End, Plan, Work};
+
+/// Measures the speed of a cluster
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  synod bench put --endpoints 127.0.0.1:2379 --target-leader --clients 64 --duration 10s
+  synod bench range --endpoints a:2379,b:2379,c:2379 --clients 256 --consistency serializable
+  synod bench txn-put --ops 100 --clients 32 --total 10000 -o json
+  synod bench mixed --reads 0.9 --rate 2000 --duration 30s
+  synod bench watch --watchers 1000 --rate 1000
+  synod bench keep-alive --leases 100000 --every 5s --prefill
+
+Exit codes: 0 measured, 1 no request succeeded, 2 wrong arguments or no endpoint reachable.")]
+pub struct Arguments {
+    #[command(subcommand)]
+    operation: Operation,
+}
+
+#[derive(Debug, Subcommand)]
+enum Operation {
+    /// One key per request
+    Put(Common),
+    /// Reads one key per request
+    Range {
+        #[command(flatten)]
+        common: Common,
+        /// Whether a read must see every write that was acknowledged before it
+        #[arg(long, value_enum, default_value = "linearizable")]
+        consistency: Consistency,
+        /// Read all keys with each request, up to this number, instead of one key
+        #[arg(long, value_name = "KEYS")]
+        limit: Option<i64>,
+        /// Count all keys with each request instead of reading one
+        #[arg(long, conflicts_with = "limit")]
+        count: bool,
+    },
+    /// Many keys per request, in one transaction
+    TxnPut {
+        #[command(flatten)]
+        common: Common,
+        /// Puts in each transaction (etcd accepts up to 128)
+        #[arg(long, default_value_t = 100)]
+        ops: usize,
+    },
+    /// Reads and puts of one key per request
+    Mixed {
+        #[command(flatten)]
+        common: Common,
+        /// Whether a read must see every write that was acknowledged before it
+        #[arg(long, value_enum, default_value = "linearizable")]
+        consistency: Consistency,
+        /// Share of reads, 0 to 1
+        #[arg(long, default_value_t = 0.8)]
+        reads: f64,
+    },
+    /// Puts with watchers; measures the time from a put until its watchers have the event
+    Watch {
+        #[command(flatten)]
+        common: Common,
+        /// Number of watches, each of one key
+        #[arg(long, default_value_t = 1000)]
+        watchers: u64,
+        /// Each watches all keys instead
+        #[arg(long)]
+        prefix: bool,
+        /// Streams with a connection each that the watches share [default: one for every ten watches]
+        #[arg(long)]
+        streams: Option<usize>,
+        /// Further clients that watch all keys and never read their events
+        #[arg(long, default_value_t = 0)]
+        silent: usize,
+    },
+    /// Keeps leases alive; each client has a stream and its share of the leases. --prefill grants them first
+    KeepAlive {
+        #[command(flatten)]
+        common: Common,
+        /// Number of leases
+        #[arg(long, default_value_t = 10_000)]
+        leases: u64,
+        /// Time between two renewals of a lease
+        #[arg(long, value_parser = parse_duration, default_value = "5s")]
+        every: Duration,
+        /// Time to live of a lease, in seconds
+        #[arg(long, default_value_t = 60)]
+        ttl: i64,
+    },
+}
+
+/// How fresh a read must be.
+#[derive(Copy, Clone, Debug, PartialEq, Eq, ValueEnum)]
+pub enum Consistency {
+    /// Sees every write acknowledged before the read began.
+    Linearizable,
+    /// Reads the member's own state, which may be old.
+    Serializable,
+}
+
+#[derive(Clone, Debug, Args)]
+struct Common {
+    /// The members' addresses for clients: host:port, separated by commas
+    #[arg(
+        long,
+        env = "SYNOD_BENCH_ENDPOINTS",
+        default_value = "127.0.0.1:2379",
+        value_delimiter = ','
+    )]
+    endpoints: Vec<String>,
+    /// Sends all requests to the leader
+    #[arg(long)]
+    target_leader: bool,
+    /// Requests in flight at any time
+    #[arg(long, default_value_t = 64)]
+    clients: usize,
+    /// HTTP/2 connections that the clients share [default: one for every ten clients]
+    #[arg(long)]
+    connections: Option<usize>,
+    /// Stops after this many measured requests
+    #[arg(long, conflicts_with = "duration")]
+    total: Option<u64>,
+    /// Stops after this long, warm-up not counted [default: 10s]
+    #[arg(long, value_parser = parse_duration)]
+    duration: Option<Duration>,
+    /// How long to run before measuring
+    #[arg(long, value_parser = parse_duration, default_value = "1s")]
+    warm_up: Duration,
+    /// Number of distinct keys
+    #[arg(long, default_value_t = 100_000)]
+    key_space: u64,
+    /// Bytes of a key, at least 8
+    #[arg(long, default_value_t = 16)]
+    key_size: usize,
+    /// Bytes of a value
+    #[arg(long, default_value_t = 256)]
+    value_size: usize,
+    /// Requests per second over all clients [default: as fast as answers come]
+    #[arg(long)]
+    rate: Option<f64>,
+    /// Timeout of a request
+    #[arg(long, value_parser = parse_duration, default_value = "10s")]
+    timeout: Duration,
+    /// Number of threads, each with its share of clients and connections
+    #[arg(long, default_value_t = 1)]
+    threads: usize,
+    /// Seed of the sequence of keys
+    #[arg(long, default_value_t = 1)]
+    seed: u64,
+    /// Writes every key once before the measurement
+    #[arg(long)]
+    prefill: bool,
+    /// Writes a CSV row for each second, warm-up included: answers, errors, longest time without any answer
+    #[arg(long, value_name = "FILE")]
+    series: Option<PathBuf>,
+    /// How to print the result
+    #[arg(short, long, value_enum, default_value = "table")]
+    output: Format,
+    #[command(flatten)]
+    trust: Trust,
+    #[command(flatten)]
+    login: Login,
+}
+
+impl Arguments {
+    fn common(&self) -> &Common {
+        match &self.operation {
+            Operation::Put(common)
+            | Operation::Range { common, .. }
+            | Operation::TxnPut { common, .. }
+            | Operation::Mixed { common, .. }
+            | Operation::Watch { common, .. }
+            | Operation::KeepAlive { common, .. } => common,
+        }
+    }
+
+    pub(super) fn trust(&self) -> &Trust {
+        &self.common().trust
+    }
+
+    pub(super) fn login(&self) -> &Login {
+        &self.common().login
+    }
+
+    pub(super) fn output(&self) -> Format {
+        self.common().output
+    }
+
+    /// Checks the arguments against each other.
+    ///
+    /// # Errors
+    /// A sentence about the invalid argument.
+    pub(super) fn plan(&self) -> Result<Plan, String> {
+        let (work, common) = (self.operation.work(), self.common());
+        work.check(common.key_space, common.value_size)?;
+        let endpoints: Result<Vec<_>, _> = common.endpoints.iter().map(|text| endpoint(text)).collect();
+        let clients = positive(common.clients, "clients")?;
+        let threads = positive(common.threads, "threads")?.min(clients);
+        let connections = positive(common.connections.unwrap_or(clients.div_ceil(10)), "connections")?;
+        if common.key_size < 8 {
+            return Err(format!(
+                "--key-size {} is too small: keys are at least 8 bytes",
+                common.key_size
+            ));
+        }
+        if let Some(rate) = common.rate
+            && !(rate.is_finite() && rate > 0.0)
+        {
+            return Err(format!("--rate {rate} is not a positive number"));
+        }
+        let end = match (common.total, common.duration) {
+            (Some(total), _) => End::Requests(total),
+            (None, duration) => End::After(duration.unwrap_or(Duration::from_secs(10))),
+        };
+        Ok(Plan {
+            work,
+            endpoints: endpoints?,
+            target_leader: common.target_leader,
+            clients,
+            connections: connections.clamp(threads, clients),
+            threads,
+            end,
+            warm_up: common.warm_up,
+            key_space: work.keys(common.key_space),
+            key_size: common.key_size,
+            value_size: common.value_size,
+            rate: common.rate,
+            timeout: common.timeout,
+            seed: common.seed,
+            prefill: common.prefill,
+            series: common.series.clone(),
+        })
+    }
+}
+
+impl Operation {
+    fn work(&self) -> Work {
+        let serializable = |consistency: Consistency| consistency == Consistency::Serializable;
+        match *self {
+            Operation::Put(_) => Work::Put,
+            Operation::Range {
+                consistency,
+                limit,
+                count,
+                ..
+            } => {
+                let serializable = serializable(consistency);
+                match limit {
+                    Some(limit) => Work::List { serializable, limit },
+                    None if count => Work::Count { serializable },
+                    None => Work::Range { serializable },
+                }
+            }
+            Operation::TxnPut { ops, .. } => Work::TxnPut { ops },
+            Operation::Mixed { consistency, reads, .. } => Work::Mixed {
+                serializable: serializable(consistency),
+                reads,
+            },
+            Operation::Watch {
+                watchers,
+                prefix,
+                streams,
+                silent,
+                ..
+            } => Work::Watch {
+                watchers,
+                prefix,
+                streams: streams.unwrap_or(watchers.div_ceil(10) as usize).min(watchers as usize),
+                silent,
+            },
+            Operation::KeepAlive { leases, every, ttl, .. } => Work::KeepAlive(KeepAlive { leases, every, ttl }),
+        }
+    }
+}
+
+fn positive(value: usize, name: &str) -> Result<usize, String> {
+    match value {
+        0 => Err(format!("--{name} is 0; at least 1 is needed")),
+        value => Ok(value),
+    }
+}
+
+/// An endpoint that may be written as a URL. Its scheme stays, because it says whether TLS is used.
+fn endpoint(text: &str) -> Result<String, String> {
+    let url = text.trim().trim_end_matches('/');
+    match host_and_port(url).rsplit_once(':') {
+        Some((host, port)) if !host.is_empty() && port.parse::<u16>().is_ok() => Ok(url.to_owned()),
+        _ => Err(format!("endpoint \"{text}\" is not host:port")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    use super::*;
+
+    #[derive(Parser)]
+    struct Line {
+        #[command(flatten)]
+        arguments: Arguments,
+    }
+
+    fn plan(line: &str) -> Result<Plan, String> {
+        Line::try_parse_from(line.split(' '))
+            .map_err(|error| error.to_string())?
+            .arguments
+            .plan()
+    }
+
+    #[test]
+    fn ten_clients_share_a_connection_unless_told_otherwise() {
+        assert_eq!(plan("bench put --clients 64").expect("valid").connections, 7);
+        assert_eq!(
+            plan("bench put --clients 64 --connections 64")
+                .expect("valid")
+                .connections,
+            64
+        );
+        assert_eq!(
+            plan("bench put --clients 2 --connections 64")
+                .expect("valid")
+                .connections,
+            2
+        );
+    }
+
+    #[test]
+    fn every_key_that_is_put_has_a_watcher() {
+        assert_eq!(plan("bench watch --watchers 30").expect("valid").key_space, 30);
+        assert_eq!(plan("bench watch --key-space 10").expect("valid").key_space, 10);
+    }
+
+    #[test]
+    fn an_endpoint_keeps_what_it_says_of_tls() {
+        let plan = plan("bench put --endpoints https://a:1/,http://b:2,c:3").expect("valid");
+        assert_eq!(plan.endpoints, ["https://a:1", "http://b:2", "c:3"]);
+    }
+
+    #[test]
+    fn what_makes_no_sense_is_said() {
+        for (line, part) in [
+            ("bench put --endpoints nowhere", "not host:port"),
+            ("bench put --endpoints https://a", "not host:port"),
+            ("bench put --clients 0", "--clients is 0"),
+            ("bench put --key-size 4", "at least 8"),
+            ("bench txn-put --ops 10 --key-space 5", "sets a key once"),
+            ("bench mixed --reads 2", "between 0 and 1"),
+            ("bench put --rate 0", "positive"),
+            ("bench watch --streams 0", "--streams is 0"),
+            ("bench watch --value-size 4", "8 bytes of time"),
+            ("bench keep-alive --every 0s", "more than 0"),
+            ("bench put --total 5 --duration 5s", "cannot be used with"),
+        ] {
+            let fault = plan(line).expect_err(line);
+            assert!(fault.contains(part), "{line}: {fault}");
+        }
+    }
+}

@@ -1,0 +1,125 @@
+//! The endpoints of a cluster, for clients whose node has failed.
+
+use std::cell::Cell;
+use std::rc::Rc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use h2::client::SendRequest;
+use proto::etcdserverpb::{MemberListRequest, MemberListResponse, StatusRequest, StatusResponse};
+use settings::spelling::host_and_port;
+
+use super::connection::{CallError, Connection, WINDOW_BYTES, handshake};
+use super::workload::frame;
+
+/// Timeout for a member's answer.
+const QUESTION: Duration = Duration::from_secs(5);
+
+/// All known endpoints, shared by the connections of one thread.
+pub(super) struct Cluster {
+    endpoints: Vec<String>,
+    /// Whether all requests must go to the leader.
+    target_leader: bool,
+    /// The end of the last search, so that connections which fail together spread over the remaining endpoints.
+    turn: Cell<usize>,
+}
+
+/// An endpoint's status.
+pub(super) struct Status {
+    /// Whether it leads.
+    pub(super) leads: bool,
+}
+
+impl Cluster {
+    pub(super) fn new(endpoints: Vec<String>, target_leader: bool) -> Cluster {
+        Cluster {
+            endpoints,
+            target_leader,
+            turn: Cell::new(0),
+        }
+    }
+
+    /// Reconnects to the same endpoint, or to another one that answers; only to the leader, if all requests must go there.
+    pub(super) async fn reach(&self, broken: &str) -> Result<(String, SendRequest<Bytes>), CallError> {
+        let mut fault = None;
+        for endpoint in self.candidates(broken) {
+            let wanted = if self.target_leader {
+                status(&endpoint).await.map(|status| status.leads)
+            } else {
+                Ok(true)
+            };
+            match wanted {
+                Ok(false) => {}
+                Ok(true) => match handshake(&endpoint, WINDOW_BYTES).await {
+                    Ok(sender) => return Ok((endpoint, sender)),
+                    Err(error) => fault = fault.or(Some(error)),
+                },
+                Err(error) => fault = fault.or(Some(error)),
+            }
+        }
+        Err(fault.unwrap_or_else(|| CallError::Broken("no endpoint leads".to_owned())))
+    }
+
+    /// The endpoints to try, in this order: first the endpoint itself, which may have restarted.
+    fn candidates(&self, broken: &str) -> Vec<String> {
+        let turn = self.turn.get();
+        self.turn.set(turn + 1);
+        let mut others: Vec<String> = self
+            .endpoints
+            .iter()
+            .filter(|known| *known != broken)
+            .cloned()
+            .collect();
+        if !others.is_empty() {
+            let by = turn % others.len();
+            others.rotate_left(by);
+        }
+        others.insert(0, broken.to_owned());
+        others
+    }
+}
+
+/// Asks an endpoint for its status.
+pub(super) async fn status(endpoint: &str) -> Result<Status, CallError> {
+    let status: StatusResponse = ask(endpoint, "/etcdserverpb.Maintenance/Status", frame(&StatusRequest {})).await?;
+    let header = status.header.as_ref();
+    Ok(Status {
+        leads: header.is_some_and(|header| header.member_id == status.leader),
+    })
+}
+
+/// The members' addresses for clients, from one member's list. They keep `http://` only if `endpoint` has it, too: without
+/// a scheme, TLS is used if an authority is given.
+pub(super) async fn members(endpoint: &str) -> Result<Vec<String>, CallError> {
+    let request = frame(&MemberListRequest { linearizable: false });
+    let list: MemberListResponse = ask(endpoint, "/etcdserverpb.Cluster/MemberList", request).await?;
+    let urls = list.members.into_iter().flat_map(|member| member.client_ur_ls);
+    let named = urls.filter(|url| !url.is_empty());
+    let is_plain = endpoint.starts_with("http://");
+    Ok(named
+        .map(|url| match is_plain || url.starts_with("https://") {
+            true => url,
+            false => host_and_port(&url).to_owned(),
+        })
+        .collect())
+}
+
+async fn ask<T: prost::Message + Default>(endpoint: &str, path: &str, frame: Bytes) -> Result<T, CallError> {
+    let alone = Rc::new(Cluster::new(Vec::new(), false));
+    let opened = Connection::open(endpoint, alone).await?;
+    opened.client().ask(path, frame, QUESTION).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn connections_that_break_together_spread_over_those_that_are_left() {
+        let endpoints = ["a:1", "b:1", "c:1"].map(str::to_owned).to_vec();
+        let cluster = Cluster::new(endpoints, false);
+        let orders = [(); 3].map(|()| cluster.candidates("b:1").join(" "));
+        assert_eq!(orders, ["b:1 a:1 c:1", "b:1 c:1 a:1", "b:1 a:1 c:1"]);
+        assert_eq!(Cluster::new(Vec::new(), false).candidates("x:1"), ["x:1"]);
+    }
+}

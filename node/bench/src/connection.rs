@@ -1,0 +1,330 @@
+//! One HTTP/2 connection that carries gRPC calls, without a gRPC library.
+
+use std::cell::{Cell, RefCell};
+use std::future::poll_fn;
+use std::rc::Rc;
+use std::time::Duration;
+
+use bytes::{Bytes, BytesMut};
+use client::reach::{self, Endpoint, login};
+use h2::client::SendRequest;
+use http::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue, TE};
+use http::{Method, Request, Uri, Version};
+use prost::Message;
+
+use super::cluster::Cluster;
+
+/// How long to wait before a broken connection is opened again.
+const RECONNECT_PAUSE: Duration = Duration::from_millis(50);
+/// Flow-control window: more than any client here leaves unread.
+pub(super) const WINDOW_BYTES: u32 = 4 << 20;
+
+/// Why a call gave no answer.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum CallError {
+    /// The server answered with an error.
+    Status { code: u32, message: String },
+    /// The connection failed.
+    Broken(String),
+    /// No answer in time.
+    TimedOut,
+}
+
+impl CallError {
+    /// The name under which errors are counted: gRPC's code with the server's text.
+    pub(super) fn label(&self) -> String {
+        match self {
+            CallError::Status { code, message } => format!("{}: {message}", code_name(*code)),
+            CallError::Broken(reason) => format!("connection: {reason}"),
+            CallError::TimedOut => "no answer in time".to_owned(),
+        }
+    }
+
+    /// Whether the server has refused the request: overloaded, no leader, no quorum.
+    pub(super) fn is_rejection(&self) -> bool {
+        matches!(self, CallError::Status { code: 8 | 9 | 14, .. })
+    }
+
+    /// Whether the same request may succeed later.
+    pub(super) fn may_pass(&self) -> bool {
+        match self {
+            CallError::Status { code, .. } => matches!(code, 4 | 8 | 14),
+            CallError::Broken(_) | CallError::TimedOut => true,
+        }
+    }
+}
+
+fn code_name(code: u32) -> &'static str {
+    const NAMES: [&str; 17] = [
+        "Ok",
+        "Cancelled",
+        "Unknown",
+        "InvalidArgument",
+        "DeadlineExceeded",
+        "NotFound",
+        "AlreadyExists",
+        "PermissionDenied",
+        "ResourceExhausted",
+        "FailedPrecondition",
+        "Aborted",
+        "OutOfRange",
+        "Unimplemented",
+        "Internal",
+        "Unavailable",
+        "DataLoss",
+        "Unauthenticated",
+    ];
+    NAMES.get(code as usize).copied().unwrap_or("UnknownCode")
+}
+
+/// gRPC's code for a missing right.
+pub(super) const PERMISSION_DENIED: u32 = 7;
+
+/// gRPC's code for an invalid or expired token.
+const UNAUTHENTICATED: u32 = 16;
+
+/// Timeout for a connection to an endpoint.
+const CONNECT: Duration = Duration::from_secs(2);
+
+/// A connection to one endpoint, shared by the clients of one thread. When it fails it is opened again, to the same or to the
+/// next endpoint that answers.
+pub(super) struct Connection {
+    endpoint: RefCell<String>,
+    cluster: Rc<Cluster>,
+    sender: RefCell<SendRequest<Bytes>>,
+    /// Counts openings, so that only one of the clients reopens a failed connection.
+    generation: Cell<u64>,
+}
+
+impl Connection {
+    /// Opens a connection; its frames are driven by a task of the current `LocalSet`.
+    pub(super) async fn open(endpoint: &str, cluster: Rc<Cluster>) -> Result<Connection, CallError> {
+        let sender = RefCell::new(handshake(endpoint, WINDOW_BYTES).await?);
+        Ok(Connection {
+            endpoint: RefCell::new(endpoint.to_owned()),
+            cluster,
+            sender,
+            generation: Cell::new(0),
+        })
+    }
+
+    /// A handle for one client.
+    pub(super) fn client(&self) -> Client<'_> {
+        Client {
+            connection: self,
+            sender: self.sender.borrow().clone(),
+            generation: self.generation.get(),
+        }
+    }
+
+    async fn reopen(&self, seen: u64) -> Result<(), CallError> {
+        tokio::time::sleep(RECONNECT_PAUSE).await;
+        if self.generation.get() == seen {
+            self.generation.set(seen + 1);
+            let broken = self.endpoint.borrow().clone();
+            match self.cluster.reach(&broken).await {
+                Ok((endpoint, sender)) => {
+                    *self.endpoint.borrow_mut() = endpoint;
+                    *self.sender.borrow_mut() = sender;
+                }
+                Err(error) => {
+                    self.generation.set(seen);
+                    return Err(error);
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Opens a connection with a flow-control window of `window` bytes.
+pub(super) async fn handshake(endpoint: &str, window: u32) -> Result<SendRequest<Bytes>, CallError> {
+    let broken = |what: &str, error: &dyn std::fmt::Display| CallError::Broken(format!("{what} {endpoint}: {error}"));
+    let parsed: Endpoint = endpoint.parse().map_err(CallError::Broken)?;
+    let stream = reach::dial(&parsed, CONNECT).await;
+    let stream = stream.map_err(|error| broken("cannot connect to", &error))?;
+    let (sender, driver) = h2::client::Builder::new()
+        .initial_window_size(window)
+        .initial_connection_window_size(window)
+        .enable_push(false)
+        .handshake(stream)
+        .await
+        .map_err(|error| broken("no HTTP/2 at", &error))?;
+    tokio::task::spawn_local(async move {
+        // The waiting request detects the failure and counts it.
+        let _ = driver.await;
+    });
+    Ok(sender)
+}
+
+/// One client's handle on a connection.
+pub(super) struct Client<'a> {
+    connection: &'a Connection,
+    sender: SendRequest<Bytes>,
+    generation: u64,
+}
+
+impl Client<'_> {
+    /// Sends a framed request and returns the answer's message.
+    pub(super) async fn call(&mut self, path: &str, frame: Bytes, timeout: Duration) -> Result<Bytes, CallError> {
+        let token = login::token();
+        let result = self.within(path, frame, timeout).await;
+        if let (
+            Err(CallError::Status {
+                code: UNAUTHENTICATED, ..
+            }),
+            Some(token),
+        ) = (&result, token)
+        {
+            // The token has expired. If the login fails, the next call detects and counts it.
+            let endpoint = self.connection.endpoint.borrow().clone();
+            let _ = login::again(&endpoint, &token, timeout).await;
+        }
+        // A machine without power closes no connection; it only stops answering.
+        if let Err(CallError::Broken(_) | CallError::TimedOut) = &result {
+            // If reopening fails, the next call detects and counts it.
+            let _ = self.connection.reopen(self.generation).await;
+            self.sender = self.connection.sender.borrow().clone();
+            self.generation = self.connection.generation.get();
+        }
+        result
+    }
+
+    /// Like [`Client::call`] with a decoded answer, for a single request: a failed connection is not reopened.
+    pub(super) async fn ask<T: Message + Default>(
+        &mut self,
+        path: &str,
+        frame: Bytes,
+        timeout: Duration,
+    ) -> Result<T, CallError> {
+        let answer = self.within(path, frame, timeout).await?;
+        T::decode(answer).map_err(|error| CallError::Broken(format!("the answer does not decode: {error}")))
+    }
+
+    async fn within(&mut self, path: &str, frame: Bytes, timeout: Duration) -> Result<Bytes, CallError> {
+        let answered = tokio::time::timeout(timeout, self.exchange(path, frame)).await;
+        answered.unwrap_or(Err(CallError::TimedOut))
+    }
+
+    async fn exchange(&mut self, path: &str, frame: Bytes) -> Result<Bytes, CallError> {
+        poll_fn(|cx| self.sender.poll_ready(cx))
+            .await
+            .map_err(|error| broken(&error))?;
+        let request = request(&self.connection.endpoint.borrow(), path)?;
+        let (response, mut body) = self
+            .sender
+            .send_request(request, false)
+            .map_err(|error| broken(&error))?;
+        body.send_data(frame, true).map_err(|error| broken(&error))?;
+        let response = response.await.map_err(|error| broken(&error))?;
+        if let Some(error) = status(response.headers()) {
+            return error.map_or_else(|| Err(CallError::Broken("an answer without a message".to_owned())), Err);
+        }
+        if response.status() != http::StatusCode::OK {
+            return Err(CallError::Broken(format!("HTTP status {}", response.status())));
+        }
+        let mut body = response.into_body();
+        let mut answer = BytesMut::new();
+        while let Some(chunk) = body.data().await {
+            let chunk = chunk.map_err(|error| broken(&error))?;
+            // Fails only if the stream has ended, which the next read reports.
+            let _ = body.flow_control().release_capacity(chunk.len());
+            answer.extend_from_slice(&chunk);
+        }
+        let trailers = body
+            .trailers()
+            .await
+            .map_err(|error| broken(&error))?
+            .unwrap_or_default();
+        match status(&trailers) {
+            Some(None) if answer.len() >= 5 => Ok(answer.freeze().slice(5..)),
+            Some(None) => Err(CallError::Broken("an answer without a message".to_owned())),
+            Some(Some(error)) => Err(error),
+            None => Err(CallError::Broken("an answer without a status".to_owned())),
+        }
+    }
+}
+
+/// The headers of a call.
+pub(super) fn request(endpoint: &str, path: &str) -> Result<Request<()>, CallError> {
+    let authority: Endpoint = endpoint.parse().map_err(CallError::Broken)?;
+    let uri = Uri::builder()
+        .scheme("http")
+        .authority(authority.to_string())
+        .path_and_query(path)
+        .build()
+        .map_err(|error| CallError::Broken(format!("{endpoint}: {error}")))?;
+    let mut request = Request::new(());
+    *request.method_mut() = Method::POST;
+    *request.uri_mut() = uri;
+    *request.version_mut() = Version::HTTP_2;
+    let headers = request.headers_mut();
+    headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
+    headers.insert(TE, HeaderValue::from_static("trailers"));
+    if let Some(token) = login::token() {
+        headers.insert("token", token);
+    }
+    Ok(request)
+}
+
+pub(super) fn broken(error: &h2::Error) -> CallError {
+    CallError::Broken(error.to_string())
+}
+
+/// The call's status if these headers carry it: `Some(None)` is success.
+pub(super) fn status(headers: &HeaderMap) -> Option<Option<CallError>> {
+    const STATUS: HeaderName = HeaderName::from_static("grpc-status");
+    const MESSAGE: HeaderName = HeaderName::from_static("grpc-message");
+    let code: u32 = headers.get(STATUS)?.to_str().ok()?.parse().ok()?;
+    if code == 0 {
+        return Some(None);
+    }
+    let message = headers
+        .get(MESSAGE)
+        .map(|value| percent_decoded(value.as_bytes()))
+        .unwrap_or_default();
+    Some(Some(CallError::Status { code, message }))
+}
+
+fn percent_decoded(text: &[u8]) -> String {
+    let mut bytes = Vec::with_capacity(text.len());
+    let mut rest = text;
+    while let Some((&first, after)) = rest.split_first() {
+        let escaped = (first == b'%').then(|| after.get(..2)).flatten();
+        let decoded = escaped.and_then(|hex| u8::from_str_radix(std::str::from_utf8(hex).ok()?, 16).ok());
+        match decoded {
+            Some(byte) => {
+                bytes.push(byte);
+                rest = &after[2..];
+            }
+            None => {
+                bytes.push(first);
+                rest = after;
+            }
+        }
+    }
+    String::from_utf8_lossy(&bytes).into_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_status_is_found_and_its_text_decoded() {
+        let mut headers = HeaderMap::new();
+        assert_eq!(status(&headers), None);
+        headers.insert("grpc-status", HeaderValue::from_static("14"));
+        headers.insert(
+            "grpc-message",
+            HeaderValue::from_static("etcdserver: no%20leader, 100%"),
+        );
+        let message = "etcdserver: no leader, 100%".to_owned();
+        let error = status(&headers).expect("it is there").expect("it is an error");
+        assert_eq!(error, CallError::Status { code: 14, message });
+        assert_eq!(error.label(), "Unavailable: etcdserver: no leader, 100%");
+        assert!(error.is_rejection());
+        headers.insert("grpc-status", HeaderValue::from_static("0"));
+        assert_eq!(status(&headers), Some(None));
+    }
+}

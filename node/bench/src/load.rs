@@ -1,0 +1,343 @@
+//! Runs a plan: threads, connections, clients; warm-up, measurement, end.
+
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Barrier};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use client::reach::login;
+use tokio::task::LocalSet;
+
+use super::cluster::{self, Cluster, status};
+use super::connection::{CallError, Client, Connection, PERMISSION_DENIED};
+use super::keep_alives;
+use super::plan::{End, Plan, Work};
+use super::report::Report;
+use super::series::Series;
+use super::tally::Tally;
+use super::watchers::{self, Ledger, Watchers};
+use super::workload::{Workload, pool};
+
+/// Keys that one transaction of the prefill sets; etcd accepts 128.
+const PREFILL_OPS: u64 = 100;
+/// Bytes of values in one transaction of the prefill; etcd accepts 1.5 MiB.
+const PREFILL_BYTES: usize = 1 << 20;
+/// Tries of the prefill for the same keys: a cluster may be without a leader for a while.
+const PREFILL_ATTEMPTS: usize = 10;
+const PREFILL_PAUSE: Duration = Duration::from_secs(1);
+
+/// Shared by all threads.
+pub(super) struct Load {
+    pub(super) plan: Plan,
+    /// Every endpoint of the cluster that is known.
+    known: Vec<String>,
+    pool: Bytes,
+    /// Opens when every thread has its connections, or has failed.
+    start: Barrier,
+    /// Whether a thread has failed before the start.
+    failed: AtomicBool,
+    /// Requests begun since the warm-up.
+    begun: AtomicU64,
+    /// Next key of the prefill.
+    prefilled: AtomicU64,
+    series: Option<Arc<Series>>,
+    pub(super) ledger: Ledger,
+}
+
+impl Load {
+    /// Whether a request that begins now is measured; `None` if the run is over.
+    pub(super) fn may_begin(&self, clock: &Clock, now: Instant) -> Option<bool> {
+        if clock.is_over(now) {
+            return None;
+        }
+        let measured = clock.is_warm(now);
+        let is_one_too_many = measured
+            && matches!(self.plan.end, End::Requests(total) if self.begun.fetch_add(1, Ordering::Relaxed) >= total);
+        (!is_one_too_many).then_some(measured)
+    }
+}
+
+/// Runs the plan to its end.
+///
+/// # Errors
+/// A sentence if no endpoint can be reached, or if the leader is required and none leads.
+pub(super) fn run(plan: &Plan) -> Result<Report, String> {
+    let mut plan = plan.clone();
+    let (endpoints, known) = runtime()?.block_on(LocalSet::new().run_until(reachable(&plan)))?;
+    plan.endpoints = endpoints;
+    // Dropping this writes the last row.
+    let (series, _scribe) = plan.series.as_deref().map(Series::begin).transpose()?.unzip();
+    let shared = Arc::new(Load {
+        pool: pool(&plan),
+        start: Barrier::new(plan.threads),
+        failed: AtomicBool::new(false),
+        begun: AtomicU64::new(0),
+        prefilled: AtomicU64::new(0),
+        series,
+        known,
+        ledger: Ledger::new(plan.threads),
+        plan,
+    });
+    let cpu_before = process_cpu();
+    // Before the first thread, because the threads wait for each other.
+    let runtimes = (0..shared.plan.threads).map(|_| runtime());
+    let runtimes = runtimes.collect::<Result<Vec<_>, _>>()?.into_iter().enumerate();
+    let threads: Vec<_> = runtimes
+        .map(|(thread, runtime)| {
+            let shared = shared.clone();
+            std::thread::spawn(move || runtime.block_on(LocalSet::new().run_until(drive(&shared, thread))))
+        })
+        .collect();
+    let mut total = Tally::default();
+    for thread in threads {
+        total.merge(
+            thread
+                .join()
+                .map_err(|_panic| "a thread of the generator panicked".to_owned())??,
+        );
+    }
+    let generator_cpu = process_cpu().saturating_sub(cpu_before);
+    let plan = &shared.plan;
+    Ok(Report {
+        operation: plan.work.name(),
+        keys_per_request: plan.work.keys_per_request(),
+        endpoints: plan.endpoints.clone(),
+        clients: plan.clients,
+        connections: plan.connections,
+        key_size: plan.key_size,
+        value_size: plan.value_size,
+        elapsed: total.elapsed(),
+        latencies: total.latencies,
+        errors: total.errors,
+        rejections: total.rejections,
+        generator_cpu,
+    })
+}
+
+fn runtime() -> Result<tokio::runtime::Runtime, String> {
+    tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .map_err(|error| format!("cannot start: {error}"))
+}
+
+/// The endpoints that answer, or only the leader's if it is required; and all endpoints of the cluster, in case one fails.
+async fn reachable(plan: &Plan) -> Result<(Vec<String>, Vec<String>), String> {
+    let mut answering = Vec::new();
+    let mut faults = Vec::new();
+    for endpoint in &plan.endpoints {
+        if let Err(fault) = login::at(endpoint, plan.timeout).await {
+            faults.push(fault);
+            continue;
+        }
+        match status(endpoint).await {
+            Ok(status) => answering.push((endpoint.clone(), status.leads)),
+            // Only root may read the leader.
+            Err(CallError::Status {
+                code: PERMISSION_DENIED,
+                ..
+            }) if !plan.target_leader => {
+                answering.push((endpoint.clone(), false));
+            }
+            Err(error) => faults.push(format!("{endpoint}: {}", error.label())),
+        }
+    }
+    let Some((first, _)) = answering.first() else {
+        return Err(format!("no endpoint answers ({})", faults.join("; ")));
+    };
+    let mut known = plan.endpoints.clone();
+    // Without the member list, only the given endpoints are used.
+    for endpoint in cluster::members(first).await.unwrap_or_default() {
+        if !known.contains(&endpoint) {
+            known.push(endpoint);
+        }
+    }
+    if plan.target_leader {
+        answering.retain(|(_, leads)| *leads);
+        if answering.is_empty() {
+            return Err(
+                "none of the endpoints is the leader; name the leader's endpoint, or leave out --target-leader"
+                    .to_owned(),
+            );
+        }
+    }
+    Ok((answering.into_iter().map(|(endpoint, _)| endpoint).collect(), known))
+}
+
+/// One thread's share of the connections and watches, after its share of the prefill.
+async fn prepare(shared: &Arc<Load>, thread: usize) -> Result<(Vec<Rc<Connection>>, Watchers), String> {
+    let plan = &shared.plan;
+    let share = |count: usize| (thread..count).step_by(plan.threads);
+    let mut connections = Vec::new();
+    let cluster = Rc::new(Cluster::new(shared.known.clone(), plan.target_leader));
+    for index in share(plan.connections) {
+        let endpoint = &plan.endpoints[index % plan.endpoints.len()];
+        let opened = Connection::open(endpoint, cluster.clone())
+            .await
+            .map_err(|error| error.label())?;
+        connections.push(Rc::new(opened));
+    }
+    if plan.prefill {
+        let clients: Vec<_> = share(plan.clients).collect();
+        let fills = clients.iter().enumerate().map(|(order, client)| {
+            let (shared, connection) = (shared.clone(), connections[order % connections.len()].clone());
+            let client = *client;
+            tokio::task::spawn_local(async move {
+                match shared.plan.work {
+                    Work::KeepAlive(work) => keep_alives::grant(&shared.plan, work, &connection, client).await,
+                    _ => prefill(&shared, &connection, client).await,
+                }
+            })
+        });
+        for fill in fills.collect::<Vec<_>>() {
+            fill.await.map_err(|error| error.to_string())??;
+        }
+    }
+    let watchers = Watchers::gather(plan, thread).await?;
+    Ok((connections, watchers))
+}
+
+/// One thread: its share of the connections, its share of the clients on them.
+async fn drive(shared: &Arc<Load>, thread: usize) -> Result<Tally, String> {
+    let plan = &shared.plan;
+    let prepared = prepare(shared, thread).await;
+    if prepared.is_err() {
+        shared.failed.store(true, Ordering::Relaxed);
+    }
+    // Nothing else runs on this thread yet, so it may block.
+    shared.start.wait();
+    let (connections, mut watchers) = prepared?;
+    if shared.failed.load(Ordering::Relaxed) {
+        // The thread that has failed returns the reason.
+        return Ok(Tally::default());
+    }
+    let clock = Clock::new(plan);
+    let tally = Rc::new(RefCell::new(Tally::from(clock.measure)));
+    let listening = watchers.listen(shared, &tally);
+    let mut tasks = Vec::new();
+    for (order, client) in (thread..plan.clients).step_by(plan.threads).enumerate() {
+        let (shared, tally) = (shared.clone(), tally.clone());
+        let (connection, clock) = (connections[order % connections.len()].clone(), clock.clone());
+        tasks.push(tokio::task::spawn_local(async move {
+            match shared.plan.work {
+                Work::KeepAlive(work) => keep_alives::keep(&shared, work, client, &clock, &tally).await,
+                _ => repeat(&shared, &connection, client, &clock, &tally).await,
+            }
+        }));
+    }
+    for task in tasks {
+        task.await.map_err(|error| error.to_string())?;
+    }
+    watchers::settle(shared, thread, listening, &tally).await;
+    Ok(tally.take())
+}
+
+async fn prefill(shared: &Load, connection: &Connection, client: usize) -> Result<(), String> {
+    let plan = &shared.plan;
+    let mut workload = Workload::new(plan, shared.pool.clone(), client);
+    let mut connected = connection.client();
+    let keys = ((PREFILL_BYTES / plan.value_size.max(1)) as u64).clamp(1, PREFILL_OPS);
+    loop {
+        let first = shared.prefilled.fetch_add(keys, Ordering::Relaxed);
+        if first >= plan.key_space {
+            return Ok(());
+        }
+        let call = workload.txn((first..plan.key_space.min(first + keys)).collect());
+        let mut attempts = PREFILL_ATTEMPTS;
+        while let Err(error) = connected.call(call.path, call.frame.clone(), plan.timeout).await {
+            attempts -= 1;
+            if attempts == 0 || !error.may_pass() {
+                return Err(format!("the prefill failed: {}", error.label()));
+            }
+            tokio::time::sleep(PREFILL_PAUSE).await;
+        }
+    }
+}
+
+/// When the phases of a run begin and end.
+#[derive(Clone)]
+pub(super) struct Clock {
+    start: Instant,
+    measure: Instant,
+    end: Option<Instant>,
+    warm: Rc<Cell<bool>>,
+}
+
+impl Clock {
+    fn new(plan: &Plan) -> Clock {
+        let start = Instant::now();
+        let measure = start + plan.warm_up;
+        let end = match plan.end {
+            End::After(duration) => Some(measure + duration),
+            End::Requests(_) => None,
+        };
+        Clock {
+            start,
+            measure,
+            end,
+            warm: Rc::new(Cell::new(false)),
+        }
+    }
+
+    pub(super) fn is_over(&self, now: Instant) -> bool {
+        self.end.is_some_and(|end| now >= end)
+    }
+
+    /// Whether a request that begins now is measured.
+    fn is_warm(&self, now: Instant) -> bool {
+        if !self.warm.get() && now >= self.measure {
+            self.warm.set(true);
+        }
+        self.warm.get()
+    }
+}
+
+/// One client: request after request until the end.
+async fn repeat(shared: &Load, connection: &Connection, client: usize, clock: &Clock, tally: &RefCell<Tally>) {
+    let plan = &shared.plan;
+    let mut workload = Workload::new(plan, shared.pool.clone(), client);
+    let mut connected: Client<'_> = connection.client();
+    let pace = plan
+        .rate
+        .map(|rate| Duration::from_secs_f64(plan.clients as f64 / rate));
+    let mut due = pace.map(|pace| clock.start + pace.mul_f64(client as f64 / plan.clients as f64));
+    loop {
+        let mut begin = Instant::now();
+        if let (Some(pace), Some(at)) = (pace, due.as_mut()) {
+            if *at > begin {
+                tokio::time::sleep_until((*at).into()).await;
+                // The timer's lateness is the generator's own.
+                begin = Instant::now();
+            } else {
+                begin = *at;
+            }
+            *at += pace;
+        }
+        let Some(measured) = shared.may_begin(clock, begin) else {
+            return;
+        };
+        let call = workload.next(shared.ledger.stamp(begin, measured));
+        let result = connected.call(call.path, call.frame, plan.timeout).await;
+        if let Some(series) = &shared.series {
+            series.note(result.is_ok());
+        }
+        if measured {
+            if result.is_ok() {
+                shared.ledger.owe(call.watchers);
+            }
+            tally.borrow_mut().note(call.kind, begin, &result);
+        }
+    }
+}
+
+/// CPU time of this process so far, user and system; zero if the system does not report it.
+fn process_cpu() -> Duration {
+    // Fields 14 and 15 of /proc/self/stat, in hundredths of a second; the second field may hold spaces, but ends in ')'.
+    let ticks = std::fs::read_to_string("/proc/self/stat").ok().and_then(|stat| {
+        let mut fields = stat.rsplit_once(')')?.1.split_whitespace().skip(11);
+        Some(fields.next()?.parse::<u64>().ok()? + fields.next()?.parse::<u64>().ok()?)
+    });
+    Duration::from_millis(ticks.unwrap_or(0) * 10)
+}

@@ -1,0 +1,361 @@
+//! A cluster's certificate authority, and the certificates that it issues.
+
+use std::{
+    fs, io,
+    io::Write,
+    net::IpAddr,
+    os::unix::fs::OpenOptionsExt,
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use base::clock::since_1970;
+use quorum::NodeId;
+use rcgen::{
+    BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
+    KeyUsagePurpose, SanType,
+};
+use rustls_pki_types::{CertificateDer, DnsName};
+use transport::{Identity, identity, pem};
+use x509_parser::parse_x509_certificate;
+
+/// Certificates of a fresh cluster are valid from this long ago, for clocks that lag.
+const CLOCK_SLACK: Duration = Duration::from_secs(3600);
+const DAY: Duration = Duration::from_secs(24 * 3600);
+
+/// Why certificates could not be made. Nothing has been written unless the text says so.
+#[derive(Debug, thiserror::Error)]
+pub enum CertsError {
+    /// The cluster, region or host is not valid in a certificate.
+    #[error("{0}")]
+    Name(String),
+    /// A file exists already.
+    #[error("{} already exists; --force replaces it", .0.display())]
+    Exists(PathBuf),
+    /// The authority is missing.
+    #[error("there is no {}; create the authority first: synod certs ca --dir {} --cluster {cluster}", path.display(), dir.display())]
+    NoAuthority {
+        /// The missing file.
+        path: PathBuf,
+        /// The folder that was searched.
+        dir: PathBuf,
+        /// The cluster asked for.
+        cluster: String,
+    },
+    /// One of the authority's two files is missing.
+    #[error("there is no {}: put the one that belongs to {} beside it", missing.display(), present.display())]
+    Incomplete {
+        /// The missing file.
+        missing: PathBuf,
+        /// The other one.
+        present: PathBuf,
+    },
+    /// The authority in the folder is another cluster's.
+    #[error("{} is the authority of {found:?}, not of cluster {cluster}", path.display())]
+    OtherCluster {
+        /// The authority's certificate.
+        path: PathBuf,
+        /// The cluster of the authority.
+        found: String,
+        /// The cluster asked for.
+        cluster: String,
+    },
+    /// A file cannot be read or written.
+    #[error("cannot {action} {}: {source}", path.display())]
+    File {
+        /// "read", "write" or "create".
+        action: &'static str,
+        /// Which file.
+        path: PathBuf,
+        /// The system's error.
+        source: io::Error,
+    },
+    /// A file has invalid content.
+    #[error("cannot use {}: {reason}", path.display())]
+    Content {
+        /// Which file.
+        path: PathBuf,
+        /// Its fault.
+        reason: String,
+    },
+    /// The certificate could not be made.
+    #[error("cannot make the certificate: {0}")]
+    Make(#[from] rcgen::Error),
+}
+
+/// The paths of a certificate and its key.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CertificateFiles {
+    /// The certificate, PEM.
+    pub certificate: PathBuf,
+    /// Its private key, PEM, readable by its owner alone.
+    pub key: PathBuf,
+}
+
+impl CertificateFiles {
+    /// The files of the authority in a folder.
+    pub fn of_authority(dir: &Path) -> Self {
+        Self {
+            certificate: dir.join("ca.pem"),
+            key: dir.join("ca.key"),
+        }
+    }
+
+    /// The files of a node in a folder.
+    pub fn of_node(dir: &Path, node: NodeId) -> Self {
+        Self {
+            certificate: dir.join(format!("node-{}.pem", node.0)),
+            key: dir.join(format!("node-{}.key", node.0)),
+        }
+    }
+
+    /// The files of a client in a folder.
+    pub fn of_client(dir: &Path, name: &str) -> Self {
+        Self {
+            certificate: dir.join(format!("client-{name}.pem")),
+            key: dir.join(format!("client-{name}.key")),
+        }
+    }
+}
+
+/// A certificate and its key, PEM, not written yet.
+pub struct Issued {
+    certificate: String,
+    key: String,
+}
+
+impl Issued {
+    /// Writes both files, or neither if one exists.
+    pub fn write_to(&self, files: &CertificateFiles, force: bool) -> Result<(), CertsError> {
+        write_pair(files, &self.certificate, &self.key, force)
+    }
+
+    /// Writes the files of `identity`'s node into `dir`.
+    pub fn write(&self, dir: &Path, identity: &Identity, force: bool) -> Result<CertificateFiles, CertsError> {
+        let files = CertificateFiles::of_node(dir, identity.node);
+        write_pair(&files, &self.certificate, &self.key, force)?;
+        Ok(files)
+    }
+}
+
+/// A cluster's certificate authority.
+pub struct Authority {
+    cluster: String,
+    /// The content of ca.pem: while an authority is replaced, the certificates of both.
+    certificates: String,
+    /// The certificate that belongs to the key.
+    issuer: CertificateDer<'static>,
+    key: KeyPair,
+}
+
+impl Authority {
+    /// Makes a new authority, valid for `days` days.
+    pub fn create(cluster: &str, days: u32) -> Result<Self, CertsError> {
+        identity::check_label("cluster name", cluster).map_err(CertsError::Name)?;
+        let key = KeyPair::generate()?;
+        let mut params = CertificateParams::default();
+        params.distinguished_name = common_name(&authority_name(cluster));
+        // It can issue only end certificates: a stolen node certificate cannot sign another one.
+        params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+        params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+        set_validity(&mut params, days);
+        let certificate = params.self_signed(&key)?;
+        Ok(Self {
+            cluster: cluster.to_owned(),
+            certificates: certificate.pem(),
+            issuer: certificate.der().clone(),
+            key,
+        })
+    }
+
+    /// Reads the authority of `cluster` from ca.pem and ca.key in `dir`.
+    pub fn load(dir: &Path, cluster: &str) -> Result<Self, CertsError> {
+        let files = CertificateFiles::of_authority(dir);
+        let read = |path: &Path, other: &Path| {
+            fs::read_to_string(path).map_err(|source| match source.kind() {
+                io::ErrorKind::NotFound if other.exists() => CertsError::Incomplete {
+                    missing: path.into(),
+                    present: other.into(),
+                },
+                io::ErrorKind::NotFound => CertsError::NoAuthority {
+                    path: path.into(),
+                    dir: dir.into(),
+                    cluster: cluster.into(),
+                },
+                _ => CertsError::File {
+                    action: "read",
+                    path: path.into(),
+                    source,
+                },
+            })
+        };
+        let certificates = read(&files.certificate, &files.key)?;
+        let key = KeyPair::from_pem(&read(&files.key, &files.certificate)?).map_err(|error| CertsError::Content {
+            path: files.key.clone(),
+            reason: error.to_string(),
+        })?;
+        let (issuer, found) = certificate_of(&key, &certificates).map_err(|reason| CertsError::Content {
+            path: files.certificate.clone(),
+            reason,
+        })?;
+        if found != authority_name(cluster) {
+            return Err(CertsError::OtherCluster {
+                path: files.certificate,
+                found,
+                cluster: cluster.into(),
+            });
+        }
+        Ok(Self {
+            cluster: cluster.to_owned(),
+            certificates,
+            issuer,
+            key,
+        })
+    }
+
+    /// Writes ca.pem and ca.key into `dir`, which is created if missing.
+    pub fn write(&self, dir: &Path, force: bool) -> Result<CertificateFiles, CertsError> {
+        fs::create_dir_all(dir).map_err(|source| CertsError::File {
+            action: "create",
+            path: dir.into(),
+            source,
+        })?;
+        let files = CertificateFiles::of_authority(dir);
+        write_pair(&files, &self.certificates, &self.key.serialize_pem(), force)?;
+        Ok(files)
+    }
+
+    /// Issues a certificate for `identity`, valid for `days` days, good for both ends of a peer connection and, under
+    /// the names in `hosts` (DNS names or IP addresses), for serving clients.
+    pub fn issue(&self, identity: &Identity, hosts: &[String], days: u32) -> Result<Issued, CertsError> {
+        if identity.cluster != self.cluster {
+            let text = format!(
+                "the authority of cluster {} cannot sign a certificate for {identity}",
+                self.cluster
+            );
+            return Err(CertsError::Name(text));
+        }
+        let mut names = vec![identity.server_name()];
+        for host in hosts {
+            check_host(host)?;
+            names.push(host.clone());
+        }
+        let mut params = CertificateParams::new(names)?;
+        let uri = identity.uri().try_into().expect("an identity consists of ASCII labels");
+        params.subject_alt_names.push(SanType::URI(uri));
+        params.distinguished_name = common_name(&identity.server_name());
+        params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
+        self.sign(params, days)
+    }
+
+    /// Issues a certificate for a client of this name. Peers do not accept it, because it names no node.
+    pub fn issue_client(&self, name: &str, days: u32) -> Result<Issued, CertsError> {
+        identity::check_label("client's name", name).map_err(CertsError::Name)?;
+        let mut params = CertificateParams::default();
+        params.distinguished_name = common_name(name);
+        params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
+        self.sign(params, days)
+    }
+
+    fn sign(&self, mut params: CertificateParams, days: u32) -> Result<Issued, CertsError> {
+        params.is_ca = IsCa::ExplicitNoCa;
+        params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+        params.use_authority_key_identifier_extension = true;
+        set_validity(&mut params, days);
+        let key = KeyPair::generate()?;
+        let issuer = Issuer::from_ca_cert_der(&self.issuer, &self.key)?;
+        let certificate = params.signed_by(&key, &issuer)?.pem();
+        Ok(Issued {
+            certificate,
+            key: key.serialize_pem(),
+        })
+    }
+}
+
+fn authority_name(cluster: &str) -> String {
+    format!("synod cluster {cluster}")
+}
+
+fn common_name(name: &str) -> DistinguishedName {
+    let mut distinguished = DistinguishedName::new();
+    distinguished.push(DnType::CommonName, name);
+    distinguished
+}
+
+fn set_validity(params: &mut CertificateParams, days: u32) {
+    let now = since_1970();
+    let epoch = rcgen::date_time_ymd(1970, 1, 1);
+    params.not_before = epoch + now.saturating_sub(CLOCK_SLACK);
+    params.not_after = epoch + now + DAY * days;
+}
+
+/// Refuses a host that no client could find in the certificate.
+fn check_host(host: &str) -> Result<(), CertsError> {
+    let domain = host.strip_prefix("*.").unwrap_or(host);
+    let is_name = DnsName::try_from(domain).is_ok() && !domain.ends_with('.');
+    if is_name || host.parse::<IpAddr>().is_ok() {
+        return Ok(());
+    }
+    Err(CertsError::Name(format!(
+        "host {host:?} cannot stand in a certificate: write a DNS name or an IP address without port, brackets or final dot, and \
+         each with its own --host"
+    )))
+}
+
+/// The certificate of this key among those of a file, and its common name.
+fn certificate_of(key: &KeyPair, file: &str) -> Result<(CertificateDer<'static>, String), String> {
+    for certificate in pem::certificates("certificate", file.as_bytes())? {
+        if let Some(name) = name_with(key, &certificate)? {
+            return Ok((certificate, name));
+        }
+    }
+    Err("ca.key beside it is the key of another authority".to_owned())
+}
+
+/// The common name in a certificate; `None` if it has another key.
+fn name_with(key: &KeyPair, certificate: &CertificateDer<'_>) -> Result<Option<String>, String> {
+    let (_, certificate) =
+        parse_x509_certificate(certificate).map_err(|error| format!("the certificate does not parse ({error})"))?;
+    if *certificate.public_key().subject_public_key.data != *key.public_key_raw() {
+        return Ok(None);
+    }
+    let name = certificate
+        .subject()
+        .iter_common_name()
+        .next()
+        .and_then(|name| name.as_str().ok());
+    Ok(Some(name.unwrap_or_default().to_owned()))
+}
+
+/// Writes both files or, if one exists, neither.
+fn write_pair(files: &CertificateFiles, certificate: &str, key: &str, force: bool) -> Result<(), CertsError> {
+    for path in [&files.certificate, &files.key] {
+        if !force && path.exists() {
+            return Err(CertsError::Exists(path.clone()));
+        }
+    }
+    write_file(&files.key, key, 0o600)?;
+    write_file(&files.certificate, certificate, 0o644)
+}
+
+/// Creates a new file, so that a key never inherits the wider permissions of an old one.
+fn write_file(path: &Path, content: &str, mode: u32) -> Result<(), CertsError> {
+    let error = |source| CertsError::File {
+        action: "write",
+        path: path.into(),
+        source,
+    };
+    match fs::remove_file(path) {
+        Err(missing) if missing.kind() == io::ErrorKind::NotFound => {}
+        other => other.map_err(error)?,
+    }
+    let mut file = fs::OpenOptions::new()
+        .write(true)
+        .create_new(true)
+        .mode(mode)
+        .open(path)
+        .map_err(error)?;
+    file.write_all(content.as_bytes())
+        .and_then(|()| file.sync_all())
+        .map_err(error)
+}

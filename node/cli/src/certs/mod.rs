@@ -1,0 +1,279 @@
+//! `synod certs`: an authority for a cluster, and certificates for its nodes and its clients.
+//!
+//! Peers trust every certificate of the cluster's authority, so protect its key most of all. The key is needed only to
+//! issue certificates, not on the nodes.
+
+mod authority;
+
+use std::path::PathBuf;
+
+pub use authority::{Authority, CertificateFiles, CertsError, Issued};
+use clap::Subcommand;
+use quorum::NodeId;
+use transport::Identity;
+
+/// Makes certificates for development
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Examples:
+  synod certs ca --dir certs --cluster orders
+  synod certs node --dir certs --cluster orders --node 1 --region us-east-1
+  synod certs node --dir certs --cluster orders --node 2 --region eu-west-1 --host db2.example.com --host 10.0.2.5
+  synod certs client --dir certs --cluster orders --name billing
+
+Each node needs ca.pem, its own node-<n>.pem and node-<n>.key. Keep ca.key away from the nodes.")]
+pub struct Args {
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Debug, Subcommand)]
+enum Command {
+    /// Create the cluster's certificate authority: ca.pem and ca.key
+    Ca(CaArgs),
+    /// Issue a node's certificate: node-N.pem and node-N.key
+    Node(NodeArgs),
+    /// Issue a client's certificate: client-NAME.pem and client-NAME.key
+    Client(ClientArgs),
+}
+
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Example:\n  synod certs ca --dir certs --cluster orders")]
+struct CaArgs {
+    /// Folder to write to; created if missing
+    #[arg(long, value_name = "DIR")]
+    dir: PathBuf,
+    /// Name of the cluster, as in its settings
+    #[arg(long, value_name = "NAME")]
+    cluster: String,
+    /// Days until the authority expires
+    #[arg(long, default_value_t = 3650, value_parser = clap::value_parser!(u32).range(1..=36500))]
+    days: u32,
+    /// Replace an authority that exists: certificates it issued are then no longer trusted
+    #[arg(long)]
+    force: bool,
+}
+
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Example:
+  synod certs node --dir certs --cluster orders --node 1 --region us-east-1 --host db1.example.com")]
+struct NodeArgs {
+    /// Folder that holds ca.pem and ca.key, and to write to
+    #[arg(long, value_name = "DIR")]
+    dir: PathBuf,
+    /// Name of the cluster, as given to `synod certs ca`
+    #[arg(long, value_name = "NAME")]
+    cluster: String,
+    /// Number of the node
+    #[arg(long, value_name = "N")]
+    node: u64,
+    /// Region of the node
+    #[arg(long, value_name = "REGION")]
+    region: String,
+    /// Further DNS name or IP address of the node, for clients over TLS; may be repeated
+    #[arg(long, value_name = "HOST")]
+    host: Vec<String>,
+    /// Days until the certificate expires
+    #[arg(long, default_value_t = 730, value_parser = clap::value_parser!(u32).range(1..=36500))]
+    days: u32,
+    /// Replace a certificate that exists
+    #[arg(long)]
+    force: bool,
+}
+
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Example:
+  synod certs client --dir certs --cluster orders --name billing
+  etcdctl --endpoints https://db1.example.com:2379 --cacert certs/ca.pem --cert certs/client-billing.pem --key certs/client-billing.key get /")]
+struct ClientArgs {
+    /// Folder that holds ca.pem and ca.key, and to write to
+    #[arg(long, value_name = "DIR")]
+    dir: PathBuf,
+    /// Name of the cluster, as given to `synod certs ca`
+    #[arg(long, value_name = "NAME")]
+    cluster: String,
+    /// Name of the client, the certificate's common name
+    #[arg(long, value_name = "NAME")]
+    name: String,
+    /// Days until the certificate expires
+    #[arg(long, default_value_t = 730, value_parser = clap::value_parser!(u32).range(1..=36500))]
+    days: u32,
+    /// Replace a certificate that exists
+    #[arg(long)]
+    force: bool,
+}
+
+/// Runs `synod certs` and prints what it wrote.
+pub fn run(args: Args) -> Result<(), CertsError> {
+    match args.command {
+        Command::Ca(args) => {
+            let files = CertificateFiles::of_authority(&args.dir);
+            Authority::create(&args.cluster, args.days)?.write(&args.dir, args.force)?;
+            println!("Wrote {} and {}", files.certificate.display(), files.key.display());
+            println!(
+                "Every node needs {}. Keep {} secret.",
+                files.certificate.display(),
+                files.key.display()
+            );
+        }
+        Command::Node(args) => {
+            let identity = Identity::new(&args.cluster, NodeId(args.node), &args.region).map_err(CertsError::Name)?;
+            let authority = Authority::load(&args.dir, &args.cluster)?;
+            let files = authority
+                .issue(&identity, &args.host, args.days)?
+                .write(&args.dir, &identity, args.force)?;
+            println!(
+                "Wrote {} and {} for {identity}",
+                files.certificate.display(),
+                files.key.display()
+            );
+        }
+        Command::Client(args) => {
+            let authority = Authority::load(&args.dir, &args.cluster)?;
+            let issued = authority.issue_client(&args.name, args.days)?;
+            let files = CertificateFiles::of_client(&args.dir, &args.name);
+            issued.write_to(&files, args.force)?;
+            println!(
+                "Wrote {} and {} for client {}",
+                files.certificate.display(),
+                files.key.display(),
+                args.name
+            );
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+    use std::os::unix::fs::PermissionsExt;
+    use std::path::Path;
+
+    use clap::Parser;
+    use transport::Credentials;
+
+    use super::*;
+
+    #[derive(Parser)]
+    struct Cli {
+        #[command(flatten)]
+        args: Args,
+    }
+
+    fn certs(dir: &Path, line: &str) -> Result<(), CertsError> {
+        let words = format!("certs {line} --dir {}", dir.display());
+        run(Cli::try_parse_from(words.split_whitespace())
+            .expect("a good command line")
+            .args)
+    }
+
+    #[test]
+    fn issued_files_load_and_carry_the_identity() {
+        let dir = tempfile::tempdir().expect("a temporary folder");
+        certs(dir.path(), "ca --cluster orders").expect("an authority");
+        certs(
+            dir.path(),
+            "node --cluster orders --node 3 --region eu-west-1 --host db3.example.com --host 10.0.0.3",
+        )
+        .expect("a certificate");
+        let (ca, node) = (
+            CertificateFiles::of_authority(dir.path()),
+            CertificateFiles::of_node(dir.path(), NodeId(3)),
+        );
+        let credentials = Credentials::load(&ca.certificate, &node.certificate, &node.key).expect("loads");
+        let identity = credentials.identity().expect("has an identity");
+        assert_eq!(
+            identity,
+            Identity::new("orders", NodeId(3), "eu-west-1").expect("valid")
+        );
+        let expiry = credentials.expiry().expect("has an end");
+        assert!(expiry.node < expiry.ca, "730 days before 3650");
+        for key in [&ca.key, &node.key] {
+            assert_eq!(
+                fs::metadata(key).expect("exists").permissions().mode() & 0o777,
+                0o600,
+                "{}",
+                key.display()
+            );
+        }
+    }
+
+    #[test]
+    fn nothing_is_replaced_without_force() {
+        let dir = tempfile::tempdir().expect("a temporary folder");
+        certs(dir.path(), "ca --cluster orders").expect("an authority");
+        let before = fs::read(dir.path().join("ca.pem")).expect("written");
+        assert!(matches!(
+            certs(dir.path(), "ca --cluster orders"),
+            Err(CertsError::Exists(_))
+        ));
+        assert_eq!(fs::read(dir.path().join("ca.pem")).expect("still there"), before);
+        certs(dir.path(), "ca --cluster orders --force").expect("replaced");
+        assert_ne!(fs::read(dir.path().join("ca.pem")).expect("written"), before);
+    }
+
+    #[test]
+    fn a_certificate_needs_the_authority_of_its_cluster() {
+        let dir = tempfile::tempdir().expect("a temporary folder");
+        let node = "node --cluster orders --node 1 --region eu-west-1";
+        let error = certs(dir.path(), node).expect_err("no authority");
+        assert!(error.to_string().contains("synod certs ca --dir"), "{error}");
+        certs(dir.path(), "ca --cluster billing").expect("an authority");
+        let error = certs(dir.path(), node).expect_err("another cluster's authority");
+        assert!(error.to_string().contains("not of cluster orders"), "{error}");
+        fs::write(dir.path().join("ca.key"), "nonsense").expect("overwritten");
+        let error = certs(dir.path(), node).expect_err("a broken key");
+        assert!(error.to_string().contains("ca.key"), "{error}");
+        fs::remove_file(dir.path().join("ca.key")).expect("removed");
+        let error = certs(dir.path(), node).expect_err("no key");
+        assert!(matches!(error, CertsError::Incomplete { .. }), "{error}");
+    }
+
+    #[test]
+    fn of_several_authorities_in_a_file_the_one_of_the_key_issues() {
+        let (old, new) = (
+            tempfile::tempdir().expect("a folder"),
+            tempfile::tempdir().expect("a folder"),
+        );
+        certs(old.path(), "ca --cluster billing").expect("an authority");
+        certs(new.path(), "ca --cluster orders").expect("an authority");
+        let [before, after] = [&old, &new].map(|dir| fs::read_to_string(dir.path().join("ca.pem")).expect("written"));
+        let client = "client --cluster orders --name ann";
+        fs::write(new.path().join("ca.pem"), format!("{before}{after}")).expect("written");
+        certs(new.path(), client).expect("a certificate");
+        fs::write(new.path().join("ca.pem"), before).expect("written");
+        let error = certs(new.path(), client).expect_err("the key is missing in the file");
+        assert!(error.to_string().contains("the key of another authority"), "{error}");
+    }
+
+    #[test]
+    fn names_that_cannot_stand_in_a_certificate_are_refused() {
+        let dir = tempfile::tempdir().expect("a temporary folder");
+        assert!(matches!(
+            certs(dir.path(), "ca --cluster Or/ders"),
+            Err(CertsError::Name(_))
+        ));
+        certs(dir.path(), "ca --cluster orders").expect("an authority");
+        let bad = "node --cluster orders --node 1 --region eu/west";
+        assert!(matches!(certs(dir.path(), bad), Err(CertsError::Name(_))));
+        let authority = Authority::load(dir.path(), "orders").expect("it was written");
+        let identity = Identity::new("orders", NodeId(1), "eu").expect("valid");
+        let issue = |host: &str| authority.issue(&identity, &[host.to_owned()], 30);
+        for host in ["db1", "*.example.com", "10.0.0.5", "fd00::1"] {
+            assert!(issue(host).is_ok(), "{host}");
+        }
+        for host in [
+            "",
+            "10.0.0.5:2379",
+            "[fd00::1]",
+            "a,b",
+            "db1.example.com.",
+            "*.10.0.0.5",
+        ] {
+            assert!(matches!(issue(host), Err(CertsError::Name(_))), "{host}");
+        }
+    }
+}

@@ -1,0 +1,77 @@
+//! Parsing of the command line, with clear errors.
+
+use std::error::Error as _;
+use std::io;
+use std::num::{IntErrorKind, ParseFloatError, ParseIntError};
+use std::process::ExitCode;
+
+use clap::error::{ContextKind, ErrorKind};
+use clap::{Error, Parser};
+
+/// Reads the arguments of this process. Otherwise prints why not and returns the exit code: 2, or 0 after help.
+pub(super) fn parse<L: Parser>() -> Result<L, ExitCode> {
+    L::try_parse().map_err(|error| {
+        let error = worded(error, &mut L::command());
+        let printed = error.print();
+        if error.use_stderr() {
+            return ExitCode::from(2);
+        }
+        // A reader such as `head` may have enough of the help early.
+        if !printed
+            .as_ref()
+            .is_err_and(|error| error.kind() == io::ErrorKind::BrokenPipe)
+        {
+            base::output::note(printed);
+        }
+        ExitCode::SUCCESS
+    })
+}
+
+/// Replaces Rust's text for an invalid number.
+fn worded(error: Error, command: &mut clap::Command) -> Error {
+    let integer = error.source().and_then(|source| source.downcast_ref::<ParseIntError>());
+    let expected = match integer.map(ParseIntError::kind) {
+        Some(IntErrorKind::PosOverflow) => "a smaller number",
+        Some(_) => "a whole number",
+        None if error.source().is_some_and(|source| source.is::<ParseFloatError>()) => "a number",
+        None => return error,
+    };
+    let said = |kind| error.get(kind).map(ToString::to_string).unwrap_or_default();
+    let (value, argument) = (said(ContextKind::InvalidValue), said(ContextKind::InvalidArg));
+    command.error(
+        ErrorKind::ValueValidation,
+        format!("invalid value '{value}' for '{argument}': {expected} is expected"),
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::CommandFactory;
+
+    use super::*;
+
+    #[derive(Debug, Parser)]
+    struct Line {
+        #[arg(long)]
+        nodes: Option<u64>,
+        #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
+        port: Option<u16>,
+        #[arg(long)]
+        rate: Option<f64>,
+    }
+
+    #[test]
+    fn a_text_that_is_no_number_is_called_that() {
+        for (argument, value, expected) in [
+            ("--nodes", "five", "'five' for '--nodes <NODES>': a whole number"),
+            ("--port", "x", "'x' for '--port <PORT>': a whole number"),
+            ("--nodes", "99999999999999999999", "a smaller number"),
+            ("--rate", "fast", "'fast' for '--rate <RATE>': a number"),
+            ("--port", "0", "0 is not in 1.."),
+        ] {
+            let error = Line::try_parse_from(["synod", argument, value]).expect_err("no number");
+            let said = worded(error, &mut Line::command()).to_string();
+            assert!(said.contains(expected) && !said.contains("digit"), "{said}");
+        }
+    }
+}

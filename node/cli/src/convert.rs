@@ -1,0 +1,84 @@
+//! `synod snapshot convert`: etcd's backups from Synod's snapshots, and the other way round.
+
+use std::path::PathBuf;
+
+use archive::{BackupFacts, Conversion, Converted, Target};
+use clap::{Args, ValueEnum};
+
+use super::Format;
+use super::snapshot::{bar, show};
+
+/// Arguments of `synod snapshot convert`.
+#[derive(Debug, Args)]
+pub(super) struct Convert {
+    /// The file to convert: an etcd backup, or a snapshot
+    from: PathBuf,
+    /// The file to write; must not exist. Rows are sorted beside it, which needs about the size of the file as free space
+    into: PathBuf,
+    /// The format of the result
+    #[arg(long, value_enum, default_value = "synod")]
+    to: To,
+    /// Raises the revision of the result by this number; use more than the old cluster can have written since. The store is
+    /// compacted there, so that clients with later revisions get an error and read again
+    #[arg(long, value_name = "NUMBER", default_value_t = 0)]
+    bump_revision: u64,
+    /// Accepts an etcd backup with a missing or wrong checksum, such as the `db` of a data folder. Writes that were only in etcd's
+    /// log are missing in it
+    #[arg(long)]
+    skip_hash_check: bool,
+    /// How to print the summary
+    #[arg(short, long, value_enum, default_value = "table")]
+    output: Format,
+}
+
+#[derive(Copy, Clone, Debug, ValueEnum)]
+enum To {
+    /// For `synod snapshot restore`
+    Synod,
+    /// For `etcdutl snapshot restore`
+    Etcd,
+}
+
+impl Convert {
+    /// Converts the file; returns the text to print.
+    pub(super) fn run(&self) -> Result<String, String> {
+        let conversion = Conversion {
+            target: match self.to {
+                To::Synod => Target::Synod,
+                To::Etcd => Target::Etcd,
+            },
+            bump: self.bump_revision,
+            skip_sum: self.skip_hash_check,
+        };
+        let bar = bar("{msg:8} {bar:24} {percent} %, {elapsed}");
+        bar.set_length(100);
+        let mut shown = ("", 0);
+        let mut tell = |stage: &'static str, there: u64, all: u64| {
+            let percent = there * 100 / all.max(1);
+            if shown != (stage, percent) {
+                shown = (stage, percent);
+                bar.set_message(stage);
+                bar.set_position(percent);
+            }
+        };
+        let mut notes = Vec::new();
+        let converted = archive::convert(&self.from, &self.into, conversion, &mut notes, &mut tell);
+        bar.finish_and_clear();
+        let converted = converted?;
+        notes.iter().for_each(|note| eprintln!("synod snapshot: {note}"));
+        Ok(match converted {
+            Converted::Snapshot(facts) => show(&facts, self.output),
+            Converted::Backup(facts) => show_backup(&facts, self.output),
+        })
+    }
+}
+
+fn show_backup(facts: &BackupFacts, output: Format) -> String {
+    match output {
+        Format::Json => format!("{:#}\n", serde_json::to_value(facts).expect("numbers are JSON")),
+        Format::Table => format!(
+            "revision    {}\ncompacted   {}\nkeys        {}\nversions    {}\nleases      {}\nusers       {}\nbytes       {}\n",
+            facts.revision, facts.compacted, facts.keys, facts.versions, facts.leases, facts.users, facts.bytes
+        ),
+    }
+}

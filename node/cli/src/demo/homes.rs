@@ -1,0 +1,143 @@
+//! `synod demo --homes`: a keyspace with its home in each region, compared with one log for all.
+
+use std::time::{Duration, Instant};
+
+use client::survey::get::{Operator, get, post};
+use server::http::keyspaces::KeyspaceRequest;
+use status::KeyspaceStatus;
+use tabled::builder::Builder;
+use tabled::settings::object::Columns;
+use tabled::settings::{Alignment, Style};
+
+use super::measure::{Sample, measure_node};
+use super::plan::{Plan, PlannedNode, PlannedSystem};
+use super::report::milliseconds;
+
+/// Timeout until a keyspace is led from its home region.
+const PATIENCE: Duration = Duration::from_secs(60);
+const POLL: Duration = Duration::from_millis(50);
+const ANSWER: Duration = Duration::from_secs(15);
+
+/// The latency of clients that write and read in their home region.
+pub(super) struct AtHome {
+    region: String,
+    keyspace: String,
+    write: Duration,
+    read: Duration,
+}
+
+/// The name of a region's keyspace, with the characters that host names allow.
+pub(super) fn keyspace_of(region: &str) -> String {
+    let letter = |letter: char| {
+        if letter.is_ascii_alphanumeric() {
+            letter.to_ascii_lowercase()
+        } else {
+            '-'
+        }
+    };
+    region
+        .chars()
+        .map(letter)
+        .collect::<String>()
+        .trim_matches('-')
+        .to_owned()
+}
+
+/// Creates a keyspace for each region, and measures clients beside its leader.
+pub(super) async fn play(plan: &Plan, system: &PlannedSystem, samples: usize) -> Result<Vec<AtHome>, String> {
+    let mut found = Vec::new();
+    for region in &plan.regions {
+        let name = keyspace_of(region);
+        let wish = KeyspaceRequest::Create {
+            name: name.clone(),
+            home: region.clone(),
+            configuration: system.configuration.proposal().clone(),
+            for_restore: false,
+        };
+        let leader = create(plan, &name, region, &wish).await?;
+        // Clients use its own port.
+        let there = PlannedNode {
+            clients: leader.home,
+            ..leader
+        };
+        let (write, read) = measure_node(&there, samples, || {}).await?;
+        found.push(AtHome {
+            region: region.clone(),
+            keyspace: name,
+            write,
+            read,
+        });
+    }
+    Ok(found)
+}
+
+/// Returns the node that leads it.
+async fn create(plan: &Plan, name: &str, region: &str, wish: &KeyspaceRequest) -> Result<PlannedNode, String> {
+    let json = serde_json::to_string(wish).map_err(|error| error.to_string())?;
+    let begun = Instant::now();
+    let mut reason = "no node leads it yet".to_owned();
+    let mut there = false;
+    let endpoint = format!("127.0.0.1:{}", plan.nodes[0].http);
+    while begun.elapsed() < PATIENCE {
+        let (endpoint, json) = (endpoint.clone(), json.clone());
+        let asked = tokio::task::spawn_blocking(move || {
+            if !there {
+                let (code, answer) = post(&endpoint, "/v1/keyspaces", &json, &Operator::default(), ANSWER)?;
+                if code != 200 {
+                    return Err(answer);
+                }
+            }
+            let shown = get(&endpoint, "/v1/keyspaces", ANSWER)?;
+            serde_json::from_str::<Vec<KeyspaceStatus>>(&shown).map_err(|error| error.to_string())
+        });
+        match asked.await.map_err(|error| error.to_string())? {
+            Ok(all) => {
+                there = true;
+                let shown = all.into_iter().find(|shown| shown.name == name);
+                let leader = shown.and_then(|shown| shown.leader);
+                let leader = plan.nodes.iter().find(|node| Some(node.node.0) == leader);
+                if let Some(leader) = leader.filter(|leader| leader.region == region) {
+                    return Ok(leader.clone());
+                }
+            }
+            Err(why) => reason = why,
+        }
+        tokio::time::sleep(POLL).await;
+    }
+    Err(format!(
+        "the keyspace {name} is not led from {region} within {PATIENCE:?}: {reason}"
+    ))
+}
+
+/// The results side by side, and commands to try next.
+pub(super) fn report(plan: &Plan, shared: &[Sample], homes: &[AtHome], samples: usize) -> String {
+    let mut table = Builder::default();
+    table.push_record([
+        "clients in",
+        "one log for all\nwrite, ms",
+        "keyspace at home\nwrite, ms",
+        "keyspace at home\nread, ms",
+    ]);
+    for (home, shared) in homes.iter().zip(shared) {
+        table.push_record([
+            home.region.clone(),
+            milliseconds(shared.write),
+            milliseconds(home.write),
+            milliseconds(home.read),
+        ]);
+    }
+    let mut table = table.build();
+    table.with(Style::sharp()).modify(Columns::new(1..), Alignment::right());
+    let mut text = format!(
+        "{table}\nMedians of {samples} requests or more, one at a time, through the etcd API.\n\nEach region has a port for its keyspace:\n"
+    );
+    for home in homes {
+        if let Some(node) = plan.nodes.iter().find(|node| node.region == home.region) {
+            text += &format!(
+                "  etcdctl --endpoints 127.0.0.1:{} put greeting hello    # keyspace {}\n",
+                node.home, home.keyspace
+            );
+        }
+    }
+    text
+}

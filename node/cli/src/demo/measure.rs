@@ -1,0 +1,186 @@
+//! The latency of clients in each region, measured through the etcd API of the node beside them.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use proto::etcdserverpb::kv_client::KvClient;
+use proto::etcdserverpb::{PutRequest, RangeRequest};
+use tokio::sync::Semaphore;
+use tokio::task::JoinSet;
+use tonic::transport::{Channel, Endpoint};
+
+use super::plan::{Plan, PlannedNode, PlannedSystem};
+
+/// Duration of the warm-up: for connections, caches, and nodes that have just elected a leader.
+const WARM_UP: Duration = Duration::from_secs(1);
+/// Short requests are repeated for this time, so that noise does not distort the median.
+const LEAST: Duration = Duration::from_secs(1);
+const VALUE_BYTES: usize = 256;
+
+/// The latency of one region's clients.
+#[derive(Clone, Debug)]
+pub(super) struct Sample {
+    /// Whether the node beside them leads.
+    pub(super) leads: bool,
+    /// Median of the measured writes.
+    pub(super) write: Duration,
+    /// Median of the measured linearizable reads.
+    pub(super) read: Duration,
+    /// The prediction for both from quorum system and round trips. A read travels to the leader and back, and there
+    /// waits for one round of a phase 2 quorum; a write may be done sooner ([`Plan::write_cost`]).
+    pub(super) predicted: [Duration; 2],
+}
+
+/// Measures all regions at once, or in turn. `done` is called after each of the requested samples.
+pub(super) async fn measure(
+    plan: &Plan,
+    system: &PlannedSystem,
+    leader: &PlannedNode,
+    samples: usize,
+    done: impl Fn() + Clone + Send + 'static,
+) -> Result<Vec<Sample>, String> {
+    let commit = plan.commit_cost(system, leader);
+    let at_once = if plan.in_turn { 1 } else { plan.regions.len() };
+    let turns = Arc::new(Semaphore::new(at_once));
+    let mut running = JoinSet::new();
+    for (position, region) in plan.regions.iter().cloned().enumerate() {
+        let node = plan.nearest(&region, leader).clone();
+        let predicted = [
+            plan.write_cost(system, leader, &node),
+            plan.round_trip(&node, leader) + commit,
+        ];
+        let (leads, done, turns) = (node.node == leader.node, done.clone(), turns.clone());
+        running.spawn(async move {
+            let _turn = turns.acquire().await;
+            let measured = measure_node(&node, samples, done).await;
+            let (write, read) = measured.map_err(|reason| format!("node {} ({region}): {reason}", node.node))?;
+            Ok::<_, String>((
+                position,
+                Sample {
+                    leads,
+                    write,
+                    read,
+                    predicted,
+                },
+            ))
+        });
+    }
+    let mut found = Vec::new();
+    while let Some(result) = running.join_next().await {
+        found.push(result.map_err(|error| format!("a measurement failed: {error}"))??);
+    }
+    found.sort_by_key(|(position, _)| *position);
+    Ok(found.into_iter().map(|(_, sample)| sample).collect())
+}
+
+/// The number of times `done` is called for one region.
+pub(super) fn requests_per_region(samples: usize) -> usize {
+    2 * samples
+}
+
+/// The latencies of a write and of a read at a node.
+pub(super) async fn measure_node(
+    node: &PlannedNode,
+    samples: usize,
+    done: impl Fn(),
+) -> Result<(Duration, Duration), String> {
+    let endpoint = format!("http://127.0.0.1:{}", node.clients);
+    let sentence = |error: tonic::transport::Error| format!("cannot connect to {endpoint}: {error}");
+    let channel = Endpoint::from_shared(endpoint.clone())
+        .map_err(sentence)?
+        .connect()
+        .await
+        .map_err(sentence)?;
+    let mut client = KvClient::new(channel);
+    let key = format!("demo/{}", node.region);
+    let begun = Instant::now();
+    while begun.elapsed() < WARM_UP {
+        write(&mut client, &key).await?;
+        read(&mut client, &key).await?;
+    }
+    let mut writes = Times::of(samples);
+    while writes.are_few() {
+        if writes.take(write(&mut client, &key).await?) {
+            done();
+        }
+    }
+    let mut reads = Times::of(samples);
+    while reads.are_few() {
+        if reads.take(read(&mut client, &key).await?) {
+            done();
+        }
+    }
+    Ok((median(&mut writes.list), median(&mut reads.list)))
+}
+
+/// Durations of requests.
+struct Times {
+    list: Vec<Duration>,
+    wanted: usize,
+    begun: Instant,
+}
+
+impl Times {
+    fn of(wanted: usize) -> Times {
+        Times {
+            list: Vec::new(),
+            wanted,
+            begun: Instant::now(),
+        }
+    }
+
+    /// Whether this request was one of the requested samples.
+    fn take(&mut self, time: Duration) -> bool {
+        self.list.push(time);
+        self.list.len() <= self.wanted
+    }
+
+    fn are_few(&self) -> bool {
+        self.list.len() < self.wanted || self.begun.elapsed() < LEAST
+    }
+}
+
+async fn write(client: &mut KvClient<Channel>, key: &str) -> Result<Duration, String> {
+    let put = PutRequest {
+        key: key.to_owned().into(),
+        value: vec![b'x'; VALUE_BYTES].into(),
+        ..PutRequest::default()
+    };
+    let start = Instant::now();
+    let answer = client.put(put).await;
+    let took = start.elapsed();
+    answer.map_err(|status| format!("a write failed: {}", status.message()))?;
+    Ok(took)
+}
+
+async fn read(client: &mut KvClient<Channel>, key: &str) -> Result<Duration, String> {
+    let range = RangeRequest {
+        key: key.to_owned().into(),
+        ..RangeRequest::default()
+    };
+    let start = Instant::now();
+    let answer = client.range(range).await;
+    let took = start.elapsed();
+    let answer = answer.map_err(|status| format!("a read failed: {}", status.message()))?;
+    match answer.get_ref().kvs.first() {
+        Some(kv) if kv.value.len() == VALUE_BYTES => Ok(took),
+        _ => Err(format!("a read did not see the value written to {key}")),
+    }
+}
+
+fn median(times: &mut [Duration]) -> Duration {
+    times.sort_unstable();
+    times.get(times.len() / 2).copied().unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_median_is_the_middle() {
+        let ms = Duration::from_millis;
+        assert_eq!(median(&mut [ms(9), ms(1), ms(5)]), ms(5));
+        assert_eq!(median(&mut []), Duration::ZERO);
+    }
+}

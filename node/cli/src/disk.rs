@@ -1,0 +1,380 @@
+//! `synod disk check`: checks a stopped node's data folder, and whether the node may vote.
+
+mod keyspaces;
+
+use std::fmt::Write;
+use std::io::IsTerminal;
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+
+use clap::{Args, Subcommand};
+use indicatif::{ProgressBar, ProgressStyle};
+use quorum::NodeId;
+use serde_json::{Value, json};
+use settings::FOUNDED;
+use settings::join::KEPT;
+use settings::keyspace::FOLDER;
+use storage::{InspectError, Inspection, Leftover, Looked, Verdict};
+
+use super::Format;
+use keyspaces::Checked;
+
+/// Checks data folders of stopped nodes
+#[derive(Debug, Args)]
+pub(super) struct Arguments {
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Debug, Subcommand)]
+enum Command {
+    /// Reads a stopped node's whole data folder and reports whether the node may start and vote
+    Check(Check),
+}
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Every entry of the journal and every row of the state is read, of every keyspace, and every checksum verified.
+No file is opened for writing. A running node locks its folder: stop it first.
+
+Examples:
+  synod disk check /var/lib/synod
+  synod disk check /var/lib/synod -o json | jq .verdict
+
+Exit codes: 0 healthy; 1 damaged, and the verdict says what to do; 2 not checked.")]
+struct Check {
+    /// The node's data folder (data_dir)
+    dir: PathBuf,
+    /// How to print the result
+    #[arg(short, long, value_enum, default_value = "table")]
+    output: Format,
+}
+
+pub(super) fn run(arguments: &Arguments) -> ExitCode {
+    let Command::Check(check) = &arguments.command;
+    let bar = std::io::stderr().is_terminal().then(bar);
+    let inspected = Findings::of(&check.dir, &mut |looked| {
+        if let Some(bar) = &bar {
+            show(bar, looked);
+        }
+    });
+    if let Some(bar) = bar {
+        bar.finish_and_clear();
+    }
+    let findings = match inspected {
+        Ok(findings) => findings,
+        Err(error) => {
+            eprintln!("synod disk check: {error}");
+            return ExitCode::from(2);
+        }
+    };
+    match check.output {
+        Format::Table => print!("{}", describe(&findings)),
+        Format::Json => println!("{:#}", to_json(&findings)),
+    }
+    if findings.own.verdict == Verdict::Healthy && findings.damaged().is_empty() {
+        ExitCode::SUCCESS
+    } else {
+        ExitCode::FAILURE
+    }
+}
+
+/// The findings about a whole data folder.
+struct Findings {
+    /// Journal and state of `default`.
+    own: Inspection,
+    keyspaces: Vec<Checked>,
+}
+
+impl Findings {
+    fn of(dir: &Path, looked: &mut dyn FnMut(Looked)) -> Result<Findings, InspectError> {
+        let mut findings = Findings {
+            own: Inspection::of(dir, looked)?,
+            keyspaces: Vec::new(),
+        };
+        findings.keyspaces = keyspaces::check(dir, findings.node(), looked)?;
+        Ok(findings)
+    }
+
+    fn node(&self) -> Option<NodeId> {
+        self.own.journal.identity.as_ref().map(|identity| identity.node)
+    }
+
+    fn damaged(&self) -> Vec<&Checked> {
+        let keyspaces = self.keyspaces.iter();
+        keyspaces
+            .filter(|checked| checked.verdict != Verdict::Healthy)
+            .collect()
+    }
+
+    /// The verdict about all of it: as a word, its meaning, and the next step.
+    fn verdict(&self) -> (&'static str, String, String) {
+        let (word, (meaning, next)) = (word(self.own.verdict), sentences(&self.own));
+        let damaged = self.damaged();
+        // A node that must not vote in `default` is replaced in all keyspaces.
+        if damaged.is_empty() || matches!(self.own.verdict, Verdict::MustNotVote | Verdict::NewerBuild) {
+            return (word, meaning.to_owned(), next);
+        }
+        let names: Vec<String> = damaged.iter().map(|checked| checked.title()).collect();
+        let steps = damaged.iter().filter_map(|checked| checked.next(self.node()));
+        let next = steps.chain([next]).collect::<Vec<_>>().join(" ");
+        let names = names.join(", ");
+        match self.own.verdict {
+            Verdict::Healthy => (
+                "keyspace_damaged",
+                format!("default is whole, but these keyspaces are not: {names}."),
+                next,
+            ),
+            _ => (
+                word,
+                format!("{meaning} These keyspaces are damaged, too: {names}."),
+                next,
+            ),
+        }
+    }
+}
+
+/// The faults of journal and state.
+fn faults(inspection: &Inspection) -> Vec<String> {
+    let journal = inspection
+        .journal
+        .faults
+        .iter()
+        .map(|fault| format!("journal: {fault}"));
+    let state = inspection.state.faults.iter().map(|fault| format!("state: {fault}"));
+    journal.chain(state).collect()
+}
+
+fn bar() -> ProgressBar {
+    let style = ProgressStyle::with_template("{msg:8} {bar:40} {bytes} of about {total_bytes}, {eta} left");
+    ProgressBar::new(0).with_style(style.unwrap_or_else(|_| ProgressStyle::default_bar()))
+}
+
+fn show(bar: &ProgressBar, looked: Looked) {
+    bar.set_message(looked.part);
+    bar.set_length(looked.of.max(looked.bytes));
+    bar.set_position(looked.bytes);
+}
+
+/// The verdict as a word, for JSON.
+fn word(verdict: Verdict) -> &'static str {
+    match verdict {
+        Verdict::Healthy => "healthy",
+        Verdict::FetchState => "fetch_state",
+        Verdict::MustNotVote => "must_not_vote",
+        Verdict::NewerBuild => "newer_build",
+    }
+}
+
+/// Its meaning, and the next step.
+fn sentences(inspection: &Inspection) -> (&'static str, String) {
+    let dir = inspection.dir.display();
+    match inspection.verdict {
+        Verdict::Healthy => (
+            "healthy: no damage was found.",
+            "Start the node as usual: synod start --settings FILE".to_owned(),
+        ),
+        Verdict::NewerBuild => (
+            "a newer build wrote this folder, and this build cannot check it.",
+            format!("Check it with the newer build: synod disk check {dir}"),
+        ),
+        Verdict::FetchState if inspection.foreign => (
+            "the journal is whole, but the state beside it is another node's.",
+            format!(
+                "Find out how it got there. If the journal is this node's, the node may vote: mv {dir}/state {dir}/state.foreign, \
+                 then start it as usual; it fetches its state from its peers."
+            ),
+        ),
+        Verdict::FetchState => (
+            "the node may vote, but its state must be fetched again: the journal is whole, the state is not.",
+            format!(
+                "Start the node as usual: synod start --settings FILE. It sets {dir}/state aside and fetches it again from a \
+                 peer. If it does not notice the damage at its start: stop it, and mv {dir}/state {dir}/state.damaged first. A \
+                 cluster of one node has no peer: restore it from a backup."
+            ),
+        ),
+        Verdict::MustNotVote => (
+            "the node must not vote: its journal is not whole, so it may have forgotten promises and votes.",
+            format!(
+                "Leave the node stopped and keep {dir} as it is. The cluster works without it as long as it has its \
+                 quorums; docs/operations.md, \"A node that must not vote\", tells how it comes back."
+            ),
+        ),
+    }
+}
+
+fn describe(findings: &Findings) -> String {
+    let mut text = String::new();
+    let mut line = |name: &str, what: String| {
+        // Writing to a string does not fail.
+        let _ = writeln!(text, "{name:9} {what}");
+    };
+    describe_own(&findings.own, &mut line);
+    for checked in &findings.keyspaces {
+        line("keyspace", checked.summary());
+        for fault in &checked.faults {
+            line("FAULT", format!("{}: {fault}", checked.title()));
+        }
+    }
+    let (_, verdict, next) = findings.verdict();
+    line("verdict", verdict);
+    line("next", next);
+    text
+}
+
+fn describe_own(inspection: &Inspection, line: &mut impl FnMut(&str, String)) {
+    let (journal, state) = (&inspection.journal, &inspection.state);
+    let (bytes, free) = (mib(inspection.bytes), mib(inspection.free_bytes));
+    line(
+        "folder",
+        format!("{}: {bytes}, {free} free on its disk", inspection.dir.display()),
+    );
+    line(
+        "node",
+        match &journal.identity {
+            Some(identity) => format!(
+                "{} (incarnation {}) of cluster {} ({:016x})",
+                identity.node, identity.incarnation, identity.cluster, identity.cluster_id.0
+            ),
+            None => "unknown: the journal does not name its node".to_owned(),
+        },
+    );
+    if let Some(format) = journal.format {
+        line(
+            "journal",
+            format!(
+                "format {format}; promised {}, chosen {}, trimmed {}; {} slots up to {}, {}",
+                journal.promised,
+                journal.chosen,
+                journal.trimmed,
+                journal.entries,
+                journal.last,
+                mib(journal.bytes)
+            ),
+        );
+        let synced = journal.synced.map_or("unknown".to_owned(), |number| number.to_string());
+        line(
+            "",
+            format!(
+                "last change {}, durable at least up to {synced}; {} log files, {}, {} bytes behind the last whole record",
+                journal.last_change,
+                journal.log_files,
+                mib(journal.log_bytes),
+                journal.torn_bytes
+            ),
+        );
+    }
+    for (of, extent) in &journal.heard {
+        line(
+            "heard",
+            format!(
+                "the disk of node {} (incarnation {}) had then promised {} and chosen {}",
+                of.node, of.incarnation, extent.promised, extent.chosen
+            ),
+        );
+    }
+    if let Some(progress) = &state.progress {
+        line(
+            "state",
+            format!(
+                "applied {}, revision {}, digest {:016x}; {} versions of keys, {}",
+                progress.applied,
+                progress.revision.0,
+                progress.digest,
+                state.versions,
+                mib(state.bytes)
+            ),
+        );
+    }
+    for leftover in &inspection.leftovers {
+        line("beside", format!("{}: {}", leftover.name, what(leftover)));
+    }
+    for note in &journal.notes {
+        line("note", note.clone());
+    }
+    for fault in faults(inspection) {
+        line("FAULT", fault);
+    }
+}
+
+fn mib(bytes: u64) -> String {
+    format!("{:.1} MiB", bytes as f64 / f64::from(1 << 20))
+}
+
+fn to_json(findings: &Findings) -> Value {
+    let inspection = &findings.own;
+    let (journal, state) = (&inspection.journal, &inspection.state);
+    let (word, verdict, next) = findings.verdict();
+    let identity = journal.identity.as_ref().map(|identity| {
+        json!({
+            "cluster": identity.cluster,
+            "cluster_id": format!("{:016x}", identity.cluster_id.0),
+            "node": identity.node.0,
+            "incarnation": identity.incarnation.0,
+        })
+    });
+    let heard: Vec<Value> = journal
+        .heard
+        .iter()
+        .map(|(of, extent)| {
+            json!({
+                "node": of.node.0,
+                "incarnation": of.incarnation.0,
+                "promised": extent.promised.to_string(),
+                "chosen": extent.chosen.0,
+            })
+        })
+        .collect();
+    let leftovers: Vec<Value> = inspection
+        .leftovers
+        .iter()
+        .map(|leftover| json!({ "name": leftover.name, "what": what(leftover) }))
+        .collect();
+    json!({
+        "dir": inspection.dir.display().to_string(),
+        "bytes": inspection.bytes,
+        "free_bytes": inspection.free_bytes,
+        "identity": identity,
+        "journal": {
+            "format": journal.format,
+            "promised": journal.promised.to_string(),
+            "chosen": journal.chosen.0,
+            "trimmed": journal.trimmed.0,
+            "heard": heard,
+            "last": journal.last.0,
+            "entries": journal.entries,
+            "bytes": journal.bytes,
+            "log_files": journal.log_files,
+            "log_bytes": journal.log_bytes,
+            "torn_bytes": journal.torn_bytes,
+            "last_change": journal.last_change,
+            "synced": journal.synced,
+            "faults": journal.faults,
+            "notes": journal.notes,
+        },
+        "state": {
+            "applied": state.progress.map(|progress| progress.applied.0),
+            "revision": state.progress.map(|progress| progress.revision.0),
+            "digest": state.progress.map(|progress| format!("{:016x}", progress.digest)),
+            "installed": inspection.installed.0,
+            "versions": state.versions,
+            "bytes": state.bytes,
+            "faults": state.faults,
+        },
+        "leftovers": leftovers,
+        "keyspaces": Vec::from_iter(findings.keyspaces.iter().map(|checked| checked.json(findings.node()))),
+        "verdict": word,
+        "verdict_text": verdict,
+        "next": next,
+    })
+}
+
+/// Other files than journal and state, which the store checks itself.
+fn what(leftover: &Leftover) -> &'static str {
+    match leftover.name.as_str() {
+        KEPT => "the join document; the node needs it at every start",
+        FOUNDED => "members and quorum system of the first start; the node needs them at every start",
+        FOLDER => "the other keyspaces",
+        _ => leftover.what,
+    }
+}

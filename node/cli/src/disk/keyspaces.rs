@@ -1,0 +1,132 @@
+//! The keyspaces in a data folder: each has a journal and a state of its own, and a verdict of its own.
+
+use std::collections::BTreeSet;
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+
+use quorum::NodeId;
+use serde_json::{Value, json};
+use server::keyspaces::Roster;
+use settings::keyspace::{FOLDER, Record};
+use storage::{InspectError, Inspection, Looked, Verdict};
+
+use super::{faults, word};
+
+/// The findings about one keyspace.
+pub(super) struct Checked {
+    number: u64,
+    /// From its record, if that can be read.
+    name: Option<String>,
+    dir: PathBuf,
+    pub(super) verdict: Verdict,
+    pub(super) faults: Vec<String>,
+}
+
+/// Checks each keyspace that has a folder or a record in the data folder of this node, or is on its roster.
+pub(super) fn check(
+    data_dir: &Path,
+    node: Option<NodeId>,
+    looked: &mut dyn FnMut(Looked),
+) -> Result<Vec<Checked>, InspectError> {
+    let mut all = Vec::new();
+    let enrolled = Roster::numbers_in(data_dir);
+    for number in &numbers(data_dir)? | &enrolled {
+        let (record, dir) = (Record::find(data_dir, number), Record::dir(data_dir, number));
+        let (verdict, faults) = match Inspection::of(&dir, looked) {
+            // A node writes the record again from a folder that is whole.
+            Ok(inspection) => judge(&inspection, node),
+            Err(InspectError::Missing { .. } | InspectError::HalfMade { .. }) => {
+                if !enrolled.contains(&number) && !dir.with_extension("toml").exists() {
+                    // The node had not begun there.
+                    continue;
+                }
+                let fault = format!("its folder {} is missing, or empty", dir.display());
+                (Verdict::MustNotVote, vec![fault])
+            }
+            Err(error) => return Err(error),
+        };
+        all.push(Checked {
+            number,
+            name: record.map(|record| record.name().to_owned()),
+            dir,
+            verdict,
+            faults,
+        });
+    }
+    Ok(all)
+}
+
+fn judge(inspection: &Inspection, node: Option<NodeId>) -> (Verdict, Vec<String>) {
+    let owner = inspection.journal.identity.as_ref().map(|identity| identity.node);
+    match owner.zip(node) {
+        Some((owner, node)) if owner != node => (
+            Verdict::MustNotVote,
+            vec![format!("journal: it is that of node {owner}")],
+        ),
+        _ => (inspection.verdict, faults(inspection)),
+    }
+}
+
+/// The numbers in the names of folders and records.
+fn numbers(data_dir: &Path) -> Result<BTreeSet<u64>, InspectError> {
+    let path = data_dir.join(FOLDER);
+    match std::fs::read_dir(&path).and_then(Iterator::collect::<Result<Vec<_>, _>>) {
+        Ok(entries) => {
+            let names = entries.iter().filter_map(|entry| entry.file_name().into_string().ok());
+            let numbers = names.filter_map(|name| name.trim_end_matches(".toml").parse().ok());
+            Ok(numbers.collect())
+        }
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(BTreeSet::new()),
+        Err(error) => Err(InspectError::Unreadable {
+            path,
+            reason: error.to_string(),
+        }),
+    }
+}
+
+impl Checked {
+    /// Its name, or its number without one.
+    pub(super) fn title(&self) -> String {
+        self.name.clone().unwrap_or_else(|| format!("number {}", self.number))
+    }
+
+    /// Its verdict in a few words.
+    pub(super) fn summary(&self) -> String {
+        let verdict = match self.verdict {
+            Verdict::Healthy => "healthy",
+            Verdict::FetchState => "its state must be fetched again",
+            Verdict::MustNotVote => "the node must not vote in it",
+            Verdict::NewerBuild => "a newer build wrote it",
+        };
+        format!("{} ({FOLDER}/{}): {verdict}", self.title(), self.number)
+    }
+
+    /// The next step, if it needs one.
+    pub(super) fn next(&self, node: Option<NodeId>) -> Option<String> {
+        let (title, dir) = (self.title(), self.dir.display());
+        match self.verdict {
+            Verdict::Healthy => None,
+            Verdict::FetchState => Some(format!(
+                "For {title}, before the start: mv {dir}/state {dir}/state.damaged; the node fetches the state from a peer."
+            )),
+            Verdict::MustNotVote => Some(format!(
+                "For {title}: mount its volume if that is missing. Otherwise the node comes back as another member of it: `synod \
+                 member replace {} --keyspace {}`.",
+                node.map_or_else(|| "NODE".to_owned(), |node| node.to_string()),
+                self.name.as_deref().unwrap_or("NAME")
+            )),
+            Verdict::NewerBuild => Some(format!("Check {title} with the newer build.")),
+        }
+    }
+
+    pub(super) fn json(&self, node: Option<NodeId>) -> Value {
+        json!({
+            "number": self.number,
+            "name": self.name,
+            "dir": self.dir.display().to_string(),
+            "verdict": word(self.verdict),
+            "faults": self.faults,
+            "next": self.next(node),
+        })
+    }
+}

@@ -1,0 +1,199 @@
+//! `synod drain`: moves a node's clients to other nodes before it is stopped.
+//!
+//! It mostly runs on the node's own machine, in the node's own environment: as the last command of a systemd unit, or before Kubernetes
+//! stops a pod. There it takes the address, the operators' token and a certificate from the node's settings.
+
+use std::fs::File;
+use std::io::ErrorKind;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+use std::time::Duration;
+
+use clap::Args;
+use client::reach::{ClientCertificate, Trust};
+use client::survey::get::{Operator, post};
+use engine::drain::Drained;
+use server::http::drain::DrainRequest;
+use settings::{Layers, Settings, parse_duration};
+
+use super::environment::environment;
+
+/// The default address of a node.
+const USUAL: &str = "127.0.0.1:7480";
+
+/// Extra time for the node's answer, beyond the node's own timeout.
+const GRACE: Duration = Duration::from_secs(5);
+
+/// Moves a node's clients to other nodes before it is stopped
+///
+/// The node hands over leadership, reports itself as not ready, continues to serve for a while, and then disconnects its clients when
+/// their requests are done. It votes until it is stopped; only a restart admits clients again.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  synod drain
+  synod drain --settings /etc/synod/synod.toml
+  synod drain --endpoint 10.1.0.1:7480 --linger 10s --timeout 1m && systemctl stop synod
+
+Exit codes: 0 the node has no client and another node leads; 1 not within the time, or the node did not answer.")]
+pub(super) struct Arguments {
+    /// The node's HTTP address (listen.http), host:port [default: from its settings, otherwise 127.0.0.1:7480]
+    #[arg(long, value_name = "HOST:PORT", env = "SYNOD_ENDPOINT")]
+    endpoint: Option<String>,
+    /// The settings file of a node of this machine: its address, operators' token and certificates are used unless others are given
+    #[arg(long, value_name = "FILE", env = "SYNOD_SETTINGS")]
+    settings: Option<PathBuf>,
+    /// Time to continue serving while load balancers and clients notice that the node is not ready
+    #[arg(long, value_parser = parse_duration, default_value = "5s")]
+    linger: Duration,
+    /// Maximum time for the whole drain
+    #[arg(long, value_parser = parse_duration, default_value = "20s")]
+    timeout: Duration,
+    #[command(flatten)]
+    operator: Operator,
+    #[command(flatten)]
+    trust: Trust,
+}
+
+pub(super) fn run(arguments: &Arguments) -> ExitCode {
+    arguments.trust.rule();
+    match drain(arguments) {
+        Ok(said) => {
+            println!("{said}");
+            ExitCode::SUCCESS
+        }
+        Err(reason) => {
+            eprintln!("synod drain: {reason}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+fn drain(arguments: &Arguments) -> Result<&'static str, String> {
+    let millis = |span: Duration| u64::try_from(span.as_millis()).unwrap_or(u64::MAX);
+    let wish = DrainRequest {
+        linger_ms: millis(arguments.linger),
+        timeout_ms: millis(arguments.timeout),
+    };
+    let json = serde_json::to_string(&wish).map_err(|error| error.to_string())?;
+    let patience = arguments.timeout + GRACE;
+    let settings = arguments.settings.as_deref().and_then(of_node);
+    let (endpoint, operator) = whom(arguments, settings.as_ref());
+    let (code, body) = post(&endpoint, "/v1/drain", &json, &operator, patience)?;
+    if code != 200 {
+        return Err(format!("{endpoint}: HTTP status {code}: {}", body.trim()));
+    }
+    let drained: Drained =
+        serde_json::from_str(&body).map_err(|error| format!("{endpoint}: the answer makes no sense: {error}"))?;
+    match drained {
+        Drained {
+            done: false, waiting, ..
+        } => Err(format!(
+            "the time is over, and clients are still connected; {waiting} requests wait for their answer"
+        )),
+        Drained { leads: true, .. } => {
+            Err("no client is left, but no other node could take over: this node still leads".to_owned())
+        }
+        Drained { .. } => Ok("drained: no client is left; the node still votes until it is stopped"),
+    }
+}
+
+/// The node's settings, if they can be read: a node with faulty settings must be stopped, too.
+fn of_node(file: &Path) -> Option<Settings> {
+    let layers = Layers::new().with_file(file);
+    let settings = layers.and_then(|layers| {
+        let layers = layers.with_environment(environment());
+        Settings::resolve(&layers).map_err(|faults| faults.to_string())
+    });
+    settings
+        .inspect_err(|reason| eprintln!("synod drain: continues without the node's settings: {reason}"))
+        .ok()
+}
+
+/// The endpoint and the operator's credentials: from the arguments, otherwise from the node's settings.
+fn whom(arguments: &Arguments, settings: Option<&Settings>) -> (String, Operator) {
+    let endpoint = arguments.endpoint.clone();
+    let endpoint = endpoint.or_else(|| settings.map(|settings| here(settings.listen.http).to_string()));
+    let mut operator = arguments.operator.clone();
+    if let Some(settings) = settings {
+        // The variable may name a file that only root can read; the settings contain the path of the unit's copy.
+        let closed = |file: &PathBuf| File::open(file).is_err_and(|error| error.kind() == ErrorKind::PermissionDenied);
+        let given = operator.token_file.take();
+        let given = given.filter(|file| settings.operator_token.is_none() || !closed(file));
+        operator.token_file = given.or_else(|| settings.operator_token.clone());
+        // The node's certificate for peers is valid as a client's certificate, too.
+        operator.shown = Some(ClientCertificate {
+            certificate: settings.certificates.certificate.clone(),
+            key: settings.certificates.key.clone(),
+        });
+    }
+    (endpoint.unwrap_or_else(|| USUAL.to_owned()), operator)
+}
+
+/// The address at which this machine reaches a listener.
+fn here(listen: SocketAddr) -> SocketAddr {
+    let address = match listen.ip() {
+        IpAddr::V4(address) if address.is_unspecified() => Ipv4Addr::LOCALHOST.into(),
+        IpAddr::V6(address) if address.is_unspecified() => Ipv6Addr::LOCALHOST.into(),
+        address => address,
+    };
+    SocketAddr::new(address, listen.port())
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    use super::*;
+
+    #[derive(Parser)]
+    struct Line {
+        #[command(flatten)]
+        arguments: Arguments,
+    }
+
+    fn asked(line: &[&str], settings: Option<&Settings>) -> (String, Operator) {
+        let line = Line::try_parse_from([&["drain"][..], line].concat()).expect("a good command line");
+        whom(&line.arguments, settings)
+    }
+
+    #[test]
+    fn a_node_is_found_by_its_settings_unless_an_endpoint_is_named() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let (file, token) = (folder.path().join("synod.toml"), folder.path().join("token"));
+        let text = "cluster = \"c\"\nnode = 1\ndata_dir = \"data\"\nsystem = \"majority\"\n\
+            listen = { http = \"0.0.0.0:9480\" }\noperators = { token_file = \"token\" }\n\
+            certificates = { authority = \"ca\", certificate = \"c\", key = \"k\" }\n\
+            member = [{ node = 1, name = \"a\", region = \"r\", address = \"127.0.0.1:7401\" }]\n";
+        std::fs::write(&file, text).expect("written");
+        assert!(of_node(&file).is_none(), "there is no token");
+        assert_eq!(asked(&[], None).0, USUAL);
+        std::fs::write(&token, "0123456789abcdef").expect("written");
+        let settings = of_node(&file).expect("sound");
+        let (endpoint, operator) = asked(&[], Some(&settings));
+        assert_eq!(
+            (endpoint.as_str(), operator.token_file),
+            ("127.0.0.1:9480", Some(token))
+        );
+        let shown = operator.shown.expect("the node has a certificate");
+        assert_eq!(
+            (shown.certificate, shown.key),
+            (folder.path().join("c"), folder.path().join("k"))
+        );
+        let (endpoint, operator) = asked(&["--endpoint", "db:1", "--token-file", "mine"], Some(&settings));
+        assert_eq!((endpoint.as_str(), operator.token_file), ("db:1", Some("mine".into())));
+    }
+
+    #[test]
+    fn a_node_that_listens_everywhere_is_reached_over_loopback() {
+        for (listen, reached) in [
+            ("0.0.0.0:7480", "127.0.0.1:7480"),
+            ("[::]:7480", "[::1]:7480"),
+            ("10.1.0.1:7480", "10.1.0.1:7480"),
+        ] {
+            let listen: SocketAddr = listen.parse().expect("an address");
+            assert_eq!(here(listen).to_string(), reached);
+        }
+    }
+}

@@ -1,0 +1,46 @@
+//! The variables of this process that may be settings of a node.
+
+use std::ffi::OsString;
+
+use clap::{Command, CommandFactory};
+use settings::is_setting;
+
+use super::Line;
+
+/// All variables except those of commands, such as `SYNOD_ENDPOINTS`: a node and its `synod drain` share an environment.
+pub(super) fn environment() -> Vec<(OsString, OsString)> {
+    let mut own = Vec::new();
+    gather(&Line::command(), &mut own);
+    let is_commands = |name: &OsString| own.contains(name) && !name.to_str().is_some_and(is_setting);
+    std::env::vars_os().filter(|(name, _)| !is_commands(name)).collect()
+}
+
+/// All variables that set an argument of a command.
+fn gather(command: &Command, into: &mut Vec<OsString>) {
+    let variables = command.get_arguments().filter_map(|argument| argument.get_env());
+    into.extend(variables.map(ToOwned::to_owned));
+    for sub in command.get_subcommands() {
+        gather(sub, into);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_commands_read_is_known_wherever_it_is_declared() {
+        let mut own = Vec::new();
+        gather(&Line::command(), &mut own);
+        for name in [
+            "SYNOD_ENDPOINT",
+            "SYNOD_ENDPOINTS",
+            "SYNOD_CLIENT_ENDPOINTS",
+            "SYNOD_SETTINGS",
+        ] {
+            assert!(own.contains(&name.into()), "{name}");
+        }
+        // This variable is for both the node and the commands.
+        assert!(is_setting("SYNOD_OPERATORS_TOKEN_FILE") && !is_setting("SYNOD_ENDPOINT"));
+    }
+}

@@ -1,0 +1,160 @@
+//! `synod keyspace create`, also for commands that need a keyspace.
+
+use clap::Args;
+use client::survey::live::Live;
+use client::survey::now::Now;
+use quorum::planner::at_home;
+use quorum::{Configuration, Proposal};
+use server::http::keyspaces::KeyspaceRequest;
+use status::KeyspaceStatus;
+
+use super::Whom;
+use crate::quorum::apply::object;
+use crate::quorum::comparison::Comparison;
+use crate::quorum::danger::Accepted;
+use crate::quorum::target::target;
+
+#[derive(Debug, Args)]
+pub(super) struct Create {
+    /// Its name: small letters, digits and -
+    pub(super) name: String,
+    /// The region where it is led
+    #[arg(long, value_name = "REGION")]
+    home: String,
+    /// Its quorum system [default: that of `default`, unless another has noticeably faster writes at home; it survives the loss of a
+    /// node, and of a region if there are three]
+    #[arg(long, value_name = "SYSTEM")]
+    system: Option<String>,
+    /// Shows what it costs and survives, and creates nothing
+    #[arg(long)]
+    dry_run: bool,
+    /// Accepts a risk; may be repeated
+    #[arg(long = "accept-risk", value_name = "RISK", value_enum)]
+    accept: Vec<Accepted>,
+    #[command(flatten)]
+    whom: Whom,
+}
+
+impl Create {
+    pub(super) fn run(&self) -> Result<(), String> {
+        let wanted = Wanted {
+            name: &self.name,
+            home: Some(&self.home),
+            system: self.system.as_deref(),
+            accept: &self.accept,
+            dry_run: self.dry_run,
+            for_restore: false,
+        };
+        wanted.create(&self.whom)
+    }
+}
+
+/// A keyspace that is to exist.
+#[derive(Default)]
+pub(crate) struct Wanted<'a> {
+    pub(crate) name: &'a str,
+    /// Without one, any home will do; a new keyspace gets the region from which `default` is led.
+    pub(crate) home: Option<&'a str>,
+    /// Without one, any quorum system will do; a new keyspace gets the planner's choice.
+    pub(crate) system: Option<&'a str>,
+    pub(crate) accept: &'a [Accepted],
+    pub(crate) dry_run: bool,
+    /// A new keyspace refuses clients until a backup is restored into it.
+    pub(crate) for_restore: bool,
+}
+
+impl Wanted<'_> {
+    /// Creates it unless it is there, and returns when it has a leader. Prints what it does.
+    pub(crate) fn create(&self, whom: &Whom) -> Result<(), String> {
+        let (name, nodes) = (self.name, whom.nodes());
+        let present = nodes.find(name);
+        if let Some(present) = present.as_ref().filter(|present| self.is_met_by(present)) {
+            self.say(&format!(
+                "{name} is there already, at home in {}, with the quorum system {}",
+                present.home, present.quorum_system
+            ));
+        } else {
+            let live = Live::ask_all(&nodes.whom)?;
+            let home = self.home.map_or_else(|| led_from(&live), Ok)?;
+            let configuration = self.configuration(&live, home)?;
+            // If the name is taken, the nodes create nothing, and say what to do.
+            if present.is_none() || self.dry_run {
+                self.show(&live, &configuration)?;
+            }
+            let wish = KeyspaceRequest::Create {
+                name: name.to_owned(),
+                home: home.to_owned(),
+                configuration: configuration.proposal().clone(),
+                for_restore: self.for_restore,
+            };
+            // A second command may have created it meanwhile, with other defaults.
+            if !self.dry_run
+                && let Err(reason) = nodes.ask(&wish)
+                && !nodes.find(name).is_some_and(|present| self.is_met_by(&present))
+            {
+                return Err(reason);
+            }
+        }
+        if !self.dry_run {
+            self.say(&nodes.wait_for_leader(name, None)?);
+        }
+        Ok(())
+    }
+
+    /// A restore prints its own result, which may be JSON.
+    fn say(&self, text: &str) {
+        if self.for_restore {
+            eprintln!("{text}");
+        } else {
+            println!("{text}");
+        }
+    }
+
+    fn is_met_by(&self, present: &KeyspaceStatus) -> bool {
+        present.deleted.is_none()
+            && self.home.is_none_or(|home| home == present.home)
+            && self.system.is_none_or(|system| system == present.quorum_system)
+    }
+
+    /// The members of the cluster, with its quorum system.
+    fn configuration(&self, live: &Live, home: &str) -> Result<Configuration, String> {
+        let now = live.newest();
+        if let Some(system) = self.system {
+            let text = format!("system = {}\n", toml::Value::from(system));
+            return target("--system", &text, now).map_err(|faults| {
+                let faults: Vec<String> = faults.iter().map(ToString::to_string).collect();
+                faults.join("\n")
+            });
+        }
+        let system = at_home(now, home, &live.round_trips()).unwrap_or_else(|reason| {
+            self.say(&format!("the quorum system is that of default, because {reason}"));
+            now.spec().clone()
+        });
+        let proposal = Proposal {
+            system,
+            ..now.proposal().clone()
+        };
+        now.followed_by(proposal).map_err(|faults| faults.to_string())
+    }
+
+    /// Beside the keyspace `default`, with the risks that are to be accepted.
+    fn show(&self, live: &Live, wanted: &Configuration) -> Result<(), String> {
+        let round_trips = live.round_trips();
+        let comparison = Comparison {
+            before: live.newest(),
+            after: wanted,
+            round_trips: &round_trips,
+            down: &Now::of(live).away(),
+        };
+        self.say(comparison.table_of(["default", self.name]).trim_end());
+        object(&comparison, self.accept, self.dry_run)
+    }
+}
+
+/// The region of the leader of `default`.
+fn led_from(live: &Live) -> Result<&str, String> {
+    let mut statuses = live.nodes.iter().map(|(_, status)| status);
+    let leader = statuses.find_map(|status| status.member(status.leader?));
+    let region = leader.map(|leader| leader.region.as_str());
+    region.ok_or_else(|| "the keyspace default has no leader: `synod status` shows why".to_owned())
+}

@@ -1,0 +1,240 @@
+//! Watches the members of the keyspaces follow those of the cluster, and finds the keyspaces that cannot.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use client::survey::live::Live;
+use client::survey::now::Now;
+use quorum::NodeId;
+use server::http::keyspaces::without_quorum;
+use status::{KeyspaceStatus, Role};
+
+use super::nodes::seen_by;
+
+/// How long a keyspace may be without a leader, or without a learner that it needs: several elections.
+const ABSENCE: Duration = Duration::from_secs(10);
+
+/// How long a keyspace may stand still without a known cause.
+const STANDSTILL: Duration = Duration::from_secs(60);
+
+const DOWN: &str = "it is down: start it";
+
+/// A keyspace that does not follow without help.
+#[derive(Debug, PartialEq)]
+pub(crate) struct Stuck {
+    pub(crate) name: String,
+    /// Why, and the next step.
+    pub(crate) reason: String,
+    /// Its members that have left the cluster.
+    pub(crate) leaving: Vec<String>,
+}
+
+/// Since when each keyspace is as it is: at this epoch, with this hindrance.
+#[derive(Default)]
+pub(crate) struct Following(BTreeMap<String, (u64, Hindrance, Instant)>);
+
+/// What keeps a keyspace from its next change.
+#[derive(Clone, Debug, PartialEq)]
+enum Hindrance {
+    /// Its quorum system does not allow the change.
+    System,
+    NoLeader,
+    /// A learner that has to catch up is not there: its name, and why.
+    Absent(String, String),
+    /// A learner catches up, which may take hours.
+    CatchingUp,
+    Unknown,
+}
+
+/// The lists of the nodes that have answered, the best informed first.
+struct Lists(Vec<(u64, Vec<KeyspaceStatus>)>);
+
+impl Following {
+    /// Once each keyspace has followed or is stuck: those that are stuck.
+    ///
+    /// # Errors
+    /// What there is to wait for.
+    pub(crate) fn look(&mut self, live: &Live, timeout: Duration) -> Result<Vec<Stuck>, String> {
+        let lists = Lists::of(live, timeout)?;
+        let now = Now::of(live);
+        let absent = |node: u64| {
+            let member = live.newest().member(NodeId(node))?;
+            let why = match now.abstention(member.node) {
+                Some(reason) => Some(format!("{reason}. {}", reason.remedy())),
+                None => now.down.contains(&member.node).then(|| DOWN.to_owned()),
+            };
+            Some((member.name.clone(), why))
+        };
+        self.judge(&lists, &absent, Instant::now())
+    }
+
+    /// `member` gives the name of a node, and why it is away, if it is.
+    fn judge(
+        &mut self,
+        lists: &Lists,
+        member: &dyn Fn(u64) -> Option<(String, Option<String>)>,
+        now: Instant,
+    ) -> Result<Vec<Stuck>, String> {
+        let (mut stuck, mut moving) = (Vec::new(), Vec::new());
+        for shown in lists.0.iter().take(1).flat_map(|(_, list)| list) {
+            let Some(changes) = &shown.following else { continue };
+            let hindrance = lists.hindrance(shown, member);
+            let since = match self.0.get(&shown.name) {
+                Some((epoch, known, since)) if (*epoch, known) == (shown.epoch, &hindrance) => *since,
+                _ => now,
+            };
+            match hindrance.verdict(&shown.name, changes, now - since) {
+                Some(reason) => stuck.push(Stuck {
+                    name: shown.name.clone(),
+                    reason,
+                    leaving: shown.leaving.clone(),
+                }),
+                None => moving.push(format!("{}: {changes}", shown.name)),
+            }
+            self.0.insert(shown.name.clone(), (shown.epoch, hindrance, since));
+        }
+        if moving.is_empty() {
+            Ok(stuck)
+        } else {
+            Err(moving.join("; "))
+        }
+    }
+}
+
+impl Hindrance {
+    /// The reason and the next step, if it has lasted too long.
+    fn verdict(&self, name: &str, changes: &str, lasted: Duration) -> Option<String> {
+        match self {
+            Hindrance::System => Some(changes.to_owned()),
+            Hindrance::NoLeader if lasted >= ABSENCE => Some(format!("it has no quorum. {}", without_quorum(name))),
+            Hindrance::Absent(learner, why) if lasted >= ABSENCE => {
+                Some(format!("{learner} must catch up in it, but {why}"))
+            }
+            Hindrance::Unknown if lasted >= STANDSTILL => Some(format!(
+                "it has made no step for {STANDSTILL:?} (left: {changes}). `synod member list --keyspace {name}` shows the members \
+                 that are behind, and the log of its leader says what it waits for"
+            )),
+            _ => None,
+        }
+    }
+}
+
+impl Lists {
+    fn of(live: &Live, timeout: Duration) -> Result<Lists, String> {
+        let mut nodes: Vec<_> = live.nodes.iter().collect();
+        // The leader knows best; a node that was removed hears no more of the keyspaces.
+        nodes.sort_by_key(|(_, status)| {
+            let is_member = live.newest().member(NodeId(status.node)).is_some();
+            (status.role != Role::Leader, !is_member)
+        });
+        let mut lists = Vec::new();
+        for (endpoint, status) in nodes {
+            match seen_by(endpoint, timeout) {
+                Ok(list) => lists.push((status.node, list)),
+                Err(reason) if lists.is_empty() => return Err(reason),
+                Err(_) => {}
+            }
+            if lists[0].1.iter().all(|shown| shown.following.is_none()) {
+                break;
+            }
+        }
+        Ok(Lists(lists))
+    }
+
+    fn hindrance(&self, shown: &KeyspaceStatus, member: &dyn Fn(u64) -> Option<(String, Option<String>)>) -> Hindrance {
+        let views = || {
+            self.0.iter().filter_map(|(node, list)| {
+                let view = list.iter().find(|view| view.number == shown.number)?;
+                Some((*node, view))
+            })
+        };
+        if !views().any(|(_, view)| view.is_led()) {
+            return Hindrance::NoLeader;
+        }
+        if shown.blocked {
+            return Hindrance::System;
+        }
+        let absent = shown.awaited.iter().find_map(|learner| {
+            let (name, away) = member(*learner)?;
+            let unserved = views().find(|(node, _)| node == learner);
+            let unserved = unserved.and_then(|(_, view)| view.unserved.as_ref());
+            let why = match unserved {
+                Some(reason) => format!("it says: {reason}"),
+                None => away?,
+            };
+            Some(Hindrance::Absent(name, why))
+        });
+        absent.unwrap_or(if shown.awaited.is_empty() {
+            Hindrance::Unknown
+        } else {
+            Hindrance::CatchingUp
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn led() -> KeyspaceStatus {
+        KeyspaceStatus {
+            name: "orders".to_owned(),
+            number: 1,
+            leader: Some(1),
+            following: Some("n4 becomes a voter".to_owned()),
+            ..KeyspaceStatus::default()
+        }
+    }
+
+    fn changed(change: impl FnOnce(&mut KeyspaceStatus)) -> KeyspaceStatus {
+        let mut shown = led();
+        change(&mut shown);
+        shown
+    }
+
+    /// The verdict after these looks, each with the views of nodes 1 and 4 at its second. Node 5 is down.
+    fn verdict(looks: &[(u64, [KeyspaceStatus; 2])]) -> Option<String> {
+        let (mut following, begun) = (Following::default(), Instant::now());
+        let mut last = None;
+        for (second, [first, fourth]) in looks {
+            let lists = Lists(vec![(1, vec![first.clone()]), (4, vec![fourth.clone()])]);
+            let member = |node| Some((format!("n{node}"), (node == 5).then(|| DOWN.to_owned())));
+            let now = begun + Duration::from_secs(*second);
+            last = following.judge(&lists, &member, now).ok();
+        }
+        last.map(|stuck| stuck.into_iter().map(|stuck| stuck.reason).collect())
+    }
+
+    #[test]
+    fn a_keyspace_is_stuck_only_while_nothing_moves() {
+        let leaderless = changed(|shown| shown.leader = None);
+        let alone = changed(|shown| shown.leader_lacks_quorum = true);
+        let awaits = |node| changed(|shown| shown.awaited = vec![node]);
+        let closed = changed(|shown| shown.unserved = Some("too many files".to_owned()));
+        let blocked = changed(|shown| shown.blocked = true);
+        for (views, seconds, expected) in [
+            ([leaderless.clone(), leaderless.clone()], 9, None),
+            ([leaderless.clone(), leaderless.clone()], 10, Some("lost-writes")),
+            ([alone, leaderless.clone()], 10, Some("lost-writes")),
+            ([leaderless, led()], 10, None),
+            ([blocked, led()], 0, Some("n4 becomes a voter")),
+            ([awaits(4), led()], 3600, None),
+            (
+                [awaits(4), closed],
+                10,
+                Some("n4 must catch up in it, but it says: too many"),
+            ),
+            ([awaits(5), led()], 10, Some("n5 must catch up in it, but it is down")),
+            ([led(), led()], 59, None),
+            ([led(), led()], 60, Some("no step")),
+        ] {
+            match (verdict(&[(0, views.clone()), (seconds, views.clone())]), expected) {
+                (None, None) => {}
+                (Some(reason), Some(part)) if reason.contains(part) => {}
+                other => panic!("{views:?} after {seconds} s: {other:?}"),
+            }
+        }
+        let next = changed(|shown| shown.epoch = 2);
+        assert_eq!(verdict(&[(0, [led(), led()]), (60, [next, led()])]), None);
+    }
+}

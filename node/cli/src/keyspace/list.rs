@@ -1,0 +1,90 @@
+//! `synod keyspace list`.
+
+use clap::Args;
+use client::survey::live::Endpoints;
+use serde_json::json;
+use status::KeyspaceStatus;
+use tabled::builder::Builder;
+use tabled::settings::Style;
+
+use super::nodes::{older, seen_by};
+use crate::Format;
+
+#[derive(Debug, Args)]
+pub(super) struct List {
+    /// How to print the result
+    #[arg(short, long, value_enum, default_value = "table")]
+    output: Format,
+    #[command(flatten)]
+    whom: Endpoints,
+}
+
+impl List {
+    pub(super) fn run(&self) -> Result<(), String> {
+        let all = self.first_answer()?;
+        if self.output == Format::Json {
+            println!("{:#}", json!(all));
+            return Ok(());
+        }
+        let mut table = Builder::default();
+        table.push_record([
+            "keyspace",
+            "home",
+            "led from",
+            "leader",
+            "quorum system",
+            "revision",
+            "",
+        ]);
+        for shown in all {
+            let known = |text: Option<String>| text.unwrap_or_else(|| "-".to_owned());
+            let remark = remark(&shown);
+            table.push_record([
+                shown.name,
+                known(Some(shown.home).filter(|home| !home.is_empty())),
+                known(shown.led_from),
+                known(shown.leader.map(|leader| leader.to_string())),
+                shown.quorum_system,
+                shown.revision.to_string(),
+                remark,
+            ]);
+        }
+        println!("{}", table.build().with(Style::sharp()));
+        Ok(())
+    }
+
+    /// All keyspaces, as the first node that answers sees them.
+    fn first_answer(&self) -> Result<Vec<KeyspaceStatus>, String> {
+        self.whom.trust.rule();
+        let mut reasons = Vec::new();
+        for endpoint in &self.whom.endpoints {
+            match seen_by(endpoint, self.whom.timeout) {
+                Ok(all) if all.is_empty() => reasons.push(older(endpoint)),
+                Ok(all) => return Ok(all),
+                Err(reason) => reasons.push(reason),
+            }
+        }
+        Err(reasons.join("; "))
+    }
+}
+
+/// What an operator should know about a keyspace.
+fn remark(shown: &KeyspaceStatus) -> String {
+    if shown.deleted.is_some() {
+        return "deleted".to_owned();
+    }
+    let fault = shown.unserved.clone().or_else(|| {
+        let told = format!("no quorum: see synod status --keyspace {}", shown.name);
+        (!shown.is_led()).then_some(told)
+    });
+    let changes = shown.following.iter().map(|left| format!("members change: {left}"));
+    let restoring = shown
+        .restoring
+        .then(|| "being restored; if that has stopped, repeat its command".to_owned());
+    fault
+        .into_iter()
+        .chain(restoring)
+        .chain(changes)
+        .collect::<Vec<_>>()
+        .join("; ")
+}

@@ -1,0 +1,203 @@
+//! The commands that end with a join document: `add`, `replace` and `join`. Each is safe to repeat.
+
+use std::path::Path;
+
+use client::survey::get::keyspace_of;
+use client::survey::live::{Endpoints, Live};
+use quorum::{Configuration, Member, NodeId, Role};
+use serde_json::json;
+use settings::join::Join;
+use settings::spelling::{host_and_port, trimmed};
+
+use super::activity::{self, Activity};
+use super::goal::{Goal, Newcomer};
+use super::{Add, JoinAgain, Replace, go};
+use crate::Format;
+use crate::quorum::apply::walk;
+
+pub(super) fn add(add: &Add) -> Result<(), String> {
+    let (how, name) = (&add.how, trimmed(&add.name));
+    let whom = &how.going.whom;
+    let live = Live::ask(whom)?;
+    let mut has_run = false;
+    if let Some(known) = live.newest().members().iter().find(|member| member.name == name) {
+        // The command was repeated: perhaps the document was lost, or the promotion is not done yet.
+        if known.address != host_and_port(&add.address) {
+            return Err(format!(
+                "{name} is already a member, at {}. If it has moved with its disk: synod member update {name} --address {address}. If \
+                 it starts on an empty disk: synod member replace {name} --address {address}",
+                known.address,
+                address = add.address
+            ));
+        }
+        has_run = activity::has_run(&Live::ask_all(whom)?, known);
+        if has_run && activity::ask(whom, name)?.1 != Activity::Running {
+            return Err(format!(
+                "{name} is already a member, and has run. Start it with its data; if its disk is lost: {}",
+                replacing(whom, name)
+            ));
+        }
+    } else {
+        check_vacant(live.newest(), add)?;
+        let told = Newcomer {
+            name,
+            node: add.node.map(NodeId),
+            region: &add.region,
+            zone: add.zone.as_deref().unwrap_or(&add.region),
+            address: &add.address,
+            client_url: &add.client_url,
+        };
+        go(how, |goal| goal.add(&told))?;
+    }
+    if how.dry_run {
+        return Ok(());
+    }
+    if has_run {
+        let words = format!(
+            "{name} runs already, and needs no join document. If it loses its disk: {}",
+            replacing(whom, name)
+        );
+        say_running(&words, how.output);
+    } else {
+        write(&Live::ask(whom)?, name, Disk::Empty, add.out.as_deref(), how.output)?;
+    }
+    if add.voter {
+        go(how, |goal| goal.give_role(name, Role::Voter))?;
+    }
+    Ok(())
+}
+
+/// A node that has lost its disk must not come back as a new member beside its old self.
+fn check_vacant(newest: &Configuration, add: &Add) -> Result<(), String> {
+    let is_taken = |known: &&Member| Some(known.node.0) == add.node || known.address == host_and_port(&add.address);
+    match newest.members().iter().find(is_taken) {
+        None => Ok(()),
+        Some(Member {
+            name, node, address, ..
+        }) => Err(format!(
+            "{name} is node {node}, at {address}: a new member needs another number and address. If {name} has lost its disk: {}",
+            replacing(&add.how.going.whom, name)
+        )),
+    }
+}
+
+pub(super) fn replace(replace: &Replace) -> Result<(), String> {
+    let (how, address) = (&replace.how, replace.address.as_deref());
+    let (live, activity) = activity::ask(&how.going.whom, &replace.member)?;
+    let goal = Goal::new(live.newest());
+    let member = goal.find(&replace.member)?;
+    let (name, life) = (&member.name, member.incarnation);
+    let stays = address.is_none_or(|address| host_and_port(address) == member.address);
+    let after = match activity {
+        Activity::Running if stays => {
+            let words = format!(
+                "{name} runs, as incarnation {life}, and is not replaced. To give it an empty disk, stop it first"
+            );
+            if keyspace(&how.going.whom).is_none() {
+                // The caller waits for a document.
+                return Err(words);
+            }
+            say_running(&words, how.output);
+            return walk(&live, live.newest(), &how.going, how.dry_run, how.output);
+        }
+        // Its identity is unused, so it is as good as a new one.
+        Activity::Unstarted => goal.update(name, |member| {
+            if let Some(address) = address {
+                host_and_port(address).clone_into(&mut member.address);
+            }
+        })?,
+        Activity::Running | Activity::Away => goal.replace(name, address)?,
+    };
+    walk(&live, &after, &how.going, how.dry_run, how.output)?;
+    if how.dry_run {
+        return Ok(());
+    }
+    let live = Live::ask(&how.going.whom)?;
+    write(&live, name, Disk::Empty, replace.out.as_deref(), how.output)
+}
+
+pub(super) fn again(join: &JoinAgain) -> Result<(), String> {
+    let live = Live::ask_all(&join.whom)?;
+    let goal = Goal::new(live.newest());
+    let member = goal.find(&join.member)?;
+    let name = &member.name;
+    if !join.has_data && activity::has_run(&live, member) {
+        let kept = match keyspace(&join.whom) {
+            Some(_) => String::new(),
+            None => format!(". If it has lost only join.toml of its data folder: synod member join {name} --has-data"),
+        };
+        return Err(format!(
+            "{name} has run, or is a founder: on an empty disk it would vote without its promises. If its disk is lost: {}{kept}",
+            replacing(&join.whom, name)
+        ));
+    }
+    let disk = if join.has_data { Disk::Kept } else { Disk::Empty };
+    write(&live, name, disk, join.out.as_deref(), Format::Table)
+}
+
+/// The disk that a document is for.
+#[derive(Copy, Clone)]
+enum Disk {
+    Empty,
+    Kept,
+}
+
+fn keyspace(whom: &Endpoints) -> Option<&str> {
+    keyspace_of(whom.endpoints.first()?)
+}
+
+/// The command that gives a member a new identity.
+fn replacing(whom: &Endpoints, name: &str) -> String {
+    let keyspace = keyspace(whom).map(|keyspace| format!(" --keyspace {keyspace}"));
+    format!("synod member replace {name}{}", keyspace.unwrap_or_default())
+}
+
+fn say_running(words: &str, output: Format) {
+    match output {
+        Format::Table => println!("{words}"),
+        Format::Json => println!("{}", json!({ "step": "running", "text": words })),
+    }
+}
+
+/// Writes a member's join document.
+fn write(live: &Live, member: &str, disk: Disk, out: Option<&Path>, output: Format) -> Result<(), String> {
+    let newest = live.newest();
+    let goal = Goal::new(newest);
+    let member = goal.find(member)?;
+    let (node, name) = (member.node, &member.name);
+    let (endpoint, status) = &live.nodes[0];
+    if keyspace_of(endpoint).is_some() {
+        if output == Format::Table {
+            println!("node {node} ({name}) takes part in this keyspace by itself");
+        }
+        return Ok(());
+    }
+    let genesis = status.genesis.clone();
+    let join = Join {
+        cluster: status.cluster.clone(),
+        node,
+        genesis: genesis.ok_or_else(|| {
+            format!("{endpoint} does not know the cluster's first configuration: name another node with --endpoint")
+        })?,
+        introduced: newest.proposal().clone(),
+    };
+    let Some(path) = out else {
+        print!("{}", join.to_text());
+        return Ok(());
+    };
+    let shown = path.display();
+    std::fs::write(path, join.to_text()).map_err(|error| {
+        format!("cannot write {shown}: {error}. `synod member join {name} --out FILE` writes the document elsewhere")
+    })?;
+    let disk = match disk {
+        Disk::Empty => "on an empty disk",
+        Disk::Kept => "on its data folder, never on an empty one,",
+    };
+    match output {
+        Format::Table => println!(
+            "{shown} is written; start node {node} ({name}) {disk} with\n  synod start --settings FILE --join {shown}"
+        ),
+        Format::Json => println!("{}", json!({ "step": "document", "file": shown.to_string() })),
+    }
+    Ok(())
+}

@@ -1,0 +1,72 @@
+//! `synod member list`.
+
+use clap::Args;
+use client::survey::one_log::OneLog;
+use serde_json::{Value, json};
+use tabled::builder::Builder;
+use tabled::settings::Style;
+
+use crate::Format;
+use crate::quorum::live::Live;
+
+#[derive(Debug, Args)]
+pub(super) struct List {
+    /// How to print the result
+    #[arg(short, long, value_enum, default_value = "table")]
+    output: Format,
+    #[command(flatten)]
+    whom: OneLog,
+}
+
+pub(super) fn run(list: &List) -> Result<(), String> {
+    let live = Live::ask_all(&list.whom)?;
+    match list.output {
+        Format::Table => {
+            let mut table = Builder::default();
+            table.push_record([
+                "node",
+                "name",
+                "region",
+                "role",
+                "incarnation",
+                "peers reach it at",
+                "chosen",
+            ]);
+            for member in live.newest().members() {
+                table.push_record([
+                    member.node.to_string(),
+                    member.name.clone(),
+                    member.region.clone(),
+                    member.role.to_string(),
+                    member.incarnation.to_string(),
+                    member.address.clone(),
+                    chosen(&live, member.node.0).map_or_else(|| "not known".to_owned(), |slot| slot.to_string()),
+                ]);
+            }
+            println!("{}", table.build().with(Style::sharp()));
+            println!(
+                "epoch {}; \"chosen\" is the last slot of the log that the member has, as it or the leader says",
+                live.newest().epoch()
+            );
+        }
+        Format::Json => {
+            let members = live.newest().members().iter().map(|member| {
+                let mut told = json!(member);
+                told["chosen"] = json!(chosen(&live, member.node.0));
+                told
+            });
+            println!(
+                "{:#}",
+                json!({ "epoch": live.newest().epoch(), "members": members.collect::<Vec<Value>>() })
+            );
+        }
+    }
+    Ok(())
+}
+
+/// A node's progress, from its own status or its leader's.
+fn chosen(live: &Live, node: u64) -> Option<u64> {
+    let own = live.nodes.iter().find(|(_, status)| status.node == node);
+    let own = own.map(|(_, status)| status.chosen);
+    own.or_else(|| live.leader()?.member(node)?.chosen)
+}

@@ -1,0 +1,143 @@
+//! `synod move-leader`: moves leadership to another node.
+
+use std::process::ExitCode;
+use std::time::Duration;
+
+use clap::Args;
+use client::reach;
+use proto::etcdserverpb::cluster_client::ClusterClient;
+use proto::etcdserverpb::maintenance_client::MaintenanceClient;
+use proto::etcdserverpb::{MemberListRequest, MoveLeaderRequest, StatusRequest};
+use settings::parse_duration;
+use tonic::Request;
+
+/// Moves leadership to another node
+///
+/// The leader waits until its proposals are chosen, and the other node takes over at once. Writes pause for about two round trips; none
+/// is refused.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  synod move-leader
+  synod move-leader --to euw1-a --endpoints 10.1.0.1:2379,10.2.0.1:2379
+
+Exit codes: 0 another node leads; 1 the leader stayed, or no node answered.")]
+pub(super) struct Arguments {
+    /// The new leader, by name or number; by default the least reluctant and nearest possible one
+    #[arg(long, value_name = "NODE")]
+    to: Option<String>,
+    /// Client addresses of members, host:port; one is enough
+    #[arg(
+        long,
+        value_name = "HOST:PORT",
+        value_delimiter = ',',
+        env = "SYNOD_CLIENT_ENDPOINTS",
+        default_value = "127.0.0.1:2379"
+    )]
+    endpoints: Vec<String>,
+    /// Maximum time to wait
+    #[arg(long, value_parser = parse_duration, default_value = "5s")]
+    timeout: Duration,
+    #[command(flatten)]
+    trust: reach::Trust,
+    #[command(flatten)]
+    login: reach::Login,
+}
+
+pub(super) fn run(arguments: &Arguments) -> ExitCode {
+    arguments.trust.rule();
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let moved = match (runtime, arguments.login.rule()) {
+        (Ok(runtime), Ok(())) => runtime.block_on(move_leader(arguments)),
+        (Err(error), _) => Err(format!("cannot start the runtime: {error}")),
+        (_, Err(reason)) => Err(reason),
+    };
+    match moved {
+        Ok((from, to)) => {
+            println!("node {to} leads instead of node {from}");
+            ExitCode::SUCCESS
+        }
+        Err(reason) => {
+            eprintln!("synod move-leader: {reason}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+/// The old and the new leader.
+async fn move_leader(arguments: &Arguments) -> Result<(u64, u64), String> {
+    let mut reasons = Vec::new();
+    for endpoint in &arguments.endpoints {
+        match find_leader(endpoint, arguments.timeout).await {
+            Ok((leader, at)) => return ask(leader, &at, arguments).await,
+            Err(reason) => reasons.push(reason),
+        }
+    }
+    Err(reasons.join("; "))
+}
+
+/// The leader that the member at `endpoint` knows, and its endpoint for clients.
+async fn find_leader(endpoint: &str, timeout: Duration) -> Result<(u64, String), String> {
+    let named = |error: &dyn std::fmt::Display| format!("{endpoint}: {error}");
+    let channel = reach::channel(endpoint, timeout).await?;
+    let status = MaintenanceClient::new(channel.clone()).status(StatusRequest {}).await;
+    let status = status.map_err(|status| named(&status.message()))?.into_inner();
+    let me = status.header.map_or(0, |header| header.member_id);
+    match status.leader {
+        0 => Err(named(&"it knows no leader")),
+        leader if leader == me => Ok((leader, endpoint.to_owned())),
+        leader => {
+            let asked = MemberListRequest { linearizable: false };
+            let members = ClusterClient::new(channel).member_list(asked).await;
+            let members = members.map_err(|status| named(&status.message()))?.into_inner().members;
+            let urls = members.into_iter().filter(|member| member.id == leader);
+            let url = urls.flat_map(|member| member.client_ur_ls).find(|url| !url.is_empty());
+            let url = url.ok_or_else(|| {
+                named(&format!(
+                    "node {leader} leads, but the list of members has no client address for it: name its endpoint"
+                ))
+            })?;
+            Ok((leader, url))
+        }
+    }
+}
+
+async fn ask(leader: u64, endpoint: &str, arguments: &Arguments) -> Result<(u64, u64), String> {
+    let named = |error: &dyn std::fmt::Display| format!("{endpoint}: {error}");
+    let channel = reach::channel(endpoint, arguments.timeout).await?;
+    let target_id = match &arguments.to {
+        Some(node) => number_of(node, channel.clone()).await.map_err(|error| named(&error))?,
+        None => 0,
+    };
+    let mut client = MaintenanceClient::new(channel);
+    let mut request = Request::new(MoveLeaderRequest { target_id });
+    request.set_timeout(arguments.timeout);
+    client
+        .move_leader(request)
+        .await
+        .map_err(|status| named(&status.message()))?;
+    let status = client.status(StatusRequest {}).await;
+    let now = status.map_err(|status| named(&status.message()))?.into_inner().leader;
+    Ok((leader, now))
+}
+
+/// The number of a member, given by number or name.
+async fn number_of(node: &str, channel: reach::Caller) -> Result<u64, String> {
+    if let Ok(number) = node.parse() {
+        return Ok(number);
+    }
+    let asked = MemberListRequest { linearizable: false };
+    let members = ClusterClient::new(channel).member_list(asked).await;
+    let members = members
+        .map_err(|status| status.message().to_owned())?
+        .into_inner()
+        .members;
+    if let Some(member) = members.iter().find(|member| member.name == node) {
+        return Ok(member.id);
+    }
+    let known: Vec<String> = members
+        .iter()
+        .map(|member| format!("{} ({})", member.name, member.id))
+        .collect();
+    Err(format!("{node} is no member; the members are {}", known.join(", ")))
+}

@@ -1,0 +1,199 @@
+//! `synod quorum check`: checks that a quorum system is safe, and shows the losses that it survives.
+
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+
+use clap::Args;
+use quorum::Configuration;
+use serde_json::{Value, json};
+use settings::{Fault, document, genesis, text};
+
+use super::describe::{describe, to_json};
+use crate::Format;
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+The file is TOML with `system`, optionally `alpha`, and a [[member]] table for each node; a node's settings file works, too.
+
+Examples:
+  synod quorum check deploy/synod.toml
+  synod quorum check cluster.toml -o json
+
+Exit codes: 0 the configuration is safe; 1 it is not, or the file is faulty; 2 the file cannot be read.")]
+pub(super) struct Check {
+    /// The file to check
+    file: PathBuf,
+    /// How to print the result
+    #[arg(short, long, value_enum, default_value = "table")]
+    output: Format,
+}
+
+pub(super) fn run(check: &Check) -> ExitCode {
+    let text = match text::read(&check.file) {
+        Ok(text) => text,
+        Err(reason) => {
+            eprintln!("synod quorum check: {} {reason}", check.file.display());
+            return ExitCode::from(2);
+        }
+    };
+    match (read(&check.file, &text), check.output) {
+        (Ok(configuration), Format::Table) => {
+            print!("{}", describe(&configuration));
+            ExitCode::SUCCESS
+        }
+        (Ok(configuration), Format::Json) => {
+            println!("{:#}", to_json(&configuration));
+            ExitCode::SUCCESS
+        }
+        (Err(faults), Format::Table) => {
+            eprintln!("synod quorum check: {} cannot be used:", check.file.display());
+            for fault in faults {
+                eprintln!("  {fault}");
+            }
+            ExitCode::FAILURE
+        }
+        (Err(faults), Format::Json) => {
+            let faults: Vec<Value> = faults
+                .iter()
+                .map(|fault| json!({ "line": fault.line, "key": fault.key, "reason": fault.reason }))
+                .collect();
+            println!("{:#}", json!({ "valid": false, "faults": faults }));
+            ExitCode::FAILURE
+        }
+    }
+}
+
+/// The configuration in a file, or all its faults.
+fn read(path: &Path, text: &str) -> Result<Configuration, Vec<Fault>> {
+    let (values, mut faults) = document::parse(&path.display().to_string(), text);
+    let checked = genesis::check(&values);
+    faults.extend(genesis::strangers(&values));
+    match checked {
+        Ok(configuration) if faults.is_empty() => Ok(configuration),
+        Ok(_) => Err(faults),
+        Err(more) => {
+            faults.extend(more);
+            faults.sort();
+            Err(faults)
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn file(system: &str) -> String {
+        let mut text = format!("system = \"{system}\"\n");
+        for (node, region) in [(1, "us"), (2, "us"), (3, "eu"), (4, "eu"), (5, "ap")] {
+            let name = format!("{region}-{node}");
+            text += &format!(
+                "[[member]]\nnode = {node}\nname = \"{name}\"\nregion = \"{region}\"\naddress = \"h:{node}\"\n"
+            );
+        }
+        text
+    }
+
+    #[test]
+    fn a_safe_system_is_described_with_what_it_survives() {
+        let configuration = read(Path::new("f"), &file("counts 4/2")).expect("safe");
+        let text = describe(&configuration);
+        for line in [
+            "counts 4/2 is safe: every phase 1 quorum meets every phase 2 quorum",
+            "5 voters in us, eu, ap",
+            "phase 1 (electing a leader): the smallest quorum has 4 of 5 nodes",
+            "  survives the loss of any 1 node; fatal:",
+            "  does not survive the loss of one region; fatal: {us} {eu}",
+            "phase 2 (committing a write): the smallest quorum has 2 of 5 nodes",
+            "  survives the loss of any 3 nodes; fatal:",
+            "  survives the loss of any 1 region; fatal:",
+            "warning: phase 2 quorum {us-1, us-2} lies within one zone: losing us can lose acknowledged data",
+        ] {
+            assert!(text.contains(line), "{line} is missing in\n{text}");
+        }
+        let json = to_json(&configuration);
+        assert_eq!(json["phases"]["phase1"]["resilience"]["region"]["survives"], 0);
+        assert_eq!(json["phases"]["phase2"]["smallest_quorum"], 2);
+    }
+
+    #[test]
+    fn a_region_that_holds_a_commit_is_warned_of_although_every_node_has_its_zone() {
+        let mut text = file("counts 4/2");
+        for node in 1..=5 {
+            text = text.replace(
+                &format!("node = {node}\n"),
+                &format!("node = {node}\nzone = \"z{node}\"\n"),
+            );
+        }
+        let text = describe(&read(Path::new("f"), &text).expect("safe"));
+        let warning =
+            "warning: phase 2 quorum {us-1, us-2} lies within one region: losing us can lose acknowledged data";
+        assert!(text.contains(warning), "{text}");
+    }
+
+    /// Three nodes in one region, with extra blanks as from a spreadsheet.
+    #[test]
+    fn blanks_make_no_regions_and_capitals_are_told() {
+        let cells = ["us-east-1", "us-east-1 ", "\u{a0}us-east-1"];
+        let members = |regions: [&str; 3]| {
+            let member = |(node, region): (u64, &&str)| {
+                format!(
+                    "[[member]]\nnode = {node}\nname = \"n{node}\"\nregion = \"{region}\"\naddress = \"h:{node}\"\n"
+                )
+            };
+            (1..).zip(&regions).map(member).collect::<String>()
+        };
+        let configuration = read(Path::new("f"), &members(cells)).expect("safe");
+        let text = describe(&configuration);
+        assert!(text.contains("3 voters in us-east-1\n"), "{text}");
+        assert!(text.contains("does not survive the loss of one region"), "{text}");
+        let text = describe(&read(Path::new("f"), &members(["us", "US", "eu"])).expect("safe"));
+        assert!(
+            text.contains("the regions \"us\" and \"US\" count as different regions"),
+            "{text}"
+        );
+        let slash = members(["a", "b", "c"]).replace("h:2", "http://h:2/v3");
+        let faults = read(Path::new("f"), &slash).expect_err("a path");
+        assert!(faults[0].to_string().contains("f line 10"), "{faults:?}");
+    }
+
+    #[test]
+    fn an_unsafe_system_is_refused_with_its_line_and_a_counterexample() {
+        let faults = read(Path::new("f"), &file("counts 3/2")).expect_err("unsafe");
+        assert_eq!(faults.len(), 1, "{faults:?}");
+        let text = faults[0].to_string();
+        assert!(
+            text.starts_with("f line 1: system is wrong: phase 1 quorum {"),
+            "{text}"
+        );
+        assert!(text.contains("are disjoint"), "{text}");
+    }
+
+    #[test]
+    fn every_fault_of_the_file_is_found() {
+        let text = file("counts 3/2")
+            .replace("node = 4", "node = 3")
+            .replace("name = \"ap-5\"", "name = \"us-1\"")
+            + "colour = 1\n";
+        let faults = read(Path::new("f"), &text).expect_err("faulty");
+        let text: Vec<String> = faults.iter().map(ToString::to_string).collect();
+        assert!(
+            text.iter()
+                .any(|fault| fault.contains("member.colour is not a known key")),
+            "{text:?}"
+        );
+        let text = file("majority")
+            .replace("node = 4", "node = 3")
+            .replace("name = \"ap-5\"", "name = \"us-1\"");
+        let faults = read(Path::new("f"), &format!("colour = 1\n{text}")).expect_err("faulty");
+        let text: Vec<String> = faults.iter().map(ToString::to_string).collect();
+        assert_eq!(text.len(), 3, "{text:?}");
+        assert!(text[0].contains("line 1: colour is not a known key"), "{text:?}");
+    }
+
+    #[test]
+    fn a_whole_settings_file_will_do() {
+        let sample = include_str!("../../../../deploy/synod.toml");
+        assert!(read(Path::new("deploy/synod.toml"), sample).is_ok());
+    }
+}

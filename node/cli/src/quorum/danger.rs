@@ -1,0 +1,260 @@
+//! The risks that a change adds, and their acceptance by the operator.
+//!
+//! The nodes refuse changes after which the loss of one disk or one zone could lose acknowledged writes (R7). This module also
+//! checks for the loss of acknowledged writes with one region, and for a single node, zone or region whose failure would newly
+//! stop the cluster. Only the commands check these, not the nodes: such configurations are safe, but seldom intended.
+
+use clap::ValueEnum;
+use client::survey::region::newly_decisive;
+use quorum::resilience::Domain;
+use quorum::{Configuration, NodeId, NodeSet, Obstacle, Phase, QuorumSystem};
+use server::http::reconfigure::Risk;
+
+/// The risks that an operator may accept, each by its name.
+#[derive(Copy, Clone, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Accepted {
+    /// Too few new members have caught up, so commits may wait until they have
+    Behind,
+    /// The loss of one disk can lose acknowledged writes
+    OneDisk,
+    /// The loss of one zone can lose acknowledged writes
+    OneZone,
+    /// The loss of one region can lose acknowledged writes
+    OneRegion,
+    /// The failure of one node can stop writes or elections
+    OneNodeStops,
+    /// The failure of one zone can stop writes or elections
+    OneZoneStops,
+    /// The failure of one region can stop writes or elections
+    OneRegionStops,
+}
+
+impl Accepted {
+    /// The risks in the request to the nodes.
+    pub(crate) fn to_nodes(accepted: &[Accepted]) -> Vec<Risk> {
+        let told = accepted.iter().filter_map(|accepted| match accepted {
+            Accepted::Behind => Some(Risk::Behind),
+            Accepted::OneDisk => Some(Risk::OneDisk),
+            Accepted::OneZone => Some(Risk::OneZone),
+            _ => None,
+        });
+        told.collect()
+    }
+
+    /// As it is written on the command line.
+    pub(crate) fn name(self) -> String {
+        let value = self.to_possible_value();
+        value.map(|value| value.get_name().to_owned()).unwrap_or_default()
+    }
+
+    fn loses(domain: Domain) -> Accepted {
+        match domain {
+            Domain::Node => Accepted::OneDisk,
+            Domain::Zone => Accepted::OneZone,
+            Domain::Region => Accepted::OneRegion,
+        }
+    }
+
+    fn stops(domain: Domain) -> Accepted {
+        match domain {
+            Domain::Node => Accepted::OneNodeStops,
+            Domain::Zone => Accepted::OneZoneStops,
+            Domain::Region => Accepted::OneRegionStops,
+        }
+    }
+
+    /// The domain of the risk, and whether writes are lost.
+    fn meaning(self) -> Option<(Domain, bool)> {
+        Some(match self {
+            Accepted::Behind => return None,
+            Accepted::OneDisk => (Domain::Node, true),
+            Accepted::OneZone => (Domain::Zone, true),
+            Accepted::OneRegion => (Domain::Region, true),
+            Accepted::OneNodeStops => (Domain::Node, false),
+            Accepted::OneZoneStops => (Domain::Zone, false),
+            Accepted::OneRegionStops => (Domain::Region, false),
+        })
+    }
+
+    /// Accepting the loss of writes with one disk includes the loss with its zone, and that the cluster stops without that disk.
+    fn covers(self, other: Accepted) -> bool {
+        match (self.meaning(), other.meaning()) {
+            (Some((mine, loses)), Some((theirs, lost))) => mine <= theirs && (loses || !lost),
+            _ => self == other,
+        }
+    }
+}
+
+/// A risk that the operator must accept.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Danger {
+    /// The risk, in a sentence.
+    pub(crate) sentence: String,
+    /// The option that accepts it.
+    pub(crate) name: Accepted,
+}
+
+impl Danger {
+    /// Whether one of these accepts it.
+    pub(crate) fn is_accepted(&self, accepted: &[Accepted]) -> bool {
+        accepted.iter().any(|accepted| accepted.covers(self.name))
+    }
+}
+
+/// The new risks after a change. `down` are nodes that do not answer, or do not vote.
+pub(crate) fn dangers(before: &Configuration, after: &Configuration, down: &[NodeId]) -> Vec<Danger> {
+    let mut dangers = Vec::new();
+    for obstacle in after.obstacles(before) {
+        if let Obstacle::Risk { domain, .. } = &obstacle {
+            dangers.push(Danger {
+                sentence: obstacle.to_string(),
+                name: Accepted::loses(*domain),
+            });
+        }
+    }
+    if let Some(sentence) = newly_decisive(before, after) {
+        dangers.push(Danger {
+            sentence,
+            name: Accepted::OneRegion,
+        });
+    }
+    dangers.extend(stop(before, after, down));
+    dangers
+}
+
+/// The smallest domain whose loss would stop the cluster after the change, but not now.
+fn stop(before: &Configuration, after: &Configuration, down: &[NodeId]) -> Option<Danger> {
+    // Removing a failed member does not reduce the present availability.
+    let leaves = |node: &NodeId| down.contains(node) && after.member(*node).is_none();
+    let there = before
+        .members()
+        .iter()
+        .zip(0_u8..)
+        .filter(|(member, _)| !leaves(&member.node));
+    let there: NodeSet = there.map(|(_, index)| index).collect();
+    let stops = |domain: Domain| {
+        let phases = [(Phase::One, "elections"), (Phase::Two, "writes")].into_iter();
+        let worse: Vec<&str> = phases
+            .filter(|(phase, _)| {
+                let now = before.slack(*phase, domain, there);
+                let then = after.slack(*phase, domain, after.universe());
+                matches!((now, then), (Ok(Some(1..)), Ok(Some(0) | None)))
+            })
+            .map(|(_, what)| what)
+            .collect();
+        (!worse.is_empty()).then(|| (domain, worse.join(" and ")))
+    };
+    let (domain, what) = Domain::ALL.into_iter().find_map(stops)?;
+    Some(Danger {
+        sentence: format!(
+            "the loss of one {domain}{} would stop {what}; now it would not",
+            named(after, domain)
+        ),
+        name: Accepted::stops(domain),
+    })
+}
+
+/// The names, if they are known and few.
+fn named(configuration: &Configuration, domain: Domain) -> String {
+    let units = configuration.units(domain);
+    let tolerances = Phase::BOTH.map(|phase| configuration.tolerance(phase, domain));
+    let mut fatal: Vec<usize> = Vec::new();
+    for tolerance in tolerances.into_iter().flatten() {
+        for set in tolerance.fatal.into_iter().flatten() {
+            if let [unit] = set[..]
+                && !fatal.contains(&unit)
+            {
+                fatal.push(unit);
+            }
+        }
+    }
+    fatal.sort_unstable();
+    if fatal.is_empty() || fatal.len() == units.len() {
+        return String::new();
+    }
+    let names: Vec<&str> = fatal.iter().map(|unit| units[*unit].name.as_str()).collect();
+    format!(" ({})", names.join(" or "))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Nodes of these regions, each in a zone of its own.
+    fn cluster(epoch: u64, system: &str, regions: &[&str]) -> Configuration {
+        let mut text = format!("epoch = {epoch}\nsystem = \"{system}\"\n");
+        for (node, region) in (1..).zip(regions) {
+            text += &format!(
+                "[[member]]\nnode = {node}\nname = \"n{node}\"\nregion = \"{region}\"\nzone = \"z{node}\"\naddress = \"h:{node}\"\n"
+            );
+        }
+        Configuration::new(toml::from_str(&text).expect("a proposal")).expect("safe")
+    }
+
+    const FIVE: [&str; 5] = ["us", "us", "eu", "eu", "ap"];
+
+    fn names(before: &Configuration, after: &Configuration, down: &[u64]) -> Vec<String> {
+        let down: Vec<NodeId> = down.iter().copied().map(NodeId).collect();
+        let dangers = dangers(before, after, &down);
+        dangers.iter().map(|danger| danger.name.name()).collect()
+    }
+
+    #[test]
+    fn a_region_that_holds_a_commit_is_asked_for_although_every_node_has_its_zone() {
+        let (before, after) = (cluster(1, "majority", &FIVE), cluster(2, "counts 4/2", &FIVE));
+        let found = dangers(&before, &after, &[]);
+        assert_eq!(found[0].name.name(), "one-region");
+        assert!(
+            found[0]
+                .sentence
+                .starts_with("phase 2 quorum {n1, n2} lies within one region: losing us"),
+            "{found:?}"
+        );
+        // An election needs four, and two regions have two.
+        assert_eq!(names(&before, &after, &[]), ["one-region", "one-region-stops"]);
+        for accepted in [Accepted::OneRegion, Accepted::OneZone, Accepted::OneDisk] {
+            assert!(
+                found.iter().all(|danger| danger.is_accepted(&[accepted])),
+                "{accepted:?}"
+            );
+        }
+        let stops = [Accepted::OneNodeStops, Accepted::Behind];
+        assert!(!found[0].is_accepted(&stops) && found[1].is_accepted(&stops));
+        // A risk that the cluster has already counts as accepted.
+        assert_eq!(
+            names(&after, &cluster(3, "counts 4/2", &FIVE), &[]),
+            Vec::<String>::new()
+        );
+    }
+
+    #[test]
+    fn a_cluster_that_would_stop_at_the_first_dead_node_is_asked_for() {
+        let before = cluster(1, "majority", &FIVE);
+        let found = dangers(&before, &cluster(2, "counts 1/5", &FIVE), &[]);
+        assert_eq!(found.len(), 1, "{found:?}");
+        assert_eq!(
+            found[0].sentence,
+            "the loss of one node would stop writes; now it would not"
+        );
+        // Three of six in one region: the other three are no majority.
+        let six = cluster(2, "majority", &["us", "us", "eu", "eu", "ap", "us"]);
+        let found = dangers(&before, &six, &[]);
+        assert_eq!(
+            found[0].sentence,
+            "the loss of one region (us) would stop elections and writes; now it would not"
+        );
+        assert_eq!(found[0].name.name(), "one-region-stops");
+        let even = cluster(2, "majority", &["us", "us", "eu", "eu", "ap", "ap"]);
+        assert_eq!(names(&before, &even, &[]), Vec::<String>::new());
+    }
+
+    #[test]
+    fn a_failed_member_may_be_removed_without_accepting_a_risk() {
+        let (three, two) = (
+            cluster(1, "majority", &["us", "eu", "ap"]),
+            cluster(2, "majority", &["us", "eu"]),
+        );
+        assert_eq!(names(&three, &two, &[3]), Vec::<String>::new());
+        assert_eq!(names(&three, &two, &[]), ["one-node-stops"]);
+    }
+}

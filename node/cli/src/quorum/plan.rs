@@ -1,0 +1,465 @@
+//! `synod quorum plan`: finds the best quorum system and region for the leader.
+
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+use std::time::Duration;
+
+use clap::Args;
+use client::survey::get::keyspace_of;
+use client::survey::one_log::OneLog;
+use quorum::latency::RoundTrips;
+use quorum::planner::{Choice, Clients, Losses, Plan as Planned, Wish, appraise, plan};
+use quorum::{Configuration, Incarnation, Member, NodeId, Role, SystemSpec};
+use relay::rtt::RttTable;
+use serde_json::json;
+use settings::{document, genesis, parse_duration};
+
+use super::live::Live;
+use super::plan_table::{commands, table};
+use crate::Format;
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+The nodes come from one of three sources: the running cluster, with its present round trips (name one endpoint in each region); a file as for
+`synod quorum check`; or a number of nodes in each of --regions. Latencies are round trips, without disks.
+
+Write losses as `region`, `2 nodes`, `1 region, 2 nodes` or `nothing`; they may hit any node. Electing: a leader can be elected
+without these nodes, and no acknowledged write is lost with them. Committing: a running leader continues without them.
+
+Examples:
+  synod quorum plan --endpoint 10.1.0.1:7480 --endpoint 10.2.0.1:7480 --endpoint 10.3.0.1:7480
+  synod quorum plan --regions us-east-1,eu-west-1,ap-northeast-1 --nodes 2,2,1 --survive region
+  synod quorum plan --regions us-east-1,eu-west-1,ap-northeast-1 --nodes 3 --system 'zones 2x2/2x2'
+  synod quorum plan cluster.toml --rtt gcp --clients us-east4=3,europe-west2=1 --electing node --committing 'region, 2 nodes'
+
+Exit codes: 0 there is a plan; 1 the requirements are impossible, or no node answers; 2 the command itself was wrong.")]
+pub(super) struct Plan {
+    /// A file with the members; by default the members of the running cluster
+    #[arg(conflicts_with = "regions")]
+    file: Option<PathBuf>,
+    /// Regions to plan for
+    #[arg(long, value_delimiter = ',', value_name = "REGION,…")]
+    regions: Vec<String>,
+    /// Nodes in each of --regions, or one number for all [default: 1]
+    #[arg(long, value_delimiter = ',', value_name = "N,…", requires = "regions")]
+    nodes: Vec<usize>,
+    /// Round trips between regions: aws, gcp (both of 2020), or a file with lines from,to,milliseconds [default: those of the
+    /// running cluster, otherwise aws]
+    #[arg(long, value_name = "TABLE")]
+    rtt: Option<String>,
+    /// Regions of the clients, with their shares of the requests [default: all regions, equal shares]
+    #[arg(long, value_delimiter = ',', value_name = "REGION=PART,…", value_parser = clients)]
+    clients: Vec<Clients>,
+    /// Percentage of reads among the requests; matters with --leases, otherwise a read takes as long as a write
+    #[arg(long, value_name = "PERCENT", default_value_t = 0, value_parser = clap::value_parser!(u32).range(0..=100))]
+    reads: u32,
+    /// The leader answers reads under a lease, without other nodes
+    #[arg(long)]
+    leases: bool,
+    /// Losses to survive, electing and committing [default: a region and a node if there are three regions, otherwise a node]
+    #[arg(long, value_name = "LOSSES")]
+    survive: Option<Losses>,
+    /// Losses to survive while electing, if they differ
+    #[arg(long, value_name = "LOSSES")]
+    electing: Option<Losses>,
+    /// Losses to survive while committing, if they differ
+    #[arg(long, value_name = "LOSSES")]
+    committing: Option<Losses>,
+    /// The longest that a commit may take
+    #[arg(long, value_name = "TIME", value_parser = parse_duration)]
+    commit_within: Option<Duration>,
+    /// Adds this quorum system to the comparison; may be repeated
+    #[arg(long = "system", value_name = "SYSTEM")]
+    systems: Vec<String>,
+    /// How to print the result
+    #[arg(short, long, value_enum, default_value = "table")]
+    output: Format,
+    #[command(flatten)]
+    whom: OneLog,
+}
+
+/// The nodes to plan for, and the known round trips between them.
+pub(super) struct Ground {
+    members: Vec<Member>,
+    measured: Option<RoundTrips>,
+    /// The present configuration, if there is a cluster.
+    pub(super) now: Option<Configuration>,
+    /// The region of the present leader, if it is known.
+    pub(super) led_from: Option<String>,
+    /// The keyspace, if it is not `default`.
+    pub(super) keyspace: Option<String>,
+}
+
+pub(super) fn run(plan: &Plan) -> ExitCode {
+    match plan.make() {
+        Ok((ground, wish, planned)) => {
+            match plan.output {
+                Format::Table => print!("{}", table(&ground, &wish, &planned)),
+                Format::Json => println!(
+                    "{:#}",
+                    json!({ "wish": wish, "plan": planned, "apply": commands(&ground, &planned) })
+                ),
+            }
+            ExitCode::SUCCESS
+        }
+        Err(reason) => {
+            eprintln!("synod quorum plan: {reason}");
+            if plan.output == Format::Json {
+                println!("{:#}", json!({ "impossible": reason }));
+            }
+            ExitCode::FAILURE
+        }
+    }
+}
+
+impl Plan {
+    fn make(&self) -> Result<(Ground, Wish, Planned), String> {
+        let ground = self.ground()?;
+        let wish = self.wish(&ground)?;
+        let mut planned = plan(&wish).map_err(|reason| reason.to_string())?;
+        let now = ground
+            .now
+            .iter()
+            .map(|now| (now.spec().to_string(), ground.led_from.as_ref()));
+        for (text, region) in now.chain(self.systems.iter().map(|text| (text.clone(), None))) {
+            let choice = appraised(&wish, &text, region).map_err(|reason| format!("{text}: {reason}"))?;
+            let known = |known: &Choice| (&known.system, &known.region) == (&choice.system, &choice.region);
+            if !planned.choices.iter().any(known) {
+                planned.choices.push(choice);
+            }
+        }
+        Ok((ground, wish, planned))
+    }
+
+    fn ground(&self) -> Result<Ground, String> {
+        if !self.regions.is_empty() {
+            return Ok(Ground {
+                members: on_paper(&self.regions, &self.nodes)?,
+                measured: None,
+                now: None,
+                led_from: None,
+                keyspace: None,
+            });
+        }
+        if let Some(file) = &self.file {
+            return Ok(Ground {
+                members: in_file(file)?,
+                measured: None,
+                now: None,
+                led_from: None,
+                keyspace: None,
+            });
+        }
+        let live = Live::ask(&self.whom).map_err(|reason| {
+            format!("{reason}\nWithout a cluster, say which nodes there will be: --regions us-east-1,eu-west-1,ap-northeast-1 --nodes 2,2,1")
+        })?;
+        let leader = live
+            .leader()
+            .and_then(|status| live.newest().member(NodeId(status.node)));
+        Ok(Ground {
+            led_from: leader.map(|leader| leader.region.clone()),
+            members: live.newest().members().to_vec(),
+            measured: Some(live.round_trips()),
+            now: Some(live.newest().clone()),
+            keyspace: keyspace_of(&live.nodes[0].0).map(str::to_owned),
+        })
+    }
+
+    fn wish(&self, ground: &Ground) -> Result<Wish, String> {
+        let mut regions: Vec<String> = Vec::new();
+        let homes = ground.members.iter().map(|member| &member.region);
+        for region in homes.chain(self.clients.iter().map(|clients| &clients.region)) {
+            if !regions.contains(region) {
+                regions.push(region.clone());
+            }
+        }
+        let round_trips = match (&self.rtt, &ground.measured) {
+            (None, Some(measured)) => trips_measured(&regions, &ground.members, measured)?,
+            (named, _) => trips_of_table(named.as_deref().unwrap_or("aws"), &regions)?,
+        };
+        let survive = self.survive.unwrap_or_else(|| Losses::usual(&ground.members));
+        Ok(Wish {
+            members: ground.members.clone(),
+            regions,
+            round_trips,
+            clients: self.clients.clone(),
+            reads: self.reads,
+            leases: self.leases,
+            electing: self.electing.unwrap_or(survive),
+            committing: self.committing.unwrap_or(survive),
+            commit_within: self
+                .commit_within
+                .map(|time| u64::try_from(time.as_micros()).unwrap_or(u64::MAX)),
+        })
+    }
+}
+
+/// The cost of a system led from `region`, otherwise from the best region.
+fn appraised(wish: &Wish, text: &str, region: Option<&String>) -> Result<Choice, String> {
+    let system = SystemSpec::read(text, &wish.members).map_err(|error| error.to_string())?;
+    let choices = appraise(wish, &system).map_err(|reason| reason.to_string())?;
+    let elsewhere = |choice: &Choice| region.is_some_and(|region| *region != choice.region);
+    let best = choices
+        .into_iter()
+        .min_by_key(|choice| (elsewhere(choice), choice.mean));
+    best.ok_or_else(|| "no member may lead".to_owned())
+}
+
+fn clients(text: &str) -> Result<Clients, String> {
+    let (region, share) = text.rsplit_once('=').unwrap_or((text, "1"));
+    let region = region.trim().to_owned();
+    match share.trim().parse() {
+        Ok(share) if !region.is_empty() && share <= 1_000_000 => Ok(Clients { region, share }),
+        _ => Err(format!("\"{text}\" is not of the form REGION=PART, as in us-east-1=3")),
+    }
+}
+
+/// Planned members, with the names that `synod demo` uses.
+fn on_paper(regions: &[String], nodes: &[usize]) -> Result<Vec<Member>, String> {
+    let count = |position: usize| match nodes {
+        [] => Ok(1),
+        [all] => Ok(*all),
+        each if each.len() == regions.len() => Ok(each[position]),
+        each => Err(format!(
+            "--nodes lists {} counts for {} regions: give one for each, or one for all",
+            each.len(),
+            regions.len()
+        )),
+    };
+    let mut members = Vec::new();
+    for (position, region) in regions.iter().map(|region| region.trim()).enumerate() {
+        if regions[..position].iter().any(|known| known.trim() == region) {
+            return Err(format!("region {region} is listed twice"));
+        }
+        let count = count(position)?;
+        for number in 1..=count.min(65) {
+            let node = members.len() as u64 + 1;
+            members.push(Member {
+                node: NodeId(node),
+                incarnation: Incarnation(1),
+                name: if count == 1 {
+                    region.to_owned()
+                } else {
+                    format!("{region}-{number}")
+                },
+                region: region.to_owned(),
+                zone: region.to_owned(),
+                address: format!("node-{node}:7400"),
+                client_url: String::new(),
+                role: Role::Voter,
+            });
+        }
+    }
+    Ok(members)
+}
+
+fn in_file(path: &Path) -> Result<Vec<Member>, String> {
+    let name = path.display().to_string();
+    let text = std::fs::read_to_string(path).map_err(|error| format!("cannot read {name}: {error}"))?;
+    let (mut values, faults) = document::parse(&name, &text);
+    // The present system does not matter for the plan.
+    values.remove("system");
+    let checked = if faults.is_empty() {
+        genesis::check(&values)
+    } else {
+        Err(faults)
+    };
+    match checked {
+        Ok(configuration) => Ok(configuration.members().to_vec()),
+        Err(faults) => {
+            let faults: Vec<String> = faults.iter().map(|fault| format!("\n  {fault}")).collect();
+            Err(format!("{name} cannot be used:{}", faults.concat()))
+        }
+    }
+}
+
+fn trips_of_table(name: &str, regions: &[String]) -> Result<Vec<Vec<u64>>, String> {
+    let table = RttTable::named(name).map_err(|error| error.to_string())?;
+    let trip = |from: &String, to: &String| {
+        let trip = table.round_trip(from, to).map_err(|error| error.to_string())?;
+        Ok(trip.as_micros() as u64)
+    };
+    regions
+        .iter()
+        .map(|from| regions.iter().map(|to| trip(from, to)).collect())
+        .collect()
+}
+
+/// The shortest measured round trip between two nodes of each pair of regions.
+fn trips_measured(regions: &[String], members: &[Member], measured: &RoundTrips) -> Result<Vec<Vec<u64>>, String> {
+    let trip = |from: &String, to: &String| {
+        let of = |region: &String| {
+            members
+                .iter()
+                .filter(move |member| member.region == *region)
+                .collect::<Vec<_>>()
+        };
+        let (ours, theirs) = (of(from), of(to));
+        if ours.is_empty() || theirs.is_empty() {
+            return Err(format!(
+                "no node measures round trips between {from} and {to}: name a table with --rtt"
+            ));
+        }
+        let pairs = ours
+            .iter()
+            .flat_map(|a| theirs.iter().map(move |b| (a, b)))
+            .filter(|(a, b)| a.node != b.node);
+        let known = pairs
+            .clone()
+            .filter_map(|(a, b)| measured.between(a, b).into_iter().chain(measured.between(b, a)).min())
+            .min();
+        match known {
+            Some(micros) => Ok(micros),
+            None if pairs.count() == 0 => Ok(0),
+            None if from == to => Err(format!(
+                "the round trip between the nodes of {from} is not known: ask one of them too (--endpoint), or name a table (--rtt)"
+            )),
+            None => Err(format!(
+                "the round trip between {from} and {to} is not known: ask a node in one of them too (--endpoint), or name a table (--rtt)"
+            )),
+        }
+    };
+    regions
+        .iter()
+        .map(|from| regions.iter().map(|to| trip(from, to)).collect())
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    use super::*;
+
+    #[derive(Parser)]
+    struct Cli {
+        #[command(flatten)]
+        plan: Plan,
+    }
+
+    fn planned(line: &[&str]) -> Result<(Ground, Wish, Planned), String> {
+        let cli = Cli::try_parse_from([&["plan"], line].concat());
+        cli.map_err(|error| error.to_string())?.plan.make()
+    }
+
+    #[test]
+    fn regions_alone_make_a_plan_that_can_be_applied() {
+        let (ground, wish, plan) =
+            planned(&["--regions", "us-east-1,eu-west-1,ap-northeast-1", "--nodes", "2,2,1"]).expect("possible");
+        assert_eq!((wish.electing.regions, wish.electing.nodes), (1, 1));
+        let text = table(&ground, &wish, &plan);
+        assert!(text.contains("a commit waits for eu-west-1-1, 70.5 ms"), "{text}");
+        let lines = commands(&ground, &plan);
+        assert!(
+            lines.iter().any(|line| line.starts_with("synod quorum apply --system")),
+            "{lines:?}"
+        );
+        let near = planned(&[
+            "--regions",
+            "us-east-1,eu-west-1,ap-northeast-1",
+            "--nodes",
+            "2,2,1",
+            "--survive",
+            "node",
+        ]);
+        let (ground, _, near) = near.expect("possible");
+        assert!(near.choices[0].commit < 1_000);
+        assert!(commands(&ground, &near).concat().contains("--accept-risk one-zone"));
+        let orders = Ground {
+            keyspace: Some("orders".to_owned()),
+            ..ground
+        };
+        let lines = commands(&orders, &near);
+        assert!(
+            lines[0].starts_with("synod quorum apply --keyspace orders --system"),
+            "{lines:?}"
+        );
+        assert!(lines[1].starts_with("synod keyspace move orders --home"), "{lines:?}");
+    }
+
+    #[test]
+    fn a_plan_that_puts_a_region_at_risk_warns_and_accepts_that_in_its_command() {
+        let mut text = String::new();
+        for (node, region) in (1..).zip(["us-east-1", "us-east-1", "eu-west-1", "eu-west-1", "ap-northeast-1"]) {
+            text += &format!(
+                "[[member]]\nnode = {node}\nname = \"n{node}\"\nregion = \"{region}\"\nzone = \"z{node}\"\naddress = \"h:{node}\"\n"
+            );
+        }
+        let folder = tempfile::tempdir().expect("a folder");
+        let file = folder.path().join("cluster.toml");
+        std::fs::write(&file, text).expect("written");
+        let file = file.to_str().expect("a plain name");
+        let (ground, wish, plan) = planned(&[file, "--survive", "node"]).expect("possible");
+        let told = table(&ground, &wish, &plan);
+        assert!(
+            told.contains("warning: phase 2 quorum {n1, n2} lies within one region: losing us-east-1"),
+            "{told}"
+        );
+        let lines = commands(&ground, &plan);
+        assert!(lines[0].ends_with(" --accept-risk one-region"), "{lines:?}");
+    }
+
+    #[test]
+    fn what_is_missing_is_named() {
+        let three = "us-east-1,eu-west-1,ap-northeast-1";
+        for (line, reason) in [
+            (&["--regions", "us-east-1,mars-1"][..], "there is no region \"mars-1\""),
+            (
+                &["--regions", "us-east-1,us-east-1"],
+                "region us-east-1 is listed twice",
+            ),
+            (
+                &["--regions", three, "--nodes", "1,2"],
+                "--nodes lists 2 counts for 3 regions",
+            ),
+            (&["--regions", three, "--nodes", "0"], "no member is a voter"),
+            (&["--regions", three, "--nodes", "99"], "the most is 64"),
+            (
+                &["--regions", three, "--clients", "mars=1"],
+                "there is no region \"mars\"",
+            ),
+            (
+                &["--regions", three, "--clients", "eu-west-1=x"],
+                "is not of the form REGION=PART",
+            ),
+            (&["--regions", three, "--survive", "planet"], "is no loss"),
+            (
+                &["--regions", three, "--survive", "2 regions"],
+                "takes 5 regions with voters, and there are 3",
+            ),
+            (
+                &["--regions", three, "--nodes", "2", "--commit-within", "5ms"],
+                "commits must leave the region: 70.5 ms at least",
+            ),
+            (
+                &["--regions", three, "--system", "2 of (any@eu-west-1, any@eu)"],
+                "    2 of (any@eu-west-1, any@eu)\n                         ^^^^^^",
+            ),
+            (&["/no/such/file.toml"], "cannot read /no/such/file.toml"),
+        ] {
+            let said = planned(line).err().unwrap_or_else(|| panic!("{line:?} is possible"));
+            assert!(said.contains(reason), "{line:?}: {said}");
+        }
+    }
+
+    #[test]
+    fn measured_round_trips_are_taken_as_they_are_known() {
+        let regions = ["us", "us", "eu", "ap"].map(str::to_owned);
+        let members = on_paper(&["us", "eu", "ap"].map(str::to_owned), &[2, 1, 1]).expect("members");
+        let mut measured = RoundTrips::default();
+        measured.note(&members[0], &members[1], 300);
+        measured.note(&members[0], &members[2], 70_000);
+        measured.note(&members[1], &members[3], 150_000);
+        let unknown = trips_measured(&regions[1..], &members, &measured).expect_err("no node in eu or ap was asked");
+        assert!(
+            unknown.starts_with("the round trip between eu and ap is not known"),
+            "{unknown}"
+        );
+        measured.note(&members[3], &members[2], 210_000);
+        let trips = trips_measured(&regions[1..], &members, &measured).expect("all known");
+        assert_eq!(
+            trips,
+            [[300, 70_000, 150_000], [70_000, 0, 210_000], [150_000, 210_000, 0]]
+        );
+    }
+}

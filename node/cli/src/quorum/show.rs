@@ -1,0 +1,142 @@
+//! `synod quorum show`: the quorum system of a running cluster.
+
+use std::fmt::Write;
+use std::process::ExitCode;
+
+use clap::Args;
+use client::survey::one_log::OneLog;
+use serde_json::{Value, json};
+use tabled::builder::Builder;
+use tabled::settings::Style;
+
+use super::comparison::{millis, predictions_json};
+use super::describe;
+use super::estimate::predict;
+use super::live::Live;
+use super::now::Now;
+use crate::Format;
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+One endpoint is enough: the command finds the other members at the addresses that the cluster knows. Commit and election latency are
+predicted from the nodes' present round trips, and unknown if no reachable node has measured them. They do not include disks, nor
+the time that the nodes need to notice a missing leader.
+
+Examples:
+  synod quorum show
+  synod quorum show --endpoint 10.1.0.1:7480 --endpoint 10.2.0.1:7480 -o json
+
+Exit codes: 0 a node answered; 1 no node answered.")]
+pub(super) struct Show {
+    /// How to print the result
+    #[arg(short, long, value_enum, default_value = "table")]
+    output: Format,
+    #[command(flatten)]
+    whom: OneLog,
+}
+
+pub(super) fn run(show: &Show) -> ExitCode {
+    let live = match Live::ask_all(&show.whom) {
+        Ok(live) => live,
+        Err(reason) => {
+            eprintln!("synod quorum show: {reason}");
+            return ExitCode::FAILURE;
+        }
+    };
+    match show.output {
+        Format::Table => print!("{}", table(&live)),
+        Format::Json => println!("{:#}", to_json(&live)),
+    }
+    for reason in &live.silent {
+        eprintln!("synod quorum show: {reason}");
+    }
+    ExitCode::SUCCESS
+}
+
+fn table(live: &Live) -> String {
+    let mut text = String::new();
+    // Writing to a string does not fail.
+    let _ = write(live, &mut text);
+    text
+}
+
+fn write(live: &Live, out: &mut String) -> std::fmt::Result {
+    let newest = live.newest();
+    let now = Now::of(live);
+    writeln!(out, "{}", now.sentence())?;
+    writeln!(out, "epoch {}: {}", newest.epoch(), standing(live))?;
+    let mut members = Builder::default();
+    members.push_record(["member", "region", "zone", "role", "incarnation", "peers reach it at"]);
+    for member in newest.members() {
+        members.push_record([
+            format!("{} ({})", member.name, member.node),
+            member.region.clone(),
+            member.zone.clone(),
+            member.role.to_string(),
+            member.incarnation.to_string(),
+            member.address.clone(),
+        ]);
+    }
+    writeln!(out, "{}\n", members.build().with(Style::sharp()))?;
+    let mut spare = Builder::default();
+    spare.push_record(["any that may be lost", "if all are up", "now"]);
+    for row in now.rows() {
+        spare.push_record(row);
+    }
+    writeln!(out, "{}\n", spare.build().with(Style::sharp()))?;
+    write!(out, "{}", describe::describe(newest))?;
+    let mut times = Builder::default();
+    times.push_record(["if the leader is in", "a commit takes", "an election takes"]);
+    let predictions = predict(newest, &live.round_trips());
+    let unknown = predictions
+        .iter()
+        .any(|prediction| prediction.commit.is_none() || prediction.election.is_none());
+    for prediction in predictions {
+        let time = |micros: Option<u64>| micros.map_or_else(|| "not known".to_owned(), millis);
+        times.push_record([prediction.region, time(prediction.commit), time(prediction.election)]);
+    }
+    writeln!(
+        out,
+        "\npredicted from the round trips measured now by {}:",
+        counted(live.nodes.len())
+    )?;
+    writeln!(out, "{}", times.build().with(Style::sharp()))?;
+    let unheard: Vec<&str> = live.unheard().iter().map(|member| member.name.as_str()).collect();
+    if unknown && !unheard.is_empty() {
+        writeln!(
+            out,
+            "{} did not answer: name the operators' ports with --endpoint",
+            unheard.join(", ")
+        )?;
+    }
+    Ok(())
+}
+
+fn counted(nodes: usize) -> String {
+    match nodes {
+        1 => "1 node".to_owned(),
+        _ => format!("{nodes} nodes"),
+    }
+}
+
+/// Whether the newest configuration is in force, in words.
+pub(super) fn standing(live: &Live) -> String {
+    let (from, chosen) = (live.newest_from(), live.chosen());
+    if chosen + 1 >= from {
+        format!("in force since slot {from}")
+    } else {
+        format!("chosen; takes effect at slot {from}, after {} more", from - chosen - 1)
+    }
+}
+
+fn to_json(live: &Live) -> Value {
+    let newest = live.newest();
+    let mut told = describe::to_json(newest);
+    told["epoch"] = json!(newest.epoch());
+    told["from_slot"] = json!(live.newest_from());
+    told["in_force"] = json!(live.chosen() + 1 >= live.newest_from());
+    told["leader"] = json!(live.leader().map(|status| status.node));
+    told["now"] = Now::of(live).json();
+    told["predictions"] = predictions_json(&predict(newest, &live.round_trips()));
+    told
+}

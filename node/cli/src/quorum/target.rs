@@ -1,0 +1,163 @@
+//! The operator's wanted configuration: a file or a quorum system, completed from the present configuration.
+
+use config::{Map, Value, ValueKind};
+use quorum::{Configuration, NodeId};
+use settings::spelling::trimmed;
+use settings::{Fault, document, genesis};
+
+/// The keys of a configuration that a file may omit: they then keep their present values.
+const KEYS: [&str; 3] = ["system", "alpha", "member"];
+
+/// The configuration after `now`: from the text, with missing values from `now`.
+///
+/// # Errors
+/// Every fault, with the line it is on.
+pub(crate) fn target(name: &str, text: &str, now: &Configuration) -> Result<Configuration, Vec<Fault>> {
+    let (mut values, mut faults) = document::parse(name, text);
+    let (present, _) = document::parse("the cluster", &as_toml(now));
+    for key in KEYS {
+        if let (None, Some(value)) = (values.get(key), present.get(key)) {
+            values.insert(key.to_owned(), value.clone());
+        }
+    }
+    if let Some(ValueKind::Array(members)) = values.get_mut("member").map(|members| &mut members.kind) {
+        members.iter_mut().for_each(|member| complete(member, now));
+    }
+    // The epoch in the file is ignored, so a wrong one is no fault.
+    values.remove("epoch");
+    faults.extend(strangers(&values));
+    match genesis::check(&values) {
+        Ok(configuration) if faults.is_empty() => {
+            let after = now.followed_by(configuration.proposal().clone());
+            after.map_err(|faults| vec![Fault::new("", "", faults.to_string())])
+        }
+        Ok(_) => Err(faults),
+        Err(more) => {
+            faults.extend(more);
+            faults.sort();
+            Err(faults)
+        }
+    }
+}
+
+/// Adds the keys that a member's table leaves out, with their present values.
+fn complete(member: &mut Value, now: &Configuration) {
+    let ValueKind::Table(keys) = &mut member.kind else {
+        return;
+    };
+    let number = keys.get("node").and_then(|node| node.clone().into_uint().ok());
+    let Some(present) = number.and_then(|number| now.member(NodeId(number))) else {
+        return;
+    };
+    let mut kept = vec![("client_url", present.client_url.clone())];
+    // An interrupted change to this very file may have left a new member a learner, so that one becomes a voter.
+    if present.role.votes() {
+        kept.push(("role", present.role.to_string()));
+    }
+    // A zone belongs to its region.
+    let region = keys.get("region").and_then(|region| region.clone().into_string().ok());
+    if region.is_some_and(|region| trimmed(&region) == present.region) {
+        kept.push(("zone", present.zone.clone()));
+    }
+    for (key, value) in kept {
+        keys.entry(key.to_owned()).or_insert_with(|| Value::from(value));
+    }
+}
+
+fn strangers(values: &Map<String, Value>) -> Vec<Fault> {
+    genesis::strangers(values)
+}
+
+/// A configuration as a file that [`target`] reads.
+pub(crate) fn as_toml(configuration: &Configuration) -> String {
+    toml::to_string(configuration.proposal()).expect("a configuration is plain data")
+}
+
+#[cfg(test)]
+mod tests {
+    use quorum::{Epoch, Role};
+
+    use super::*;
+
+    fn now() -> Configuration {
+        let mut text = "epoch = 7\nalpha = 16\n".to_owned();
+        for node in 1..=3 {
+            text += &format!(
+                "[[member]]\nnode = {node}\nname = \"n{node}\"\nregion = \"r{node}\"\naddress = \"h:{node}\"\nincarnation = {node}\n"
+            );
+        }
+        Configuration::new(toml::from_str(&text).expect("a proposal")).expect("safe")
+    }
+
+    #[test]
+    fn what_a_file_leaves_out_stays_as_it_is() {
+        let now = now();
+        let after = target("f", "system = \"counts 3/2\"\n", &now).expect("safe");
+        assert_eq!((after.epoch(), after.alpha()), (Epoch(8), 16));
+        assert_eq!(after.members(), now.members());
+        assert_eq!(after.spec().to_string(), "counts 3/2");
+        let named =
+            target("f", "system = \"grid [n1 n2 n3] rows/columns\"", &now).expect("names of the cluster's members");
+        assert_eq!(named.spec().to_string(), "grid [1 2 3] rows/columns");
+    }
+
+    /// Only the required keys of three members, each in a region of its own.
+    fn tables(region: &str) -> String {
+        let table = |node: u64| {
+            format!(
+                "[[member]]\nnode = {node}\nname = \"n{node}\"\nregion = \"{region}{node}\"\naddress = \"h:{node}\"\n"
+            )
+        };
+        (1..=3).map(table).collect()
+    }
+
+    #[test]
+    fn what_the_table_of_a_voting_member_leaves_out_stays_as_it_is() {
+        let mut proposal = now().proposal().clone();
+        let member = &mut proposal.members[1];
+        member.role = Role::Acceptor;
+        member.zone = "a".to_owned();
+        member.client_url = "http://h:2379".to_owned();
+        let now = Configuration::new(proposal).expect("safe");
+        let after = target("f", &tables("r"), &now).expect("safe");
+        assert_eq!(after.members(), now.members());
+        let moved = target("f", &tables("s"), &now).expect("safe");
+        assert_eq!(moved.members()[1].zone, "s2", "the old region had the zone");
+    }
+
+    #[test]
+    fn a_learner_without_a_role_in_the_file_becomes_a_voter_so_that_an_interrupted_change_continues() {
+        let mut proposal = now().proposal().clone();
+        proposal.members[2].role = Role::Learner;
+        let now = Configuration::new(proposal).expect("safe");
+        let after = target("f", &tables("r"), &now).expect("safe");
+        assert_eq!(after.members()[2].role, Role::Voter);
+    }
+
+    #[test]
+    fn numbers_of_lives_are_kept_and_new_members_get_one_that_was_never_used() {
+        let now = now();
+        let file = as_toml(&now).replace("incarnation = 3", "")
+            + "[[members]]\nnode = 9\nname = \"n9\"\nregion = \"r1\"\naddress = \"h:9\"\n";
+        let file = file.replace("[[members]]", "[[member]]");
+        let after = target("f", &file, &now).expect("safe");
+        let lives: Vec<u64> = after.members().iter().map(|member| member.incarnation.0).collect();
+        assert_eq!(lives, [1, 2, 3, 8]);
+    }
+
+    #[test]
+    fn faults_have_their_lines() {
+        let faults = target("f", "\nsystem = \"counts 1/1\"\ncolour = 1\n", &now()).expect_err("unsafe");
+        let texts: Vec<String> = faults.iter().map(ToString::to_string).collect();
+        assert!(
+            texts.iter().any(|text| text.starts_with("f line 2: system is wrong")),
+            "{texts:?}"
+        );
+        assert!(
+            texts
+                .iter()
+                .any(|text| text.contains("f line 3: colour is not a known key")),
+            "{texts:?}"
+        );
+    }
+}

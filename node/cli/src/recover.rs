@@ -1,0 +1,212 @@
+//! `synod recover --unsafe`: makes a snapshot from the remaining disks of a cluster that lost too many.
+
+use std::collections::BTreeSet;
+use std::io::IsTerminal;
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+
+use archive::recover::{Recovered, Wreck, recover};
+use clap::Args;
+use indicatif::{ProgressBar, ProgressStyle};
+use settings::keyspace::{DEFAULT, Record};
+use settings::{Layers, Settings, private};
+use storage::{Found, Store};
+
+use super::environment::environment;
+
+/// Makes a snapshot from the remaining disks of a cluster that lost a quorum of disks. MAY LOSE ACKNOWLEDGED WRITES
+#[derive(Debug, Args)]
+#[command(after_help = "\
+If a phase-1 and a phase-2 quorum of disks is left, you do not need this command: start those nodes. If there is a recent
+backup, `synod snapshot restore` may be better. Otherwise this command reads the remaining disks, changes none of them, and
+writes two files: the best possible state, and a report of certain, guessed and lost writes.
+Stop every node of the cluster first, and make sure that none of the others starts again.
+
+Example, with nodes 2 and 3 of three gone:
+  synod recover --unsafe --settings node-1.toml --from /var/lib/synod --to rescued.snap
+  less rescued.snap.report
+  synod snapshot restore rescued.snap --settings new-1.toml --data-dir /var/lib/synod-new
+
+If only one keyspace has lost its quorum, no node need stop: nodes close the folder of a deleted keyspace.
+  synod keyspace delete orders --accept-risk lost-writes
+  synod recover --unsafe --keyspace orders --settings node-1.toml --from /var/lib/synod --to orders.snap &&
+    synod keyspace purge orders
+  synod snapshot restore orders.snap --keyspace orders --home us-east-1 --bump-revision 1000000000 --mark-compacted
+
+Exit codes: 0 the files are written; 1 not; 2 the command itself was wrong.")]
+pub(super) struct Arguments {
+    /// Accepts that acknowledged writes may be lost
+    #[arg(long = "unsafe")]
+    accepted: bool,
+    /// Settings of a node of the lost cluster: its name, first members and quorum system. The disks have the later changes
+    #[arg(long, value_name = "FILE")]
+    settings: PathBuf,
+    /// The data folder of a remaining node; once for each
+    #[arg(long, value_name = "DIR", required = true)]
+    from: Vec<PathBuf>,
+    /// The keyspace to recover: each has a log of its own
+    #[arg(long, value_name = "NAME", default_value = DEFAULT)]
+    keyspace: String,
+    /// The snapshot to write; must not exist
+    #[arg(long, value_name = "FILE")]
+    to: PathBuf,
+    /// The report to write; must not exist [default: the snapshot's name with .report]
+    #[arg(long, value_name = "FILE")]
+    report: Option<PathBuf>,
+}
+
+pub(super) fn run(arguments: &Arguments) -> ExitCode {
+    if !arguments.accepted {
+        eprintln!(
+            "synod recover: this decides about writes whose outcome is unknown, and may lose acknowledged ones. Use --unsafe to accept \
+             that; synod recover --help names the alternatives."
+        );
+        return ExitCode::from(2);
+    }
+    let (keyspace, is_further) = (&arguments.keyspace, arguments.keyspace != DEFAULT);
+    eprintln!(
+        "synod recover: UNSAFE. Writes may be lost that are only on disks which are not named here. No disk is changed."
+    );
+    if is_further {
+        eprintln!(
+            "synod recover: No node may serve {keyspace}, now or later. If the cluster runs, this has its nodes close the folders: \
+             synod keyspace delete {keyspace} --accept-risk lost-writes"
+        );
+    } else {
+        eprintln!("synod recover: No node of this cluster may run, now or later.");
+    }
+    match work(arguments) {
+        Ok((recovered, report)) => {
+            print!("{}", recovered.report.text());
+            println!("{}", next_steps(arguments, &report));
+            ExitCode::SUCCESS
+        }
+        Err(reason) => {
+            eprintln!("synod recover: {reason}");
+            if let Some(others) = others(arguments).filter(|_| !is_further) {
+                eprintln!("synod recover: {others}");
+            }
+            ExitCode::FAILURE
+        }
+    }
+}
+
+fn work(arguments: &Arguments) -> Result<(Recovered, PathBuf), String> {
+    // With the environment, like the node itself: the settings of a pod may be variables.
+    let layers = Layers::new()
+        .with_file(&arguments.settings)?
+        .with_environment(environment());
+    let mut settings = Settings::resolve(&layers).map_err(|faults| faults.to_string())?;
+    if let Some(disk) = arguments.from.first() {
+        settings.begin_as(disk)?;
+    }
+    let mut folders = arguments.from.clone();
+    if arguments.keyspace != DEFAULT {
+        let records = arguments.from.iter().map(|disk| record(disk, &arguments.keyspace));
+        let records: Vec<Record> = records.collect::<Result<_, _>>()?;
+        check_alike(&arguments.from, &records)?;
+        settings = settings.of_keyspace(&records[0])?;
+        folders = arguments
+            .from
+            .iter()
+            .zip(&records)
+            .map(|(disk, record)| Record::dir(disk, record.number()))
+            .collect();
+    }
+    private::close_new(&arguments.to);
+    let report = arguments.report.clone().unwrap_or_else(|| {
+        let mut name = arguments.to.as_os_str().to_owned();
+        name.push(".report");
+        name.into()
+    });
+    if report.exists() {
+        return Err(format!("{} exists already", report.display()));
+    }
+    let wreck = Wreck {
+        cluster: &settings.cluster,
+        cluster_id: settings.cluster_id().0,
+        genesis: &settings.genesis,
+        folders: &folders,
+        keyspace: Some(arguments.keyspace.as_str()).filter(|name| *name != DEFAULT),
+    };
+    let bar = std::io::stderr().is_terminal().then(|| {
+        let style = ProgressStyle::with_template("{msg} {bar:24} {bytes} of about {total_bytes}");
+        ProgressBar::new(0).with_style(style.unwrap_or_else(|_| ProgressStyle::default_bar()))
+    });
+    let recovered = recover(&wreck, &arguments.to, &mut |folder: &Path, looked| {
+        if let Some(bar) = &bar {
+            bar.set_message(format!("{}/{}", folder.display(), looked.part));
+            bar.set_length(looked.of.max(looked.bytes));
+            bar.set_position(looked.bytes);
+        }
+    });
+    if let Some(bar) = bar {
+        bar.finish_and_clear();
+    }
+    let recovered = recovered?;
+    std::fs::write(&report, recovered.report.text()).map_err(|error| format!("{}: {error}", report.display()))?;
+    Ok((recovered, report))
+}
+
+fn next_steps(arguments: &Arguments, report: &Path) -> String {
+    let (to, report, name) = (arguments.to.display(), report.display(), &arguments.keyspace);
+    if name != DEFAULT {
+        return format!(
+            "The report is in {report}. Next, while the cluster runs, found {name} anew. The second command erases what is left of the \
+             old one; in a new cluster, only the third is needed:\n  \
+             synod keyspace delete {name} --accept-risk lost-writes\n  \
+             synod keyspace purge {name}\n  \
+             synod snapshot restore {to} --keyspace {name} --home REGION --bump-revision 1000000000 --mark-compacted"
+        );
+    }
+    let others = others(arguments).map_or(String::new(), |others| format!("{others}\n"));
+    format!(
+        "{others}The report is in {report}. Next, for each node of a NEW cluster (another `cluster` name, new certificates):\n  \
+         synod snapshot restore {to} --settings NEW.toml --bump-revision 1000000000 --mark-compacted\n  \
+         synod start --settings NEW.toml"
+    )
+}
+
+/// The record of this keyspace on a disk that has its folder.
+fn record(disk: &Path, keyspace: &str) -> Result<Record, String> {
+    let known: Vec<Record> = Record::all(disk).into_iter().flatten().collect();
+    let shown = disk.display();
+    let Some(record) = known.iter().rfind(|record| record.name() == keyspace) else {
+        let names: Vec<&str> = [DEFAULT].into_iter().chain(known.iter().map(Record::name)).collect();
+        return Err(format!(
+            "{shown} has no keyspace \"{keyspace}\", only {}. --from takes the data folder of a node; leave out those without it",
+            names.join(", ")
+        ));
+    };
+    if Store::found(&Record::dir(disk, record.number())) != Found::Something {
+        return Err(format!("{shown} has lost the folder of {keyspace}: leave it out"));
+    }
+    Ok(record.clone())
+}
+
+/// A disk that was away may have a keyspace that was purged, and whose name another one has now.
+fn check_alike(disks: &[PathBuf], records: &[Record]) -> Result<(), String> {
+    let newest = records.iter().map(Record::number).max();
+    let mut all = disks.iter().zip(records);
+    match all.find(|(_, record)| Some(record.number()) != newest) {
+        None => Ok(()),
+        Some((disk, record)) => Err(format!(
+            "{} has an earlier keyspace of the name {} than the other disks: leave it out",
+            disk.display(),
+            record.name()
+        )),
+    }
+}
+
+/// A sentence about the other keyspaces on the disks, if there are any.
+fn others(arguments: &Arguments) -> Option<String> {
+    let records = arguments.from.iter().flat_map(|disk| Record::all(disk)).flatten();
+    let names: BTreeSet<String> = records.map(|record| record.name().to_owned()).collect();
+    let names: Vec<String> = names.into_iter().collect();
+    (!names.is_empty()).then(|| {
+        format!(
+            "This is the keyspace default alone. These have logs of their own, and need the same command with --keyspace: {}",
+            names.join(", ")
+        )
+    })
+}

@@ -1,0 +1,233 @@
+//! `synod snapshot save`: one keyspace at its address for clients, or any and all at the port for operators.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use archive::{BackupFolder, Facts};
+use clap::{ArgGroup, Args};
+use client::reach::{Login, Trust};
+use client::survey::get::{Operator, download, get, in_keyspace, parted};
+use serde_json::json;
+use server::http::BACKUP;
+use settings::keyspace::{DEFAULT, check_name};
+use status::KeyspaceStatus;
+use time::OffsetDateTime;
+
+use super::{bar, show};
+use crate::Format;
+
+/// Timeout for the next bytes from a port for operators, beyond the node's own timeout.
+const SILENCE: Duration = Duration::from_secs(30);
+
+#[derive(Debug, Args)]
+#[command(group = ArgGroup::new("named").args(["keyspace", "all_keyspaces"]).conflicts_with("user"))]
+pub(super) struct Save {
+    /// The file to write; must not exist
+    #[arg(required_unless_present = "into", conflicts_with = "all_keyspaces")]
+    file: Option<PathBuf>,
+    /// A folder that gets the file, named by the time: backup-20261121T231500Z.snap
+    #[arg(long, value_name = "DIR", conflicts_with = "file")]
+    into: Option<PathBuf>,
+    /// Removes all but this number of the newest backups in the folder, after the new one is complete
+    #[arg(long, value_name = "NUMBER", requires = "into", value_parser = clap::value_parser!(u32).range(1..))]
+    keep: Option<u32>,
+    /// Addresses of nodes for clients (listen.clients), host:port [default: 127.0.0.1:2379]
+    #[arg(long, value_name = "HOST:PORT", value_delimiter = ',')]
+    endpoints: Vec<String>,
+    /// Saves every keyspace, each into DIR/NAME, through the port for operators
+    #[arg(long, requires = "into")]
+    all_keyspaces: bool,
+    /// Saves this keyspace, through the port for operators
+    #[arg(long, value_name = "NAME")]
+    keyspace: Option<String>,
+    /// For those two: a node's HTTP address (listen.http); may be repeated [default: SYNOD_ENDPOINTS, or 127.0.0.1:7480]
+    #[arg(
+        long = "endpoint",
+        value_name = "HOST:PORT",
+        value_delimiter = ',',
+        requires = "named"
+    )]
+    nodes: Vec<String>,
+    #[command(flatten)]
+    operator: Operator,
+    /// How to print what was saved
+    #[arg(short, long, value_enum, default_value = "table")]
+    output: Format,
+    #[command(flatten)]
+    trust: Trust,
+    #[command(flatten)]
+    login: Login,
+}
+
+/// Writes a backup to a file.
+type Fetch<'f> = dyn Fn(&Path) -> Result<Facts, String> + 'f;
+
+impl Save {
+    /// The text to print.
+    pub(super) fn run(&self) -> Result<String, String> {
+        self.trust.rule();
+        let fetch = |file: &Path| match &self.keyspace {
+            Some(name) => self.as_operator(name, file),
+            None => self.as_client(file),
+        };
+        let facts = match (&self.into, &self.file) {
+            (Some(dir), _) if self.all_keyspaces => return self.all(dir),
+            (Some(dir), _) => self.add_to(dir, &fetch)?.1,
+            (None, file) => fetch(file.as_deref().ok_or("name a file, or a folder with --into")?)?,
+        };
+        Ok(show(&facts, self.output))
+    }
+
+    /// Adds a backup to a folder, and removes those that are too many.
+    fn add_to(&self, dir: &Path, fetch: &Fetch<'_>) -> Result<(PathBuf, Facts), String> {
+        let backups = BackupFolder::open(dir)?;
+        let file = backups.place(OffsetDateTime::now_utc())?;
+        let facts = fetch(&file)?;
+        eprintln!("{} is saved", file.display());
+        if let Some(keep) = self.keep {
+            for old in backups.clear(keep as usize)? {
+                eprintln!("{} is removed", old.display());
+            }
+        }
+        Ok((file, facts))
+    }
+
+    fn as_client(&self, file: &Path) -> Result<Facts, String> {
+        self.login.rule()?;
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build()
+            .map_err(|error| format!("cannot start the runtime: {error}"))?;
+        let mut endpoints: Vec<&str> = self.endpoints.iter().map(String::as_str).collect();
+        if endpoints.is_empty() {
+            endpoints.push("127.0.0.1:2379");
+        }
+        first_that_saves(&endpoints, |endpoint| {
+            let bar = bar("{bar:24} {bytes} of about {total_bytes}, {bytes_per_sec}");
+            let mut progress = |there, expected| {
+                bar.set_length(expected);
+                bar.set_position(there);
+            };
+            let saved = runtime.block_on(archive::save(endpoint, file, &mut progress));
+            bar.finish_and_clear();
+            saved
+        })
+    }
+
+    /// The ports for operators. `--endpoints` counts as `--endpoint`, from which few can tell it.
+    fn nodes(&self) -> Vec<String> {
+        let named = [&self.nodes[..], &self.endpoints].concat();
+        if !named.is_empty() {
+            return named;
+        }
+        let usual = std::env::var("SYNOD_ENDPOINTS").unwrap_or_else(|_| "127.0.0.1:7480".to_owned());
+        usual.split(',').map(str::to_owned).collect()
+    }
+
+    /// The present state if any node has a quorum; otherwise that of the first node that has one at all.
+    fn as_operator(&self, name: &str, file: &Path) -> Result<Facts, String> {
+        if name != DEFAULT {
+            check_name(name)?;
+        }
+        let nodes = self.nodes();
+        let endpoints = nodes.iter().map(|node| in_keyspace(node, name));
+        let endpoints = endpoints.collect::<Result<Vec<_>, _>>()?;
+        let fetch = |page: &str| {
+            first_that_saves(&endpoints, |endpoint| {
+                archive::save_from(file, |take| download(endpoint, page, &self.operator, SILENCE, take))
+            })
+        };
+        fetch(BACKUP).or_else(|reason| {
+            let facts = fetch(&format!("{BACKUP}?serializable=true"))?;
+            eprintln!(
+                "warning: the backup of {name} may lack the newest writes, because no quorum has confirmed it: {reason}"
+            );
+            Ok(facts)
+        })
+    }
+
+    /// Saves as many keyspaces as possible; fails if that is not all.
+    fn all(&self, dir: &Path) -> Result<String, String> {
+        BackupFolder::open(dir)?;
+        let (mut saved, mut failed) = (Vec::new(), Vec::new());
+        let mut save = |name: &str| {
+            let own = dir.join(name);
+            let made = std::fs::create_dir_all(&own).map_err(|error| format!("{}: {error}", own.display()));
+            match made.and_then(|()| self.add_to(&own, &|file| self.as_operator(name, file))) {
+                Ok((file, facts)) => saved.push((name.to_owned(), file, facts)),
+                Err(reason) => {
+                    eprintln!("{name} is NOT saved: {reason}");
+                    failed.push(name.to_owned());
+                }
+            }
+        };
+        // First, so that a node's list is as new as this backup.
+        save(DEFAULT);
+        self.others()?.iter().for_each(|name| save(name));
+        let text = self.summary(&saved);
+        if failed.is_empty() {
+            return Ok(text);
+        }
+        print!("{text}");
+        Err(format!(
+            "not saved: {}. `synod keyspace list` shows their state; name more nodes with --endpoint if others serve them",
+            failed.join(", ")
+        ))
+    }
+
+    /// The keyspaces besides `default` that any of the nodes knows, and that are not deleted.
+    fn others(&self) -> Result<BTreeSet<String>, String> {
+        let (mut names, mut reasons, nodes) = (BTreeSet::new(), Vec::new(), self.nodes());
+        for (node, _) in nodes.iter().map(|node| parted(node)) {
+            let read = |text: String| {
+                serde_json::from_str::<Vec<KeyspaceStatus>>(&text).map_err(|error| format!("{node}: {error}"))
+            };
+            match get(node, "/v1/keyspaces", SILENCE).and_then(read) {
+                Ok(all) => names.extend(all.into_iter().filter(|one| one.deleted.is_none()).map(|one| one.name)),
+                Err(reason) => reasons.push(reason),
+            }
+        }
+        if reasons.len() == nodes.len() {
+            return Err(format!(
+                "no node tells which keyspaces there are: {}",
+                reasons.join("; ")
+            ));
+        }
+        // A name becomes a folder.
+        names.retain(|name| check_name(name).is_ok());
+        Ok(names)
+    }
+
+    fn summary(&self, saved: &[(String, PathBuf, Facts)]) -> String {
+        if self.output == Format::Json {
+            let one = |(name, file, facts): &(String, PathBuf, Facts)| {
+                let mut one = json!(facts);
+                (one["keyspace"], one["file"]) = (json!(name), json!(file.display().to_string()));
+                one
+            };
+            return format!("{:#}\n", json!(saved.iter().map(one).collect::<Vec<_>>()));
+        }
+        let line = |(name, _, facts): &(String, PathBuf, Facts)| {
+            format!(
+                "{name}: revision {}, {} keys, {} bytes\n",
+                facts.revision, facts.keys, facts.bytes
+            )
+        };
+        saved.iter().map(line).collect()
+    }
+}
+
+fn first_that_saves(
+    endpoints: &[impl AsRef<str>],
+    save: impl Fn(&str) -> Result<Facts, String>,
+) -> Result<Facts, String> {
+    let mut reasons = Vec::new();
+    for endpoint in endpoints {
+        match save(endpoint.as_ref()) {
+            Ok(facts) => return Ok(facts),
+            Err(reason) => reasons.push(reason),
+        }
+    }
+    Err(reasons.join("; "))
+}

@@ -1,0 +1,169 @@
+//! `synod start`: runs a node.
+
+use std::io::IsTerminal;
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+
+use clap::Args;
+use settings::{Layers, Log, LogFormat, Settings};
+use storage::{Found, Store};
+use time::OffsetDateTime;
+use tracing_subscriber::EnvFilter;
+use transport::wire::Versions;
+
+use super::bootstrap::Bootstrap;
+use super::environment::environment;
+
+/// Runs a node until it gets a signal to stop
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  synod start --settings /etc/synod/synod.toml
+  synod start --settings cluster.toml --node use1-b --data-dir /var/lib/synod-b
+  synod start --settings node-6.toml --join join.toml
+  SYNOD_LOG_FORMAT=json synod start --settings cluster.toml --set timing.election_timeout=2s
+
+Exit codes: 0 stopped when told to; 1 the node failed; 2 the settings are faulty.")]
+pub(super) struct Arguments {
+    /// The settings file (TOML); deploy/synod.toml documents every key
+    #[arg(long, value_name = "FILE", env = "SYNOD_SETTINGS")]
+    settings: Option<PathBuf>,
+    /// This node, by number or name
+    #[arg(long)]
+    node: Option<String>,
+    /// The data folder
+    #[arg(long, value_name = "DIR")]
+    data_dir: Option<PathBuf>,
+    /// Sets any key, for example listen.clients=127.0.0.1:2379; may be repeated
+    #[arg(long = "set", value_name = "KEY=VALUE")]
+    set: Vec<String>,
+    /// Starts on an empty disk as a founding member; refused if there is data already. With a time in UTC, such as
+    /// 2027-01-31T14:00:00Z and at most a day ahead: only until then, and ignored if there is data, so it may stay
+    #[arg(long, value_name = "UNTIL", env = "SYNOD_BOOTSTRAP", value_parser = Bootstrap::parse)]
+    #[arg(num_args = 0..=1, default_missing_value = "true")]
+    bootstrap: Option<Bootstrap>,
+    /// Joins a running cluster with the document that `synod member add` or `replace` wrote
+    #[arg(long, value_name = "FILE")]
+    join: Option<PathBuf>,
+    /// Stops when standard input ends, and so when the parent process dies
+    #[arg(long, hide = true)]
+    exit_with_stdin: bool,
+    /// For tests: uses these wire versions instead of this build's, such as 2-3
+    #[arg(long, hide = true, value_parser = parse_versions)]
+    wire_versions: Option<Versions>,
+}
+
+fn parse_versions(text: &str) -> Result<Versions, String> {
+    let (oldest, newest) = text.split_once('-').ok_or("two numbers with a hyphen between them")?;
+    let number = |text: &str| text.parse::<u16>().map_err(|error| error.to_string());
+    let (oldest, newest) = (number(oldest)?, number(newest)?);
+    if oldest == 0 || newest < oldest || newest - oldest > 255 {
+        return Err("from a version above 0 to one that is not below it".to_owned());
+    }
+    Ok(Versions { oldest, newest })
+}
+
+pub(super) fn run(arguments: &Arguments) -> ExitCode {
+    let settings = match resolve(arguments) {
+        Ok(settings) => settings,
+        Err(reason) => return faulty(&reason),
+    };
+    start_logging(&settings.log);
+    for remark in settings.remarks() {
+        tracing::warn!("{remark}");
+    }
+    let bootstrap = match founds(arguments, &settings) {
+        Ok(bootstrap) => bootstrap,
+        Err(reason) => return faulty(&reason),
+    };
+    abort_on_panic();
+    settings::private::close(&settings.data_dir);
+    let start = server::Start {
+        bootstrap,
+        exit_with_stdin: arguments.exit_with_stdin,
+        speaks: arguments.wire_versions,
+    };
+    match server::run(settings, start) {
+        Ok(()) => leave(0),
+        Err(error) => {
+            tracing::error!(%error, "the node failed");
+            eprintln!("synod start: {error}");
+            leave(1)
+        }
+    }
+}
+
+fn faulty(reason: &str) -> ExitCode {
+    eprintln!("synod start: {reason}");
+    ExitCode::from(2)
+}
+
+/// Whether this start is that of a founding member.
+fn founds(arguments: &Arguments, settings: &Settings) -> Result<bool, String> {
+    let bootstrap = arguments.bootstrap.unwrap_or_default();
+    if bootstrap == Bootstrap::Now && arguments.join.is_some() {
+        return Err("--join cannot be used with --bootstrap: a node joins a cluster or founds one".to_owned());
+    }
+    let begun = settings.introduced.is_some() || Store::found(&settings.data_dir) == Found::Something;
+    bootstrap.founds(begun, OffsetDateTime::now_utc())
+}
+
+/// Ends the process immediately. A failing disk may block threads that still use the journal or the state (A5), and a normal exit
+/// would destroy RocksDB's globals while they run: sometimes one of them would then crash the process with a signal.
+fn leave(code: i32) -> ! {
+    signal_hook::low_level::exit(code)
+}
+
+fn resolve(arguments: &Arguments) -> Result<Settings, String> {
+    let mut layers = Layers::new();
+    if let Some(path) = &arguments.settings {
+        layers = layers.with_file(path)?;
+    }
+    layers = layers.with_environment(environment());
+    if let Some(node) = &arguments.node {
+        layers = layers.with_flag("node", node);
+    }
+    if let Some(folder) = &arguments.data_dir {
+        layers = layers.with_flag("data_dir", named(folder)?);
+    }
+    if let Some(document) = &arguments.join {
+        layers = layers.with_flag("join", named(document)?);
+    }
+    for pair in &arguments.set {
+        let (key, value) = pair
+            .split_once('=')
+            .ok_or_else(|| format!("--set {pair} is not KEY=VALUE"))?;
+        layers = layers.with_flag(key.trim(), value.trim());
+    }
+    Settings::resolve(&layers).map_err(|faults| faults.to_string())
+}
+
+/// A path as a setting, which is text.
+pub(super) fn named(path: &Path) -> Result<&str, String> {
+    path.to_str()
+        .ok_or_else(|| format!("the name {} is not text in UTF-8", path.display()))
+}
+
+/// Logs go to standard error; standard output belongs to results.
+fn start_logging(log: &Log) {
+    let filter = EnvFilter::new(&log.level);
+    let lines = tracing_subscriber::fmt()
+        .with_env_filter(filter)
+        .with_writer(std::io::stderr)
+        // The library would report a line that cannot be written to the same place, and panic. The line is dropped instead.
+        .log_internal_errors(false)
+        .with_ansi(std::io::stderr().is_terminal());
+    match log.format {
+        LogFormat::Text => lines.init(),
+        LogFormat::Json => lines.json().flatten_event(true).init(),
+    }
+}
+
+/// A panic means a broken invariant. The whole process ends at once, so that no thread continues with a broken state.
+fn abort_on_panic() {
+    std::panic::set_hook(Box::new(|panic| {
+        let backtrace = std::backtrace::Backtrace::force_capture();
+        tracing::error!(%panic, "an invariant is broken; the process ends at once\n{backtrace}");
+        std::process::abort();
+    }));
+}

@@ -1,0 +1,334 @@
+//! `synod status`: the state of the cluster and of each node.
+
+use std::process::ExitCode;
+use std::time::Duration;
+
+use clap::Args;
+use client::survey::keyspaces::{self, Condition, Line};
+use client::survey::one_log::OneLog;
+use status::{Abstention, NodeStatus, Role};
+use tabled::builder::Builder;
+use tabled::settings::Style;
+use tabled::{Table, Tabled};
+
+use super::Format;
+use super::quorum::live::Live;
+use super::quorum::now::Now;
+
+/// Shows the state of the cluster and of each node
+///
+/// The first line summarises whether the cluster works and which losses it can survive; it counts votes, so a node with a full disk is
+/// as good as down. If there are keyspaces besides `default`, a line for
+/// each follows. The command finds the other members at their addresses in the configuration, and also lists nodes that do not answer.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+JSON has only the named endpoints; `synod quorum show -o json` has the state of the cluster.
+
+Examples:
+  synod status
+  synod status --endpoint 10.1.0.1:7480 --endpoint 10.2.0.1:7480 -o json
+
+Exit codes: 0 at least one node answered; 1 no node answered.")]
+pub(super) struct Arguments {
+    /// How to print the result
+    #[arg(short, long, value_enum, default_value = "table")]
+    output: Format,
+    #[command(flatten)]
+    whom: OneLog,
+}
+
+pub(super) fn run(arguments: &Arguments) -> ExitCode {
+    let asked = arguments.whom.ask();
+    let answered = asked.iter().filter(|(_, answer)| answer.is_ok()).count();
+    match arguments.output {
+        Format::Table => {
+            let mut rows: Vec<Row> = asked
+                .iter()
+                .map(|(endpoint, answer)| Row::new(endpoint, answer))
+                .collect();
+            let (sentence, keyspaces) = overview(&asked, arguments.whom.timeout, &mut rows);
+            println!("{sentence}");
+            if !keyspaces.is_empty() {
+                println!("{}", table_of(keyspaces));
+            }
+            println!("{}", Table::new(rows).with(Style::sharp()));
+            for (_, answer) in &asked {
+                if let Err(reason) = answer {
+                    eprintln!("synod status: {reason}");
+                }
+            }
+        }
+        Format::Json => {
+            let nodes: Vec<_> = asked
+                .iter()
+                .map(|(endpoint, answer)| to_json(endpoint, answer))
+                .collect();
+            println!("{:#}", serde_json::Value::Array(nodes));
+        }
+    }
+    if answered == 0 {
+        ExitCode::FAILURE
+    } else {
+        ExitCode::SUCCESS
+    }
+}
+
+/// The state of the cluster in a line, and a line for each keyspace. Adds rows for members without a given endpoint.
+fn overview(asked: &[(&str, Result<String, String>)], timeout: Duration, rows: &mut Vec<Row>) -> (String, Vec<Line>) {
+    let parsed = |(endpoint, answer): &(&str, Result<String, String>)| {
+        let status = serde_json::from_str::<NodeStatus>(answer.as_ref().ok()?).ok()?;
+        Some(((*endpoint).to_owned(), status))
+    };
+    let nodes: Vec<_> = asked.iter().filter_map(parsed).collect();
+    if nodes.is_empty() {
+        let nothing = "no node answers, so the state of the cluster is unknown";
+        return (nothing.to_owned(), Vec::new());
+    }
+    let named = nodes.len();
+    match Live::of(nodes, Vec::new()) {
+        Ok(mut live) => {
+            live.look_around(timeout);
+            let found = live.nodes[named..].iter();
+            rows.extend(found.map(|(endpoint, status)| Row::of(endpoint, status)));
+            let now = Now::of(&live);
+            // An endpoint that does not answer may be any of them, and has its own row.
+            let all_answered = named == asked.len();
+            let unheard = live.unheard().into_iter().filter(|_| all_answered);
+            rows.extend(unheard.map(|member| {
+                let health = match now.abstention(member.node) {
+                    Some(reason) => abstains(reason),
+                    None if now.down.contains(&member.node) => "down".to_owned(),
+                    None => "no answer; the other nodes do not report it down".to_owned(),
+                };
+                Row {
+                    node: format!("{} ({})", member.name, member.node),
+                    region: member.region.clone(),
+                    ..Row::without("-", &health)
+                }
+            }));
+            let keyspaces = keyspaces::lines(&live, timeout);
+            (now.sentence() + &worse_off(&keyspaces), keyspaces)
+        }
+        Err(reason) => (reason, Vec::new()),
+    }
+}
+
+/// The end of the first line, which is about `default`, if other keyspaces are worse off.
+fn worse_off(keyspaces: &[Line]) -> String {
+    let Some((default, others)) = keyspaces.split_first() else {
+        return String::new();
+    };
+    let faults = [
+        (Condition::Stopped, "WRITES DO NOT WORK"),
+        (Condition::Weakened, "NOT EVERY NODE VOTES"),
+    ];
+    let worse = faults
+        .into_iter()
+        .filter(|(condition, _)| *condition > default.condition);
+    let told = worse.map(
+        |(condition, fault)| match others.iter().filter(|line| line.condition == condition).count() {
+            0 => String::new(),
+            count => format!("; {fault} in {count} of the keyspaces below"),
+        },
+    );
+    told.collect()
+}
+
+fn table_of(keyspaces: Vec<Line>) -> Table {
+    let known = |text: String| if text.is_empty() { "-".to_owned() } else { text };
+    let mut table = Builder::default();
+    table.push_record([
+        "keyspace",
+        "home",
+        "leader",
+        "led from",
+        "writes/s",
+        "state",
+        "survives losing",
+        "loses writes with",
+    ]);
+    for line in keyspaces {
+        let (leader, region) = line.leader.unwrap_or_default();
+        let writes = line.writes_per_second.map(|writes| format!("{writes:.1}"));
+        let fatal = if line.decided_at_home {
+            region.clone()
+        } else {
+            String::new()
+        };
+        let cells = [
+            line.name,
+            line.home,
+            leader,
+            region,
+            writes.unwrap_or_default(),
+            line.state,
+            line.survives,
+            fatal,
+        ];
+        table.push_record(cells.map(known));
+    }
+    let mut table = table.build();
+    table.with(Style::sharp());
+    table
+}
+
+/// The node's complete JSON, with the endpoint.
+fn to_json(endpoint: &str, answer: &Result<String, String>) -> serde_json::Value {
+    let parsed = answer.clone().and_then(|text| {
+        serde_json::from_str::<serde_json::Value>(&text).map_err(|error| format!("the answer is not JSON: {error}"))
+    });
+    match parsed {
+        Ok(status) => serde_json::json!({ "endpoint": endpoint, "status": status }),
+        Err(reason) => serde_json::json!({ "endpoint": endpoint, "error": reason }),
+    }
+}
+
+#[derive(Tabled)]
+#[tabled(rename_all = "lowercase")]
+struct Row {
+    endpoint: String,
+    node: String,
+    region: String,
+    role: String,
+    leader: String,
+    ballot: String,
+    epoch: String,
+    chosen: String,
+    applied: String,
+    lag: String,
+    health: String,
+}
+
+impl Row {
+    fn new(endpoint: &str, answer: &Result<String, String>) -> Row {
+        match answer.as_deref().map(serde_json::from_str::<NodeStatus>) {
+            Ok(Ok(status)) => Row::of(endpoint, &status),
+            Ok(Err(_)) => Row::without(endpoint, "not a synod node"),
+            Err(_) => Row::without(endpoint, "unreachable"),
+        }
+    }
+
+    fn of(endpoint: &str, status: &NodeStatus) -> Row {
+        let leader = status.leader.map_or_else(
+            || "none".to_owned(),
+            |leader| {
+                status
+                    .member(leader)
+                    .map_or_else(|| leader.to_string(), |member| member.name.clone())
+            },
+        );
+        let health = match status.errors().first() {
+            Some(error) => error.trim_start_matches("etcdserver: ").to_owned(),
+            None if !status.recovered => "starting".to_owned(),
+            None if !status.alarms.is_empty() => format!("alarm {}", status.alarms.join(", ")),
+            None => "ok".to_owned(),
+        };
+        let health = match status.abstention(status.node) {
+            // A disk is trusted as soon as there is a leader, so the lack of one says more.
+            Some(reason) if reason != Abstention::Untrusted || status.leader.is_some() => abstains(reason),
+            _ => health,
+        };
+        let health = match status.may_stop {
+            Some(epoch) => format!("left out since epoch {epoch}: may be switched off"),
+            None => health,
+        };
+        let health = if status.draining { "draining".to_owned() } else { health };
+        let health = match (&status.snapshot_trouble, &status.catching_up) {
+            (Some(trouble), _) => format!("CANNOT CATCH UP: {trouble}"),
+            (None, Some(copy)) => format!("catching up: snapshot {} %", copy.percent),
+            (None, None) => health,
+        };
+        Row {
+            endpoint: endpoint.to_owned(),
+            node: format!("{} ({})", status.name, status.node),
+            region: status.region.clone(),
+            role: role(status).to_owned(),
+            leader,
+            ballot: status.ballot.clone(),
+            epoch: epoch(status),
+            chosen: status.chosen.to_string(),
+            applied: status.applied.to_string(),
+            lag: status.lag().to_string(),
+            health,
+        }
+    }
+
+    fn without(endpoint: &str, health: &str) -> Row {
+        let dash = || "-".to_owned();
+        Row {
+            endpoint: endpoint.to_owned(),
+            node: dash(),
+            region: dash(),
+            role: dash(),
+            leader: dash(),
+            ballot: dash(),
+            epoch: dash(),
+            chosen: dash(),
+            applied: dash(),
+            lag: dash(),
+            health: health.to_owned(),
+        }
+    }
+}
+
+fn abstains(reason: Abstention) -> String {
+    format!("does not vote: {reason}")
+}
+
+/// The node's role as a member, if it is more precise than its role in the present ballot.
+fn role(status: &NodeStatus) -> &'static str {
+    let newest = status.newest().map(|newest| &newest.configuration.members);
+    let member = newest.map(|members| members.iter().find(|member| member.node.0 == status.node));
+    match (member, status.role) {
+        (Some(None), _) => "no member",
+        (Some(Some(member)), _) if !member.role.votes() => "learner",
+        (Some(Some(member)), Role::Follower) if !member.role.leads() => "acceptor",
+        _ => status.role.name(),
+    }
+}
+
+/// The number of the configuration in force; during a change, those of the old and the new one.
+fn epoch(status: &NodeStatus) -> String {
+    match status.configurations.as_slice() {
+        [before, after] => format!("{} > {}", before.configuration.epoch, after.configuration.epoch),
+        _ => status.epoch.to_string(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use status::ConfigurationStatus;
+
+    use super::*;
+
+    #[test]
+    fn a_row_names_the_leader_and_each_fault() {
+        let status = NodeStatus {
+            node: 2,
+            name: "b".to_owned(),
+            leader: Some(1),
+            healthy: false,
+            chosen: 9,
+            applied: 7,
+            ..NodeStatus::default()
+        };
+        let row = Row::new("e", &serde_json::to_string(&status).map_err(|error| error.to_string()));
+        assert_eq!(
+            (row.node.as_str(), row.leader.as_str(), row.lag.as_str()),
+            ("b (2)", "1", "2")
+        );
+        assert_eq!(row.health, "no quorum");
+        let mut learner = status;
+        let text = "[[member]]\nnode = 2\nname = \"b\"\nregion = \"r\"\naddress = \"h:1\"\nrole = \"learner\"\n";
+        learner.configurations.push(ConfigurationStatus {
+            from_slot: 1,
+            configuration: toml::from_str(text).expect("a proposal"),
+        });
+        learner.role = Role::Follower;
+        assert_eq!(Row::of("e", &learner).role, "learner");
+        learner.node = 3;
+        assert_eq!(Row::of("e", &learner).role, "no member");
+        assert_eq!(Row::new("e", &Err("refused".to_owned())).health, "unreachable");
+        assert_eq!(Row::new("e", &Ok("{}".to_owned())).health, "not a synod node");
+    }
+}

@@ -1,0 +1,137 @@
+//! How this program's own commands reach a node: over plain TCP or TLS, at both of its ports.
+//!
+//! * [`Endpoint`]: the address, in all common forms
+//! * [`Trust`]: the authority, certificate and key of etcdctl's flags and variables
+//! * [`Login`]: the user and the password from the same sources
+//! * [`mod@channel`]: gRPC, at the port for clients
+//! * [`dial`], [`connect`]: a connection for other protocols, async and blocking
+//!
+//! TLS is used for endpoints with `https://`, and for those without a scheme if an authority or a certificate is given. A node on
+//! the command's own machine is reached without any of these ([`connect_here`]).
+
+mod channel;
+mod endpoint;
+pub mod login;
+mod trust;
+
+use std::io;
+use std::net::{TcpStream, ToSocketAddrs};
+use std::sync::Arc;
+use std::time::Duration;
+
+use rustls::{ClientConfig, ClientConnection, StreamOwned};
+use rustls_pki_types::ServerName;
+use tokio_rustls::TlsConnector;
+
+pub use channel::{Caller, channel};
+pub use endpoint::Endpoint;
+pub use login::Login;
+pub use trust::{ClientCertificate, Trust};
+
+/// The error for a client without TLS at a port with TLS.
+pub const PLAIN: &str =
+    "this port speaks TLS only: name the endpoint https://HOST:PORT and the authority of its certificate (--cacert)";
+
+/// A connection that is read and written.
+pub trait Stream: io::Read + io::Write {}
+impl<S: io::Read + io::Write> Stream for S {}
+
+/// The same without blocking.
+pub trait AsyncStream: tokio::io::AsyncRead + tokio::io::AsyncWrite + Send + Unpin {}
+impl<S: tokio::io::AsyncRead + tokio::io::AsyncWrite + Send + Unpin> AsyncStream for S {}
+
+/// Connects; `timeout` also applies to each later read.
+///
+/// # Errors
+/// A sentence without the endpoint: the reason why there is no answer, or no TLS.
+pub fn connect(endpoint: &Endpoint, timeout: Duration) -> Result<Box<dyn Stream>, String> {
+    open(endpoint, timeout, trust::configuration(endpoint, &[])?)
+}
+
+/// Connects over TLS to a node on this machine and accepts any certificate, because there is no network between.
+/// `shown` is the client certificate for ports that require one.
+///
+/// # Errors
+/// As [`connect`].
+pub fn connect_here(
+    endpoint: &Endpoint,
+    timeout: Duration,
+    shown: Option<&ClientCertificate>,
+) -> Result<Box<dyn Stream>, String> {
+    open(endpoint, timeout, Some(trust::of_this_machine(shown)?))
+}
+
+fn open(endpoint: &Endpoint, timeout: Duration, tls: Option<Arc<ClientConfig>>) -> Result<Box<dyn Stream>, String> {
+    let told = |error: &io::Error| explain(error, timeout);
+    let addresses = (endpoint.host.as_str(), endpoint.port).to_socket_addrs();
+    let addresses = addresses.map_err(|error| format!("the name has no address: {error}"))?;
+    let mut reason = "the name has no address".to_owned();
+    for address in addresses {
+        let stream = match TcpStream::connect_timeout(&address, timeout) {
+            Ok(stream) => stream,
+            Err(error) => {
+                reason = told(&error);
+                continue;
+            }
+        };
+        stream.set_read_timeout(Some(timeout)).map_err(|error| told(&error))?;
+        stream.set_write_timeout(Some(timeout)).map_err(|error| told(&error))?;
+        let Some(config) = &tls else {
+            return Ok(Box::new(stream));
+        };
+        let mut client = ClientConnection::new(config.clone(), name(endpoint)?).map_err(|error| error.to_string())?;
+        let mut stream = stream;
+        while client.is_handshaking() {
+            client.complete_io(&mut stream).map_err(|error| told(&error))?;
+        }
+        return Ok(Box::new(StreamOwned::new(client, stream)));
+    }
+    Err(reason)
+}
+
+/// Connects for HTTP/2.
+///
+/// # Errors
+/// As [`connect`].
+pub async fn dial(endpoint: &Endpoint, timeout: Duration) -> Result<Box<dyn AsyncStream>, String> {
+    let told = |error: &io::Error| explain(error, timeout);
+    let dialling = async {
+        let stream = tokio::net::TcpStream::connect((endpoint.host.as_str(), endpoint.port)).await;
+        let stream = stream.map_err(|error| told(&error))?;
+        stream.set_nodelay(true).map_err(|error| told(&error))?;
+        let Some(config) = trust::configuration(endpoint, &[b"h2"])? else {
+            return Ok(Box::new(stream) as Box<dyn AsyncStream>);
+        };
+        let stream = TlsConnector::from(config).connect(name(endpoint)?, stream).await;
+        Ok(Box::new(stream.map_err(|error| told(&error))?) as Box<dyn AsyncStream>)
+    };
+    match tokio::time::timeout(timeout, dialling).await {
+        Ok(done) => done,
+        Err(_elapsed) => Err(silence(timeout)),
+    }
+}
+
+fn name(endpoint: &Endpoint) -> Result<ServerName<'static>, String> {
+    ServerName::try_from(endpoint.host.clone()).map_err(|_| "the host's name cannot stand in a certificate".to_owned())
+}
+
+fn silence(timeout: Duration) -> String {
+    format!("no answer within {timeout:?}")
+}
+
+/// A clearer text for an error.
+pub fn explain(error: &io::Error, timeout: Duration) -> String {
+    if let Some(known) = error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>()) {
+        return trust::explain(known);
+    }
+    match error.kind() {
+        io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut => silence(timeout),
+        io::ErrorKind::ConnectionRefused => {
+            "nothing listens there: is the node up, and is this the right port (listen.clients, usually 2379, for clients; listen.http, usually 7480, for operators)?".to_owned()
+        }
+        io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset => {
+            "the connection was closed without an answer: does the port want TLS (https://), or a client's certificate (--cert, --key)? The node's log says why".to_owned()
+        }
+        _ => error.to_string(),
+    }
+}

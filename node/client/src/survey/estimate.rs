@@ -1,0 +1,115 @@
+//! Predictions from incomplete round trips.
+//!
+//! An unmeasured round trip may have any length. So each prediction is computed with 0 and with infinity for the unknown ones, and is valid only
+//! if both results are equal: latencies only grow with round trips, so the true value is between the two.
+
+use quorum::latency::{Prediction, RoundTrips, commit_cost};
+use quorum::{Configuration, Phase};
+
+/// The latency of both phases for a leader, in microseconds: at least, and at most.
+struct Costs {
+    commit: [Option<u64>; 2],
+    election: [Option<u64>; 2],
+}
+
+/// A prediction for each region with a possible leader, in the order of their first nodes.
+pub fn predict(configuration: &Configuration, round_trips: &RoundTrips) -> Vec<Prediction> {
+    let members = configuration.members();
+    let mut regions: Vec<(&str, Vec<(u8, Costs)>)> = Vec::new();
+    for leader in configuration.leaders() {
+        let region = members[usize::from(leader)].region.as_str();
+        let entry = (leader, costs(configuration, leader, round_trips));
+        match regions.iter_mut().find(|(known, _)| *known == region) {
+            Some((_, leaders)) => leaders.push(entry),
+            None => regions.push((region, vec![entry])),
+        }
+    }
+    let predicted = regions.into_iter().map(|(region, leaders)| {
+        let most = |costs: &Costs| {
+            let known = |cost: [Option<u64>; 2]| cost[1].unwrap_or(u64::MAX);
+            (known(costs.commit), known(costs.election))
+        };
+        let (leader, best) = leaders
+            .iter()
+            .min_by_key(|(_, costs)| most(costs))
+            .expect("a region is listed for one of its nodes");
+        // Another node there may be nearer to a quorum than this one.
+        let least = leaders.iter().filter_map(|(_, costs)| costs.commit[0]).min();
+        let sure = |cost: [Option<u64>; 2]| cost[1].filter(|most| cost[0] == Some(*most));
+        Prediction {
+            region: region.to_owned(),
+            leader: members[usize::from(*leader)].node,
+            commit: sure([least, best.commit[1]]),
+            election: sure(best.election),
+        }
+    });
+    predicted.collect()
+}
+
+fn costs(configuration: &Configuration, leader: u8, round_trips: &RoundTrips) -> Costs {
+    let members = configuration.members();
+    let from = &members[usize::from(leader)];
+    let [least, most] = [0, u64::MAX].map(|unknown| {
+        let costs: Vec<u64> = members
+            .iter()
+            .map(|to| round_trips.between(from, to).unwrap_or(unknown))
+            .collect();
+        let cost = |phase| commit_cost(configuration, phase, leader, &costs);
+        let (one, two) = (cost(Phase::One), cost(Phase::Two));
+        // An election: a round of canvasses, which needs both phases, and phase 1.
+        (two, one.zip(two).map(|(one, two)| one.max(two).saturating_add(one)))
+    });
+    Costs {
+        commit: [least.0, most.0],
+        election: [least.1, most.1],
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn cluster() -> Configuration {
+        let mut text = "system = \"counts 4/2\"\n".to_owned();
+        for (node, region) in [(1, "us"), (2, "us"), (3, "eu"), (4, "eu"), (5, "ap")] {
+            text += &format!(
+                "[[member]]\nnode = {node}\nname = \"n{node}\"\nregion = \"{region}\"\naddress = \"h:{node}\"\n"
+            );
+        }
+        Configuration::new(toml::from_str(&text).expect("a proposal")).expect("safe")
+    }
+
+    fn commits(configuration: &Configuration, round_trips: &RoundTrips) -> Vec<Option<u64>> {
+        predict(configuration, round_trips)
+            .iter()
+            .map(|prediction| prediction.commit)
+            .collect()
+    }
+
+    #[test]
+    fn one_node_knows_how_fast_its_own_region_is_and_no_other() {
+        let configuration = cluster();
+        let members = configuration.members();
+        let mut round_trips = RoundTrips::default();
+        for (to, micros) in [(1, 1_500), (2, 75_000), (3, 75_000), (4, 150_000)] {
+            round_trips.note(&members[0], &members[to], micros);
+        }
+        // Between the two in "eu" there may be a millisecond, or an ocean.
+        assert_eq!(commits(&configuration, &round_trips), [Some(1_500), None, None]);
+        let predicted = predict(&configuration, &round_trips);
+        assert_eq!(predicted[0].election, Some(150_000), "the second farthest, twice");
+        assert_eq!(predicted[1].election, None);
+        round_trips.note(&members[2], &members[3], 1_200);
+        round_trips.note(&members[4], &members[2], 230_000);
+        round_trips.note(&members[4], &members[3], 230_000);
+        assert_eq!(
+            commits(&configuration, &round_trips),
+            [Some(1_500), Some(1_200), Some(150_000)]
+        );
+        // The planner's result for complete round trips.
+        assert_eq!(
+            predict(&configuration, &round_trips),
+            quorum::latency::predict(&configuration, &round_trips)
+        );
+    }
+}

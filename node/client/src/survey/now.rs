@@ -1,0 +1,432 @@
+//! Availability of a cluster with the members that vote.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use quorum::resilience::Domain;
+use quorum::{Configuration, Member, NodeId, Phase};
+use serde_json::{Value, json};
+use status::{Abstention, CORRUPT, NO_SPACE, NodeStatus, members_that, short_of_votes};
+
+use super::live::Live;
+
+/// The cluster from the view of the leader or, without one, of the node that reaches the most members.
+pub struct Now {
+    /// The configurations that are not retired: the loss of a quorum in either of two stops the cluster.
+    configurations: Vec<Configuration>,
+    members: Vec<Member>,
+    /// Members that the others do not reach, including learners.
+    pub down: Vec<NodeId>,
+    /// Members that the others reach, and that do not vote.
+    abstaining: BTreeMap<NodeId, Abstention>,
+    /// Members that did not answer this command, but are connected to the others: their HTTP ports have other addresses, or
+    /// they have just failed.
+    unheard: Vec<NodeId>,
+    /// The problem that keeps the cluster from writing, if there is one.
+    pub no_writes: Option<&'static str>,
+}
+
+impl Now {
+    /// Judges the answers of the nodes.
+    pub fn of(live: &Live) -> Now {
+        let statuses = || live.nodes.iter().map(|(_, status)| status);
+        let reached = |status: &&NodeStatus| status.members.iter().filter(|member| member.connected).count();
+        let view = live.leader().or_else(|| statuses().max_by_key(reached));
+        let reaches = |node: NodeId| {
+            let known = view.and_then(|view| view.member(node.0));
+            match known {
+                Some(known) => known.connected,
+                // The configuration is not in force yet, so only the member itself knows its state.
+                None => statuses().any(|status| status.node == node.0),
+            }
+        };
+        let members = live.newest().members().to_vec();
+        let down = members.iter().map(|member| member.node).filter(|node| !reaches(*node));
+        let down: Vec<NodeId> = down.collect();
+        let unheard = live.unheard().into_iter().map(|member| member.node);
+        let mut abstaining = abstaining(live);
+        abstaining.retain(|node, _| !down.contains(node));
+        let unheard = unheard.filter(|node| !down.contains(node) && !abstaining.contains_key(node));
+        let unheard = unheard.collect();
+        let known = view.into_iter().flat_map(|view| &view.configurations);
+        let mut configurations: Vec<Configuration> = known
+            .filter_map(|known| Configuration::new(known.configuration.clone()).ok())
+            .collect();
+        if configurations.is_empty() {
+            configurations.push(live.newest().clone());
+        }
+        let mut now = Now {
+            configurations,
+            members,
+            down,
+            abstaining,
+            unheard,
+            no_writes: None,
+        };
+        now.no_writes = now.obstacle(live);
+        now
+    }
+
+    /// The problem that keeps the cluster from writing, if there is one.
+    fn obstacle(&self, live: &Live) -> Option<&'static str> {
+        // The status with the highest ballot counts: the others may not know that ballot yet.
+        let led = (live.nodes.iter().map(|(_, status)| status))
+            .filter(|status| status.leader.is_some())
+            .max_by_key(|status| (status.ballot_round, status.leader == Some(status.node)));
+        // Without a leader an election needs its votes, too. A disk is trusted as soon as one begins.
+        let phases: &[Phase] = if led.is_some() { &[Phase::Two] } else { &Phase::BOTH };
+        let lasts = |reason| led.is_some() || reason != Abstention::Untrusted;
+        match led {
+            _ if self.is_short(phases, |reason| reason == Abstention::DiskFull) => Some("the disks are full"),
+            Some(status) if !status.healthy && !self.is_short(phases, |reason| reason != Abstention::Silent) => {
+                Some("the leader reaches too few")
+            }
+            _ if self.is_short(phases, lasts) => Some("too few nodes vote"),
+            None => Some("no leader"),
+            Some(status) if status.restoring => Some("a backup is being restored"),
+            Some(status) => alarm(status),
+        }
+    }
+
+    /// Whether one of the phases lacks its quorum because of the members that abstain for such reasons.
+    fn is_short(&self, phases: &[Phase], such: impl Fn(Abstention) -> bool) -> bool {
+        let answers = |member: &Member| !self.down.contains(&member.node);
+        let abstains = |member: &Member| self.abstention(member.node).is_some_and(&such);
+        let is_short =
+            |configuration| (phases.iter()).any(|phase| short_of_votes(configuration, *phase, answers, abstains));
+        self.configurations.iter().any(is_short)
+    }
+
+    /// Why a member that is not down does not vote.
+    pub fn abstention(&self, node: NodeId) -> Option<Abstention> {
+        self.abstaining.get(&node).copied()
+    }
+
+    /// The members that count in no quorum now: they are down, or do not vote.
+    pub fn away(&self) -> Vec<NodeId> {
+        self.down.iter().chain(self.abstaining.keys()).copied().collect()
+    }
+
+    /// The number of further nodes, zones or regions that the phase survives, whichever they are: `None` if it has no quorum, and
+    /// an error if the computation takes too long.
+    fn slack(&self, phase: Phase, domain: Domain, everybody: bool) -> Result<Option<u32>, ()> {
+        let (mut least, away) = (None, self.away());
+        for configuration in &self.configurations {
+            let up = members_that(configuration, |member| everybody || !away.contains(&member.node));
+            match configuration.slack(phase, domain, up) {
+                Ok(Some(slack)) => least = Some(least.map_or(slack, |least: u32| least.min(slack))),
+                Ok(None) => return Ok(None),
+                Err(_) => return Err(()),
+            }
+        }
+        Ok(least)
+    }
+
+    /// A row for each phase and kind: its name, its tolerance with all members up, and its present tolerance.
+    pub fn rows(&self) -> Vec<[String; 3]> {
+        let mut rows = Vec::new();
+        for (phase, purpose) in [(Phase::One, "electing"), (Phase::Two, "committing")] {
+            for domain in Domain::ALL {
+                let told = |everybody| match self.slack(phase, domain, everybody) {
+                    Ok(Some(slack)) => slack.to_string(),
+                    Ok(None) => "no quorum".to_owned(),
+                    Err(()) => "too many to tell".to_owned(),
+                };
+                rows.push([format!("{purpose}: {domain}s"), told(true), told(false)]);
+            }
+        }
+        rows
+    }
+
+    /// The names of these members after a heading; `None` if there are none.
+    fn named(&self, heading: &str, is_meant: impl Fn(NodeId) -> bool) -> Option<String> {
+        let named = self.members.iter().filter(|member| is_meant(member.node));
+        let names: Vec<&str> = named.map(|member| member.name.as_str()).collect();
+        (!names.is_empty()).then(|| format!("{heading} {}", names.join(", ")))
+    }
+
+    /// For each reason not to vote, the members that have it.
+    pub fn abstentions(&self) -> Vec<String> {
+        let reasons: BTreeSet<Abstention> = self.abstaining.values().copied().collect();
+        let named = |reason: Abstention| self.named(reason.heading(), |node| self.abstention(node) == Some(reason));
+        reasons.into_iter().filter_map(named).collect()
+    }
+
+    fn writes(&self) -> String {
+        match self.no_writes {
+            None => "writes work".to_owned(),
+            Some(why) => format!("WRITES DO NOT WORK ({why})"),
+        }
+    }
+
+    fn can_elect(&self) -> bool {
+        !matches!(self.slack(Phase::One, Domain::Node, false), Ok(None))
+    }
+
+    /// Whether writes work, and will without the present leader; and the members that answer and do not vote.
+    pub(crate) fn in_short(&self) -> String {
+        let mut parts = vec![self.writes()];
+        parts.extend((!self.can_elect()).then(|| "NO LEADER CAN BE ELECTED".to_owned()));
+        parts.extend(self.abstentions());
+        parts.join("; ")
+    }
+
+    /// The summary line: whether writes and elections work, the losses that the cluster can still survive, and the nodes that are away.
+    pub fn sentence(&self) -> String {
+        let writes = self.writes();
+        let elections = if self.can_elect() {
+            "a new leader can be elected"
+        } else {
+            "NO LEADER CAN BE ELECTED"
+        };
+        let mut away = Vec::from_iter(self.named("down:", |node| self.down.contains(&node)));
+        away.extend(self.abstentions());
+        let heading = if away.is_empty() {
+            "no node is known to be down, but there was no answer from"
+        } else {
+            "no answer from"
+        };
+        away.extend(self.named(heading, |node| self.unheard.contains(&node)));
+        if away.is_empty() {
+            away.push("no node is down".to_owned());
+        }
+        format!("{writes}; {elections}; {}; {}", self.spare(), away.join("; "))
+    }
+
+    /// The nodes and the regions that both phases can lose.
+    fn least(&self) -> Option<(u32, u32)> {
+        let least = |domain| {
+            let [one, two] = Phase::BOTH.map(|phase| self.slack(phase, domain, false));
+            Some(one.ok()?.unwrap_or(0).min(two.ok()?.unwrap_or(0)))
+        };
+        Some((least(Domain::Node)?, least(Domain::Region)?))
+    }
+
+    /// The tolerance of both phases.
+    fn spare(&self) -> String {
+        match self.least() {
+            None => "too many quorums to compute the survivable losses".to_owned(),
+            Some((0, _)) => "no further node may be lost".to_owned(),
+            Some((nodes, 0)) => format!("any {} may still be lost, but no region", counted(nodes, "node")),
+            Some((nodes, regions)) => format!(
+                "any {} or any {} may still be lost",
+                counted(nodes, "node"),
+                counted(regions, "region")
+            ),
+        }
+    }
+
+    /// The same in a few words.
+    pub fn survives(&self) -> String {
+        match self.least() {
+            None => "too many to tell".to_owned(),
+            Some((0, _)) => "nothing".to_owned(),
+            Some((nodes, 0)) => format!("any {}", counted(nodes, "node")),
+            Some((nodes, regions)) => format!("any {}, any {}", counted(nodes, "node"), counted(regions, "region")),
+        }
+    }
+
+    /// As JSON: `null` if there are too many quorums to count, -1 if there is none now.
+    pub fn json(&self) -> Value {
+        let slack = |phase| {
+            let told = Domain::ALL.map(|domain| {
+                let slack = self.slack(phase, domain, false).ok();
+                (
+                    domain.to_string(),
+                    json!(slack.map(|slack| slack.map_or(-1, i64::from))),
+                )
+            });
+            Value::Object(told.into_iter().collect())
+        };
+        json!({
+            "writes": self.no_writes.is_none(),
+            "elections": self.can_elect(),
+            "may_still_be_lost": { "phase1": slack(Phase::One), "phase2": slack(Phase::Two) },
+            "down": self.down,
+            "abstaining": BTreeMap::from_iter(self.abstaining.iter().map(|(node, reason)| (node.0, reason))),
+        })
+    }
+}
+
+/// The members that do not vote, by the word of any node. About its disk, and whether it serves, a node's own word is the newest.
+fn abstaining(live: &Live) -> BTreeMap<NodeId, Abstention> {
+    let statuses = || live.nodes.iter().map(|(_, status)| status);
+    let has_answered = |node: u64| statuses().any(|status| status.node == node);
+    let hearsay = statuses().flat_map(|status| &status.abstaining);
+    let hearsay = hearsay
+        .filter(|(node, reason)| !has_answered(**node) || matches!(reason, Abstention::Replaced | Abstention::Silent));
+    let own = statuses().filter_map(|status| Some((status.node, status.abstention(status.node)?)));
+    let mut abstaining = BTreeMap::new();
+    for (node, reason) in hearsay.map(|(node, reason)| (*node, *reason)).chain(own) {
+        // Of several reasons the first in their order says most.
+        let known = abstaining.entry(NodeId(node)).or_insert(reason);
+        *known = reason.min(*known);
+    }
+    abstaining
+}
+
+fn counted(count: u32, what: &str) -> String {
+    match count {
+        1 => format!("1 {what}"),
+        _ => format!("{count} {what}s"),
+    }
+}
+
+/// The alarm that keeps clients from writing, or from adding anything.
+fn alarm(status: &NodeStatus) -> Option<&'static str> {
+    if status.has_alarm(CORRUPT) {
+        return Some("alarm CORRUPT: members hold different data");
+    }
+    let is_bounded = status.store_quota_bytes > 0;
+    status.has_alarm(NO_SPACE).then_some(if is_bounded {
+        "alarm NOSPACE: a store has reached storage.quota_bytes"
+    } else {
+        "alarm NOSPACE, raised by an operator"
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use status::{ConfigurationStatus, MemberStatus};
+
+    use super::*;
+
+    /// A cluster led by node 1: some nodes are down, and the others have not detected all of these failures yet.
+    fn live(system: &str, down: &[u64], unheard: &[u64]) -> Live {
+        let mut text = format!("system = \"{system}\"\n");
+        for (node, region) in [(1, "us"), (2, "us"), (3, "eu"), (4, "eu"), (5, "ap")] {
+            text += &format!(
+                "[[member]]\nnode = {node}\nname = \"n{node}\"\nregion = \"{region}\"\naddress = \"h:{node}\"\n"
+            );
+        }
+        let members = (1..=5).map(|node| MemberStatus {
+            node,
+            connected: !down.contains(&node),
+            ..MemberStatus::default()
+        });
+        let status = |node| NodeStatus {
+            node,
+            leader: Some(1),
+            healthy: down.len() < 3,
+            members: members.clone().collect(),
+            configurations: vec![ConfigurationStatus {
+                from_slot: 1,
+                configuration: toml::from_str(&text).expect("a proposal"),
+            }],
+            ..NodeStatus::default()
+        };
+        let answers = (1..=5).filter(|node| !down.contains(node) && !unheard.contains(node));
+        let answers = answers.map(|node| (format!("e{node}"), status(node)));
+        Live::of(answers.collect(), vec![]).expect("an answer")
+    }
+
+    fn now(system: &str, down: &[u64], unheard: &[u64]) -> Now {
+        Now::of(&live(system, down, unheard))
+    }
+
+    #[test]
+    fn one_line_says_what_works_and_what_may_still_be_lost() {
+        for (system, down, unheard, expected) in [
+            (
+                "majority",
+                &[][..],
+                &[][..],
+                "writes work; a new leader can be elected; any 2 nodes or any 1 region may still be lost; no node is down",
+            ),
+            (
+                "majority",
+                &[],
+                &[2, 3],
+                "writes work; a new leader can be elected; any 2 nodes or any 1 region may still be lost; no node is \
+                 known to be down, but there was no answer from n2, n3",
+            ),
+            (
+                "majority",
+                &[5],
+                &[4],
+                "writes work; a new leader can be elected; any 1 node may still be lost, but no region; down: n5; no answer from n4",
+            ),
+            (
+                "majority",
+                &[5],
+                &[],
+                "writes work; a new leader can be elected; any 1 node may still be lost, but no region; down: n5",
+            ),
+            (
+                "counts 4/2",
+                &[3, 4],
+                &[],
+                "writes work; NO LEADER CAN BE ELECTED; no further node may be lost; down: n3, n4",
+            ),
+            (
+                "majority",
+                &[2, 3, 4],
+                &[],
+                "WRITES DO NOT WORK (the leader reaches too few); NO LEADER CAN BE ELECTED; no further node may be lost; down: n2, \
+                 n3, n4",
+            ),
+        ] {
+            assert_eq!(now(system, down, unheard).sentence(), expected);
+        }
+    }
+
+    #[test]
+    fn full_disks_stop_writes_only_if_no_member_has_room() {
+        let full = |unheard: &[u64], leader: Option<u64>| {
+            let mut live = live("majority", &[], unheard);
+            for (_, status) in &mut live.nodes {
+                status.disk.enough = false;
+                status.leader = leader;
+            }
+            Now::of(&live).no_writes
+        };
+        assert_eq!(full(&[], None), Some("the disks are full"));
+        assert_eq!(full(&[2, 3, 4, 5], Some(1)), None, "the others may have room");
+    }
+
+    #[test]
+    fn a_member_that_answers_and_does_not_vote_is_away() {
+        use Abstention::{DiskFull, DiskHangs, Unserved};
+        for (system, down, abstaining, expected) in [
+            (
+                "majority",
+                &[][..],
+                &[(2, DiskFull)][..],
+                "writes work; a new leader can be elected; any 1 node may still be lost, but no region; DISK FULL on n2",
+            ),
+            (
+                "majority",
+                &[5],
+                &[(2, DiskFull), (3, DiskFull)],
+                "WRITES DO NOT WORK (the disks are full); NO LEADER CAN BE ELECTED; no further node may be lost; down: n5; DISK FULL on n2, n3",
+            ),
+            (
+                "majority",
+                &[],
+                &[(2, Unserved), (3, DiskHangs), (4, Unserved)],
+                "WRITES DO NOT WORK (too few nodes vote); NO LEADER CAN BE ELECTED; no further node may be lost; DISK HANGS on n3; NOT SERVED by \
+                 n2, n4",
+            ),
+            (
+                "counts 4/2",
+                &[],
+                &[(3, Unserved), (4, Unserved)],
+                "writes work; NO LEADER CAN BE ELECTED; no further node may be lost; NOT SERVED by n3, n4",
+            ),
+        ] {
+            // Only the leader tells of them.
+            let unheard: Vec<u64> = abstaining.iter().map(|(node, _)| *node).collect();
+            let mut live = live(system, down, &unheard);
+            live.nodes[0].1.abstaining = abstaining.iter().copied().collect();
+            assert_eq!(Now::of(&live).sentence(), expected);
+        }
+    }
+
+    #[test]
+    fn what_it_bears_now_stands_beside_what_it_could_bear() {
+        let now = now("counts 4/2", &[5], &[]);
+        assert_eq!(now.rows()[0], ["electing: nodes", "1", "0"]);
+        assert_eq!(now.rows()[3], ["committing: nodes", "3", "2"]);
+        assert_eq!(now.json()["may_still_be_lost"]["phase1"]["node"], 0);
+        assert_eq!(now.json()["down"], json!([5]));
+    }
+}

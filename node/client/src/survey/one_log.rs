@@ -1,0 +1,109 @@
+//! The endpoints for commands that are about one log: that of `default`, or of the keyspace that is named.
+
+use std::ops::Deref;
+
+use clap::error::ErrorKind;
+use clap::{ArgMatches, Args, Command, Error, FromArgMatches};
+use settings::keyspace::{DEFAULT, check_name};
+
+use super::get::in_keyspace;
+use super::live::Endpoints;
+
+/// Endpoints that each name the keyspace.
+#[derive(Clone, Debug)]
+pub struct OneLog(Endpoints);
+
+/// The same as operators write them.
+#[derive(Debug, Args)]
+struct Written {
+    #[command(flatten)]
+    nodes: Endpoints,
+    /// The keyspace that the command is about [default: the one in the endpoint, otherwise `default`]
+    #[arg(long, value_name = "NAME", env = "SYNOD_KEYSPACE", value_parser = name_of_keyspace)]
+    keyspace: Option<String>,
+}
+
+fn name_of_keyspace(text: &str) -> Result<String, String> {
+    if text != DEFAULT {
+        check_name(text)?;
+    }
+    Ok(text.to_owned())
+}
+
+impl Deref for OneLog {
+    type Target = Endpoints;
+
+    fn deref(&self) -> &Endpoints {
+        &self.0
+    }
+}
+
+impl Args for OneLog {
+    fn augment_args(command: Command) -> Command {
+        Written::augment_args(command)
+    }
+
+    fn augment_args_for_update(command: Command) -> Command {
+        Written::augment_args_for_update(command)
+    }
+}
+
+impl FromArgMatches for OneLog {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<OneLog, Error> {
+        let Written { mut nodes, keyspace } = Written::from_arg_matches(matches)?;
+        if let Some(name) = keyspace {
+            for endpoint in &mut nodes.endpoints {
+                *endpoint = in_keyspace(endpoint, &name)
+                    .map_err(|reason| Error::raw(ErrorKind::ArgumentConflict, format!("{reason}\n")))?;
+            }
+        }
+        Ok(OneLog(nodes))
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), Error> {
+        *self = OneLog::from_arg_matches(matches)?;
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    use super::*;
+
+    #[derive(Parser, Debug)]
+    struct Program {
+        #[command(flatten)]
+        whom: OneLog,
+    }
+
+    fn endpoints(words: &[&str]) -> Result<Vec<String>, Error> {
+        let program = Program::try_parse_from([&["synod"], words].concat())?;
+        Ok(program.whom.endpoints.clone())
+    }
+
+    #[test]
+    fn each_endpoint_names_the_keyspace() {
+        let both = "a:1,b:2/keyspaces/orders";
+        let named = endpoints(&["--endpoint", both, "--keyspace", "orders"]);
+        assert_eq!(named.expect("valid"), ["a:1/keyspaces/orders", "b:2/keyspaces/orders"]);
+        assert_eq!(
+            endpoints(&["--endpoint", both]).expect("valid"),
+            ["a:1", "b:2/keyspaces/orders"]
+        );
+        assert_eq!(
+            endpoints(&["--endpoint", "a:1", "--keyspace", "default"]).expect("valid"),
+            ["a:1"]
+        );
+        assert!(
+            endpoints(&["--keyspace", "or ders"]).is_err(),
+            "no keyspace has such a name"
+        );
+        let two = endpoints(&["--endpoint", both, "--keyspace", "billing"]).expect_err("two names");
+        assert!(
+            two.to_string().contains("b:2/keyspaces/orders names another keyspace"),
+            "{two}"
+        );
+    }
+}

@@ -1,0 +1,149 @@
+//! The builds of a node's peers, by their wire versions.
+//!
+//! A member stops at an entry of the log that its build cannot read. So an entry of a new kind is refused until every member is
+//! known to read it ([`check`]). A member that is away is judged by its last connection, also after a restart of this node ([`Builds`]).
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use quorum::NodeId;
+use settings::join::keep_text;
+use status::{MemberStatus, NodeStatus};
+use tokio::sync::watch;
+use tokio::task::spawn_blocking;
+use tracing::warn;
+
+/// The file in the data folder.
+const KEPT: &str = "peers.toml";
+
+type Versions = BTreeMap<NodeId, u16>;
+
+/// The wire version of the last connection to each peer. Clones share them.
+#[derive(Clone)]
+pub struct Builds(Arc<watch::Sender<Versions>>);
+
+impl Builds {
+    /// Those that this data folder remembers. Changes are written there. Must be called within the runtime.
+    #[must_use]
+    pub fn kept_in(data_dir: &Path) -> Builds {
+        let (versions, changes) = watch::channel(read(data_dir).unwrap_or_default());
+        tokio::spawn(keep(data_dir.to_owned(), changes));
+        Builds(Arc::new(versions))
+    }
+
+    /// The last version of a peer. `heard` is the one since this process started, which is remembered from now on.
+    #[must_use]
+    pub fn last(&self, peer: NodeId, heard: Option<u16>) -> Option<u16> {
+        let kept = self.0.borrow().get(&peer).copied();
+        if let Some(version) = heard.filter(|_| heard != kept) {
+            self.0.send_modify(|versions| _ = versions.insert(peer, version));
+        }
+        heard.or(kept)
+    }
+}
+
+/// Nothing if the file is missing or damaged: the next connections tell the same.
+fn read(data_dir: &Path) -> Option<Versions> {
+    let text = std::fs::read_to_string(data_dir.join(KEPT)).ok()?;
+    let written: BTreeMap<String, u16> = toml::from_str(&text).ok()?;
+    let peer = |(node, version): (String, u16)| Some((NodeId(node.parse().ok()?), version));
+    written.into_iter().map(peer).collect()
+}
+
+fn write(data_dir: &Path, versions: &Versions) -> std::io::Result<()> {
+    let head = "# The wire version of the last connection to each node. Written by the node.\n\n";
+    let lines = versions.iter().map(|(node, version)| format!("{node} = {version}\n"));
+    keep_text(data_dir, KEPT, &(head.to_owned() + &lines.collect::<String>()))
+}
+
+/// Writes each change down, until there can be no more.
+async fn keep(data_dir: PathBuf, mut changes: watch::Receiver<Versions>) {
+    while changes.changed().await.is_ok() {
+        let (data_dir, versions) = (data_dir.clone(), changes.borrow_and_update().clone());
+        if let Ok(Err(error)) = spawn_blocking(move || write(&data_dir, &versions)).await {
+            warn!(%error, file = KEPT, "the wire versions of the peers are not written down");
+        }
+    }
+}
+
+/// Checks that every member of a log speaks wire version `since`. `what` names the new entries, as in "keyspaces". A caller that
+/// knows that the log has such entries already needs no check.
+///
+/// # Errors
+/// A sentence that names the members and the next step. Another node may know more, and the same node later.
+pub fn check(status: &NodeStatus, since: u16, what: &str) -> Result<(), String> {
+    if status.members.is_empty() {
+        return Err("this node is starting, and knows no members yet: ask again".to_owned());
+    }
+    let others = || status.members.iter().filter(|member| member.node != status.node);
+    let old = others().filter_map(|member| {
+        let version = member.spoke.filter(|version| *version < since)?;
+        let away = if member.connected { "" } else { " and is away" };
+        Some(format!("{} speaks wire version {version}{away}", member.name))
+    });
+    let old: Vec<String> = old.collect();
+    if !old.is_empty() {
+        return Err(format!(
+            "nodes of older builds know no {what}, and would stop: {}. Upgrade every node first; \
+             if one is gone for good: synod member remove NODE",
+            old.join(", ")
+        ));
+    }
+    // A learner without any connection so far has not started yet, and no quorum needs it.
+    let is_unknown = |member: &&MemberStatus| member.spoke.is_none() && member.voter;
+    let unknown: Vec<&str> = others().filter(is_unknown).map(|member| member.name.as_str()).collect();
+    if unknown.is_empty() {
+        return Ok(());
+    }
+    Err(format!(
+        "this node has never reached {}, and every voter must have a build that knows {what} (wire version {since}). \
+         Start what is missing, or ask another node; if one is gone for good: synod member remove NODE",
+        unknown.join(", ")
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_member_that_is_away_is_judged_by_its_last_connection() {
+        for (spoke, voter, refusal) in [
+            (Some(10), true, None),
+            (Some(9), true, Some("n2 speaks wire version 9 and is away")),
+            (Some(9), false, Some("n2 speaks wire version 9 and is away")),
+            (None, true, Some("has never reached n2")),
+            (None, false, None),
+        ] {
+            let member = |node: u64, spoke, voter| MemberStatus {
+                node,
+                name: format!("n{node}"),
+                spoke,
+                voter,
+                ..MemberStatus::default()
+            };
+            let status = NodeStatus {
+                node: 1,
+                members: vec![member(1, None, true), member(2, spoke, voter)],
+                ..NodeStatus::default()
+            };
+            match (check(&status, 10, "imports"), refusal) {
+                (Ok(()), None) => {}
+                (Err(reason), Some(part)) if reason.contains(part) => {}
+                other => panic!("{spoke:?}, {voter}: {other:?}"),
+            }
+        }
+        assert!(check(&NodeStatus::default(), 10, "imports").is_err());
+    }
+
+    #[tokio::test]
+    async fn what_a_process_hears_comes_before_what_the_last_one_wrote() {
+        let dir = tempfile::tempdir().expect("a folder");
+        write(dir.path(), &Versions::from([(NodeId(2), 9), (NodeId(3), 9)])).expect("it is writable");
+        let builds = Builds::kept_in(dir.path());
+        assert_eq!(builds.last(NodeId(2), Some(10)), Some(10));
+        let known = [2, 3, 4].map(|node| builds.last(NodeId(node), None));
+        assert_eq!(known, [Some(10), Some(9), None]);
+    }
+}

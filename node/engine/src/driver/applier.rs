@@ -1,0 +1,232 @@
+//! The applier: a thread that applies chosen entries and answers their clients.
+//!
+//! Entries that arrive while one batch is applied are applied together in the next: one atomic write for all of them.
+
+use std::sync::Arc;
+use std::sync::mpsc::{Receiver, Sender, channel};
+use std::thread::JoinHandle;
+
+use paxos::{Entry, Input, MemberId, RequestId};
+use storage::journal::AppliedMark;
+use storage::machine::{ApplyError, KvError, Machine};
+use storage::tables::Tables;
+use tokio::sync::mpsc;
+use tracing::Span;
+
+use crate::leases::Keeper;
+use crate::requests::Waiters;
+
+/// Maximum number of entries in one write: bounds how long the first of them waits for the last.
+const MAX_ENTRIES: usize = 64;
+
+/// The driver's handle to the applier.
+pub struct Applier {
+    entries: Sender<Entry>,
+    thread: JoinHandle<()>,
+}
+
+/// Why the applier stopped by itself.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Stopped {
+    /// The state machine failed.
+    Failed(ApplyError),
+    /// X1: a command of this process took no effect, because the cluster has seen a later process of this node.
+    Superseded,
+}
+
+impl Stopped {
+    /// The error of a superseded process.
+    pub const SUPERSEDED: &str = "a client's write took no effect, because the cluster has seen a later process of this node: \
+                                  another node runs under its name, or the clock was set back while its disk was \
+                                  replaced. Make sure that no other node runs under its name, and start it again";
+}
+
+/// The parts of the applier's thread.
+struct ApplierThread<T: Tables> {
+    machine: Machine<T>,
+    mark: Option<AppliedMark>,
+    entries: Receiver<Entry>,
+    me: MemberId,
+    boot: u64,
+    waiters: Arc<Waiters>,
+    leases: Arc<Keeper>,
+    core: mpsc::Sender<Input>,
+    failed: Box<dyn Fn(Stopped) + Send>,
+}
+
+impl Applier {
+    /// Starts the thread. `failed` is called once if the state machine cannot or must not be written any more; the node must stop then.
+    ///
+    /// # Errors
+    /// If the thread cannot be started.
+    pub fn start<T: Tables>(
+        (machine, mark): (Machine<T>, Option<AppliedMark>),
+        me: MemberId,
+        boot: u64,
+        waiters: Arc<Waiters>,
+        leases: Arc<Keeper>,
+        core: mpsc::Sender<Input>,
+        failed: impl Fn(Stopped) + Send + 'static,
+    ) -> std::io::Result<Applier> {
+        #[expect(
+            clippy::disallowed_methods,
+            reason = "the driver must never wait here; the core's window and its limit of bytes in memory are the bound"
+        )]
+        let (sender, entries) = channel();
+        let work = ApplierThread {
+            machine,
+            mark,
+            entries,
+            me,
+            boot,
+            waiters,
+            leases,
+            core,
+            failed: Box::new(failed),
+        };
+        let span = Span::current();
+        let thread = std::thread::Builder::new()
+            .name("applier".to_owned())
+            .spawn(move || span.in_scope(|| work.run()))?;
+        Ok(Applier {
+            entries: sender,
+            thread,
+        })
+    }
+
+    /// Hands over the next entry.
+    ///
+    /// # Errors
+    /// A sentence, if the applier has failed.
+    pub(super) fn apply(&self, entry: Entry) -> Result<(), String> {
+        self.entries
+            .send(entry)
+            .map_err(|_| "the applier has stopped".to_owned())
+    }
+
+    /// Applies all queued entries and ends the thread.
+    pub fn finish(self) {
+        drop(self.entries);
+        // A panic of the applier has ended the process already.
+        let _ = self.thread.join();
+    }
+}
+
+impl<T: Tables> ApplierThread<T> {
+    fn run(mut self) {
+        let mut batch = Vec::with_capacity(MAX_ENTRIES);
+        while let Ok(first) = self.entries.recv() {
+            batch.push(first);
+            batch.extend(self.entries.try_iter().take(MAX_ENTRIES - 1));
+            let Some(last) = batch.last().map(|entry| entry.slot) else {
+                continue;
+            };
+            // A disk that refuses this also fails the journal; until then the mark is a lower bound.
+            let _ = self.mark.as_mut().map(|mark| mark.raise(last));
+            let (node, boot, waiters) = (self.me.node, self.boot, &self.waiters);
+            let mut late = Vec::new();
+            let applied = self.machine.apply(
+                &batch,
+                |id| id.origin == node && id.boot == boot,
+                |id, applied| match (RequestId(id.sequence), &applied.result) {
+                    (id, Err(KvError::TooLate)) if waiters.is_waiting(id) => late.push((id, applied)),
+                    (id, _) => waiters.applied(id, applied),
+                },
+            );
+            batch.clear();
+            self.leases.tell(&self.machine.lease_news());
+            if let Err(error) = applied {
+                (self.failed)(Stopped::Failed(error));
+                return;
+            }
+            // X1: if this process is the newest of its node, the command waited until too many later ones were applied.
+            if !late.is_empty() && self.machine.newest_process(node) != boot {
+                (self.failed)(Stopped::Superseded);
+                return;
+            }
+            late.drain(..).for_each(|(id, applied)| waiters.applied(id, applied));
+            if self.core.blocking_send(Input::Applied(last)).is_err() {
+                return;
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use base::clock::Clock;
+    use bytes::Bytes;
+    use paxos::{Batch, CommandId, Slot, Value};
+    use prometheus::Registry;
+    use quorum::{Incarnation, NodeId};
+    use status::NodeStatus;
+    use storage::machine::{Applied, Command, Put};
+    use storage::tables::MemoryTables;
+
+    use super::*;
+    use crate::metrics::LeaseMetrics;
+    use crate::requests::{self, Failure};
+
+    const BOOT: u64 = 5;
+
+    /// What becomes of this process's first command, which a client waits for, if the log has these commands (process, number) before it.
+    async fn first_after(earlier: impl Iterator<Item = (u64, u64)>) -> (Result<Applied, Failure>, Option<Stopped>) {
+        let (requests, mut inbox) = requests::open(Clock::start(), 8, NodeStatus::default());
+        let payload = Command::Put(Put::default()).encode();
+        let client = tokio::spawn({
+            let (requests, payload) = (requests.clone(), payload.clone());
+            async move { requests.propose(payload, Duration::from_secs(60)).await }
+        });
+        assert!(matches!(inbox.inputs.recv().await, Some(Input::Propose { .. })));
+        let me = MemberId {
+            node: NodeId(1),
+            incarnation: Incarnation(1),
+        };
+        let metrics = LeaseMetrics::new(&Registry::new());
+        let (core, mut applied) = mpsc::channel(1024);
+        let (failed, stopped) = std::sync::mpsc::sync_channel(1);
+        let applier = Applier::start(
+            (
+                Machine::open(MemoryTables::new(), 1 << 10).expect("memory does not fail"),
+                None,
+            ),
+            me,
+            BOOT,
+            inbox.waiters.clone(),
+            Arc::new(Keeper::new(Clock::start(), 0, std::iter::empty(), metrics)),
+            core,
+            move |why| failed.send(why).expect("the test listens"),
+        )
+        .expect("a thread");
+        for (slot, (boot, sequence)) in (1..).zip(earlier.chain([(BOOT, 1)])) {
+            let id = CommandId {
+                origin: me.node,
+                boot,
+                sequence,
+            };
+            let payload: Bytes = payload.clone();
+            let value = Value::Commands(Batch::pack(&[paxos::Command { id, payload }]));
+            let slot = Slot(slot);
+            applier.apply(Entry { slot, value }).expect("it runs");
+        }
+        applier.finish();
+        while applied.try_recv().is_ok() {}
+        requests.close();
+        (client.await.expect("no panic"), stopped.try_recv().ok())
+    }
+
+    #[tokio::test]
+    async fn a_command_that_many_later_ones_overtook_is_refused_and_the_node_goes_on() {
+        let (answer, stopped) = first_after((1..=300).map(|number| (BOOT, 2 * number))).await;
+        assert_eq!(answer.expect("an answer").result, Err(KvError::TooLate));
+        assert_eq!(stopped, None);
+    }
+
+    #[tokio::test]
+    async fn a_node_ends_when_the_cluster_knows_a_later_process_of_it() {
+        let (answer, stopped) = first_after([(BOOT + 1, 1)].into_iter()).await;
+        assert_eq!((answer, stopped), (Err(Failure::Stopping), Some(Stopped::Superseded)));
+    }
+}

@@ -1,0 +1,172 @@
+//! The peers of the transport: the members of all configurations that are not retired, over all logs; and what each says of its votes.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use paxos::{ClusterId, MemberId, Replica};
+use quorum::{Member, NodeId};
+use status::Abstention;
+use tokio::sync::Notify;
+use transport::{PeerAddress, Transport};
+
+use super::roll_call::{Attendance, Roll, RollCall, reads_rolls};
+
+/// The peers of each log, in the order in which the logs started.
+type Logs = Vec<(ClusterId, Vec<PeerAddress>)>;
+
+/// The peers of all logs of a node. Clones share them.
+#[derive(Clone, Default)]
+pub struct Neighbours {
+    logs: Arc<Mutex<Logs>>,
+    rolls: RollCall,
+}
+
+impl Neighbours {
+    /// Gives the transport these peers and those of the other logs. Must be called within the runtime.
+    fn tell(&self, log: ClusterId, peers: &[PeerAddress], transport: &Transport) {
+        let mut logs = self.logs.lock().unwrap_or_else(PoisonError::into_inner);
+        match logs.iter_mut().find(|(known, _)| *known == log) {
+            Some((_, known)) => *known = peers.to_vec(),
+            None => logs.push((log, peers.to_vec())),
+        }
+        self.set_peers(&all(&logs), transport);
+    }
+
+    /// A log has ended. Must be called within the runtime.
+    pub fn forget(&self, log: ClusterId, transport: &Transport) {
+        let mut logs = self.logs.lock().unwrap_or_else(PoisonError::into_inner);
+        logs.retain(|(known, _)| *known != log);
+        self.set_peers(&all(&logs), transport);
+        self.rolls.end(log, transport);
+    }
+
+    fn set_peers(&self, peers: &[PeerAddress], transport: &Transport) {
+        transport.set_peers(peers);
+        self.rolls.set_peers(peers.iter().map(|peer| peer.node));
+    }
+}
+
+/// Each node once, with its address from the log that started first.
+fn all(logs: &[(ClusterId, Vec<PeerAddress>)]) -> Vec<PeerAddress> {
+    let mut all: Vec<PeerAddress> = Vec::new();
+    for peer in logs.iter().flat_map(|(_, peers)| peers) {
+        if all.iter().all(|known| known.node != peer.node) {
+            all.push(peer.clone());
+        }
+    }
+    all
+}
+
+/// The peers of one log.
+pub struct Contacts {
+    log: ClusterId,
+    /// This node there.
+    me: MemberId,
+    /// Where to dial nodes instead of at their members' addresses.
+    dial: BTreeMap<NodeId, String>,
+    known: Vec<PeerAddress>,
+    neighbours: Neighbours,
+    /// Notified when a peer's part in this log changes.
+    pub(super) news: Arc<Notify>,
+}
+
+impl Contacts {
+    /// Creates it without peers. `dial` has addresses that replace those of the members.
+    #[must_use]
+    pub fn new(log: ClusterId, me: MemberId, dial: BTreeMap<NodeId, String>, neighbours: Neighbours) -> Contacts {
+        Contacts {
+            log,
+            me,
+            dial,
+            known: Vec::new(),
+            news: neighbours.rolls.begin(log),
+            neighbours,
+        }
+    }
+
+    /// The address at which a member is dialled.
+    #[must_use]
+    pub fn address(&self, member: &Member) -> String {
+        self.dial.get(&member.node).unwrap_or(&member.address).clone()
+    }
+
+    /// Updates the transport's peers from the core. Must be called within the runtime.
+    pub fn follow(&mut self, replica: &Replica, transport: &Transport) {
+        let mut peers: Vec<PeerAddress> = Vec::new();
+        for member in replica.contacts() {
+            // The first description is the newest; an earlier incarnation of the node has the same address.
+            if peers.iter().all(|peer| peer.node != member.node) {
+                let address = self.address(&member);
+                peers.push(PeerAddress {
+                    node: member.node,
+                    address,
+                });
+            }
+        }
+        if peers != self.known {
+            self.neighbours.tell(self.log, &peers, transport);
+            self.known = peers;
+        }
+    }
+
+    /// Tells the peers whether this node votes.
+    pub(super) fn attend(&self, abstention: Option<Abstention>, transport: &Transport) {
+        let attendance = Attendance {
+            incarnation: self.me.incarnation,
+            abstention,
+        };
+        self.neighbours.rolls.attend(self.log, Some(attendance), transport);
+    }
+
+    /// A peer has sent its roll.
+    pub(super) fn on_roll(&self, from: NodeId, roll: Roll) {
+        self.neighbours.rolls.receive(from, roll);
+    }
+
+    /// Why a member does not vote, by its own word; `own` is that of this node. `None` also if it is not connected, or does not tell.
+    pub(super) fn abstention(
+        &self,
+        member: &Member,
+        own: Option<Abstention>,
+        transport: &Transport,
+    ) -> Option<Abstention> {
+        let (incarnation, abstention) = if member.node == self.me.node {
+            (self.me.incarnation, own)
+        } else if !reads_rolls(transport, member.node) {
+            return None;
+        } else if let Some(attendance) = self.neighbours.rolls.of(member.node, self.log)? {
+            (attendance.incarnation, attendance.abstention)
+        } else {
+            return Some(Abstention::Unserved);
+        };
+        if incarnation < member.incarnation {
+            Some(Abstention::Replaced)
+        } else {
+            abstention
+        }
+    }
+
+    /// Whether the last roll of a member's node had this incarnation.
+    pub(super) fn has_attended(&self, member: &Member) -> bool {
+        let attendance = self.neighbours.rolls.of(member.node, self.log).flatten();
+        attendance.is_some_and(|attendance| attendance.incarnation == member.incarnation)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_of_two_logs_is_dialled_where_the_first_has_it() {
+        let peer = |node, address: &str| PeerAddress {
+            node: NodeId(node),
+            address: address.to_owned(),
+        };
+        let logs = [
+            (ClusterId(7), vec![peer(1, "a"), peer(2, "b")]),
+            (ClusterId(3), vec![peer(2, "old"), peer(3, "c")]),
+        ];
+        assert_eq!(all(&logs), [peer(1, "a"), peer(2, "b"), peer(3, "c")]);
+    }
+}

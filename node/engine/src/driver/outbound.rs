@@ -1,0 +1,48 @@
+//! Sends messages to peers, from the driver and from the journal's thread.
+
+use paxos::{Envelope, Input, MemberId, Urgency};
+use transport::wire::VERSIONS;
+use transport::{Class, Transport};
+
+use super::CoreSender;
+
+/// Encodes messages and hands them to the transport; cheap to clone, usable from any thread.
+#[derive(Clone)]
+pub struct Outbound {
+    transport: Transport,
+}
+
+impl Outbound {
+    /// Sends over `transport`.
+    #[must_use]
+    pub fn new(transport: Transport) -> Outbound {
+        Outbound { transport }
+    }
+
+    /// Sends one message. If the transport's queue is full, the message is dropped and counted; the protocol repeats it if necessary.
+    pub fn send(&self, envelope: &Envelope) {
+        let class = match envelope.message.urgency() {
+            Urgency::Control => Class::Control,
+            Urgency::Replication => Class::Replication,
+            Urgency::Bulk => Class::Bulk,
+        };
+        let to = envelope.to.node;
+        // An older build would only report an unknown message.
+        let since = envelope.message.since();
+        if since > VERSIONS.oldest && self.transport.wire_version(to).is_some_and(|version| version < since) {
+            return;
+        }
+        self.transport.send(to, class, envelope.encode());
+    }
+
+    /// Releases messages whose writes are durable; those to the node itself go back to the core.
+    pub fn release(&self, me: MemberId, envelopes: Vec<Envelope>, core: &CoreSender) {
+        for envelope in envelopes {
+            if envelope.to == me {
+                core.send(Input::Receive(envelope));
+            } else {
+                self.send(&envelope);
+            }
+        }
+    }
+}

@@ -1,0 +1,223 @@
+//! Publishes the status of the core to the rest of the node.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use base::clock::Clock;
+use paxos::{MemberId, MemberProgress, Replica, Standing};
+use quorum::{Configuration, Member, Phase, QuorumSystem as _};
+use settings::Settings;
+use status::{
+    Abstention, CORRUPT, ConfigurationStatus, MemberStatus, NO_SPACE, NodeStatus, Queues, Role, Space, short_of_votes,
+};
+use storage::machine::{Alarm, Alarms, Reader};
+use storage::tables::RocksTables;
+use tokio::sync::watch;
+use transport::Transport;
+
+use super::Contacts;
+use crate::builds::Builds;
+use crate::requests::Waiters;
+use crate::scrub::ScrubProgress;
+use crate::snapshots::Progress;
+
+/// A member that has not answered its leader for so many election timeouts does not vote, whatever it says.
+const SILENT_TIMEOUTS: u32 = 3;
+
+/// Publishes [`NodeStatus`].
+pub struct Publisher {
+    /// The constant part.
+    pub fixed: NodeStatus,
+    /// The receiver of the status.
+    pub status: watch::Sender<Arc<NodeStatus>>,
+    /// The node's clock.
+    pub clock: Clock,
+    /// The state that is applied.
+    pub reader: Reader<RocksTables>,
+    /// Clients that wait for answers.
+    pub waiters: Arc<Waiters>,
+    /// Progress of fetching a peer's snapshot.
+    pub progress: Arc<Progress>,
+    /// Progress and faults of the scrub.
+    pub scrub: Arc<ScrubProgress>,
+    /// The room on the disk.
+    pub space: watch::Receiver<Space>,
+    /// Whether the node is drained.
+    pub draining: watch::Receiver<bool>,
+    /// The builds of the peers.
+    pub builds: Builds,
+    /// Knows the first home region of the log.
+    pub settings: Arc<Settings>,
+}
+
+impl Publisher {
+    /// Publishes the present status of core and transport; `unwritten` bytes wait for the journal.
+    pub fn publish(&self, replica: &Replica, transport: &Transport, contacts: &Contacts, unwritten: usize) {
+        let status = replica.status();
+        let configuration = replica.configuration();
+        let role = match status.standing {
+            Standing::Leading => Role::Leader,
+            Standing::Canvassing | Standing::Preparing => Role::Candidate,
+            Standing::Follower if status.leader.is_some() => Role::Follower,
+            Standing::Follower => Role::Starting,
+        };
+        let disk = *self.space.borrow();
+        let own = Abstention::own(&status, disk);
+        contacts.attend(own, transport);
+        let abstaining = self.abstaining(&status, own, transport, contacts);
+        let progress = self.reader.progress();
+        let ballot = status.leader.unwrap_or(status.promised);
+        let published = NodeStatus {
+            role,
+            leader: status.leader.map(|ballot| ballot.leader.0),
+            ballot: ballot.to_string(),
+            ballot_round: ballot.round,
+            healthy: status.healthy,
+            short_of_votes: self.is_short_of_votes(&status, &abstaining, transport),
+            abstaining,
+            chosen: status.chosen.0,
+            known_chosen: status.known.0,
+            applied: status.applied.0,
+            flushed: status.flushed.0,
+            trimmed: status.trimmed.0,
+            revision: progress.revision.0,
+            compacted: progress.compacted.max(0),
+            swept: self.reader.swept().max(0),
+            digest: format!("{:016x}", progress.digest),
+            digest_slot: progress.applied.0,
+            store_bytes: self.reader.size(),
+            store_live_bytes: self.reader.live_size(),
+            epoch: configuration.epoch().0,
+            quorum_system: configuration.spec().to_string(),
+            configurations: (status.configurations.entries().iter())
+                .map(|(from, configuration)| ConfigurationStatus {
+                    from_slot: from.0,
+                    configuration: configuration.proposal().clone(),
+                })
+                .collect(),
+            may_stop: status.may_stop.map(|epoch| epoch.0),
+            trusted: status.trusted,
+            reluctance: status.reluctance,
+            home: self.settings.home(&self.reader.keyspaces().home).to_owned(),
+            recovered: true,
+            published: Some(std::time::Instant::now()),
+            uptime_seconds: self.clock.now().0 / 1_000_000_000,
+            members: self.members(&status, transport, contacts),
+            catching_up: self.progress.now(),
+            snapshot_trouble: self.progress.trouble(status.applied),
+            restoring: self.reader.copied().map_or(self.fixed.restoring, |copied| !copied.open),
+            lease_ms: status.lease.map(millis),
+            stale_ms: status.stale.map(millis),
+            handing_over: status.handing_over.map(|node| node.0),
+            draining: *self.draining.borrow(),
+            scrub: self.scrub.now(),
+            queues: Queues {
+                queued_commands: status.queued as u64,
+                unapplied_entries: status.chosen.0 - status.applied.0,
+                waiting_requests: self.waiters.len() as u64,
+                unwritten_bytes: unwritten as u64,
+            },
+            disk,
+            alarms: names(&self.reader.alarms()),
+            ..self.fixed.clone()
+        };
+        self.status.send_replace(Arc::new(published));
+    }
+
+    fn is_connected(&self, member: &Member, transport: &Transport) -> bool {
+        member.node.0 == self.fixed.node || transport.is_connected(member.node)
+    }
+
+    /// The members of the newest configuration.
+    fn members(&self, status: &paxos::Status, transport: &Transport, contacts: &Contacts) -> Vec<MemberStatus> {
+        let configuration = status.configurations.newest();
+        let members = configuration.members().iter().zip(0_u8..);
+        let members = members.map(|(member, index)| {
+            let progress = progress_of(status, member);
+            let round_trip = transport.round_trip(member.node);
+            MemberStatus {
+                node: member.node.0,
+                name: member.name.clone(),
+                region: member.region.clone(),
+                zone: member.zone.clone(),
+                peer_address: member.address.clone(),
+                client_url: member.client_url.clone(),
+                incarnation: member.incarnation.0,
+                voter: configuration.universe().contains(index),
+                connected: self.is_connected(member, transport),
+                started: Some(status.remembered.contains(&MemberId::of(member)) || contacts.has_attended(member)),
+                round_trip_ms: round_trip.map(|time| time.as_secs_f64() * 1000.0),
+                chosen: progress.map(|progress| progress.chosen.0),
+                kept: progress.map(|progress| progress.kept.0),
+                clock_difference_ppm: progress.map(|progress| progress.clock),
+                wire_version: transport.wire_version(member.node),
+                spoke: self.builds.last(member.node, transport.last_wire_version(member.node)),
+            }
+        });
+        members.collect()
+    }
+
+    /// The connected members that do not vote; `own` is this node's reason. A node counts as the newest member that it is.
+    fn abstaining(
+        &self,
+        status: &paxos::Status,
+        own: Option<Abstention>,
+        transport: &Transport,
+        contacts: &Contacts,
+    ) -> BTreeMap<u64, Abstention> {
+        let patience = self.settings.timing.election_timeout * SILENT_TIMEOUTS;
+        let members = status
+            .configurations
+            .entries()
+            .iter()
+            .flat_map(|(_, known)| known.members());
+        let members: BTreeMap<u64, &Member> = members.map(|member| (member.node.0, member)).collect();
+        let reason = |member: &Member| {
+            let is_silent = progress_of(status, member).is_some_and(|progress| progress.heard > patience);
+            let told = contacts.abstention(member, own, transport);
+            told.or(is_silent.then_some(Abstention::Silent))
+        };
+        let connected = members
+            .into_iter()
+            .filter(|(_, member)| self.is_connected(member, transport));
+        connected
+            .filter_map(|(node, member)| Some((node, reason(member)?)))
+            .collect()
+    }
+
+    /// Whether the next slot, or the first of a pending configuration, would need the votes of members that abstain.
+    fn is_short_of_votes(
+        &self,
+        status: &paxos::Status,
+        abstaining: &BTreeMap<u64, Abstention>,
+        transport: &Transport,
+    ) -> bool {
+        let is_short = |configuration: &Configuration| {
+            let answers = |member: &Member| self.is_connected(member, transport);
+            short_of_votes(configuration, Phase::Two, answers, |member| {
+                abstaining.contains_key(&member.node.0)
+            })
+        };
+        let configurations = &status.configurations;
+        !abstaining.is_empty()
+            && (is_short(configurations.of(status.chosen.next())) || is_short(configurations.newest()))
+    }
+}
+
+/// At a leader: its knowledge of a member.
+fn progress_of<'s>(status: &'s paxos::Status, member: &Member) -> Option<&'s MemberProgress> {
+    let id = MemberId::of(member);
+    status.members.iter().find(|progress| progress.member == id)
+}
+
+/// As etcd calls them, each once.
+fn names(alarms: &Alarms) -> Vec<String> {
+    let known = [(Alarm::NoSpace, NO_SPACE), (Alarm::Corrupt, CORRUPT)];
+    let raised = known.into_iter().filter(|(alarm, _)| alarms.has(*alarm));
+    raised.map(|(_, name)| name.to_owned()).collect()
+}
+
+fn millis(span: Duration) -> u64 {
+    u64::try_from(span.as_millis()).unwrap_or(u64::MAX)
+}

@@ -1,0 +1,206 @@
+//! The roll call: each node tells its peers in which logs it takes part, and whether it votes there.
+//!
+//! The core does not need this, for it waits for the votes that come. Operators do: a node with a full disk answers every heartbeat, and one that
+//! has lost a keyspace keeps its connections. A roll is sent when it changes, and again each second. It decides nothing about safety.
+//!
+//! ```text
+//! roll  = cluster u64 | "ROLLCALL" | entry …
+//! entry = log u64 | incarnation u64 | abstention u8
+//! ```
+//!
+//! It begins like a message for the log of `default`, whose driver reads it. The mark stands where a message has the number of its sender.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use bytes::{Buf, BufMut, Bytes, BytesMut};
+use paxos::ClusterId;
+use quorum::{Incarnation, NodeId};
+use status::Abstention;
+use tokio::sync::Notify;
+use transport::{Class, Transport};
+
+/// The first wire version with rolls.
+pub const ROLLS_SINCE: u16 = 10;
+
+const MARK: &[u8; 8] = b"ROLLCALL";
+const ENTRY_BYTES: usize = 17;
+
+/// Interval in which an unchanged roll is repeated: frames may be lost, and peers restart.
+const AGAIN: Duration = Duration::from_secs(1);
+
+/// The abstentions that a node reports of itself, by their number on the wire.
+const REASONS: [Option<Abstention>; 4] = [
+    None,
+    Some(Abstention::DiskFull),
+    Some(Abstention::DiskHangs),
+    Some(Abstention::Untrusted),
+];
+
+/// A node's part in one log.
+#[derive(Copy, Clone, Debug, PartialEq, Eq)]
+pub(super) struct Attendance {
+    pub(super) incarnation: Incarnation,
+    pub(super) abstention: Option<Abstention>,
+}
+
+/// The logs in which a node takes part.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Roll(BTreeMap<ClusterId, Attendance>);
+
+impl Roll {
+    fn encode(&self, cluster: ClusterId) -> Bytes {
+        let mut frame = BytesMut::new();
+        frame.put_u64_le(cluster.0);
+        frame.put_slice(MARK);
+        for (log, attendance) in &self.0 {
+            frame.put_u64_le(log.0);
+            frame.put_u64_le(attendance.incarnation.0);
+            let mut reasons = (0..).zip(REASONS);
+            let reason = reasons.find(|(_, reason)| *reason == attendance.abstention);
+            frame.put_u8(reason.map_or(u8::MAX, |(number, _)| number));
+        }
+        frame.freeze()
+    }
+
+    /// `None` if the frame is no roll.
+    pub(super) fn decode(frame: &[u8]) -> Option<Roll> {
+        let entries = frame.get(size_of::<ClusterId>()..)?.strip_prefix(MARK)?;
+        let (entries, []) = entries.as_chunks::<ENTRY_BYTES>() else {
+            return None;
+        };
+        let entries = entries.iter().map(|entry| {
+            let mut entry = &entry[..];
+            let (log, incarnation) = (ClusterId(entry.get_u64_le()), Incarnation(entry.get_u64_le()));
+            let known = REASONS.get(usize::from(entry.get_u8()));
+            let abstention = known.copied().unwrap_or(Some(Abstention::Other));
+            (
+                log,
+                Attendance {
+                    incarnation,
+                    abstention,
+                },
+            )
+        });
+        Some(Roll(entries.collect()))
+    }
+}
+
+/// This node's roll, and the last one of each peer. Clones share them.
+#[derive(Clone, Default)]
+pub(super) struct RollCall(Arc<Mutex<Rolls>>);
+
+#[derive(Default)]
+struct Rolls {
+    /// The log that started first, which is that of `default`.
+    cluster: Option<ClusterId>,
+    own: Roll,
+    /// The peers, and when each got the present roll.
+    sent: BTreeMap<NodeId, Option<Instant>>,
+    received: BTreeMap<NodeId, Roll>,
+    /// Wakes the driver of a log when a peer's part in it changes.
+    news: BTreeMap<ClusterId, Arc<Notify>>,
+}
+
+impl RollCall {
+    fn rolls(&self) -> MutexGuard<'_, Rolls> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// A log begins. The result is notified when a peer's part in it changes.
+    pub(super) fn begin(&self, log: ClusterId) -> Arc<Notify> {
+        let mut rolls = self.rolls();
+        rolls.cluster.get_or_insert(log);
+        rolls.news.entry(log).or_default().clone()
+    }
+
+    /// A log has ended.
+    pub(super) fn end(&self, log: ClusterId, transport: &Transport) {
+        self.rolls().news.remove(&log);
+        self.attend(log, None, transport);
+    }
+
+    /// Sets the nodes that get this node's roll.
+    pub(super) fn set_peers(&self, peers: impl Iterator<Item = NodeId>) {
+        self.rolls().sent = peers.map(|peer| (peer, None)).collect();
+    }
+
+    /// Notes this node's part in a log, and sends the roll to the peers to which it is due.
+    pub(super) fn attend(&self, log: ClusterId, attendance: Option<Attendance>, transport: &Transport) {
+        // Held while it sends, so that rolls leave in their order.
+        let mut rolls = self.rolls();
+        let Rolls { cluster, own, sent, .. } = &mut *rolls;
+        let before = match attendance {
+            Some(attendance) => own.0.insert(log, attendance),
+            None => own.0.remove(&log),
+        };
+        if before != attendance {
+            sent.values_mut().for_each(|at| *at = None);
+        }
+        let cluster = cluster.unwrap_or(log);
+        for (peer, at) in sent {
+            let is_due = at.is_none_or(|at| at.elapsed() >= AGAIN);
+            if is_due && reads_rolls(transport, *peer) && transport.send(*peer, Class::Control, own.encode(cluster)) {
+                *at = Some(Instant::now());
+            }
+        }
+    }
+
+    /// A peer has sent its roll.
+    pub(super) fn receive(&self, from: NodeId, roll: Roll) {
+        let mut rolls = self.rolls();
+        let before = rolls.received.get(&from);
+        for (log, news) in &rolls.news {
+            if before.is_none_or(|before| before.0.get(log) != roll.0.get(log)) {
+                news.notify_one();
+            }
+        }
+        rolls.received.insert(from, roll);
+    }
+
+    /// A peer's part in a log by its last roll, or `Some(None)` if it has none. `None` if it has sent no roll.
+    pub(super) fn of(&self, peer: NodeId, log: ClusterId) -> Option<Option<Attendance>> {
+        Some(self.rolls().received.get(&peer)?.0.get(&log).copied())
+    }
+}
+
+/// Whether the peer is connected, and its build sends and reads rolls.
+pub(super) fn reads_rolls(transport: &Transport, peer: NodeId) -> bool {
+    let version = transport.wire_version(peer);
+    version.is_some_and(|version| version >= ROLLS_SINCE)
+}
+
+#[cfg(test)]
+mod tests {
+    use paxos::Envelope;
+
+    use super::*;
+
+    fn roll(reasons: &[Option<Abstention>]) -> Roll {
+        let entries = (1..).zip(reasons).map(|(log, abstention)| {
+            let attendance = Attendance {
+                incarnation: Incarnation(log + 4),
+                abstention: *abstention,
+            };
+            (ClusterId(log), attendance)
+        });
+        Roll(entries.collect())
+    }
+
+    #[test]
+    fn a_roll_reaches_the_log_of_default_and_is_no_message() {
+        let frame = roll(&REASONS).encode(ClusterId(7));
+        assert_eq!(Roll::decode(&frame), Some(roll(&REASONS)));
+        assert_eq!(Envelope::cluster_of(&frame), Some(ClusterId(7)));
+        assert_eq!(Roll::decode(&frame[..frame.len() - 1]), None);
+        assert_eq!(Roll::decode(&[0; 16 + ENTRY_BYTES]), None);
+    }
+
+    #[test]
+    fn a_reason_of_a_newer_build_is_an_abstention() {
+        let mut frame = roll(&[None]).encode(ClusterId(7)).to_vec();
+        frame[16 + ENTRY_BYTES - 1] = 200;
+        assert_eq!(Roll::decode(&frame), Some(roll(&[Some(Abstention::Other)])));
+    }
+}

@@ -1,0 +1,70 @@
+//! The quorum of the last commit.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use paxos::Slot;
+use quorum::{NodeId, NodeSet};
+use serde::{Deserialize, Serialize};
+use status::{NodeStatus, Role};
+
+/// The last commit of this node as a leader, from the core's event.
+#[derive(Copy, Clone, Debug)]
+pub(super) struct Commit {
+    pub(super) slot: Slot,
+    pub(super) took: Duration,
+    pub(super) last: NodeId,
+    /// By place in the slot's configuration.
+    pub(super) voters: NodeSet,
+}
+
+/// Stores the last commit. Cheap to clone.
+#[derive(Clone, Debug, Default)]
+pub struct Commits(Arc<Mutex<Option<Commit>>>);
+
+/// A commit, and the quorum that it used.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct LastCommit {
+    /// Its slot.
+    pub slot: u64,
+    /// The time from its proposal to the commit, including disks.
+    pub took_ms: f64,
+    /// The node whose vote completed the quorum.
+    pub last: u64,
+    /// The voters until then.
+    pub voters: Vec<u64>,
+}
+
+impl Commits {
+    pub(super) fn note(&self, commit: Commit) {
+        *self.kept() = Some(commit);
+    }
+
+    /// The last commit; `None` if this node does not lead.
+    #[must_use]
+    pub fn last(&self, status: &NodeStatus) -> Option<LastCommit> {
+        let commit = self.kept().filter(|_| status.role == Role::Leader)?;
+        let governing = status.configurations.iter().rev();
+        let governing = governing
+            .map(|entry| (entry.from_slot, &entry.configuration))
+            .find(|(from, _)| *from <= commit.slot.0);
+        let (_, configuration) = governing?;
+        let voter = |index| {
+            configuration
+                .members
+                .get(usize::from(index))
+                .map(|member| member.node.0)
+        };
+        Some(LastCommit {
+            slot: commit.slot.0,
+            took_ms: commit.took.as_secs_f64() * 1000.0,
+            last: commit.last.0,
+            voters: commit.voters.iter().filter_map(voter).collect(),
+        })
+    }
+
+    fn kept(&self) -> MutexGuard<'_, Option<Commit>> {
+        // It is replaced as a whole.
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

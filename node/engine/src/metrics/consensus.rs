@@ -1,0 +1,207 @@
+//! The core's events, counted.
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use paxos::{Ballot, Event, Time};
+use prometheus::{Histogram, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Registry};
+use status::{NodeStatus, Role};
+
+use super::commits::{Commit, Commits};
+use super::{counters, gauge, gauges, geo_histograms, registered};
+
+/// Counts the core's events. The driver passes them on.
+pub struct ConsensusMetrics {
+    phase1: Histogram,
+    phase2: Histogram,
+    quorum_wait: prometheus::CounterVec,
+    elections: IntCounter,
+    hand_offs: IntCounter,
+    events: IntCounterVec,
+    reluctance: IntGauge,
+    clocks: IntGaugeVec,
+    ballots: Mutex<Ballots>,
+    commits: Commits,
+}
+
+#[derive(Default)]
+struct Ballots {
+    /// The ballot of the last leader that this node has followed.
+    last: Ballot,
+    /// The last ballot that began with a hand-over.
+    called: Ballot,
+}
+
+impl ConsensusMetrics {
+    /// Registers the metrics.
+    #[must_use]
+    pub fn new(registry: &Registry) -> ConsensusMetrics {
+        let phases = geo_histograms(
+            registry,
+            "synod_phase_duration_seconds",
+            "Time to collect a quorum, by phase.",
+            &["phase"],
+        );
+        let changes = counters(
+            registry,
+            "synod_leader_changes_total",
+            "New leaders that this node has seen, by cause.",
+            &["cause"],
+        );
+        let wait = prometheus::Opts::new(
+            "synod_quorum_wait_seconds_total",
+            "Time spent waiting for the vote that completed a quorum, by that vote's region.",
+        );
+        ConsensusMetrics {
+            phase1: phases.with_label_values(&["1"]),
+            phase2: phases.with_label_values(&["2"]),
+            quorum_wait: registered(registry, prometheus::CounterVec::new(wait, &["phase", "last_region"])),
+            elections: changes.with_label_values(&["election"]),
+            hand_offs: changes.with_label_values(&["handoff"]),
+            reluctance: gauge(
+                registry,
+                "synod_leader_reluctance",
+                "The reluctance that this leader has in its settings; 0 while this node does not lead.",
+            ),
+            events: counters(
+                registry,
+                "synod_consensus_events_total",
+                "Events of the core: canvasses, candidacies, step-downs, lost quorums, misaddressed messages.",
+                &["event"],
+            ),
+            clocks: gauges(
+                registry,
+                "synod_peer_clock_difference_ppm",
+                "At the leader: by how many parts in a million at least a peer's clock runs faster, or slower if negative.",
+                &["peer"],
+            ),
+            ballots: Mutex::default(),
+            commits: Commits::default(),
+        }
+    }
+
+    /// The last commit.
+    #[must_use]
+    pub fn commits(&self) -> Commits {
+        self.commits.clone()
+    }
+
+    /// Counts an invalid frame of a peer.
+    pub fn garbage(&self) {
+        self.events.with_label_values(&["garbage"]).inc();
+    }
+
+    /// Counts one event. `region` returns the region of a node.
+    pub fn record<'a>(&self, event: &Event, now: Time, region: impl Fn(quorum::NodeId) -> &'a str) {
+        let name = match event {
+            Event::ChosenAt {
+                slot,
+                proposed,
+                last,
+                voters,
+            } => {
+                let took = now.since(*proposed);
+                let seconds = took.as_secs_f64();
+                self.commits.note(Commit {
+                    slot: *slot,
+                    took,
+                    last: *last,
+                    voters: *voters,
+                });
+                self.phase2.observe(seconds);
+                self.quorum_wait
+                    .with_label_values(&["2", region(*last)])
+                    .inc_by(seconds);
+                return;
+            }
+            Event::PhaseOne { took } => {
+                self.phase1.observe(took.as_secs_f64());
+                return;
+            }
+            Event::Leading(ballot) | Event::Following(ballot) => {
+                let mut ballots = self.ballots();
+                if *ballot > ballots.last {
+                    ballots.last = *ballot;
+                    let handed = ballots.called == *ballot;
+                    if handed { &self.hand_offs } else { &self.elections }.inc();
+                }
+                return;
+            }
+            Event::Called(ballot) => {
+                self.ballots().called = *ballot;
+                return;
+            }
+            Event::Canvassing => "canvass",
+            Event::Preparing(_) => "candidacy",
+            Event::SteppedDown { .. } => "step_down",
+            Event::HandingOver { .. } => "hand_over_begun",
+            Event::HandedOver { .. } => "handed_over",
+            Event::HandOverFailed { .. } => "hand_over_failed",
+            Event::PrepareWithheld { .. } => "prepare_withheld",
+            Event::ClockBeyond { .. } => "clock_beyond",
+            Event::ClockWithin { .. } => "clock_within",
+            Event::QuorumLost => "quorum_lost",
+            Event::QuorumRegained => "quorum_regained",
+            Event::Misaddressed(_) => "misaddressed",
+            Event::RelayBypassed { .. } => "relay_bypassed",
+            Event::Rejected { .. } => "rejected",
+            Event::Overtaken { .. } => "overtaken",
+            Event::OutOfReach { .. } => "out_of_reach",
+            Event::SpaceExhausted => "space_exhausted",
+            Event::SpaceRegained => "space_regained",
+            Event::ReaderLetGo { .. } => "reader_let_go",
+            Event::Stalled { .. } => "stalled",
+            Event::SnapshotBegun { .. } => "snapshot_begun",
+            Event::SnapshotAbandoned { .. } => "snapshot_abandoned",
+            Event::ChangeChosen { .. } => "change_chosen",
+            Event::ChangeVoid { .. } => "change_void",
+            Event::ConfigurationOpened { .. } => "configuration_opened",
+            Event::InForce { .. } => "configuration_in_force",
+            Event::ConfigurationRetired { .. } => "configuration_retired",
+            Event::MayStop { .. } => "may_stop",
+            Event::LeftOut { .. } => "left_out",
+        };
+        self.events.with_label_values(&[name]).inc();
+    }
+
+    /// Updates the metrics from the node's own status.
+    pub fn update(&self, status: &NodeStatus) {
+        let leads = status.role == Role::Leader;
+        self.reluctance
+            .set(if leads { i64::from(status.reluctance) } else { 0 });
+        self.clocks.reset();
+        for member in &status.members {
+            if let Some(parts) = member.clock_difference_ppm {
+                self.clocks.with_label_values(&[&member.node.to_string()]).set(parts);
+            }
+        }
+    }
+
+    fn ballots(&self) -> MutexGuard<'_, Ballots> {
+        // The two numbers stay valid after a panic.
+        self.ballots.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorum::NodeId;
+
+    use super::*;
+
+    /// An upgrade hands leadership over once for each node, which must not fire an alert.
+    #[test]
+    fn leadership_that_is_handed_over_is_no_election() {
+        let metrics = ConsensusMetrics::new(&Registry::new());
+        let ballot = |round, leader| Ballot {
+            round,
+            leader: NodeId(leader),
+        };
+        let record = |event| metrics.record(&event, Time::ZERO, |_| "");
+        record(Event::Following(ballot(1, 1)));
+        record(Event::Called(ballot(2, 3)));
+        record(Event::Following(ballot(2, 3)));
+        record(Event::Following(ballot(2, 3)));
+        record(Event::Leading(ballot(3, 2)));
+        assert_eq!((metrics.elections.get(), metrics.hand_offs.get()), (2, 1));
+    }
+}

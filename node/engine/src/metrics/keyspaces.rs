@@ -1,0 +1,166 @@
+//! The other keyspaces on the page of `default`: the same names, and the label `keyspace`.
+//!
+//! Each keyspace has a page with all of its own metrics (`/keyspaces/NAME/metrics`). Prometheus scrapes the page of the node, which must stay
+//! short: it has only the metrics for alerts and dashboards, for [`MOST`] keyspaces.
+
+use prometheus::proto::{Metric, MetricFamily, MetricType};
+
+use super::sums::{added_up, family, gauge_of};
+
+/// Keyspaces on the page of a node, at most.
+pub const MOST: usize = 100;
+
+/// The families of each keyspace, and the labels over which their series are added up.
+const FAMILIES: [(&str, &[&str]); 25] = [
+    ("synod_applied_index", &[]),
+    ("synod_client_requests_total", &["op"]),
+    ("synod_consensus_duration_seconds", &["op", "path"]),
+    ("synod_home_info", &[]),
+    ("synod_journal_log_bytes", &[]),
+    ("synod_leader", &[]),
+    ("synod_leader_changes_total", &[]),
+    ("synod_leader_info", &[]),
+    ("synod_leader_known", &[]),
+    ("synod_leader_reluctance", &[]),
+    ("synod_log_last_index", &[]),
+    ("synod_probe_requests_total", &[]),
+    ("synod_proposals_total", &[]),
+    ("synod_queue_length", &[]),
+    ("synod_quorum_available", &[]),
+    ("synod_quorum_reachable", &[]),
+    ("synod_quorum_slack", &[]),
+    ("synod_quorum_slack_of_all", &[]),
+    ("synod_reconfiguration_in_progress", &[]),
+    ("synod_revision", &[]),
+    ("synod_scrub_faults_total", &[]),
+    ("synod_snapshot_fetched_ratio", &[]),
+    ("synod_store_alarm", &[]),
+    ("synod_store_quota_bytes", &[]),
+    ("synod_store_size_bytes", &[]),
+];
+
+/// Adds keyspaces to the page of `default`, each with all of its own metrics, or nothing if this node is to serve it and does not.
+/// `left_out` are on no page.
+pub fn add(
+    page: &mut Vec<MetricFamily>,
+    keyspaces: impl Iterator<Item = (String, Option<Vec<MetricFamily>>)>,
+    left_out: usize,
+) {
+    let mut served = Vec::new();
+    for (keyspace, own) in keyspaces {
+        let label = ("keyspace", keyspace.clone());
+        served.push(gauge_of(vec![label], f64::from(own.is_some())));
+        for (name, summed) in FAMILIES {
+            let Some(own) = own.iter().flatten().find(|family| family.name() == name) else {
+                continue;
+            };
+            let series = of_keyspace(own, &keyspace, summed);
+            put(page, family(name, own.help(), own.get_field_type(), series));
+        }
+    }
+    let help = "Whether this node serves the keyspace, of which it is a member.";
+    put(page, family("synod_keyspace_served", help, MetricType::GAUGE, served));
+    let help = "Keyspaces without metrics here, because the page has the first 100; /keyspaces/NAME/metrics has them.";
+    let left_out = vec![gauge_of(Vec::new(), left_out as f64)];
+    put(
+        page,
+        family("synod_keyspaces_left_out", help, MetricType::GAUGE, left_out),
+    );
+}
+
+fn of_keyspace(own: &MetricFamily, keyspace: &str, summed: &[&str]) -> Vec<Metric> {
+    added_up(own, own.get_field_type(), |labels| {
+        let kept = labels.iter().filter(|label| !summed.contains(&label.name()));
+        let mut labels: Vec<_> = kept.map(|label| (label.name(), label.value().to_owned())).collect();
+        labels.push(("keyspace", keyspace.to_owned()));
+        labels.sort_unstable();
+        Some(labels)
+    })
+}
+
+/// Puts series behind those of the same name: a family may stand on the page only once. The page is in the order of names.
+fn put(page: &mut Vec<MetricFamily>, mut family: MetricFamily) {
+    if family.get_metric().is_empty() {
+        // One without series would make the page invalid.
+        return;
+    }
+    match page.binary_search_by(|known| known.name().cmp(family.name())) {
+        Ok(place) => page[place].mut_metric().append(family.mut_metric()),
+        Err(place) => page.insert(place, family),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use prometheus::{Registry, TextEncoder};
+    use status::NodeStatus;
+
+    use super::*;
+    use crate::metrics::{ApiMetrics, ConsensusMetrics, NodeGauges, openmetrics};
+
+    /// What a log tells whose store has this revision.
+    fn told(revision: i64, leader: Option<u64>) -> Vec<MetricFamily> {
+        let registry = Registry::new();
+        let (gauges, _counters) = (NodeGauges::new(&registry), ApiMetrics::new(&registry));
+        let _events = ConsensusMetrics::new(&registry);
+        gauges.update(&NodeStatus {
+            revision,
+            leader,
+            home: "eu".to_owned(),
+            ..NodeStatus::default()
+        });
+        registry.gather()
+    }
+
+    fn text(page: &[MetricFamily]) -> String {
+        TextEncoder::new().encode_to_string(page).expect("it encodes")
+    }
+
+    #[test]
+    fn the_series_of_default_stay_and_those_of_others_have_their_keyspaces_name() {
+        let before = told(7, Some(1));
+        let mut page = before.clone();
+        let others = [("orders", Some(told(9, None))), ("lost", None)];
+        let others = others.into_iter().map(|(name, own)| (name.to_owned(), own));
+        add(&mut page, others, 3);
+        let (before, after) = (text(&before), text(&page));
+        let series = |text: &str, others: bool| {
+            let lines = text.lines().filter(|line| !line.starts_with('#'));
+            let lines = lines.filter(|line| line.contains("keyspace") == others);
+            lines.map(str::to_owned).collect::<Vec<_>>()
+        };
+        assert_eq!(series(&after, false), series(&before, false));
+        let others = series(&after, true);
+        for line in [
+            r#"synod_revision{keyspace="orders"} 9"#,
+            r#"synod_leader_known{keyspace="orders"} 0"#,
+            r#"synod_home_info{home="eu",keyspace="orders"} 1"#,
+            r#"synod_client_requests_total{code="ok",keyspace="orders"} 0"#,
+            r#"synod_consensus_duration_seconds_count{keyspace="orders"} 0"#,
+            r#"synod_keyspace_served{keyspace="lost"} 0"#,
+            r#"synod_keyspace_served{keyspace="orders"} 1"#,
+            "synod_keyspaces_left_out 3",
+        ] {
+            assert!(others.iter().any(|found| found == line), "{line} is not in\n{after}");
+        }
+        assert!(
+            !after.contains("synod_disk_free_bytes{"),
+            "a node has one disk\n{after}"
+        );
+    }
+
+    #[test]
+    fn a_family_stands_on_the_page_once_and_in_its_place() {
+        let mut page = told(7, None);
+        let others = ["a", "b"].map(|name| (name.to_owned(), Some(told(9, Some(1)))));
+        add(&mut page, others.into_iter(), 0);
+        let names: Vec<&str> = page.iter().map(MetricFamily::name).collect();
+        let mut sorted = names.clone();
+        sorted.sort_unstable();
+        sorted.dedup();
+        assert_eq!(names, sorted);
+        let types = |text: String| text.lines().filter(|line| line.starts_with("# TYPE ")).count();
+        assert_eq!(types(text(&page)), names.len());
+        assert_eq!(types(openmetrics::encode(&page)), names.len());
+    }
+}

@@ -1,0 +1,96 @@
+//! A node's metrics, for Prometheus.
+//!
+//! Every module registers its own metrics on a given registry; nothing is global, so several nodes can run in one
+//! process. Names, types and labels are those of `dashboards/` (prefix `synod_`, base units). No label ever holds an id
+//! that grows without bound; the scraper adds `cluster`, `region` and `node`.
+//!
+//! * [`ApiMetrics`]: requests of clients, and the outcomes of their proposals
+//! * [`ConsensusMetrics`]: the core's events
+//! * [`Commits`]: the quorum of the last commit
+//! * [`NodeGauges`]: the node's status, read at each scrape
+//! * [`QuorumGauges`]: survivable losses, and the wait of a commit
+//! * [`LeaseMetrics`]: the leases of clients
+//! * [`CanaryMetrics`]: writes that the node makes itself
+//! * [`RenewalMetrics`]: certificates renewed while the node runs
+//! * [`openmetrics`]: the format for scrapers that ask for it
+//! * [`etcd`]: the same under etcd's names, for clients
+//! * [`keyspaces`]: other keyspaces on the page of `default`
+//! * [`SweepMetrics`]: versions removed after compactions
+//! * [`store_writes`]: batches of changes to the store
+//! * [`ScrubMetrics`]: data read in the background, and faults found
+//! * [`Recent`]: four figures of the last minute
+//! * [`WatchMetrics`]: watches and their events
+//! * [`SnapshotMetrics`]: snapshots sent and received
+
+mod api;
+mod canary;
+mod commits;
+mod consensus;
+pub mod etcd;
+mod gauges;
+pub mod keyspaces;
+mod leases;
+mod names;
+pub mod openmetrics;
+mod quorums;
+mod recent;
+mod renewals;
+mod scrub;
+mod snapshots;
+mod sums;
+mod sweeps;
+mod watches;
+mod writes;
+
+pub use api::{ApiMetrics, Code, Consistency, OpenStream, Operation};
+pub use canary::CanaryMetrics;
+pub use commits::{Commits, LastCommit};
+pub use consensus::ConsensusMetrics;
+pub use gauges::NodeGauges;
+pub use leases::LeaseMetrics;
+pub use quorums::{Outlook, QuorumGauges, Quorums, Reach};
+pub use recent::Recent;
+pub use renewals::RenewalMetrics;
+pub use scrub::ScrubMetrics;
+pub use snapshots::SnapshotMetrics;
+pub use sweeps::SweepMetrics;
+pub use watches::WatchMetrics;
+pub use writes::store_writes;
+
+use prometheus::core::Collector;
+use prometheus::{HistogramOpts, HistogramVec, IntCounterVec, IntGauge, IntGaugeVec, Opts, Registry};
+
+/// Upper bounds in seconds, dense where round trips between regions lie: 1.25 times apart from 10 to 500 ms.
+pub const GEO_BUCKETS: [f64; 28] = [
+    0.0005, 0.001, 0.0016, 0.0025, 0.004, 0.0063, 0.01, 0.0125, 0.016, 0.02, 0.025, 0.032, 0.04, 0.05, 0.063, 0.08,
+    0.1, 0.125, 0.16, 0.2, 0.25, 0.32, 0.4, 0.5, 0.8, 1.6, 3.2, 10.0,
+];
+
+/// Registers a metric that this program defines itself.
+///
+/// # Panics
+/// If a metric of this name is registered already: two modules use the same name.
+fn registered<C: Collector + Clone + 'static>(registry: &Registry, collector: Result<C, prometheus::Error>) -> C {
+    let collector = collector.expect("the names and labels of a metric are constants that are valid");
+    registry
+        .register(Box::new(collector.clone()))
+        .unwrap_or_else(|error| panic!("cannot register a metric: {error}"));
+    collector
+}
+
+fn counters(registry: &Registry, name: &str, help: &str, labels: &[&str]) -> IntCounterVec {
+    registered(registry, IntCounterVec::new(Opts::new(name, help), labels))
+}
+
+fn gauges(registry: &Registry, name: &str, help: &str, labels: &[&str]) -> IntGaugeVec {
+    registered(registry, IntGaugeVec::new(Opts::new(name, help), labels))
+}
+
+fn gauge(registry: &Registry, name: &str, help: &str) -> IntGauge {
+    registered(registry, IntGauge::new(name, help))
+}
+
+fn geo_histograms(registry: &Registry, name: &str, help: &str, labels: &[&str]) -> HistogramVec {
+    let options = HistogramOpts::new(name, help).buckets(GEO_BUCKETS.to_vec());
+    registered(registry, HistogramVec::new(options, labels))
+}

@@ -1,0 +1,182 @@
+//! Four figures of the last minute, for `/v1/status`, without Prometheus.
+
+use std::collections::VecDeque;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use status::{Quantiles, Summary};
+
+use super::GEO_BUCKETS;
+use super::api::{ApiMetrics, Totals};
+use crate::requests::Requests;
+
+/// The span of the summary.
+const SPAN: Duration = Duration::from_secs(60);
+/// Interval between stored totals.
+const STEP: Duration = Duration::from_secs(1);
+
+/// Totals of the last minute, one a second.
+pub struct Recent {
+    metrics: ApiMetrics,
+    requests: Requests,
+    samples: Mutex<VecDeque<(Instant, Totals)>>,
+}
+
+impl Recent {
+    /// Starts with the present totals.
+    #[must_use]
+    pub fn new(metrics: ApiMetrics, requests: Requests) -> Recent {
+        let recent = Recent {
+            metrics,
+            requests,
+            samples: Mutex::default(),
+        };
+        let first = (Instant::now(), recent.totals());
+        recent.samples().push_back(first);
+        recent
+    }
+
+    fn totals(&self) -> Totals {
+        let status = self.requests.status();
+        Totals {
+            revision: if status.restoring { 0 } else { status.revision },
+            ..self.metrics.totals()
+        }
+    }
+
+    fn samples(&self) -> MutexGuard<'_, VecDeque<(Instant, Totals)>> {
+        self.samples.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Stores totals once a second, as long as it is polled.
+    pub async fn keep(&self) {
+        let mut ticks = tokio::time::interval(STEP);
+        loop {
+            ticks.tick().await;
+            let now = Instant::now();
+            let totals = self.totals();
+            let mut samples = self.samples();
+            samples.push_back((now, totals));
+            // The oldest remaining one is the last before the span.
+            while samples.len() > 2 && now - samples[1].0 >= SPAN {
+                samples.pop_front();
+            }
+        }
+    }
+
+    /// The last minute, or the time since the start.
+    #[must_use]
+    pub fn summary(&self) -> Summary {
+        let totals = self.totals();
+        let samples = self.samples();
+        let Some((since, before)) = samples.front() else {
+            return Summary::default();
+        };
+        Summary {
+            writes_per_second: written(&samples, totals.revision, Instant::now()),
+            ..between(before, &totals, since.elapsed())
+        }
+    }
+}
+
+/// Revisions per second. A node that starts knows none until it has read its disk, and an empty store may jump to that of a backup. So
+/// the first revision of a store with data counts.
+fn written(samples: &VecDeque<(Instant, Totals)>, revision: i64, now: Instant) -> f64 {
+    let known = samples.iter().find(|(_, totals)| totals.revision > 1);
+    known.map_or(0.0, |(at, totals)| {
+        (revision - totals.revision) as f64 / (now - *at).max(STEP).as_secs_f64()
+    })
+}
+
+fn between(before: &Totals, after: &Totals, span: Duration) -> Summary {
+    let (ok, failed) = (after.ok - before.ok, after.failed - before.failed);
+    let (proposals, rejected) = (after.proposals - before.proposals, after.rejected - before.rejected);
+    let share = |part: u64, all: u64| if all == 0 { 0.0 } else { part as f64 / all as f64 };
+    let counts: Vec<u64> = after
+        .consensus
+        .iter()
+        .zip(&before.consensus)
+        .map(|(after, before)| after - before)
+        .collect();
+    Summary {
+        throughput_rps: ok as f64 / span.as_secs_f64().max(1e-3),
+        consensus_latency_ms: quantile(&counts, 0.5)
+            .zip(quantile(&counts, 0.99))
+            .map(|(p50, p99)| Quantiles { p50, p99 }),
+        proposal_rejection_rate: share(rejected, proposals),
+        availability_pct: if ok + failed == 0 {
+            100.0
+        } else {
+            100.0 * share(ok, ok + failed)
+        },
+        writes_per_second: 0.0,
+    }
+}
+
+/// The quantile in milliseconds by linear interpolation within its bucket, as Prometheus does; `None` without samples.
+fn quantile(cumulative: &[u64], quantile: f64) -> Option<f64> {
+    let all = cumulative.last().copied().filter(|all| *all > 0)?;
+    let rank = quantile * all as f64;
+    let bucket = cumulative.iter().position(|count| *count as f64 >= rank)?;
+    let upper = GEO_BUCKETS.get(bucket).or(GEO_BUCKETS.last())?;
+    let (lower, below) = match bucket.checked_sub(1) {
+        Some(previous) => (GEO_BUCKETS[previous], cumulative[previous]),
+        None => (0.0, 0),
+    };
+    let inside = (cumulative[bucket] - below) as f64;
+    Some(1000.0 * (lower + (upper - lower) * (rank - below as f64) / inside.max(1.0)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_summary_is_the_difference_of_two_moments() {
+        let mut after = vec![0; GEO_BUCKETS.len() + 1];
+        // A hundred samples between 10 and 12.5 ms.
+        for count in &mut after[7..] {
+            *count = 100;
+        }
+        let before = Totals {
+            ok: 10,
+            failed: 0,
+            proposals: 10,
+            rejected: 0,
+            consensus: vec![0; after.len()],
+            revision: 0,
+        };
+        let after = Totals {
+            ok: 100,
+            failed: 10,
+            proposals: 110,
+            rejected: 25,
+            consensus: after,
+            revision: 0,
+        };
+        let summary = between(&before, &after, Duration::from_secs(9));
+        assert!((summary.throughput_rps - 10.0).abs() < 1e-9);
+        assert!((summary.availability_pct - 90.0).abs() < 1e-9);
+        assert!((summary.proposal_rejection_rate - 0.25).abs() < 1e-9);
+        let latency = summary.consensus_latency_ms.expect("there are samples");
+        assert!((latency.p50 - 11.25).abs() < 1e-9, "{latency:?}");
+        assert_eq!(between(&after, &after, SPAN).consensus_latency_ms, None);
+    }
+
+    #[test]
+    fn revisions_count_from_the_first_one_that_is_known() {
+        let begin = Instant::now();
+        let sample = |second, revision| {
+            let totals = Totals {
+                revision,
+                ..Totals::default()
+            };
+            (begin + Duration::from_secs(second), totals)
+        };
+        let samples = VecDeque::from([sample(0, 0), sample(10, 1_000_000), sample(20, 1_000_050)]);
+        let rate = written(&samples, 1_000_060, begin + Duration::from_secs(30));
+        assert!((rate - 3.0).abs() < 1e-9, "{rate}");
+        let nothing = VecDeque::from([sample(0, 0)]);
+        assert!(written(&nothing, 5, begin).abs() < 1e-9);
+    }
+}

@@ -1,0 +1,235 @@
+//! The checks and answers of `/livez` and `/readyz`, at the port for operators ([`http`](server::http)) and at the port for clients.
+//!
+//! * `/livez`: the driver runs. It never depends on peers, because a restart does not repair a network.
+//! * `/readyz`: this node has read its disk, is nearly up to date, and has opened its keyspaces ([`Awaited`]). The port for clients adds etcd's checks, which need a quorum.
+//!
+//! As in etcd, `?verbose` lists every check, `?exclude=NAME` skips one, and `/livez/NAME` or `/readyz/NAME` runs only one.
+
+mod awaited;
+
+use std::time::Duration;
+
+pub use awaited::Awaited;
+use axum::extract::{Path, Query};
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use status::{NodeStatus, RESTORING};
+
+/// A driver that has published nothing for this time counts as stuck.
+const STUCK_AFTER: Duration = Duration::from_secs(30);
+
+/// A check of a probe: its name, and its fault if there is one.
+pub(crate) type Check = (&'static str, Result<(), String>);
+
+/// The name in the path of a request, if there is one.
+pub type Only = Option<Path<String>>;
+
+/// The query of the URL.
+pub type UrlQuery = Query<Vec<(String, String)>>;
+
+/// The checks that a request selects.
+pub struct Asked {
+    only: Option<String>,
+    query: Vec<(String, String)>,
+}
+
+impl Asked {
+    /// Reads the path and the query of a request.
+    pub fn new(only: Only, Query(query): UrlQuery) -> Asked {
+        let only = only.map(|Path(name)| name);
+        Asked { only, query }
+    }
+
+    /// Whether the path names a check.
+    pub fn is_single(&self) -> bool {
+        self.only.is_some()
+    }
+
+    /// Whether this check is selected.
+    pub fn wants(&self, check: &str) -> bool {
+        match &self.only {
+            Some(only) => only == check,
+            None => !self.query.iter().any(|(key, name)| key == "exclude" && name == check),
+        }
+    }
+
+    /// The answer for these results.
+    pub fn answer(&self, mut checks: Vec<Check>) -> Response {
+        checks.retain(|(name, _)| self.wants(name));
+        if checks.is_empty() && self.only.is_some() {
+            return (
+                StatusCode::NOT_FOUND,
+                "there is no such check: ask with ?verbose for all\n",
+            )
+                .into_response();
+        }
+        let mut text = String::new();
+        for (name, result) in &checks {
+            match result {
+                Ok(()) => text.push_str(&format!("[+]{name} ok\n")),
+                Err(reason) => text.push_str(&format!("[-]{name} failed: {reason}\n")),
+            }
+        }
+        if checks.iter().any(|(_, result)| result.is_err()) {
+            return (StatusCode::SERVICE_UNAVAILABLE, text).into_response();
+        }
+        if !self.query.iter().any(|(key, _)| key == "verbose") {
+            text.clear();
+        }
+        text.push_str("ok\n");
+        text.into_response()
+    }
+}
+
+/// The checks of `/livez`.
+pub fn live_checks(status: &NodeStatus) -> Vec<Check> {
+    let age = status.published.map(|at| at.elapsed());
+    let turning = match age {
+        Some(age) if age > STUCK_AFTER => Err(format!("the driver has been silent for {} s", age.as_secs())),
+        _ => Ok(()),
+    };
+    vec![("driver", turning)]
+}
+
+/// The checks of readiness, in addition to those of liveness.
+pub fn ready_checks(status: &NodeStatus, ready_lag: u64) -> Vec<Check> {
+    let recovered = if status.recovered {
+        Ok(())
+    } else {
+        Err("the disk is being read".to_owned())
+    };
+    let lag = status.lag();
+    let caught_up = match &status.catching_up {
+        Some(copy) => Err(format!("catching up: snapshot {} %", copy.percent)),
+        None if lag <= ready_lag => Ok(()),
+        None => Err(format!(
+            "{lag} chosen slots are not applied yet; {ready_lag} are tolerated"
+        )),
+    };
+    let disk = status.disk;
+    let space = if disk.enough {
+        Ok(())
+    } else {
+        Err(format!(
+            "alarm NOSPACE: {} bytes are free on the disk, and storage.reserve_bytes is {}; this node takes no writes",
+            disk.free_bytes, disk.reserve_bytes
+        ))
+    };
+    let staying = if status.draining {
+        Err("this node is about to stop: it is being drained".to_owned())
+    } else {
+        Ok(())
+    };
+    let member = match status.may_stop {
+        Some(epoch) => Err(format!(
+            "this node is not a member since epoch {epoch}: it may be switched off"
+        )),
+        None => Ok(()),
+    };
+    let open = if status.restoring {
+        Err(RESTORING.to_owned())
+    } else {
+        Ok(())
+    };
+    vec![
+        ("recovered", recovered),
+        ("caught_up", caught_up),
+        ("space", space),
+        ("staying", staying),
+        ("member", member),
+        ("open", open),
+    ]
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Instant;
+
+    use status::CatchingUp;
+
+    use super::*;
+
+    #[test]
+    fn readiness_needs_no_leader_but_a_recovered_node_that_is_nearly_up_to_date() {
+        let status = NodeStatus {
+            recovered: true,
+            chosen: 5,
+            known_chosen: 100,
+            applied: 5,
+            ..NodeStatus::default()
+        };
+        assert!(ready_checks(&status, 95).iter().all(|(_, result)| result.is_ok()));
+        let behind = ready_checks(&status, 94);
+        assert_eq!(
+            behind[1].1,
+            Err("95 chosen slots are not applied yet; 94 are tolerated".to_owned())
+        );
+        let fetching = NodeStatus {
+            catching_up: Some(CatchingUp {
+                percent: 37,
+                ..CatchingUp::default()
+            }),
+            ..status.clone()
+        };
+        assert_eq!(
+            ready_checks(&fetching, 95)[1].1,
+            Err("catching up: snapshot 37 %".to_owned())
+        );
+        assert!(ready_checks(&NodeStatus::default(), 10)[0].1.is_err());
+        let full = NodeStatus {
+            disk: status::Space {
+                enough: false,
+                ..Default::default()
+            },
+            ..status.clone()
+        };
+        assert!(ready_checks(&full, 95)[2].1.is_err());
+        let leaving = NodeStatus {
+            draining: true,
+            ..status.clone()
+        };
+        assert!(ready_checks(&leaving, 95)[3].1.is_err());
+        let removed = NodeStatus {
+            may_stop: Some(2),
+            ..status
+        };
+        assert!(ready_checks(&removed, 95)[4].1.is_err());
+    }
+
+    #[test]
+    fn a_silent_driver_is_not_live() {
+        let mut status = NodeStatus::default();
+        assert!(
+            live_checks(&status)[0].1.is_ok(),
+            "nothing published yet: the node starts"
+        );
+        status.published = Instant::now().checked_sub(STUCK_AFTER + Duration::from_secs(1));
+        assert!(live_checks(&status)[0].1.is_err());
+    }
+
+    #[tokio::test]
+    async fn a_probe_passes_over_what_is_excluded_and_looks_at_one_check_alone() {
+        let said = async |only: Option<&str>, query: &[(&str, &str)]| {
+            let only = only.map(|name| Path(name.to_owned()));
+            let query = query
+                .iter()
+                .map(|(key, value)| ((*key).to_owned(), (*value).to_owned()));
+            let asked = Asked::new(only, Query(query.collect()));
+            let answer = asked.answer(vec![("good", Ok(())), ("bad", Err("broken".to_owned()))]);
+            let code = answer.status().as_u16();
+            let text = axum::body::to_bytes(answer.into_body(), 1000)
+                .await
+                .expect("it is short");
+            (code, String::from_utf8(text.to_vec()).expect("text"))
+        };
+        let all = (503, "[+]good ok\n[-]bad failed: broken\n".to_owned());
+        assert_eq!(said(None, &[]).await, all);
+        assert_eq!(said(None, &[("exclude", "nothing")]).await, all);
+        assert_eq!(said(None, &[("exclude", "bad")]).await, (200, "ok\n".to_owned()));
+        let verbose = [("exclude", "bad"), ("verbose", "")];
+        assert_eq!(said(None, &verbose).await, (200, "[+]good ok\nok\n".to_owned()));
+        assert_eq!(said(Some("good"), &[]).await, (200, "ok\n".to_owned()));
+        assert_eq!(said(Some("bad"), &[]).await.0, 503);
+        assert_eq!(said(Some("nothing"), &[]).await.0, 404);
+    }
+}

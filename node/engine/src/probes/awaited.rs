@@ -1,0 +1,45 @@
+//! The keyspaces for which the readiness of a starting node waits.
+//!
+//! A rolling restart stops the next node as soon as this one is ready, so by then this one must vote in its keyspaces. A keyspace that is
+//! served and up to date, or has failed, is not awaited again: later troubles of one keyspace must not send the clients of all others away.
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use super::Check;
+
+/// Their names. Clones share them.
+#[derive(Clone, Default)]
+pub struct Awaited(Arc<Mutex<BTreeSet<String>>>);
+
+impl Awaited {
+    /// Makes readiness wait for this keyspace.
+    pub fn add(&self, name: &str) {
+        self.names().insert(name.to_owned());
+    }
+
+    /// Whether readiness waits for this keyspace.
+    pub fn has(&self, name: &str) -> bool {
+        self.names().contains(name)
+    }
+
+    /// Goes on waiting only for the keyspaces that are still starting.
+    pub fn retain(&self, is_starting: impl Fn(&str) -> bool) {
+        self.names().retain(|name| is_starting(name));
+    }
+
+    /// The check of `/readyz`.
+    pub fn check(&self) -> Check {
+        let names = self.names();
+        let result = match (names.first(), names.len()) {
+            (None, _) => Ok(()),
+            (Some(name), 1) => Err(format!("{name} is being opened")),
+            (Some(name), count) => Err(format!("{name} and {} more are being opened", count - 1)),
+        };
+        ("keyspaces", result)
+    }
+
+    fn names(&self) -> MutexGuard<'_, BTreeSet<String>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

@@ -1,0 +1,89 @@
+//! The operator's next step after a change of configuration has failed.
+
+use paxos::{Objection, Refusal};
+use status::NodeStatus;
+
+use super::Failure;
+
+impl Failure {
+    /// The failure of a change of configuration, and what to do about it.
+    #[must_use]
+    pub fn advised(self, status: &NodeStatus) -> String {
+        let next = match self {
+            Failure::Unready(node) => return format!("{self}. {}", status.awaiting(node.0)),
+            Failure::Refused(Refusal::Change(objection)) => overcoming(objection),
+            Failure::Refused(Refusal::NoLeader | Refusal::NoQuorum) => {
+                "Bring back the nodes that `synod status` names. If their disks are lost, see `synod recover`"
+            }
+            Failure::Refused(Refusal::NotLeader | Refusal::Overloaded) => "Repeat it",
+            Failure::Refused(Refusal::NoSpace) => "Ask another node, or free space there",
+            Failure::Refused(Refusal::TooLarge) => "Use fewer members, or a shorter quorum system",
+            Failure::Unknown(_) | Failure::Stopping => "`synod member list` shows whether it is; if not, repeat it",
+        };
+        format!("{self}. {next}")
+    }
+}
+
+fn overcoming(objection: Objection) -> &'static str {
+    match objection {
+        Objection::Epoch { .. } => {
+            "`synod member list` shows that configuration; repeat the change if it is still wanted"
+        }
+        Objection::Pending { .. } | Objection::Unsettled { .. } => {
+            "If it takes long, `synod status` names the nodes that the earlier change waits for"
+        }
+        Objection::Alpha { .. } => "Write that value",
+        Objection::EarlierLife { .. } => {
+            "Write the incarnation that `synod member list` shows; `synod member replace` gives a new one"
+        }
+        Objection::Behind { .. } => {
+            "Add a new node as a learner, start it, and then promote it; bring back the nodes that `synod status` names first. \
+             To let writes wait for them instead, use `synod member` or `synod quorum apply` with --accept-risk behind"
+        }
+        Objection::OneDisk { .. } => {
+            "To accept that, use `synod member` or `synod quorum apply` with --accept-risk one-disk"
+        }
+        Objection::OneZone { .. } => {
+            "To accept that, use `synod member` or `synod quorum apply` with --accept-risk one-zone"
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorum::NodeId;
+    use status::{Abstention, MemberStatus};
+
+    use super::*;
+
+    #[test]
+    fn the_advice_about_a_member_fits_why_it_is_missing() {
+        for (connected, started, abstention, next) in [
+            (false, Some(false), None, "synod member join n2"),
+            (false, Some(true), None, "synod member replace n2"),
+            (false, None, None, "synod member replace n2"),
+            (true, Some(true), None, "n2 is catching up"),
+            (
+                true,
+                Some(true),
+                Some(Abstention::DiskFull),
+                "its disk is full. Free space",
+            ),
+        ] {
+            let status = NodeStatus {
+                members: vec![MemberStatus {
+                    node: 2,
+                    name: "n2".to_owned(),
+                    connected,
+                    started,
+                    ..MemberStatus::default()
+                }],
+                abstaining: abstention.map(|reason| (2, reason)).into_iter().collect(),
+                ..NodeStatus::default()
+            };
+            let advice = Failure::Unready(NodeId(2)).advised(&status);
+            assert!(advice.contains(next), "{advice}");
+            assert_eq!(advice.contains("member join"), started == Some(false), "{advice}");
+        }
+    }
+}

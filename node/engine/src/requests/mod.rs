@@ -1,0 +1,461 @@
+//! The requests of the client API to the node: each call gets exactly one answer.
+//!
+//! ```text
+//! api ── propose, read_barrier ──▶ Requests ── Input ──▶ driver ──▶ core
+//!          ▲                          │ waiter                        │
+//!          └────────── answer ────── Waiters ◀── applier (commands) ◀─┤
+//!                                       ▲────── driver (refusals) ◀───┘
+//! ```
+//!
+//! A request is numbered, its waiter is registered and its input is queued under one lock, so that commands reach the core in
+//! the order of their numbers, without holes (X1). If the queue is full, the request is refused at once. If a client
+//! disconnects, the future and its waiter are dropped; the command itself may still be executed.
+//!
+//! After the installation of a peer's snapshot there is a new core with a new inbox. Requests that arrive before wait
+//! for the new inbox; requests that may be repeated safely are sent to it again.
+//!
+//! Not here: retries of commands. The core sends a command to one leader after the other until its deadline; after an unknown outcome, the
+//! client must decide.
+
+mod advice;
+mod failure;
+mod hand_over;
+mod readiness;
+mod request;
+mod waiters;
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use bytes::Bytes;
+use paxos::{Doubt, Input, Outcome, Refusal, RequestId, Slot, Time, Waivers};
+use quorum::{Configuration, Epoch};
+use storage::machine::Applied;
+use tokio::sync::{Semaphore, mpsc, watch};
+use tokio::time::{Instant, timeout_at};
+
+pub use failure::Failure;
+pub use hand_over::Stayed;
+pub use readiness::answer;
+use request::{Ask, Propose, ReadBarrier, Reconfigure, Request};
+use waiters::Waiter;
+pub use waiters::{Answer, Waiters};
+
+use base::clock::Clock;
+use status::NodeStatus;
+
+/// Extra time of a waiter beyond the core's deadline, because the core's answer is more precise than a timeout.
+const GRACE: Duration = Duration::from_millis(75);
+
+/// The API's access to the node. Cheap to clone.
+#[derive(Clone)]
+pub struct Requests {
+    shared: Arc<Shared>,
+}
+
+struct Shared {
+    clock: Clock,
+    /// Maximum number of requests that wait for the driver, or for an inbox.
+    capacity: usize,
+    gate: Mutex<Gate>,
+    /// Changes with every inbox; the value is whether there may be another.
+    open: watch::Sender<bool>,
+    /// Permits for requests that wait for an inbox.
+    early: Semaphore,
+    status: watch::Sender<Arc<NodeStatus>>,
+}
+
+/// The state for queueing inputs, under one lock so that they are queued in the order of their numbers.
+struct Gate {
+    numbers: Numbers,
+    inputs: mpsc::Sender<Input>,
+    waiters: Arc<Waiters>,
+}
+
+impl Gate {
+    /// A gate, and the inbox behind it.
+    fn to_inbox(capacity: usize, status: watch::Sender<Arc<NodeStatus>>) -> (Gate, Inbox) {
+        let (sender, inputs) = mpsc::channel(capacity);
+        let waiters = Arc::new(Waiters::default());
+        let gate = Gate {
+            numbers: Numbers::default(),
+            inputs: sender,
+            waiters: waiters.clone(),
+        };
+        let inbox = Inbox {
+            inputs,
+            waiters,
+            status,
+        };
+        (gate, inbox)
+    }
+}
+
+/// The number of the last command, and of the last other request.
+#[derive(Default)]
+struct Numbers {
+    commands: u64,
+    apart: u64,
+}
+
+impl Numbers {
+    fn command(&mut self) -> RequestId {
+        self.commands += 1;
+        RequestId(self.commands)
+    }
+
+    fn apart(&mut self) -> RequestId {
+        self.apart += 1;
+        RequestId::apart(self.apart)
+    }
+}
+
+/// The deadlines of a request: for the core, and for its waiter.
+#[derive(Copy, Clone)]
+struct Until {
+    core: Time,
+    client: Instant,
+}
+
+/// A change of configuration that is chosen and takes effect.
+#[derive(Copy, Clone, Debug, PartialEq, Eq)]
+pub struct Reconfigured {
+    /// The number of the configuration.
+    pub epoch: Epoch,
+    /// The slot in which it was chosen.
+    pub slot: Slot,
+    /// The first slot that it governs.
+    pub from: Slot,
+}
+
+/// The driver's end.
+pub struct Inbox {
+    /// Requests in ascending order of their numbers.
+    pub inputs: mpsc::Receiver<Input>,
+    /// The waiting requests; the applier and the driver answer them.
+    pub waiters: Arc<Waiters>,
+    /// The channel for the status.
+    pub status: watch::Sender<Arc<NodeStatus>>,
+}
+
+/// Creates both ends. At most `capacity` requests wait for the driver; further ones are refused as overload.
+#[must_use]
+pub fn open(clock: Clock, capacity: usize, status: NodeStatus) -> (Requests, Inbox) {
+    let status = watch::Sender::new(Arc::new(status));
+    let (gate, inbox) = Gate::to_inbox(capacity, status.clone());
+    let shared = Arc::new(Shared {
+        clock,
+        capacity,
+        gate: Mutex::new(gate),
+        open: watch::Sender::new(true),
+        early: Semaphore::new(capacity),
+        status,
+    });
+    (Requests { shared }, inbox)
+}
+
+impl Requests {
+    /// Opens an inbox for the next core. The previous inbox must be dropped, and its waiters closed.
+    #[must_use]
+    pub fn open_inbox(&self) -> Inbox {
+        let (gate, inbox) = Gate::to_inbox(self.shared.capacity, self.shared.status.clone());
+        *self.gate() = gate;
+        self.shared.open.send_replace(true);
+        inbox
+    }
+
+    /// Answers all present and later requests with the error that the node stops.
+    pub fn close(&self) {
+        self.shared.open.send_replace(false);
+        self.gate().waiters.close();
+    }
+
+    /// Proposes a command, and resolves when this node has applied it. `deadline` counts from now.
+    ///
+    /// # Errors
+    /// [`Failure::Refused`]: certainly not done. [`Failure::Unknown`]: perhaps done. [`Failure::Stopping`]: perhaps done.
+    pub async fn propose(&self, command: Bytes, deadline: Duration) -> Result<Applied, Failure> {
+        self.call(Propose(command), self.until(deadline)).await
+    }
+
+    /// After `Ok`, this node's state includes every write acknowledged before this call.
+    ///
+    /// # Errors
+    /// As [`Requests::propose`]; a read has no effect, so the difference between refused and unknown does not matter.
+    pub async fn read_barrier(&self, deadline: Duration) -> Result<Slot, Failure> {
+        self.inquire(ReadBarrier, self.until(deadline)).await
+    }
+
+    /// Sends a question to the leader's node (K2). The question may be repeated, so it must be idempotent.
+    ///
+    /// # Errors
+    /// As [`Requests::read_barrier`].
+    pub async fn ask(&self, question: Bytes, deadline: Duration) -> Result<Bytes, Failure> {
+        self.inquire(Ask(question), self.until(deadline)).await
+    }
+
+    /// Changes the cluster's configuration, and resolves when the change is chosen and takes effect. For every
+    /// caller, the configuration must not depend on members that are not running, unless that risk is accepted.
+    ///
+    /// # Errors
+    /// As [`Requests::propose`]. The request may be repeated, because the epoch names the configuration that it follows (R2).
+    pub async fn reconfigure(
+        &self,
+        configuration: Configuration,
+        waivers: Waivers,
+        deadline: Duration,
+    ) -> Result<Reconfigured, Failure> {
+        if !waivers.behind {
+            self.find_ready(&configuration, deadline).await?;
+        }
+        self.call(Reconfigure(configuration, waivers), self.until(deadline))
+            .await
+    }
+
+    /// The node's status as the driver last published it.
+    #[must_use]
+    pub fn status(&self) -> Arc<NodeStatus> {
+        self.shared.status.borrow().clone()
+    }
+
+    /// Resolves when the node's status is one that is `wanted`.
+    pub async fn status_with(&self, wanted: impl Fn(&NodeStatus) -> bool) {
+        let mut status = self.shared.status.subscribe();
+        // The sender lives as long as `self`.
+        let _ = status.wait_for(|status| wanted(status)).await;
+    }
+
+    /// Number of requests without an answer yet.
+    #[must_use]
+    pub fn waiting(&self) -> usize {
+        let early = self.shared.capacity - self.shared.early.available_permits();
+        self.gate().waiters.len() + early
+    }
+
+    /// The deadlines of a request that begins now.
+    fn until(&self, deadline: Duration) -> Until {
+        Until {
+            core: self.shared.clock.now() + deadline,
+            client: Instant::now() + deadline,
+        }
+    }
+
+    fn gate(&self) -> MutexGuard<'_, Gate> {
+        // The counter stays valid after a panic.
+        self.shared.gate.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Sends a request to the core, and waits for its answer.
+    async fn call<R: Request>(&self, request: R, until: Until) -> Result<R::Answer, Failure> {
+        let waiter = self.submit(request, until).await?;
+        wait::<R>(waiter, until).await
+    }
+
+    /// Sends an idempotent request, again to each new core, until one answers.
+    async fn inquire<R: Request + Clone>(&self, request: R, until: Until) -> Result<R::Answer, Failure> {
+        loop {
+            match self.call(request.clone(), until).await {
+                Err(Failure::Stopping) if *self.shared.open.borrow() => {}
+                answer => return answer,
+            }
+        }
+    }
+
+    /// Queues a request for the core, as soon as there is one.
+    async fn submit<R: Request>(&self, request: R, until: Until) -> Result<Waiter, Failure> {
+        match self.enter(request, until) {
+            Ok(entered) => entered,
+            Err(request) => Box::pin(self.enter_later(request, until)).await,
+        }
+    }
+
+    /// Queues a request; returns it if there is no core.
+    fn enter<R: Request>(&self, request: R, until: Until) -> Result<Result<Waiter, Failure>, R> {
+        let mut gate = self.gate();
+        let Gate {
+            numbers,
+            inputs,
+            waiters,
+        } = &mut *gate;
+        let permit = match inputs.try_reserve() {
+            Ok(permit) => permit,
+            Err(mpsc::error::TrySendError::Full(())) => return Ok(Err(Failure::Refused(Refusal::Overloaded))),
+            Err(mpsc::error::TrySendError::Closed(())) => return Err(request),
+        };
+        let id = R::NUMBER(numbers);
+        let waiter = Waiters::register(waiters, id);
+        permit.send(request.input(id, until.core));
+        Ok(Ok(waiter))
+    }
+
+    /// Waits for the next inbox.
+    async fn enter_later<R: Request>(&self, mut request: R, until: Until) -> Result<Waiter, Failure> {
+        let place = self.shared.early.try_acquire();
+        let _place = place.map_err(|_full| Failure::Refused(Refusal::Overloaded))?;
+        let mut open = self.shared.open.subscribe();
+        while *open.borrow_and_update() {
+            request = match self.enter(request, until) {
+                Ok(entered) => return entered,
+                Err(request) => request,
+            };
+            if timeout_at(until.client, open.changed()).await.is_err() {
+                return Err(Failure::Refused(Refusal::NoLeader));
+            }
+        }
+        Err(Failure::Stopping)
+    }
+}
+
+async fn wait<R: Request>(mut waiter: Waiter, until: Until) -> Result<R::Answer, Failure> {
+    match timeout_at(until.client + GRACE, waiter.answer()).await {
+        Ok(Some(Answer::Outcome(Outcome::Refused(refusal)))) => Err(Failure::Refused(refusal)),
+        Ok(Some(Answer::Outcome(Outcome::Unknown(doubt)))) => Err(Failure::Unknown(doubt)),
+        Ok(Some(answer)) => Ok(R::read(answer).expect("the core answers what it was asked")),
+        Ok(None) => Err(Failure::Stopping),
+        Err(_elapsed) => Err(Failure::Unknown(Doubt::TimedOut)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use storage::machine::{PutReply, Reply, Revision};
+
+    use super::*;
+
+    const LONG: Duration = Duration::from_secs(60);
+
+    fn applied(revision: i64) -> Applied {
+        Applied {
+            revision: Revision(revision),
+            result: Ok(Reply::Put(PutReply::default())),
+        }
+    }
+
+    #[tokio::test]
+    async fn a_command_is_answered_when_it_is_applied() {
+        let (requests, mut inbox) = open(Clock::start(), 8, NodeStatus::default());
+        let call = tokio::spawn(async move { requests.propose(Bytes::from_static(b"x"), LONG).await });
+        let Some(Input::Propose { id, payload, .. }) = inbox.inputs.recv().await else {
+            panic!("no proposal")
+        };
+        assert_eq!((id, &payload[..]), (RequestId(1), &b"x"[..]));
+        inbox.waiters.applied(id, applied(7));
+        assert_eq!(call.await.expect("no panic"), Ok(applied(7)));
+        assert_eq!(inbox.waiters.len(), 0);
+    }
+
+    #[tokio::test]
+    async fn refusals_and_doubts_reach_their_client() {
+        let (requests, mut inbox) = open(Clock::start(), 8, NodeStatus::default());
+        let read = tokio::spawn({
+            let requests = requests.clone();
+            async move { requests.read_barrier(LONG).await }
+        });
+        let Some(Input::Read { id, .. }) = inbox.inputs.recv().await else {
+            panic!("no read")
+        };
+        inbox.waiters.outcome(id, Outcome::Refused(Refusal::NoQuorum));
+        assert_eq!(read.await.expect("no panic"), Err(Failure::Refused(Refusal::NoQuorum)));
+        let put = tokio::spawn(async move { requests.propose(Bytes::new(), LONG).await });
+        let Some(Input::Propose { id, .. }) = inbox.inputs.recv().await else {
+            panic!("no proposal")
+        };
+        assert_eq!(id, RequestId(1), "reads are counted apart");
+        inbox.waiters.outcome(id, Outcome::Unknown(Doubt::LeaderChanged));
+        assert_eq!(
+            put.await.expect("no panic"),
+            Err(Failure::Unknown(Doubt::LeaderChanged))
+        );
+    }
+
+    #[tokio::test]
+    async fn a_full_queue_is_an_answer_and_leaves_no_waiter() {
+        let (requests, mut inbox) = open(Clock::start(), 1, NodeStatus::default());
+        let mut first = Box::pin(requests.propose(Bytes::new(), LONG));
+        assert!(futures_pending(&mut first).await);
+        let second = requests.propose(Bytes::new(), LONG).await;
+        assert_eq!(second, Err(Failure::Refused(Refusal::Overloaded)));
+        assert_eq!(inbox.waiters.len(), 1);
+        let Some(Input::Propose { id, .. }) = inbox.inputs.recv().await else {
+            panic!("no proposal")
+        };
+        inbox.waiters.applied(id, applied(2));
+        assert_eq!(first.await, Ok(applied(2)));
+    }
+
+    #[tokio::test]
+    async fn a_client_that_hangs_up_takes_its_waiter_along() {
+        let (requests, inbox) = open(Clock::start(), 8, NodeStatus::default());
+        let mut call = Box::pin(requests.propose(Bytes::new(), LONG));
+        assert!(futures_pending(&mut call).await);
+        assert_eq!(inbox.waiters.len(), 1);
+        drop(call);
+        assert_eq!(inbox.waiters.len(), 0);
+        // The command may still be applied, without a client.
+        inbox.waiters.applied(RequestId(1), applied(2));
+    }
+
+    #[tokio::test]
+    async fn a_stopping_node_answers_every_request() {
+        let (requests, inbox) = open(Clock::start(), 8, NodeStatus::default());
+        let mut call = Box::pin(requests.propose(Bytes::new(), LONG));
+        assert!(futures_pending(&mut call).await);
+        requests.close();
+        assert_eq!(call.await, Err(Failure::Stopping));
+        assert_eq!(requests.propose(Bytes::new(), LONG).await, Err(Failure::Stopping));
+        drop(inbox);
+        assert_eq!(requests.read_barrier(LONG).await, Err(Failure::Stopping));
+    }
+
+    /// A node installs a peer's snapshot: one core ends, and another begins.
+    #[tokio::test]
+    async fn a_request_between_two_cores_is_served_by_the_second() {
+        let (requests, mut first) = open(Clock::start(), 2, NodeStatus::default());
+        let mut read = Box::pin(requests.read_barrier(LONG));
+        let mut under_way = Box::pin(requests.propose(Bytes::new(), LONG));
+        assert!(futures_pending(&mut read).await && futures_pending(&mut under_way).await);
+        first.inputs.close();
+        let mut early = Box::pin(requests.propose(Bytes::new(), LONG));
+        assert!(futures_pending(&mut early).await);
+        let waiters = first.waiters.clone();
+        drop(first);
+        waiters.close();
+        assert_eq!(
+            under_way.await,
+            Err(Failure::Stopping),
+            "it is unknown whether it was done"
+        );
+        assert!(futures_pending(&mut read).await, "it is asked again");
+        let third = requests.propose(Bytes::new(), LONG).await;
+        assert_eq!(third, Err(Failure::Refused(Refusal::Overloaded)), "two wait already");
+        let late = Box::pin(requests.propose(Bytes::new(), Duration::ZERO));
+        drop(read);
+        assert_eq!(
+            late.await,
+            Err(Failure::Refused(Refusal::NoLeader)),
+            "certainly not done"
+        );
+
+        let mut second = requests.open_inbox();
+        assert!(futures_pending(&mut early).await);
+        let Some(Input::Propose { id, .. }) = second.inputs.recv().await else {
+            panic!("no proposal")
+        };
+        assert_eq!(id, RequestId(1), "X1: each core has its own numbers");
+        second.waiters.applied(id, applied(2));
+        assert_eq!(early.await, Ok(applied(2)));
+    }
+
+    #[tokio::test]
+    async fn a_silent_core_does_not_hold_a_client_beyond_its_deadline() {
+        let (requests, inbox) = open(Clock::start(), 8, NodeStatus::default());
+        let answer = requests.propose(Bytes::new(), Duration::from_millis(1)).await;
+        assert_eq!(answer, Err(Failure::Unknown(Doubt::TimedOut)));
+        assert_eq!(inbox.waiters.len(), 0);
+    }
+
+    /// Polls once; returns whether the future is still pending.
+    async fn futures_pending<F: Future + Unpin>(future: &mut F) -> bool {
+        std::future::poll_fn(|cx| std::task::Poll::Ready(std::pin::Pin::new(&mut *future).poll(cx).is_pending())).await
+    }
+}

@@ -1,0 +1,242 @@
+//! Checks that the members on which a changed configuration depends are running and vote.
+//!
+//! The core refuses a change only if nothing could be chosen after it (R5). So a learner that has never run could become a voter, and the
+//! next failure of a node would stop the cluster. Therefore, as in etcd, a learner must have caught up before it votes, and a new node
+//! may become a voter at once only while all voters vote. Only the leader knows this, so nodes ask it.
+//!
+//! The core also counts every member that answers, so no change may depend on one that abstains.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use paxos::MemberId;
+use quorum::{Configuration, Member, NodeId, Phase, Proposal, QuorumSystem as _, Role};
+use status::{NodeStatus, members_that, short_of_votes};
+
+use super::{Failure, Requests};
+
+/// The first byte of these questions, different from those about leases. Question and answer are JSON: the numbers of members, and
+/// for each the number of slots that it is behind, or `null` if it would not vote.
+const MEMBERS: &[u8] = b"m";
+
+/// Timeout for the leader. A leader of an earlier build does not answer.
+const PATIENCE: Duration = Duration::from_secs(2);
+
+impl Requests {
+    /// Checks every member on which `next` newly depends.
+    pub(super) async fn find_ready(&self, next: &Configuration, deadline: Duration) -> Result<(), Failure> {
+        let status = self.status();
+        let Some(newest) = status.newest() else {
+            return Ok(());
+        };
+        if let Some(node) = needed_abstainer(&status, &newest.configuration, next) {
+            return Err(Failure::Unready(node));
+        }
+        let role = |node: NodeId| {
+            let mut members = newest.configuration.members.iter();
+            members.find(|member| member.node == node).map(|member| member.role)
+        };
+        let voters = || next.members().iter().filter(|member| member.role.votes());
+        let with = |wanted: fn(Option<Role>) -> bool| {
+            let found = voters().map(|member| member.node);
+            found.filter(|node| wanted(role(*node))).collect::<Vec<_>>()
+        };
+        let promoted = with(|role| role == Some(Role::Learner));
+        let adds_voter = !with(|role| role.is_none()).is_empty();
+        let present = if adds_voter {
+            with(|role| role.is_some_and(Role::votes))
+        } else {
+            Vec::new()
+        };
+        if promoted.is_empty() && present.is_empty() {
+            return Ok(());
+        }
+        let asked: Vec<NodeId> = promoted.iter().chain(&present).copied().collect();
+        let behind = self.ask_how_far(&asked, deadline.min(PATIENCE)).await;
+        for (index, (node, behind)) in asked.into_iter().zip(behind).enumerate() {
+            let most = if index < promoted.len() { next.alpha() } else { u64::MAX };
+            if behind.is_none_or(|behind| behind > most) {
+                return Err(Failure::Unready(node));
+            }
+        }
+        Ok(())
+    }
+
+    /// For each of these members, the number of slots that it is behind; `None` if it would not vote.
+    async fn ask_how_far(&self, members: &[NodeId], patience: Duration) -> Vec<Option<u64>> {
+        let numbers: Vec<u64> = members.iter().map(|node| node.0).collect();
+        let question = serde_json::to_vec(&numbers).expect("numbers are JSON");
+        let answer = self.ask([MEMBERS, &question].concat().into(), patience).await;
+        let told = answer
+            .ok()
+            .and_then(|answer| serde_json::from_slice::<Vec<_>>(&answer).ok());
+        told.filter(|told| told.len() == members.len()).unwrap_or_else(|| {
+            // Without an answer, this node's own connections are used.
+            let status = self.status();
+            numbers.iter().map(|node| status.votes(*node).then_some(0)).collect()
+        })
+    }
+}
+
+/// A member that abstains, if `next` could not commit without such members, or not elect although `present` can.
+fn needed_abstainer(status: &NodeStatus, present: &Proposal, next: &Configuration) -> Option<NodeId> {
+    let stays = |member: &Member| {
+        present
+            .members
+            .iter()
+            .any(|known| MemberId::of(known) == MemberId::of(member))
+    };
+    let abstains = |member: &Member| stays(member) && status.abstention(member.node.0).is_some();
+    let mut voters = next.members().iter().filter(|member| member.role.votes());
+    let abstainer = voters.find(|member| abstains(member))?;
+    let answers = |member: &Member| stays(member) && (status.votes(member.node.0) || abstains(member));
+    let elects = |present: Configuration| {
+        let voting = members_that(&present, |member| status.votes(member.node.0));
+        present.is_quorum(Phase::One, voting)
+    };
+    // As in the core, a new disk counts for elections: it may start only after the change.
+    let is_needed = short_of_votes(next, Phase::Two, answers, abstains)
+        || short_of_votes(next, Phase::One, |member| answers(member) || !stays(member), abstains)
+            && Configuration::new(present.clone()).is_ok_and(elects);
+    is_needed.then_some(abstainer.node)
+}
+
+/// The leader's answer; `None` for other questions.
+pub fn answer(question: &Bytes, status: &NodeStatus) -> Option<Bytes> {
+    let members: Vec<u64> = serde_json::from_slice(question.strip_prefix(MEMBERS)?).ok()?;
+    let behind: Vec<Option<u64>> = members.into_iter().map(|node| status.ahead_of(node)).collect();
+    serde_json::to_vec(&behind).ok().map(Bytes::from)
+}
+
+#[cfg(test)]
+mod tests {
+    use base::clock::Clock;
+    use paxos::{Input, Outcome, Slot, Waivers};
+    use quorum::Epoch;
+    use status::{Abstention, ConfigurationStatus, MemberStatus};
+
+    use super::super::{Inbox, Reconfigured, open};
+    use super::*;
+
+    const LONG: Duration = Duration::from_secs(60);
+
+    fn proposal(epoch: u64, roles: &[&str]) -> Proposal {
+        let mut text = format!("epoch = {epoch}\nalpha = 16\n");
+        for (node, role) in (1..).zip(roles) {
+            text += &format!(
+                "[[member]]\nnode = {node}\nname = \"n{node}\"\nregion = \"r{node}\"\naddress = \"h:{node}\"\nrole = \"{role}\"\n"
+            );
+        }
+        toml::from_str(&text).expect("a proposal")
+    }
+
+    /// A leader of these members with these chosen prefixes; those without a number are not connected.
+    fn leader(roles: &[&str], chosen: &[Option<u64>]) -> NodeStatus {
+        let member = |(node, chosen): (u64, &Option<u64>)| MemberStatus {
+            node,
+            connected: chosen.is_some(),
+            chosen: chosen.or(Some(0)),
+            ..MemberStatus::default()
+        };
+        NodeStatus {
+            node: 1,
+            chosen: 100,
+            members: (1..).zip(chosen).map(member).collect(),
+            configurations: vec![ConfigurationStatus {
+                from_slot: 1,
+                configuration: proposal(1, roles),
+            }],
+            ..NodeStatus::default()
+        }
+    }
+
+    /// Accepts every change that reaches the core.
+    async fn serve(mut inbox: Inbox, status: NodeStatus) {
+        while let Some(input) = inbox.inputs.recv().await {
+            match input {
+                Input::Ask { id, question, .. } => {
+                    let answer = answer(&question, &status).expect("a question of this build");
+                    inbox.waiters.outcome(id, Outcome::Told(answer));
+                }
+                Input::Reconfigure { id, .. } => {
+                    let (epoch, slot, from) = (Epoch(2), Slot(101), Slot(117));
+                    inbox.waiters.outcome(id, Outcome::Reconfigured { epoch, slot, from });
+                }
+                other => panic!("unexpected: {other:?}"),
+            }
+        }
+    }
+
+    async fn change(status: NodeStatus, roles: &[&str], waivers: Waivers) -> Result<Reconfigured, Failure> {
+        let (requests, inbox) = open(Clock::start(), 8, status.clone());
+        tokio::spawn(serve(inbox, status));
+        let next = Configuration::new(proposal(2, roles)).expect("safe");
+        requests.reconfigure(next, waivers, LONG).await
+    }
+
+    const VOTER: &str = "voter";
+    const LEARNER: &str = "learner";
+
+    #[tokio::test]
+    async fn a_learner_gets_a_vote_once_it_has_caught_up() {
+        let before = [VOTER, VOTER, VOTER, LEARNER];
+        let after = [VOTER; 4];
+        let with = |learner| leader(&before, &[Some(100), Some(99), None, learner]);
+        for late in [None, Some(0), Some(83)] {
+            let refused = change(with(late), &after, Waivers::NONE).await;
+            assert_eq!(refused, Err(Failure::Unready(NodeId(4))), "{late:?}");
+        }
+        assert!(change(with(Some(84)), &after, Waivers::NONE).await.is_ok());
+        let accepted = Waivers {
+            behind: true,
+            ..Waivers::NONE
+        };
+        assert!(change(with(None), &after, accepted).await.is_ok());
+        // For a change without new voters, only the core's checks apply.
+        assert!(change(with(None), &before, Waivers::NONE).await.is_ok());
+    }
+
+    #[tokio::test]
+    async fn a_stranger_votes_at_once_only_while_every_voter_is_there() {
+        let before = [VOTER, VOTER, VOTER];
+        let whole = leader(&before, &[Some(100), Some(1), Some(90)]);
+        assert!(change(whole, &[VOTER; 4], Waivers::NONE).await.is_ok());
+        let torn = || leader(&before, &[Some(100), Some(99), None]);
+        let refused = change(torn(), &[VOTER; 4], Waivers::NONE).await;
+        assert_eq!(refused, Err(Failure::Unready(NodeId(3))));
+        let listens = [VOTER, VOTER, VOTER, LEARNER];
+        assert!(change(torn(), &listens, Waivers::NONE).await.is_ok());
+    }
+
+    #[tokio::test]
+    async fn no_change_depends_on_a_member_that_answers_and_does_not_vote() {
+        let refused = Err(Failure::Unready(NodeId(3)));
+        for (before, after, is_done) in [
+            (&[VOTER, VOTER, VOTER][..], &[VOTER, LEARNER, VOTER][..], false),
+            (&[VOTER, VOTER, VOTER], &[VOTER; 4], false),
+            (&[VOTER, VOTER, LEARNER], &[VOTER; 3], false),
+            (&[VOTER, VOTER, VOTER], &[VOTER, VOTER], true),
+            (&[VOTER, VOTER, VOTER], &[VOTER, VOTER, VOTER, LEARNER], true),
+        ] {
+            let mut status = leader(before, &[Some(100); 3]);
+            assert!(change(status.clone(), after, Waivers::NONE).await.is_ok());
+            status.abstaining.insert(3, Abstention::DiskFull);
+            let answer = change(status, after, Waivers::NONE).await;
+            assert!(
+                if is_done { answer.is_ok() } else { answer == refused },
+                "{after:?}: {answer:?}"
+            );
+        }
+    }
+
+    #[tokio::test]
+    async fn a_leader_that_does_not_understand_leaves_it_to_what_this_node_sees() {
+        let before = [VOTER, VOTER, VOTER, LEARNER];
+        for (learner, seen) in [(Some(0), Some(0)), (None, None)] {
+            let status = leader(&before, &[Some(100), Some(99), Some(99), learner]);
+            let (requests, _silent) = open(Clock::start(), 8, status);
+            let told = requests.ask_how_far(&[NodeId(4)], Duration::from_millis(1)).await;
+            assert_eq!(told, [seen]);
+        }
+    }
+}

@@ -1,0 +1,428 @@
+//! The scrub: continuously reads all data on the disk, slowly, to find damage while other nodes still have the data.
+//!
+//! One thread reads the journal's entries and then the state's rows, past the caches, at a low rate, and pauses
+//! between two passes. Every checksum is verified. The kind of damage decides the reaction of the node:
+//!
+//! * **The journal** is damaged: the node stops, and no start opens it again. Promises may be lost, so it must not vote (A6), and a start might
+//!   not read the damaged place. This includes slots that all members have applied, although they will not be read again: RocksDB's next
+//!   compaction would fail at the same block, and stop all writes. It is better to stop now, with an explanation.
+//! * **The state** is damaged: it is condemned, and the node stops. At the next start it sets the state aside and fetches a peer's
+//!   snapshot; promises and votes are in the journal, so it continues to vote. A node without peers keeps its state.
+//! * **A row has invalid content but a correct checksum**: it is only logged and counted. All nodes would have the same row, and if all
+//!   of them condemned their states, no node could serve a snapshot.
+
+use std::sync::mpsc::{Receiver, RecvTimeoutError};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use base::clock::since_1970;
+use base::worker::Worker;
+use paxos::Slot;
+use settings::ScrubSettings;
+use status::ScrubStatus;
+use storage::journal::{Journal, LoadError};
+use storage::tables::TablesError;
+use tracing::{error, info};
+
+use crate::guard::{JournalGuard, StateGuard};
+use crate::metrics::ScrubMetrics;
+use crate::present::Present;
+
+/// Bytes read in one step; then the thread waits until the rate allows more.
+const PIECE: u64 = 256 << 10;
+
+/// Pause after a start, when the node has more urgent reads.
+const WARM_UP: Duration = Duration::from_secs(60);
+
+/// Interval of checks for the next state, while the state is being replaced.
+const AWAY: Duration = Duration::from_millis(100);
+
+/// The scrub's input, and the receivers of its results.
+pub struct Parts {
+    /// The journal.
+    pub journal: Arc<Journal>,
+    /// The state.
+    pub state: Arc<Present>,
+    /// Handles a damaged journal.
+    pub journal_guard: JournalGuard,
+    /// Handles a damaged state.
+    pub guard: StateGuard,
+    /// The speed and the pauses.
+    pub settings: ScrubSettings,
+    /// The counters.
+    pub metrics: ScrubMetrics,
+    /// The progress, for the status.
+    pub progress: Arc<ScrubProgress>,
+}
+
+/// Written by the scrub, read by the node's status.
+#[derive(Default)]
+pub struct ScrubProgress(Mutex<ScrubStatus>);
+
+impl ScrubProgress {
+    /// The present progress.
+    #[must_use]
+    pub fn now(&self) -> ScrubStatus {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    fn change(&self, change: impl FnOnce(&mut ScrubStatus)) {
+        change(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner));
+    }
+}
+
+/// The scrub's thread, if there is one. Dropping it ends it at the next piece.
+pub struct Scrub {
+    _worker: Option<Worker>,
+}
+
+/// Why a pass ended early.
+enum Cut {
+    /// The node stops.
+    Stopped,
+    /// The journal is damaged.
+    Journal(String),
+    /// The journal cannot be read, but may be undamaged.
+    Unreadable(String),
+    /// The state is damaged, or cannot be read.
+    State(TablesError),
+}
+
+impl Scrub {
+    /// Starts the scrub, unless it is turned off.
+    ///
+    /// # Errors
+    /// The system's error if there can be no thread.
+    pub fn start(parts: Parts) -> std::io::Result<Scrub> {
+        let worker = match parts.settings.rate_limit {
+            None => None,
+            Some(_) => Some(Worker::start("scrub", move |stopped| {
+                ScrubThread { parts, stopped }.run()
+            })?),
+        };
+        Ok(Scrub { _worker: worker })
+    }
+}
+
+struct ScrubThread<'s> {
+    parts: Parts,
+    stopped: &'s Receiver<()>,
+}
+
+impl ScrubThread<'_> {
+    fn run(self) {
+        let mut rest = WARM_UP.min(self.parts.settings.rest);
+        loop {
+            if self.wait(rest).is_err() {
+                return;
+            }
+            let begun = Instant::now();
+            match self.pass() {
+                Ok(bytes) => {
+                    self.completed();
+                    info!(
+                        bytes,
+                        seconds = begun.elapsed().as_secs(),
+                        "the whole disk was read and has no damage"
+                    );
+                }
+                Err(Cut::Stopped) => return,
+                Err(cut) => return self.give_up(cut),
+            }
+            rest = self.parts.settings.rest;
+        }
+    }
+
+    fn wait(&self, time: Duration) -> Result<(), Cut> {
+        match self.stopped.recv_timeout(time) {
+            Err(RecvTimeoutError::Timeout) => Ok(()),
+            _ => Err(Cut::Stopped),
+        }
+    }
+
+    fn pass(&self) -> Result<u64, Cut> {
+        Ok(self.pass_journal()? + self.pass_state()?)
+    }
+
+    /// Counts read bytes, and waits until the rate allows more.
+    fn spend(&self, store: &'static str, bytes: u64) -> Result<(), Cut> {
+        self.parts.metrics.bytes.with_label_values(&[store]).inc_by(bytes);
+        self.parts.progress.change(|status| status.bytes += bytes);
+        let (now, limit) = (Instant::now(), self.parts.settings.rate_limit.as_ref());
+        let turn = limit.map_or(now, |limit| limit.reserve(bytes, now));
+        self.wait(turn - now)
+    }
+
+    /// Every chosen slot: later ones are still in memory.
+    fn pass_journal(&self) -> Result<u64, Cut> {
+        let journal = &self.parts.journal;
+        let trimmed = || journal.trimmed().map_err(|error| Cut::Unreadable(error.to_string()));
+        let end = self.parts.state.applied();
+        let mut next = trimmed()?.next();
+        let mut sum = 0;
+        while next <= end {
+            match journal.load(next, end, PIECE as usize) {
+                Ok(values) => {
+                    let bytes = values.iter().map(|value| value.size() as u64).sum::<u64>();
+                    next = Slot(next.0 + values.len() as u64);
+                    sum += bytes;
+                    // Empty slots count a little, too.
+                    self.spend("journal", bytes.max(values.len() as u64))?;
+                }
+                // It may have been trimmed meanwhile.
+                Err(LoadError::Missing { slot }) => match trimmed()?.next() {
+                    begin if begin > next => next = begin,
+                    _ => return Err(Cut::Journal(format!("slot {slot} is missing from the journal"))),
+                },
+                Err(error @ LoadError::Damaged { .. }) => return Err(Cut::Journal(error.to_string())),
+                Err(error @ LoadError::Engine(_)) => return Err(Cut::Unreadable(error.to_string())),
+            }
+        }
+        Ok(sum)
+    }
+
+    fn pass_state(&self) -> Result<u64, Cut> {
+        let state = &self.parts.state;
+        let (mut from, mut sum, mut count) = (Vec::new(), 0, 0);
+        loop {
+            if std::mem::replace(&mut count, state.count()) != count {
+                // A new state is read from its beginning.
+                from.clear();
+            }
+            let Some(stretch) = state.examine(&from, PIECE).map_err(Cut::State)? else {
+                self.wait(AWAY)?;
+                continue;
+            };
+            if let Some(fault) = stretch.fault {
+                error!(
+                    fault,
+                    "the state has rows that the state machine does not write; they stay"
+                );
+                self.fault("state");
+            }
+            sum += stretch.bytes;
+            self.spend("state", stretch.bytes)?;
+            match stretch.next {
+                Some(next) => from = next,
+                None => return Ok(sum),
+            }
+        }
+    }
+
+    fn fault(&self, store: &'static str) {
+        self.parts.metrics.faults.with_label_values(&[store]).inc();
+        self.parts.progress.change(|status| status.faults += 1);
+    }
+
+    fn completed(&self) {
+        let now = since_1970().as_secs();
+        self.parts.metrics.last_pass.set(i64::try_from(now).unwrap_or(i64::MAX));
+        self.parts.progress.change(|status| {
+            status.passes += 1;
+            status.last_pass_unix_seconds = now;
+        });
+    }
+
+    fn give_up(&self, cut: Cut) {
+        let who = "the scrub has read the disk";
+        match cut {
+            Cut::Stopped => {}
+            Cut::Journal(what) => {
+                self.fault("journal");
+                self.parts.journal_guard.damaged(who, &what);
+            }
+            Cut::Unreadable(what) => self.parts.journal_guard.unreadable(who, &what),
+            Cut::State(error) => {
+                if matches!(error, TablesError::Damaged { .. }) {
+                    self.fault("state");
+                }
+                self.parts.guard.met(who, &error);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+    use std::sync::mpsc::sync_channel;
+
+    use base::rate_limit::RateLimit;
+    use paxos::{Batch, ClusterId, Command as Logged, CommandId, Entry, Record, Value, Write, WriteId};
+    use prometheus::Registry;
+    use quorum::{Incarnation, NodeId};
+    use storage::journal::{Hooks, Identity};
+    use storage::machine::{Command, Put};
+    use storage::{Store, StoreSettings};
+    use tokio::sync::mpsc;
+
+    use super::*;
+
+    const SLOTS: u64 = 200;
+
+    /// A node's disk, with all slots applied and the state flushed, and the parts for a scrub.
+    fn node(dir: &Path, has_peers: bool) -> (Parts, mpsc::Receiver<String>) {
+        let identity = Identity {
+            cluster: "test".to_owned(),
+            cluster_id: ClusterId(1),
+            node: NodeId(1),
+            incarnation: Incarnation(1),
+        };
+        Store::create(dir, &identity).expect("an empty folder");
+        let (persisted, heard) = sync_channel(1000);
+        let hooks = Hooks {
+            release: Box::new(drop),
+            persisted: Box::new(move |id| _ = persisted.send(id)),
+            failed: Box::new(|error| panic!("{error}")),
+        };
+        let mut settings = StoreSettings::default();
+        // So small that most entries are in sorted files.
+        settings.journal.memtable_bytes = 64 << 10;
+        let mut store = Store::open(dir, &identity, settings, hooks, &Registry::new()).expect("a fresh store");
+        for slot in 1..=SLOTS {
+            let put = Put {
+                key: format!("key {slot}").into(),
+                value: slot.to_le_bytes().repeat(200).into(),
+                ..Put::default()
+            };
+            let id = CommandId {
+                origin: NodeId(1),
+                boot: 1,
+                sequence: slot,
+            };
+            let payload = Command::Put(put).encode();
+            let value = Value::Commands(Batch::pack(&[Logged { id, payload }]));
+            let slot = Slot(slot);
+            let learned = Record::Learned {
+                slot,
+                value: value.clone(),
+            };
+            let write = Write {
+                id: WriteId(slot.0),
+                records: vec![learned, Record::Chosen(slot)],
+                then: Vec::new(),
+            };
+            store.journal.submit(vec![write]).expect("a short queue");
+            while heard.recv().expect("the journal lives").0 < slot.0 {}
+            let entry = Entry { slot, value };
+            store
+                .machine
+                .apply(&[entry], |_| false, |_, _| {})
+                .expect("a healthy disk");
+        }
+        store.machine.flusher().flush().expect("a healthy disk");
+        let (ends, failures) = mpsc::channel(1);
+        let state = Present::default();
+        state.begin(store.machine.reader(), Slot::ZERO);
+        let parts = Parts {
+            journal: Arc::new(store.journal),
+            state: Arc::new(state),
+            journal_guard: JournalGuard::new(NodeId(1), dir, ends.clone()),
+            guard: StateGuard::new(dir, move || has_peers, ends),
+            settings: ScrubSettings {
+                rate_limit: Some(RateLimit::new(1 << 40)),
+                rest: Duration::from_secs(1),
+            },
+            metrics: ScrubMetrics::new(&Registry::new()),
+            progress: Arc::default(),
+        };
+        (parts, failures)
+    }
+
+    /// A scrub that runs on request.
+    fn scrubbing<R>(parts: Parts, scrub: impl FnOnce(ScrubThread<'_>) -> R) -> R {
+        let (_stop, stopped) = sync_channel(1);
+        scrub(ScrubThread {
+            parts,
+            stopped: &stopped,
+        })
+    }
+
+    /// The findings of a pass.
+    fn cut(work: &ScrubThread<'_>) -> Cut {
+        work.pass().map_or_else(|cut| cut, |_| panic!("the disk is not whole"))
+    }
+
+    /// Damages the middle of every sorted file of a folder, while the store has it open.
+    fn rot(dir: &Path) {
+        use std::os::unix::fs::FileExt;
+        let mut spoilt = 0;
+        for file in std::fs::read_dir(dir).expect("the folder") {
+            let path = file.expect("a file").path();
+            if path.extension().is_some_and(|extension| extension == "sst") {
+                let file = std::fs::File::options().write(true).open(&path).expect("a file");
+                let middle = file.metadata().expect("a file").len() / 2;
+                file.write_all_at(&[0x5a; 64], middle).expect("writable");
+                spoilt += 1;
+            }
+        }
+        assert!(spoilt > 0, "there are sorted files in {}", dir.display());
+    }
+
+    #[test]
+    fn a_whole_disk_is_read_through() {
+        let dir = tempfile::tempdir().expect("a folder");
+        let (parts, mut failures) = node(dir.path(), true);
+        scrubbing(parts, |work| {
+            let Ok(bytes) = work.pass() else {
+                panic!("the disk is whole")
+            };
+            assert!(bytes > 2 * SLOTS * 1600, "journal and state were read: {bytes}");
+            work.completed();
+            let status = work.parts.progress.now();
+            assert_eq!((status.passes, status.bytes >= bytes, status.faults), (1, true, 0));
+        });
+        assert!(failures.try_recv().is_err());
+    }
+
+    #[test]
+    fn a_state_that_rots_is_condemned_and_a_journal_that_rots_ends_the_node() {
+        let dir = tempfile::tempdir().expect("a folder");
+        let (parts, mut failures) = node(dir.path(), true);
+        scrubbing(parts, |work| {
+            rot(&dir.path().join("state"));
+            work.give_up(cut(&work));
+            let said = failures.try_recv().expect("it says so");
+            assert!(
+                said.contains("the state in") && said.contains("fetches a peer's"),
+                "{said}"
+            );
+            assert!(dir.path().join("state.condemned").exists());
+            rot(&dir.path().join("journal"));
+            work.give_up(cut(&work));
+            let said = failures.try_recv().expect("it says so");
+            assert!(said.contains("must not vote any more"), "{said}");
+            let kept = std::fs::read_to_string(dir.path().join("journal.condemned")).expect("the next start knows");
+            assert!(said.contains(&kept), "{kept}");
+            assert_eq!(work.parts.progress.now().faults, 2);
+        });
+    }
+
+    #[test]
+    fn a_state_without_peers_is_kept() {
+        let dir = tempfile::tempdir().expect("a folder");
+        let (parts, mut failures) = node(dir.path(), false);
+        scrubbing(parts, |work| {
+            rot(&dir.path().join("state"));
+            work.give_up(cut(&work));
+        });
+        assert!(failures.try_recv().expect("it says so").contains("no peer"));
+        assert!(!dir.path().join("state.condemned").exists());
+    }
+
+    #[test]
+    fn it_ends_when_the_node_stops() {
+        let dir = tempfile::tempdir().expect("a folder");
+        let (mut parts, _failures) = node(dir.path(), true);
+        let (stop, stopped) = sync_channel(1);
+        drop(stop);
+        let work = ScrubThread {
+            parts,
+            stopped: &stopped,
+        };
+        assert!(matches!(work.pass(), Err(Cut::Stopped)));
+        parts = work.parts;
+        parts.settings.rate_limit = None;
+        drop(Scrub::start(parts).expect("nothing to start"));
+    }
+}

@@ -1,0 +1,211 @@
+//! The progress of the snapshot that this node is fetching.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use paxos::{Abandoned, Slot};
+use quorum::NodeId;
+use status::CatchingUp;
+use storage::snapshot::SnapshotError;
+
+/// A copy that gets no piece for this time stands still.
+pub(super) const STANDSTILL: Duration = Duration::from_secs(10);
+
+/// Written by the thread that receives pieces, read by all others.
+#[derive(Default)]
+pub struct Progress {
+    /// The last sender of a first piece.
+    from: AtomicU64,
+    fetching: Mutex<Option<Fetching>>,
+    failures: Mutex<Failures>,
+}
+
+/// The attempts that have failed since this node last applied a slot.
+#[derive(Default)]
+struct Failures {
+    applied: Slot,
+    count: u32,
+    /// The reason of the last one.
+    reason: String,
+    /// Why this node has refused a piece of the present one.
+    refusal: String,
+    /// The most bytes that one of them has got.
+    furthest: u64,
+}
+
+#[derive(Copy, Clone)]
+struct Fetching {
+    from: u64,
+    slot: Slot,
+    begun: Instant,
+    /// When the last piece arrived.
+    heard: Instant,
+    rows: u64,
+    estimated_rows: u64,
+    bytes: u64,
+    complete: bool,
+}
+
+impl Progress {
+    /// This node cannot use a piece.
+    pub(super) fn refuse(&self, error: &SnapshotError) {
+        self.failures().refusal = error.to_string();
+    }
+
+    /// The attempt at `peer` is given up; the slots up to `applied` are applied.
+    pub(super) fn fail(&self, peer: NodeId, reason: Abandoned, applied: Slot) {
+        let bytes = self.lock().take().map_or(0, |fetching| fetching.bytes);
+        let mut failures = self.failures();
+        let refusal = std::mem::take(&mut failures.refusal);
+        if failures.applied != applied {
+            *failures = Failures::default();
+        }
+        failures.reason = match reason {
+            Abandoned::Overtaken => return,
+            Abandoned::Silent => format!("node {peer} has stopped sending; see its log, and upgrade it if it is older"),
+            Abandoned::Gone => format!("node {peer} has no copy to send; see its log"),
+            Abandoned::Old => format!("the state of node {peer} is too old"),
+            Abandoned::Refused if refusal.is_empty() => "this node's disk is too slow".to_owned(),
+            Abandoned::Refused => format!("the copy from node {peer} cannot be used: {refusal}"),
+            Abandoned::NoRoom => "this node's disk has too little room".to_owned(),
+        };
+        (failures.applied, failures.furthest) = (applied, failures.furthest.max(bytes));
+        failures.count += 1;
+    }
+
+    /// Why this node, which has applied the slots up to `applied`, does not get the copy that it needs; `None` if it needs none, or
+    /// the copy advances.
+    #[must_use]
+    pub fn trouble(&self, applied: Slot) -> Option<String> {
+        let bytes = self.lock().map_or(0, |fetching| fetching.bytes);
+        let standstill = self.standstill();
+        let failures = self.failures();
+        let persist = failures.count > 0 && failures.applied == applied && bytes <= failures.furthest;
+        let failed = persist.then(|| format!("attempt {} has failed: {}", failures.count, failures.reason));
+        failed.or(standstill)
+    }
+
+    /// A sentence, if the present attempt stands still.
+    pub(super) fn standstill(&self) -> Option<String> {
+        let fetching = self.lock().filter(|fetching| !fetching.complete)?;
+        let (from, silence) = (fetching.from, fetching.heard.elapsed());
+        (silence >= STANDSTILL).then(|| format!("nothing has come from node {from} for {} s", silence.as_secs()))
+    }
+
+    /// The next snapshot comes from `node`.
+    pub fn comes_from(&self, node: NodeId) {
+        self.from.store(node.0, Ordering::Relaxed);
+    }
+
+    /// A snapshot of this slot begins.
+    pub(super) fn begin(&self, slot: Slot) {
+        *self.lock() = Some(Fetching {
+            from: self.from.load(Ordering::Relaxed),
+            slot,
+            begun: Instant::now(),
+            heard: Instant::now(),
+            rows: 0,
+            estimated_rows: 0,
+            bytes: 0,
+            complete: false,
+        });
+    }
+
+    /// This number of bytes has arrived.
+    pub(super) fn take(&self, (rows, bytes): (u64, u64), estimated_rows: u64) {
+        if let Some(fetching) = &mut *self.lock() {
+            (fetching.rows, fetching.bytes, fetching.estimated_rows) = (rows, bytes, estimated_rows);
+            fetching.heard = Instant::now();
+        }
+    }
+
+    /// All of it is verified and durable.
+    pub(super) fn complete(&self) {
+        *self.failures() = Failures::default();
+        if let Some(fetching) = &mut *self.lock() {
+            fetching.complete = true;
+        }
+    }
+
+    /// The progress; `None` if no snapshot is being fetched.
+    #[must_use]
+    pub fn now(&self) -> Option<CatchingUp> {
+        let fetching = (*self.lock())?;
+        Some(fetching.say(fetching.begun.elapsed()))
+    }
+
+    fn failures(&self) -> MutexGuard<'_, Failures> {
+        self.failures.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Option<Fetching>> {
+        self.fetching.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Fetching {
+    fn say(&self, after: Duration) -> CatchingUp {
+        // The estimated size may be too low.
+        let part = (self.rows as f64 / self.estimated_rows.max(1) as f64).min(0.99);
+        let estimated = if part > 0.0 { self.bytes as f64 / part } else { 0.0 };
+        CatchingUp {
+            from: self.from,
+            slot: self.slot.0,
+            bytes: self.bytes,
+            estimated_bytes: if self.complete { self.bytes } else { estimated as u64 },
+            percent: if self.complete { 100 } else { (part * 100.0) as u8 },
+            bytes_per_second: (self.bytes as f64 / after.as_secs_f64().max(0.001)) as u64,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn progress_is_a_guess_until_it_is_complete() {
+        let progress = Progress::default();
+        assert_eq!(progress.now(), None);
+        progress.comes_from(NodeId(3));
+        progress.begin(Slot(9));
+        assert_eq!(
+            progress.now().map(|now| (now.from, now.slot, now.percent)),
+            Some((3, 9, 0))
+        );
+        progress.take((50, 1000), 200);
+        let now = progress.now().expect("it has begun");
+        assert_eq!((now.bytes, now.estimated_bytes, now.percent), (1000, 4000, 25));
+        progress.take((300, 6000), 200);
+        assert_eq!(progress.now().map(|now| now.percent), Some(99));
+        progress.complete();
+        let now = progress.now().expect("it has begun");
+        assert_eq!((now.estimated_bytes, now.percent), (6000, 100));
+    }
+
+    #[test]
+    fn a_copy_that_does_not_advance_has_a_reason_until_it_does() {
+        let progress = Progress::default();
+        let attempt = |bytes| {
+            progress.comes_from(NodeId(3));
+            progress.begin(Slot(9));
+            progress.take((1, bytes), 200);
+        };
+        let trouble = |applied| progress.trouble(Slot(applied)).unwrap_or_default();
+        attempt(1000);
+        assert_eq!(trouble(2), "");
+        progress.lock().as_mut().expect("it has begun").heard -= STANDSTILL;
+        assert!(trouble(2).starts_with("nothing has come from node 3"));
+        progress.fail(NodeId(3), Abandoned::Silent, Slot(2));
+        assert_eq!(progress.now(), None);
+        attempt(1000);
+        assert!(trouble(2).starts_with("attempt 1 has failed: node 3 has stopped sending"));
+        progress.refuse(&SnapshotError::Newer { found: 9 });
+        progress.fail(NodeId(3), Abandoned::Refused, Slot(2));
+        assert!(trouble(2).starts_with("attempt 2") && trouble(2).contains("format 9"));
+        assert_eq!(trouble(3), "", "the log has brought what was missing");
+        attempt(1001);
+        assert_eq!(trouble(2), "", "it is further than ever");
+    }
+}

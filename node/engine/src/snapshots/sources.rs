@@ -1,0 +1,240 @@
+//! Serves snapshots of this node's state to peers.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
+use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
+
+use base::rate_limit::RateLimit;
+use paxos::{Input, MemberId, SnapshotId};
+use storage::machine::Reader;
+use storage::snapshot::{Origin, PIECE_BYTES, Slicer, Source};
+use storage::tables::{RocksTables, Tables, TablesError};
+use tokio::sync::mpsc;
+use tracing::{Span, info, warn};
+use transport::frames::MAX_FRAME;
+
+use super::Parts;
+use crate::guard::StateGuard;
+use crate::metrics::SnapshotMetrics;
+
+/// Maximum number of snapshots served at the same time; each keeps old versions of changed data on the disk.
+const MAX_SERVED: usize = 4;
+
+/// A snapshot is closed after this time without a request.
+const IDLE: Duration = Duration::from_secs(60);
+
+/// Maximum number of requests that wait for one thread. The peer repeats dropped ones.
+const MAX_QUESTIONS: usize = 4;
+
+/// If the peer has at most this number of pieces of a snapshot, a repeated first request refers to the same one.
+const HARDLY_READ: u64 = 8;
+
+/// Time for which this holds.
+const FRESH: Duration = Duration::from_secs(30);
+
+/// The longest piece that fits into a frame, with its envelope. Longer ones travel in slices.
+const WHOLE: usize = MAX_FRAME - 4096;
+
+/// The snapshots being served.
+pub(super) struct Sources {
+    told: SourceParts,
+    served: BTreeMap<u64, Served>,
+    /// Threads that may still run, also for closed snapshots.
+    threads: Vec<JoinHandle<()>>,
+    /// The number of the last snapshot.
+    serial: u64,
+    stop: Arc<AtomicBool>,
+}
+
+/// What each thread works with.
+#[derive(Clone)]
+struct SourceParts {
+    reader: Reader<RocksTables>,
+    origin: Origin,
+    rate_limit: RateLimit,
+    driver: mpsc::Sender<Input>,
+    metrics: SnapshotMetrics,
+    guard: StateGuard,
+}
+
+struct Served {
+    peer: MemberId,
+    begun: Instant,
+    /// Pieces below this one were requested.
+    asked: u64,
+    questions: SyncSender<Pieces>,
+    /// Its thread has ended.
+    ended: Arc<AtomicBool>,
+}
+
+/// Read the pieces `from .. from + count`.
+struct Pieces {
+    from: u64,
+    count: u64,
+}
+
+impl Sources {
+    pub(super) fn new(parts: Parts) -> Sources {
+        Sources {
+            told: SourceParts {
+                reader: parts.reader,
+                origin: parts.origin,
+                rate_limit: parts.rate_limit,
+                driver: parts.driver,
+                metrics: parts.metrics,
+                guard: parts.guard,
+            },
+            served: BTreeMap::new(),
+            threads: Vec::new(),
+            serial: parts.boot,
+            stop: Arc::default(),
+        }
+    }
+
+    /// Requests pieces for `peer`; returns false if the snapshot does not exist, or cannot be made now.
+    pub(super) fn read(&mut self, peer: MemberId, snapshot: Option<SnapshotId>, from: u64, count: u64) -> bool {
+        self.served.retain(|_, served| !served.ended.load(Ordering::Relaxed));
+        self.threads.retain(|thread| !thread.is_finished());
+        let serial = match snapshot {
+            Some(snapshot) => snapshot.serial,
+            None => match self.hardly_read(peer) {
+                Some(serial) => serial,
+                None => match self.begin(peer) {
+                    Some(serial) => serial,
+                    None => return false,
+                },
+            },
+        };
+        let Some(served) = self.served.get_mut(&serial) else {
+            return false;
+        };
+        served.asked = served.asked.max(from + count);
+        !matches!(
+            served.questions.try_send(Pieces { from, count }),
+            Err(TrySendError::Disconnected(_))
+        )
+    }
+
+    /// The snapshot that was just made for this peer.
+    fn hardly_read(&self, peer: MemberId) -> Option<u64> {
+        let fresh = |served: &Served| served.asked <= HARDLY_READ && served.begun.elapsed() < FRESH;
+        let mut served = self.served.iter();
+        served
+            .find(|(_, served)| served.peer == peer && fresh(served))
+            .map(|(serial, _)| *serial)
+    }
+
+    /// Freezes the present state, and replaces an earlier snapshot for the same peer.
+    fn begin(&mut self, peer: MemberId) -> Option<u64> {
+        self.served.retain(|_, served| served.peer != peer);
+        if self.served.len() >= MAX_SERVED {
+            info!(peer = %peer.node, served = self.served.len(), "a peer asks for a copy of the state, but the limit of copies at the same time is reached");
+            return None;
+        }
+        self.serial = self.serial.wrapping_add(1);
+        let (questions, asked) = sync_channel(MAX_QUESTIONS);
+        let ended = Arc::new(AtomicBool::new(false));
+        let work = SourceThread {
+            told: self.told.clone(),
+            peer,
+            serial: self.serial,
+            stop: self.stop.clone(),
+            ended: ended.clone(),
+        };
+        let span = Span::current();
+        let thread = std::thread::Builder::new()
+            .name("snapshot-source".to_owned())
+            .spawn(move || span.in_scope(|| work.run(&asked)));
+        match thread {
+            Ok(thread) => {
+                let served = Served {
+                    peer,
+                    begun: Instant::now(),
+                    asked: 0,
+                    questions,
+                    ended,
+                };
+                self.threads.push(thread);
+                self.served.insert(self.serial, served);
+                Some(self.serial)
+            }
+            Err(error) => {
+                warn!(%error, "cannot start a thread that serves a copy of the state");
+                None
+            }
+        }
+    }
+}
+
+impl Drop for Sources {
+    fn drop(&mut self) {
+        self.stop.store(true, Ordering::Relaxed);
+        self.served.clear();
+        for thread in self.threads.drain(..) {
+            // A panic of the thread has ended the process already.
+            let _ = thread.join();
+        }
+    }
+}
+
+/// A thread that serves one snapshot.
+struct SourceThread {
+    told: SourceParts,
+    peer: MemberId,
+    serial: u64,
+    stop: Arc<AtomicBool>,
+    ended: Arc<AtomicBool>,
+}
+
+impl SourceThread {
+    fn run(self, questions: &Receiver<Pieces>) {
+        self.told.metrics.serving.inc();
+        if let Err(error) = self.serve(questions) {
+            self.told
+                .guard
+                .met(&format!("the state cannot be read for node {}", self.peer.node), &error);
+        }
+        self.told.metrics.serving.dec();
+        self.ended.store(true, Ordering::Relaxed);
+    }
+
+    /// Serves pieces until the peer's requests stop or it starts again.
+    fn serve(&self, questions: &Receiver<Pieces>) -> Result<(), TablesError> {
+        let tables = self.told.reader.tables();
+        let source = Source::new(tables.freeze(), self.told.origin.clone(), tables.rows(), PIECE_BYTES)?;
+        let snapshot = SnapshotId {
+            slot: source.header().progress.applied,
+            serial: self.serial,
+        };
+        let mut slicer = Slicer::new(source, WHOLE);
+        let begun = Instant::now();
+        let mut bytes = 0;
+        info!(peer = %self.peer.node, slot = %snapshot.slot, "serving a copy of the state");
+        while let Ok(Pieces { from, count }) = questions.recv_timeout(IDLE) {
+            for number in from..from.saturating_add(count) {
+                let Some(piece) = slicer.message(number)? else { break };
+                if !self.told.rate_limit.wait(piece.payload.len(), &self.stop) {
+                    return Ok(());
+                }
+                bytes += piece.payload.len() as u64;
+                self.told.metrics.served_bytes.inc_by(piece.payload.len() as u64);
+                let read = Input::SnapshotRead {
+                    peer: self.peer,
+                    snapshot,
+                    number,
+                    last: piece.last,
+                    payload: piece.payload,
+                };
+                // If the channel is closed, the node stops.
+                if self.told.driver.blocking_send(read).is_err() {
+                    return Ok(());
+                }
+            }
+        }
+        info!(peer = %self.peer.node, slot = %snapshot.slot, bytes, seconds = begun.elapsed().as_secs(), "a served copy of the state is closed");
+        Ok(())
+    }
+}

@@ -1,0 +1,173 @@
+//! Detects the columns of regions and round trips in a table, and their format.
+
+use std::time::Duration;
+
+use settings::parse_duration;
+
+use super::sheet::Row;
+
+/// A longer round trip means a wrong unit.
+const LONGEST_MS: f64 = 60_000.0;
+
+/// Words in a header that identify a column, in lower case.
+const FROM: [&str; 5] = ["from", "source", "src", "origin", "client"];
+const TO: [&str; 6] = ["to", "destination", "dest", "dst", "target", "server"];
+const TIME: [&str; 8] = [
+    "rtt",
+    "ms",
+    "milliseconds",
+    "latency",
+    "median",
+    "seconds",
+    "ping",
+    "trip",
+];
+/// Preferred among several columns with times.
+const BEST: [&str; 4] = ["median", "p50", "avg", "mean"];
+
+/// The indices of `from`, `to` and the round trip, and the number of columns.
+#[derive(Copy, Clone, Debug, PartialEq)]
+pub(super) struct Columns {
+    places: [usize; 3],
+    count: usize,
+    /// Whether they come from a header.
+    told: bool,
+    /// The unit of numbers without one, in milliseconds.
+    pub(super) unit: f64,
+}
+
+type Fault = (usize, String);
+
+impl Columns {
+    /// Finds the columns, and the rows after the header.
+    pub(super) fn of(rows: &[Row]) -> Result<(Columns, &[Row]), Fault> {
+        // A title above the table has one cell.
+        let titles = rows.iter().take_while(|row| filled(row) < 2).count();
+        let rows = &rows[titles..];
+        let plain = Columns {
+            places: [0, 1, 2],
+            count: 3,
+            told: false,
+            unit: 1.0,
+        };
+        let Some((first, rest)) = rows.split_first() else {
+            return Ok((plain, rows));
+        };
+        if first.cells.iter().any(|cell| number(cell, 1.0).is_some()) || is_data(first, rest) {
+            return Ok((plain, rows));
+        }
+        Ok((Columns::told_by(first)?, rest))
+    }
+
+    /// The meaning of a header. With three columns it may be in any language.
+    fn told_by(header: &Row) -> Result<Columns, Fault> {
+        let count = width(header);
+        let words: Vec<Vec<String>> = header.cells.iter().map(|cell| words(cell)).collect();
+        let find = |known: &[&str]| {
+            let has = |words: &Vec<String>| words.iter().any(|word| known.contains(&word.as_str()));
+            let found: Vec<usize> = (0..words.len()).filter(|at| has(&words[*at])).collect();
+            found
+        };
+        let (from, to, mut times) = (find(&FROM), find(&TO), find(&TIME));
+        let best = find(&BEST);
+        if times.len() != 1 && !best.is_empty() {
+            times = best;
+        }
+        let places = match (&from[..], &to[..], &times[..]) {
+            ([from], [to], [time, ..]) if from != to && time != from && time != to => [*from, *to, *time],
+            _ if count == 3 => [0, 1, 2],
+            _ => {
+                return Err((
+                    header.line,
+                    format!("it has {count} columns, and it is not clear which to use: name them from, to and ms"),
+                ));
+            }
+        };
+        // The unit comes last: "us" may be a region before it.
+        let unit = words[places[2]].iter().rev().find_map(|word| match word.as_str() {
+            "ms" | "msec" | "millis" | "milliseconds" => Some(1.0),
+            "s" | "sec" | "secs" | "seconds" => Some(1000.0),
+            "us" | "µs" | "μs" | "microseconds" => Some(0.001),
+            _ => None,
+        });
+        Ok(Columns {
+            places,
+            count,
+            told: true,
+            unit: unit.unwrap_or(1.0),
+        })
+    }
+
+    /// The two regions and the round trip of a row.
+    pub(super) fn pick<'r>(&self, row: &'r Row) -> Result<[&'r str; 3], String> {
+        let shown = row.cells.join(",");
+        let last = width(row);
+        if last > self.count {
+            let head = if self.told {
+                format!("there are {last} columns, and the header has {}", self.count)
+            } else {
+                format!("there are {last} columns and no header that names them from, to and ms")
+            };
+            return Err(format!(
+                "{head}; a number with a decimal comma needs quotes, or other separators"
+            ));
+        }
+        let [Some(from), Some(to), Some(time)] = self.places.map(|place| row.cells.get(place).map(String::as_str))
+        else {
+            return Err(format!("{shown:?} is not of the form from,to,milliseconds"));
+        };
+        if from.is_empty() || to.is_empty() {
+            return Err(format!("{shown:?} lacks the name of a region"));
+        }
+        if let Some(number) = [from, to].into_iter().find(|name| name.parse::<f64>().is_ok()) {
+            return Err(format!(
+                "{number:?} stands where a region is expected: a line has two regions and the round trip between them"
+            ));
+        }
+        Ok([from, to, time])
+    }
+}
+
+/// Number of columns up to the last one with content.
+fn width(row: &Row) -> usize {
+    row.cells
+        .iter()
+        .rposition(|cell| !cell.is_empty())
+        .map_or(0, |last| last + 1)
+}
+
+fn filled(row: &Row) -> usize {
+    row.cells.iter().filter(|cell| !cell.is_empty()).count()
+}
+
+/// Whether a first row without a number is data: it names a region that other rows name, too.
+fn is_data(first: &Row, rest: &[Row]) -> bool {
+    let regions = &first.cells[..first.cells.len().min(2)];
+    let named = |cell: &String| {
+        rest.iter()
+            .any(|row| row.cells.iter().take(2).any(|other| other == cell))
+    };
+    regions.iter().any(|cell| !cell.is_empty() && named(cell))
+}
+
+fn words(cell: &str) -> Vec<String> {
+    let words = cell.split(|letter: char| !letter.is_alphanumeric());
+    words.filter(|word| !word.is_empty()).map(str::to_lowercase).collect()
+}
+
+/// Reads `12.5`, `12,5`, `12.5 ms`, `0.0125s`; a number without a unit is multiplied by `unit` milliseconds.
+pub(super) fn round_trip(text: &str, unit: f64) -> Result<Duration, String> {
+    let milliseconds = number(text, unit).ok_or_else(|| format!("{text:?} is not a number of milliseconds"))?;
+    if !(0.0..=LONGEST_MS).contains(&milliseconds) {
+        return Err(format!("a round trip of {text} ms is not between 0 and {LONGEST_MS}"));
+    }
+    Ok(Duration::from_secs_f64(milliseconds / 1e3))
+}
+
+fn number(text: &str, unit: f64) -> Option<f64> {
+    let number = text.replacen(',', ".", 1);
+    match number.parse::<f64>() {
+        Ok(number) => Some(number * unit),
+        Err(_) => parse_duration(&number).ok().map(|span| span.as_secs_f64() * 1e3),
+    }
+}

@@ -1,0 +1,244 @@
+//! The ports for clients and operators, and their services.
+
+use std::sync::Arc;
+
+use api::listen::{self, ByteCounts, Doors, Port, Tls};
+use api::{Api, Names, Served};
+use base::failure::{Failure, during};
+use engine::drain::{Drain, Signs};
+use engine::metrics::{ApiMetrics, NodeGauges, QuorumGauges, Quorums, Recent, RenewalMetrics};
+use prometheus::Registry;
+use settings::Settings;
+use storage::machine::Limits;
+use tokio::net::TcpListener;
+use tokio::sync::watch;
+use tracing::error;
+use transport::Transport;
+
+use crate::group::Handles;
+use crate::http::{self, Catalogue, Console, Directory, Open, Others, Pages};
+use crate::keyspaces::Lookup;
+
+/// The ports of a node, bound before it sends any message.
+pub(super) struct Ports {
+    clients: TcpListener,
+    http: TcpListener,
+    /// Those of other keyspaces, by name.
+    keyspaces: Vec<(String, TcpListener)>,
+    client_tls: Option<Tls>,
+    http_tls: Option<Tls>,
+}
+
+pub(super) fn bind(settings: &Settings) -> Result<Ports, Failure> {
+    let clients = settings.listen.clients;
+    let http = settings.listen.http;
+    let mut keyspaces = Vec::new();
+    for (name, at) in &settings.keyspace_ports {
+        let listener = listen::bind(*at);
+        let listener = listener.map_err(during(format!("cannot listen for clients of keyspace {name} on {at}")))?;
+        keyspaces.push((name.clone(), listener));
+    }
+    let tls = |files: &Option<_>, protocols| Tls::load_if(files.as_ref(), protocols, &settings.data_dir);
+    Ok(Ports {
+        keyspaces,
+        clients: listen::bind(clients).map_err(during(format!("cannot listen for clients on {clients}")))?,
+        http: listen::bind(http).map_err(during(format!("cannot listen for HTTP on {http}")))?,
+        client_tls: tls(&settings.client_tls, &["h2", "http/1.1"]).map_err(during("client_tls"))?,
+        http_tls: tls(&settings.http_tls, &["http/1.1"]).map_err(during("http_tls"))?,
+    })
+}
+
+/// The common parts for all logs.
+#[derive(Clone)]
+pub(super) struct Edges {
+    pub(super) drain: Drain,
+    pub(super) transport: Transport,
+    pub(super) renewals: RenewalMetrics,
+    pub(super) keyspaces: Directory,
+}
+
+impl Edges {
+    /// Serves clients and pages; resolves when both have ended.
+    pub(super) fn open(
+        self,
+        settings: &Settings,
+        handles: Handles,
+        registry: Registry,
+        ports: Ports,
+        signs: Signs,
+        stopping: &watch::Receiver<bool>,
+    ) -> impl Future<Output = ()> + use<> {
+        let (doors, bytes) = (Doors::new(&registry), ByteCounts::new(&registry));
+        let (present, requests) = (handles.present.clone(), handles.requests.clone());
+        let names: Arc<dyn Names> = Arc::new(Lookup::new(settings, self.keyspaces.clone(), present, requests));
+        self.follow_certificates(settings, &ports, &names, stopping);
+        let catalogue = Catalogue {
+            directory: self.keyspaces.clone(),
+            present: handles.present.clone(),
+        };
+        let others = Others {
+            directory: self.keyspaces.clone(),
+            present: handles.present.clone(),
+            node: settings.node,
+            names: names.clone(),
+        };
+        let (api, pages) = self.offer(settings, handles, registry, Some(others));
+        let clients = Port {
+            listener: ports.clients,
+            tls: ports
+                .client_tls
+                .clone()
+                .map(|tls| tls.with_domain(settings.domain.as_deref())),
+            turned_away: doors.at("clients"),
+            traffic: bytes.at("clients"),
+            pages: http::for_clients(pages.clone()),
+            names: names.clone(),
+        };
+        let operators = Port {
+            tls: ports.http_tls,
+            turned_away: doors.at("http"),
+            traffic: bytes.at("http"),
+            names: names.clone(),
+            ..ports.http.into()
+        };
+        let Signs { shut, empty, .. } = signs;
+        let mut keyspaces = Vec::new();
+        for (name, listener) in ports.keyspaces {
+            let port = Port {
+                tls: ports.client_tls.as_ref().map(|tls| tls.of_keyspace(&name)),
+                turned_away: doors.at("clients"),
+                traffic: bytes.at("clients"),
+                names: names.clone(),
+                ..listener.into()
+            };
+            keyspaces.push(tokio::spawn(api::serve_one(name, port, shut.clone())));
+        }
+        let clients = tokio::spawn(async move {
+            api::serve(api, clients, shut).await;
+            for port in keyspaces {
+                // A panic has been reported.
+                let _ = port.await;
+            }
+            empty.send_replace(true);
+        });
+        let pages = tokio::spawn(http::serve(pages, catalogue, operators, stopping.clone()));
+        async move {
+            if let Err(panic) = clients.await {
+                error!(%panic, "the client API ended");
+            }
+            if let Err(panic) = pages.await {
+                error!(%panic, "the HTTP pages ended");
+            }
+        }
+    }
+
+    /// Has the ports use renewed files until `stopping` turns true.
+    fn follow_certificates(
+        &self,
+        settings: &Settings,
+        ports: &Ports,
+        names: &Arc<dyn Names>,
+        stopping: &watch::Receiver<bool>,
+    ) {
+        if settings
+            .client_tls
+            .as_ref()
+            .is_none_or(|files| files.keyspaces.is_none())
+        {
+            listen::abandon_tenants(&settings.data_dir);
+        }
+        for (port, table, tls) in [
+            ("clients", "client_tls", &ports.client_tls),
+            ("http", "http_tls", &ports.http_tls),
+        ] {
+            if let Some(tls) = tls.clone() {
+                let (transport, renewals) = (self.transport.clone(), self.renewals.clone());
+                let told = move |ends: Option<i64>, usable: bool| {
+                    renewals.usable(table, usable);
+                    if let Some(at) = ends {
+                        transport.show_end(table, at);
+                    }
+                };
+                tokio::spawn(tls.follow(port, names.clone(), told, stopping.clone()));
+            }
+        }
+    }
+
+    /// Serves clients of a further keyspace until they are to go, and its operators until `stop` is true.
+    pub(super) fn open_keyspace(
+        &self,
+        settings: &Settings,
+        handles: Handles,
+        registry: Registry,
+        stop: &watch::Receiver<bool>,
+    ) -> Open {
+        let (requests, shut) = (handles.requests.clone(), handles.leases.stopping.clone());
+        let (api, pages) = self.offer(settings, handles, registry, None);
+        let api = api.of_keyspace(api::Further {
+            domain: settings.domain.clone(),
+            url: settings.keyspace_url(),
+        });
+        tokio::spawn(http::remember(pages.clone(), stop.clone()));
+        Open {
+            requests,
+            clients: Arc::new(Served::new(api, http::for_clients(pages.clone()), &shut)),
+            pages: http::of_a_log(pages.clone()),
+            shown: pages,
+        }
+    }
+
+    /// The services of a log. Its pages are also about the `others`, if there are any.
+    fn offer(
+        &self,
+        settings: &Settings,
+        handles: Handles,
+        registry: Registry,
+        others: Option<Others>,
+    ) -> (Api, Arc<Pages>) {
+        let metrics = ApiMetrics::new(&registry);
+        let identity = api::Identity {
+            cluster: settings.cluster_id().0,
+            member: settings.node.0,
+        };
+        let limits = Limits {
+            max_txn_ops: settings.limits.max_txn_ops,
+            max_request_bytes: settings.limits.largest_request(),
+        };
+        let api = Api::new(
+            handles.requests.clone(),
+            handles.state.clone(),
+            identity,
+            limits,
+            settings.timing.request_timeout,
+            metrics.clone(),
+            handles.leases.clone(),
+        )
+        .with_watches(handles.watches.clone())
+        .with_token_life(settings.timing.token_life)
+        .with_ready_lag(settings.limits.ready_lag)
+        .with_awaited(others.as_ref().map(|others| others.directory.awaited().clone()))
+        .with_origins(settings.cors.clone());
+        let transport = self.transport.clone();
+        let quorums = Arc::new(Quorums::new(Box::new(move |node| transport.round_trip(node))));
+        let pages = Pages {
+            recent: Recent::new(metrics, handles.requests.clone()),
+            requests: handles.requests,
+            gauges: NodeGauges::new(&registry),
+            quorum_gauges: QuorumGauges::new(&registry, quorums.clone()),
+            quorums,
+            drain: self.drain.clone(),
+            registry,
+            ready_lag: settings.limits.ready_lag,
+            checks: api::single_checks(api.clone()),
+            request_timeout: settings.timing.request_timeout,
+            listen: settings.listen,
+            operator_token: settings.operator_token.clone(),
+            commits: handles.consensus.commits(),
+            backup: api::backup_page(api.clone(), settings.operator_token.is_some()),
+            largest_request: limits.max_request_bytes,
+            console: Console::new(api::json_calls(api.clone()), settings.http_tls.is_some()),
+            others,
+        };
+        (api, Arc::new(pages))
+    }
+}

@@ -1,0 +1,89 @@
+//! The node's data folder: opened, or made on a first start.
+
+use base::failure::{Failure, during};
+use engine::driver::{CoreSender, Outbound};
+use engine::guard::readmission;
+use paxos::{Configurations, Input, MemberId};
+use prometheus::Registry;
+use settings::Settings;
+use storage::journal::Hooks;
+use storage::{Found, Store, StoreSettings};
+use tokio::sync::mpsc;
+use tracing::{info, warn};
+
+use super::options::identity;
+
+/// Disk space that the log of a further keyspace reserves at once: there may be many, and most are small.
+const KEYSPACE_LOG_BYTES: u64 = 4 << 20;
+
+/// Opens what is there, or makes it if this is a first start.
+pub(crate) fn open(
+    settings: &Settings,
+    me: MemberId,
+    bootstrap: bool,
+    hooks: Hooks,
+    registry: &Registry,
+) -> Result<Store, Failure> {
+    let dir = &settings.data_dir;
+    let identity = identity(settings, me);
+    let found = Store::found(dir);
+    if let (Found::Something, Some(document)) = (found, &settings.invitation) {
+        warn!(document = %document.display(), "this node has its data and needs the document of `join` no more: take it away, for on \
+              another empty disk this node would begin the same life again and vote on what it has forgotten");
+    }
+    match (found, bootstrap || settings.introduced.is_some()) {
+        (Found::Something, _) if bootstrap => {
+            return Err(Failure(format!(
+                "{} holds a node's data already: leave out --bootstrap to start that node again",
+                dir.display()
+            )));
+        }
+        (found @ (Found::Nothing | Found::HalfMade | Found::Strangers), true) => {
+            if found == Found::HalfMade {
+                info!(dir = %dir.display(), "the making of the data folder was interrupted: it is made again");
+            }
+            Store::create(dir, &identity).map_err(during("cannot make the data folder"))?;
+        }
+        (Found::Nothing | Found::Strangers, false) => {
+            return Err(Failure(format!(
+                "there is no data in {}. If this is a founder of a new cluster, start it with --bootstrap. If its disk was lost, \
+                 it must not vote again under its old identity: it would have forgotten what it promised. {}",
+                dir.display(),
+                readmission(me.node)
+            )));
+        }
+        // `Store::open` refuses an unfinished folder with a clear error.
+        (Found::Something, _) | (Found::HalfMade, false) => {}
+    }
+    let mut told = StoreSettings::default();
+    told.journal.sync_delay = settings.sync_delay;
+    told.alone = settings.introduced.is_none() && settings.genesis.members().len() == 1;
+    if settings.keyspace.is_some() {
+        told.journal.log_block_bytes = KEYSPACE_LOG_BYTES;
+    }
+    let store = Store::open(dir, &identity, told, hooks, registry).map_err(during("cannot open the data folder"))?;
+    // Behind the making of the folder, so that what lies in it is a node's; before anything is promised.
+    settings
+        .keep_beginning()
+        .map_err(during("cannot write down in the data folder what the node began with"))?;
+    let newest = store.recovered.configurations.as_ref().map(Configurations::newest);
+    if let Some(remark) = settings.without_effect(newest) {
+        warn!("{remark}");
+    }
+    Ok(store)
+}
+
+/// The callbacks of the journal's thread: for durable writes they release the messages and notify the core.
+pub(super) fn hooks(me: MemberId, outbound: Outbound, core: CoreSender, failed: mpsc::Sender<String>) -> Hooks {
+    let itself = core.clone();
+    Hooks {
+        release: Box::new(move |envelopes| outbound.release(me, envelopes, &itself)),
+        persisted: Box::new(move |write| core.send(Input::Persisted(write))),
+        failed: Box::new(move |error| {
+            // Full means that another failure is being reported already.
+            let _ = failed.try_send(format!(
+                "the journal failed, so this node can promise nothing any more: {error}"
+            ));
+        }),
+    }
+}

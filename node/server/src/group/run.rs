@@ -1,0 +1,315 @@
+//! One run of a group: a core and its helpers, at work on one state.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use api::watch::{Dispatcher, Terms};
+use base::failure::{Failure, during};
+use engine::driver::{Applier, Breaks, Contacts, Driver, Ended, Outbound, Publisher, Stopped};
+use engine::leases;
+use engine::requests::{Inbox, Waiters};
+use engine::snapshots::{Parts, Progress, Snapshots};
+use paxos::{DiskSpace, Input, Recovered, Replica};
+use status::NodeStatus;
+use storage::Store;
+use storage::journal::AppliedMark;
+use storage::machine::watch::{Bounds, Hub, OpenWatches};
+use storage::machine::{ApplyError, Machine, Reader};
+use storage::snapshot::Origin;
+use storage::tables::{RocksTables, StateSettings};
+use tokio::sync::{mpsc, watch};
+use tokio::task::{JoinHandle, JoinSet, block_in_place};
+use tracing::{Instrument, info, warn};
+use transport::Inbound;
+
+use super::janitor::Janitor;
+use super::log::Log;
+use super::sweeping::Sweeping;
+use super::{canary, compacting, janitor, moving, options, restoring, sweeping};
+
+/// Most news that wait for the core; its helpers wait when it is full.
+const NEWS: usize = 4096;
+
+/// Timeout for readers to release the state. Normally they do so within milliseconds.
+const STRAGGLERS: Duration = Duration::from_secs(30);
+
+pub(super) struct Run {
+    driver: JoinHandle<Ended>,
+    /// The tasks beside it.
+    errands: JoinSet<()>,
+    waiters: Arc<Waiters>,
+    status: watch::Sender<Arc<NodeStatus>>,
+    janitor: Janitor,
+    sweeping: Sweeping,
+    dispatcher: Dispatcher,
+    /// The last handle to the state.
+    reader: Reader<RocksTables>,
+}
+
+impl Run {
+    /// `frames` has those of peers, also from before this run; `watches` are those that the last run has left open.
+    pub(super) fn begin(
+        log: &Log,
+        mut machine: Machine<RocksTables>,
+        mut recovered: Recovered,
+        frames: mpsc::Receiver<Inbound>,
+        watches: OpenWatches,
+    ) -> Result<Run, Failure> {
+        let Log {
+            settings,
+            node,
+            handles,
+            ..
+        } = log;
+        let (me, clock) = (log.me, node.clock);
+        machine.found(settings.genesis.clone());
+        machine.tables().time_writes(log.metrics.writes.clone());
+        let (boot, mark) = begin_process(log, &machine, &mut recovered)?;
+        info!(promised = %recovered.promised, chosen = %recovered.chosen, applied = %recovered.applied, "the disk is read");
+        let (reader, flusher) = (machine.reader(), machine.flusher());
+        let sweeper = machine.sweeper().map_err(during("cannot sweep the state"))?;
+        handles.present.begin(reader.clone(), recovered.chosen);
+        handles.swept.send_replace(reader.swept());
+        handles.leases.keeper.begin(machine.leases());
+        let dispatcher = dispatcher(log, machine.hub(Bounds::default()), watches)?;
+        let restoring = restoring::run(handles.clone(), &recovered, Terms::new(&settings.timing).leaderless);
+        let replica = Replica::new(
+            options::options(settings, me, boot, settings.home(&reader.keyspaces().home)),
+            recovered,
+            options::draw(),
+            clock.now(),
+        );
+        let (core, news) = mpsc::channel::<Input>(NEWS);
+        log.core.connect(core.clone());
+        let Inbox {
+            inputs,
+            waiters,
+            status,
+        } = handles.requests.open_inbox();
+        let (guard, failed) = (handles.guard.clone(), log.failed.clone());
+        let applier = Applier::start(
+            (machine, mark),
+            me,
+            boot,
+            waiters.clone(),
+            handles.leases.keeper.clone(),
+            core.clone(),
+            move |stopped| match stopped {
+                Stopped::Failed(ApplyError::Tables(error)) => guard.met("the state machine cannot go on", &error),
+                // Full means that another failure is being reported already.
+                Stopped::Failed(error @ ApplyError::Newer { .. }) => _ = failed.try_send(error.to_string()),
+                Stopped::Superseded => _ = failed.try_send(Stopped::SUPERSEDED.to_owned()),
+            },
+        )
+        .map_err(during("cannot start the applier"))?;
+        let janitor = janitor::start(me.node, reader.clone(), flusher, core.clone(), handles.guard.clone())?;
+        let sweeps = log.metrics.sweeps.clone();
+        let sweeping = sweeping::start(sweeper, handles.swept.clone(), sweeps, handles.guard.clone())?;
+        let (snapshots, progress) = copies(log, boot, reader.clone(), core.clone())?;
+        let mut errands = errands(log, reader.clone(), core.clone());
+        errands.spawn(restoring);
+        let mut driver = Driver {
+            breaks: Breaks::default(),
+            contacts: Contacts::new(
+                settings.cluster_id(),
+                me,
+                settings.dial.clone(),
+                node.neighbours.clone(),
+            ),
+            replica,
+            journal: log.journal.clone(),
+            journal_guard: log.journal_guard.clone(),
+            applier,
+            outbound: Outbound::new(node.transport.clone()),
+            transport: node.transport.clone(),
+            frames,
+            news,
+            core,
+            requests: inputs,
+            waiters: waiters.clone(),
+            leases: handles.leases.keeper.clone(),
+            publisher: Publisher {
+                fixed: options::fixed_status(settings),
+                status: status.clone(),
+                clock,
+                reader: reader.clone(),
+                waiters: waiters.clone(),
+                progress,
+                scrub: log.scrub.clone(),
+                space: log.space.clone(),
+                draining: node.draining.clone(),
+                builds: node.builds.clone(),
+                settings: settings.clone(),
+            },
+            metrics: handles.consensus.clone(),
+            clock,
+            snapshots,
+        };
+        driver.contacts.follow(&driver.replica, &node.transport);
+        Ok(Run {
+            driver: tokio::spawn(driver.run(log.halt.clone()).in_current_span()),
+            errands,
+            waiters,
+            status,
+            janitor,
+            sweeping,
+            dispatcher,
+            reader,
+        })
+    }
+
+    /// Resolves when the driver has ended.
+    pub(super) async fn ended(&mut self) -> Result<Ended, Failure> {
+        (&mut self.driver)
+            .await
+            .map_err(during("the driver ended unexpectedly"))
+    }
+
+    /// Has the status say that there is no state for a while.
+    pub(super) fn say_away(&self) {
+        self.status.send_modify(|status| {
+            let status = Arc::make_mut(status);
+            status.recovered = false;
+            status.published = None;
+        });
+    }
+
+    /// Ends the remaining parts after the driver, and closes the state after `part` has withdrawn
+    /// it from clients' reads. Watches stay open.
+    pub(super) async fn end(mut self, part: impl FnOnce()) -> Result<OpenWatches, Failure> {
+        self.errands.shutdown().await;
+        self.waiters.close();
+        block_in_place(|| {
+            drop((self.janitor, self.sweeping));
+            let watches = self.dispatcher.leave();
+            part();
+            close(self.reader)?;
+            Ok(watches)
+        })
+    }
+}
+
+/// Takes over from the last process: `recovered` learns what that has applied. Returns the number of this one, and its applied mark.
+fn begin_process(
+    log: &Log,
+    machine: &Machine<RocksTables>,
+    recovered: &mut Recovered,
+) -> Result<(u64, Option<AppliedMark>), Failure> {
+    let journal = &log.journal;
+    journal
+        .recall_applied(recovered)
+        .map_err(during("cannot read the journal"))?;
+    let boot = Store::begin_process(journal, machine, log.me.node, options::wall_clock())
+        .map_err(during("cannot number this process"))?;
+    let mark = journal.applied_mark(boot, recovered.chosen).inspect_err(|error| {
+        warn!(%error, "applied slots cannot be noted: after a kill, serializable reads without a quorum may miss the last writes");
+    });
+    Ok((boot, mark.ok()))
+}
+
+/// Closes the state once nothing else has it open.
+fn close(reader: Reader<RocksTables>) -> Result<(), Failure> {
+    let begun = Instant::now();
+    while !reader.is_last() {
+        if begun.elapsed() > STRAGGLERS {
+            return Err(Failure(
+                "a reader does not release the state, so a peer's snapshot cannot replace it: restart the node, which then installs the snapshot"
+                    .to_owned(),
+            ));
+        }
+        std::thread::sleep(Duration::from_millis(1));
+    }
+    drop(reader);
+    Ok(())
+}
+
+/// Starts the thread that sends events to watches.
+fn dispatcher(log: &Log, mut hub: Hub<RocksTables>, watches: OpenWatches) -> Result<Dispatcher, Failure> {
+    hub.take_over(watches);
+    let guard = log.handles.guard.clone();
+    let failed = move |error: &_| guard.met("events cannot be read for watches", error);
+    let started = log.handles.watches.serve(hub, log.metrics.watches.clone(), failed);
+    started.map_err(during("cannot start the watch dispatcher"))
+}
+
+/// The threads that serve and fetch copies of the state, and how far the latter are.
+fn copies(
+    log: &Log,
+    boot: u64,
+    reader: Reader<RocksTables>,
+    driver: mpsc::Sender<Input>,
+) -> Result<(Snapshots, Arc<Progress>), Failure> {
+    let (settings, progress) = (&log.settings, Arc::<Progress>::default());
+    let parts = Parts {
+        guard: log.handles.guard.clone(),
+        reader,
+        dir: settings.data_dir.clone(),
+        identity: options::identity(settings, log.me),
+        origin: Origin {
+            cluster: settings.cluster.clone(),
+            cluster_id: settings.cluster_id(),
+            epoch: settings.genesis.epoch(),
+        },
+        boot,
+        rate_limit: settings.catch_up.rate_limit.clone(),
+        state: StateSettings::default(),
+        driver,
+        metrics: log.metrics.snapshots.clone(),
+        progress: progress.clone(),
+    };
+    let snapshots =
+        Snapshots::start(parts).map_err(during("cannot start the thread that takes copies of a peer's state"))?;
+    Ok((snapshots, progress))
+}
+
+/// The group's own commands: compactions, ends of leases, canaries.
+fn errands(log: &Log, reader: Reader<RocksTables>, core: mpsc::Sender<Input>) -> JoinSet<()> {
+    let Log { node, handles, .. } = log;
+    let (settings, requests, stopping) = (&log.settings, &handles.requests, &node.stopping);
+    let patience = settings.timing.request_timeout;
+    let mut errands = JoinSet::new();
+    errands.spawn(tell_space_level(log.space_level.clone(), core.clone()));
+    let moving = moving::run(settings.clone(), reader.clone(), requests.clone(), core);
+    errands.spawn(moving.in_current_span());
+    let compacting = compacting::run(
+        settings.compaction,
+        node.clock,
+        reader,
+        requests.clone(),
+        patience,
+        stopping.clone(),
+    );
+    errands.spawn(compacting.in_current_span());
+    let expiring = leases::expire(
+        handles.leases.keeper.clone(),
+        requests.clone(),
+        patience,
+        stopping.clone(),
+    );
+    errands.spawn(expiring.in_current_span());
+    let canary = canary::run(
+        settings.canary,
+        patience,
+        settings.limits.ready_lag,
+        requests.clone(),
+        log.metrics.canary.clone(),
+        stopping.clone(),
+    );
+    errands.spawn(canary.in_current_span());
+    errands
+}
+
+/// Tells the core how much room the disk has, unless it is what the core takes for granted.
+async fn tell_space_level(mut level: watch::Receiver<DiskSpace>, core: mpsc::Sender<Input>) {
+    let mut told = DiskSpace::Ample;
+    loop {
+        let now = *level.borrow_and_update();
+        if now != told && core.send(Input::Space(now)).await.is_err() {
+            return;
+        }
+        told = now;
+        if level.changed().await.is_err() {
+            return;
+        }
+    }
+}

@@ -1,0 +1,167 @@
+//! A running log of this node: its disk, its runs, and the threads that check the disk.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use base::failure::{Failure, during};
+use engine::driver::{CoreSender, Outbound};
+use engine::guard::JournalGuard;
+use engine::metrics::ScrubMetrics;
+use engine::scrub::{self, Scrub, ScrubProgress};
+use paxos::{ClusterId, Configurations, DiskSpace, MemberId};
+use prometheus::Registry;
+use settings::Settings;
+use status::Space;
+use storage::Store;
+use storage::journal::Hooks;
+use storage::machine::watch::OpenWatches;
+use tokio::sync::{mpsc, watch};
+use tokio::task::{JoinHandle, block_in_place};
+use tracing::{Instrument, warn};
+
+use super::log::{Log, Metrics};
+use super::run::Run;
+use super::space::{self, Watchman};
+use super::{Handles, NodeParts, Switch, disk};
+
+/// How long a group has to write what it has in memory; what is missing is applied again at the next start.
+const CLOSING: Duration = Duration::from_secs(10);
+
+/// A log at work. It works until it is told to end, or fails.
+pub struct Group {
+    /// For clients and operators.
+    pub handles: Handles,
+    log: ClusterId,
+    switch: Switch,
+    runs: JoinHandle<Result<(), Failure>>,
+    halt: watch::Sender<bool>,
+    failures: mpsc::Receiver<String>,
+    /// They end after the last run.
+    caretakers: (Scrub, Watchman),
+}
+
+impl Group {
+    /// Starts with what `open` finds on the disk. Needs the runtime.
+    ///
+    /// # Errors
+    /// [`Failure`]: the log cannot be served here.
+    pub fn begin(
+        node: NodeParts,
+        settings: Arc<Settings>,
+        me: MemberId,
+        registry: &Registry,
+        open: impl FnOnce(Hooks) -> Result<Store, Failure>,
+    ) -> Result<Group, Failure> {
+        let (failed, failures) = mpsc::channel::<String>(4);
+        let core = CoreSender::default();
+        let outbound = Outbound::new(node.transport.clone());
+        // Damage that ended the last process before its counter was read.
+        let was_damaged = Store::is_state_condemned(&settings.data_dir);
+        let store = open(disk::hooks(me, outbound, core.clone(), failed.clone()))?;
+        let newest = store.recovered.configurations.as_ref().map(Configurations::newest);
+        let members = newest.unwrap_or(&settings.genesis).members().len();
+        let shut = node.shut.clone();
+        let handles = Handles::new(&settings, node.clock, members, shut, failed.clone(), registry);
+        let (sender, space) = watch::channel(Space::default());
+        let (levels, space_level) = watch::channel(DiskSpace::Ample);
+        let watchman = watchman(&settings, &handles, sender, levels)?;
+        let journal = Arc::new(store.journal);
+        let journal_guard = JournalGuard::new(me.node, &settings.data_dir, failed.clone());
+        let scrubbed = Arc::<ScrubProgress>::default();
+        let (halt, halting) = watch::channel(false);
+        let log = Log {
+            settings: settings.clone(),
+            me,
+            node: node.clone(),
+            handles: handles.clone(),
+            journal: journal.clone(),
+            core,
+            journal_guard: journal_guard.clone(),
+            scrub: scrubbed.clone(),
+            space,
+            space_level,
+            metrics: Metrics::new(registry),
+            halt: halting,
+            failed,
+        };
+        let id = settings.cluster_id();
+        let frames = node.switch.connect(id);
+        let run = Run::begin(&log, store.machine, store.recovered, frames, OpenWatches::default())?;
+        let scrub_metrics = ScrubMetrics::new(registry);
+        let faults = scrub_metrics.faults.with_label_values(&["state"]);
+        faults.inc_by(u64::from(was_damaged));
+        let scrub = Scrub::start(scrub::Parts {
+            journal,
+            state: handles.present.clone(),
+            journal_guard,
+            guard: handles.guard.clone(),
+            settings: settings.scrub.clone(),
+            metrics: scrub_metrics,
+            progress: scrubbed,
+        })
+        .map_err(during("cannot start the scrub"))?;
+        Ok(Group {
+            handles,
+            log: id,
+            switch: node.switch,
+            runs: tokio::spawn(log.serve(run).in_current_span()),
+            halt,
+            failures,
+            caretakers: (scrub, watchman),
+        })
+    }
+
+    /// Names the log.
+    #[must_use]
+    pub fn log(&self) -> ClusterId {
+        self.log
+    }
+
+    /// Resolves when it ends by itself.
+    ///
+    /// # Errors
+    /// [`Failure`]: why it cannot go on.
+    pub async fn ended(&mut self) -> Result<(), Failure> {
+        tokio::select! {
+            Some(reason) = self.failures.recv() => Err(Failure(reason)),
+            ended = &mut self.runs => match ended {
+                Ok(Ok(())) => Ok(()),
+                Ok(Err(failure)) => Err(self.failures.try_recv().map_or(failure, Failure)),
+                Err(panic) => Err(Failure(format!("the group ended unexpectedly: {panic}"))),
+            },
+        }
+    }
+
+    /// Ends the log, and waits until its data in memory are on the disk. A failed log is not awaited (A5).
+    pub async fn end(self, failed: bool) {
+        self.halt.send_replace(true);
+        if !failed && !self.runs.is_finished() {
+            match tokio::time::timeout(CLOSING, self.runs).await {
+                Ok(Ok(Err(failure))) => warn!(%failure, "the state was not closed in order"),
+                Ok(_) => {}
+                Err(_elapsed) => warn!("the disk is slow, and the node stops before it has written everything"),
+            }
+        }
+        self.switch.disconnect(self.log);
+        block_in_place(|| drop(self.caretakers));
+    }
+}
+
+fn watchman(
+    settings: &Settings,
+    handles: &Handles,
+    space: watch::Sender<Space>,
+    levels: watch::Sender<DiskSpace>,
+) -> Result<Watchman, Failure> {
+    let (present, guard) = (handles.present.clone(), handles.guard.clone());
+    let sound = move || {
+        let sound = present.sound();
+        let sound = sound.inspect_err(|error| guard.met("the state is not on the disk", error));
+        sound.is_ok()
+    };
+    let told = move |level| {
+        levels.send_replace(level);
+        true
+    };
+    space::start(&settings.data_dir, settings.reserve_bytes, space, told, sound)
+}

@@ -1,0 +1,167 @@
+//! This node's state, as the client API reads it.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::mpsc::{SyncSender, TrySendError, sync_channel};
+use std::time::Duration;
+
+use api::{AppliedState, Unread};
+use archive::seal;
+use bytes::Bytes;
+use engine::guard::StateGuard;
+use engine::present::{Absent, Present};
+use paxos::Slot;
+use storage::machine::auth::Auth;
+use storage::machine::{Alarms, Hash, Page, Range, ReadError, Reader, Revision, Summary, Txn, TxnReply, Wanted};
+use storage::snapshot::{Origin, PIECE_BYTES, Source};
+use storage::tables::{RocksTables, TablesError};
+use tokio::sync::watch;
+
+/// A piece of a copy that its client is slow to take is offered so often.
+const NAP: Duration = Duration::from_millis(2);
+
+/// Reads this node's applied state. If the state is replaced during a read, the read is repeated in the new one.
+pub(super) struct LocalState {
+    pub(super) present: Arc<Present>,
+    /// Turns true when the state is back where it was before this node started.
+    pub(super) restored: watch::Receiver<bool>,
+    /// Up to which compacted revision old versions are gone.
+    pub(super) swept: watch::Sender<i64>,
+    /// The data folder.
+    pub(super) dir: PathBuf,
+    /// Handles failed reads.
+    pub(super) guard: StateGuard,
+}
+
+impl LocalState {
+    /// The result of a read. Nothing, if its client is gone; a fault of the disk ends the node.
+    fn read<T>(
+        &self,
+        wanted: Wanted<'_>,
+        mut read: impl FnMut(&Reader<RocksTables>) -> Result<T, ReadError>,
+    ) -> Result<Option<T>, Unread> {
+        loop {
+            let reader = match self.present.reader(wanted) {
+                Ok(reader) => reader,
+                Err(Absent::Unwanted) => return Ok(None),
+                Err(Absent::Ended) => return Err(Unread::Ending),
+            };
+            return match read(&reader) {
+                Ok(found) => Ok(Some(found)),
+                Err(ReadError::Refused(error)) => Err(Unread::Refused(error)),
+                Err(ReadError::Failed(TablesError::Unwanted)) => Ok(None),
+                Err(ReadError::Failed(TablesError::Closing)) => continue,
+                Err(ReadError::Failed(error)) => Err(self.unread(&error)),
+            };
+        }
+    }
+
+    fn unread(&self, error: &TablesError) -> Unread {
+        if *error != TablesError::Closing {
+            self.guard.met("the state cannot be read for a client", error);
+        }
+        Unread::Ending
+    }
+
+    /// Reads the pieces of a snapshot for a client. If the state must be closed, it is released at once, even if the client is slow.
+    fn pieces(
+        &self,
+        reader: &Reader<RocksTables>,
+        origin: Origin,
+        client: &SyncSender<(Revision, Bytes)>,
+    ) -> Result<(), TablesError> {
+        let mut source = Source::new(reader.freeze(), origin, reader.rows(), PIECE_BYTES)?.for_a_file(seal);
+        let revision = source.header().progress.revision;
+        let mut number = 0;
+        while let Some(piece) = source.piece(number)? {
+            let mut offer = (revision, piece.payload);
+            while let Err(refused) = client.try_send(offer) {
+                let TrySendError::Full(again) = refused else {
+                    return Ok(());
+                };
+                if self.present.is_away() {
+                    return Err(TablesError::Closing);
+                }
+                offer = again;
+                std::thread::sleep(NAP);
+            }
+            number += 1;
+        }
+        Ok(())
+    }
+}
+
+impl AppliedState for LocalState {
+    fn revision(&self) -> Revision {
+        self.present.revision()
+    }
+
+    fn restored(&self) -> watch::Receiver<bool> {
+        self.restored.clone()
+    }
+
+    fn is_whole(&self, known: Slot) -> bool {
+        self.present.is_whole(known)
+    }
+
+    fn range(
+        &self,
+        range: &Range,
+        page: &mut dyn Page,
+        wanted: Wanted<'_>,
+    ) -> Result<Option<(Summary, Revision)>, Unread> {
+        self.read(wanted, |reader| reader.page_while(range, page, wanted))
+    }
+
+    fn read_txn(&self, txn: &Txn, wanted: Wanted<'_>) -> Result<Option<(TxnReply, Revision)>, Unread> {
+        self.read(wanted, |reader| reader.txn_while(txn, wanted))
+    }
+
+    fn auth(&self) -> Arc<Auth> {
+        self.present.auth()
+    }
+
+    fn alarms(&self) -> Arc<Alarms> {
+        self.present.alarms()
+    }
+
+    fn lease_keys(&self, lease: i64) -> Result<Vec<Bytes>, Unread> {
+        let keys = self.read(&|| true, |reader| Ok(reader.lease_keys(lease)?));
+        keys.map(Option::unwrap_or_default)
+    }
+
+    fn swept(&self) -> watch::Receiver<i64> {
+        self.swept.subscribe()
+    }
+
+    fn hash(&self, revision: i64, wanted: Wanted<'_>) -> Result<Option<Hash>, Unread> {
+        self.read(wanted, |reader| reader.hash_while(revision, wanted))
+    }
+
+    fn snapshot(&self, origin: Origin, take: &mut dyn FnMut(Revision, Bytes) -> bool) -> Result<(), Unread> {
+        let reader = self.present.reader(&|| true).map_err(|_| Unread::Ending)?;
+        let (client, pieces) = sync_channel(1);
+        let read = std::thread::scope(|scope| {
+            let work = scope.spawn(move || self.pieces(&reader, origin, &client));
+            for (revision, piece) in pieces {
+                if !take(revision, piece) {
+                    break;
+                }
+            }
+            work.join()
+        });
+        match read {
+            Ok(read) => read.map_err(|error| self.unread(&error)),
+            // A panic has ended the process already.
+            Err(_panic) => Err(Unread::Ending),
+        }
+    }
+
+    fn folder(&self) -> &Path {
+        &self.dir
+    }
+
+    fn reclaim(&self) -> Result<(), Unread> {
+        self.read(&|| true, |reader| Ok(reader.reclaim()?)).map(|_| ())
+    }
+}

@@ -1,0 +1,36 @@
+//! The thread that counts the keys in advance, so that a client's count need not read every key.
+
+use std::sync::mpsc::{Receiver, RecvTimeoutError};
+use std::time::{Duration, Instant};
+
+use base::failure::{Failure, during};
+use base::worker::Worker;
+use engine::guard::StateGuard;
+use storage::machine::Surveyor;
+use storage::tables::{RocksTables, TablesError};
+
+/// Interval of checks for something to count: it grows while there is nothing.
+const ROUND: Duration = Duration::from_millis(200);
+const LONGEST_ROUND: Duration = Duration::from_secs(1);
+
+/// Starts it. Dropping it ends what is being counted.
+pub(in crate::group) fn start(mut surveyor: Surveyor<RocksTables>, guard: StateGuard) -> Result<Worker, Failure> {
+    let run = move |stopped: &Receiver<()>| {
+        base::worker::yield_to_others();
+        let mut rest = ROUND;
+        while let Err(RecvTimeoutError::Timeout) = stopped.recv_timeout(rest) {
+            let begin = Instant::now();
+            rest = match surveyor.step(&|| true) {
+                // Other readers have priority.
+                Ok(true) => begin.elapsed(),
+                Ok(false) => (rest * 2).clamp(ROUND, LONGEST_ROUND),
+                Err(TablesError::Closing) => return,
+                Err(error) => {
+                    guard.met("the keys cannot be counted", &error);
+                    return;
+                }
+            };
+        }
+    };
+    Worker::start("surveyor", run).map_err(during("cannot start the thread that counts keys"))
+}

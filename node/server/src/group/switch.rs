@@ -1,0 +1,127 @@
+//! Passes the frames of peers to their logs.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, PoisonError, RwLock};
+use std::time::Duration;
+
+use bytes::Bytes;
+use paxos::{ClusterId, Envelope};
+use tokio::sync::mpsc;
+use tokio::time::timeout;
+use tracing::debug;
+use transport::{Inbound, Recipient};
+
+/// Most batches of frames that wait for a core.
+const FRAMES: usize = 4096;
+
+/// The frames of all logs wait this long for a log with a full queue. Then its frames are dropped. The peers send values and promises again
+/// (N2, N3); the outcome of a forwarded command is unknown then.
+const PATIENCE: Duration = Duration::from_millis(100);
+
+/// The logs of this node. Clones lead to the same.
+#[derive(Clone, Default)]
+pub struct Switch(Arc<RwLock<BTreeMap<ClusterId, mpsc::Sender<Inbound>>>>);
+
+impl Switch {
+    /// From now on the frames of this log come out here.
+    #[must_use]
+    pub fn connect(&self, log: ClusterId) -> mpsc::Receiver<Inbound> {
+        let (sender, frames) = mpsc::channel(FRAMES);
+        self.logs_mut().insert(log, sender);
+        frames
+    }
+
+    /// Drops the frames of this log.
+    pub fn disconnect(&self, log: ClusterId) {
+        self.logs_mut().remove(&log);
+    }
+
+    fn logs_mut(&self) -> std::sync::RwLockWriteGuard<'_, BTreeMap<ClusterId, mpsc::Sender<Inbound>>> {
+        self.0.write().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The log, if there is only one: its core checks whether a frame belongs to it.
+    fn only(&self) -> Option<mpsc::Sender<Inbound>> {
+        let logs = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        logs.values().next().filter(|_| logs.len() == 1).cloned()
+    }
+
+    fn log(&self, log: ClusterId) -> Option<mpsc::Sender<Inbound>> {
+        let logs = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        logs.get(&log).cloned()
+    }
+}
+
+impl Recipient for Switch {
+    async fn take(&self, inbound: Inbound) -> bool {
+        if let Some(only) = self.only() {
+            // The peers wait while its queue is full: there is no other log that this could delay.
+            return only.send(inbound).await.is_ok();
+        }
+        let Inbound { from, class, frames } = inbound;
+        let mut sorted: BTreeMap<ClusterId, Vec<Bytes>> = BTreeMap::new();
+        for frame in frames {
+            if let Some(log) = Envelope::cluster_of(&frame) {
+                sorted.entry(log).or_default().push(frame);
+            }
+        }
+        for (log, frames) in sorted {
+            let Some(sender) = self.log(log) else { continue };
+            let inbound = Inbound { from, class, frames };
+            if timeout(PATIENCE, sender.send(inbound)).await.is_err() {
+                debug!(peer = %from, log = log.0, "the queue of a log is full, so a peer's frames are dropped");
+            }
+        }
+        true
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorum::NodeId;
+    use transport::Class;
+
+    use super::*;
+
+    fn inbound(logs: &[u64]) -> Inbound {
+        Inbound {
+            from: NodeId(2),
+            class: Class::Control,
+            frames: logs
+                .iter()
+                .map(|log| Bytes::copy_from_slice(&log.to_le_bytes()))
+                .collect(),
+        }
+    }
+
+    fn taken(frames: &mut mpsc::Receiver<Inbound>) -> usize {
+        std::iter::from_fn(|| frames.try_recv().ok())
+            .map(|inbound| inbound.frames.len())
+            .sum()
+    }
+
+    #[tokio::test]
+    async fn each_log_gets_what_is_about_it() {
+        let switch = Switch::default();
+        let mut one = switch.connect(ClusterId(1));
+        assert!(switch.take(inbound(&[1, 9])).await);
+        assert_eq!(taken(&mut one), 2, "the core judges what is for it");
+        let mut two = switch.connect(ClusterId(2));
+        assert!(switch.take(inbound(&[1, 2, 9, 2])).await);
+        assert_eq!((taken(&mut one), taken(&mut two)), (1, 2));
+        switch.disconnect(ClusterId(2));
+        assert!(switch.take(inbound(&[2])).await);
+        assert_eq!((taken(&mut one), taken(&mut two)), (1, 0));
+    }
+
+    #[tokio::test]
+    async fn a_log_without_room_holds_up_no_other() {
+        let switch = Switch::default();
+        let (mut one, _busy) = (switch.connect(ClusterId(1)), switch.connect(ClusterId(2)));
+        for _ in 0..=FRAMES {
+            assert!(switch.take(inbound(&[2])).await);
+        }
+        assert!(switch.take(inbound(&[1, 2])).await);
+        assert_eq!(taken(&mut one), 1);
+    }
+}

@@ -1,0 +1,100 @@
+//! Long computations: one question at a time, on a thread with a lower priority than votes and clients.
+
+use std::sync::Arc;
+use std::thread;
+
+use base::worker::yield_to_others;
+use tokio::sync::{Semaphore, oneshot};
+
+/// Maximum number of questions, including the running one; further ones are refused.
+const WAITING: usize = 8;
+
+/// The thread that computes answers, and its queue.
+pub(super) struct ComputeQueue {
+    places: Arc<Semaphore>,
+    turn: Arc<Semaphore>,
+}
+
+/// Why there is no answer.
+#[derive(Copy, Clone, PartialEq, Eq, Debug)]
+pub(super) enum Unanswered {
+    /// Too many others wait.
+    Full,
+    /// The computation failed; the log has the reason.
+    Broken,
+}
+
+impl Default for ComputeQueue {
+    fn default() -> ComputeQueue {
+        ComputeQueue {
+            places: Arc::new(Semaphore::new(WAITING)),
+            turn: Arc::new(Semaphore::new(1)),
+        }
+    }
+}
+
+impl ComputeQueue {
+    /// Runs `work` after the queued work.
+    pub(super) async fn run<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, Unanswered> {
+        let _place = self.places.clone().try_acquire_owned().map_err(|_| Unanswered::Full)?;
+        let turn = self
+            .turn
+            .clone()
+            .acquire_owned()
+            .await
+            .map_err(|_| Unanswered::Broken)?;
+        let (sender, answer) = oneshot::channel();
+        let computed = thread::Builder::new().name("compute".to_owned()).spawn(move || {
+            // The permit is held until the computation ends, even if the client is gone.
+            let _turn = turn;
+            yield_to_others();
+            let _ = sender.send(work());
+        });
+        computed.map_err(|_| Unanswered::Full)?;
+        answer.await.map_err(|_| Unanswered::Broken)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicUsize, Ordering};
+
+    use tokio::task::JoinSet;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn questions_are_answered_one_by_one_and_no_more_wait_than_there_are_places() {
+        let queue = Arc::new(ComputeQueue::default());
+        let (hold, held) = std::sync::mpsc::sync_channel::<()>(0);
+        let held = Arc::new(std::sync::Mutex::new(held));
+        let at_once = Arc::new(AtomicUsize::new(0));
+        let mut asked = JoinSet::new();
+        for _ in 0..WAITING + 3 {
+            let (queue, held, at_once) = (queue.clone(), held.clone(), at_once.clone());
+            asked.spawn(async move {
+                let work = move || {
+                    assert_eq!(at_once.fetch_add(1, Ordering::SeqCst), 0, "one at a time");
+                    let _ = held.lock().expect("no other thread panics").recv();
+                    at_once.fetch_sub(1, Ordering::SeqCst);
+                };
+                queue.run(work).await
+            });
+        }
+        // Further questions are refused at once.
+        for _ in 0..3 {
+            let refused = asked.join_next().await.expect("asked").expect("no panic");
+            assert_eq!(refused, Err(Unanswered::Full));
+        }
+        drop(hold);
+        while let Some(answer) = asked.join_next().await {
+            assert_eq!(answer.expect("no panic"), Ok(()));
+        }
+        let broken: Result<(), Unanswered> = queue.run(|| panic!("on purpose")).await;
+        assert_eq!(broken, Err(Unanswered::Broken));
+        assert_eq!(queue.run(|| 7).await, Ok(7));
+    }
+}

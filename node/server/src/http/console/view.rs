@@ -1,0 +1,217 @@
+//! `GET /v1/cluster`: the state of the cluster, from this node's view and the status of the others.
+
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::State;
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use client::survey::live::Live;
+use client::survey::now::Now;
+use engine::metrics::LastCommit;
+use quorum::{Member, NodeId, Role as Part};
+use serde::Serialize;
+use serde_json::Value;
+use status::{CatchingUp, NodeStatus, Quantiles, Role, Space};
+
+use super::keyspaces::{self, Keyspace};
+use super::peers::Page;
+use crate::http::Pages;
+
+/// The cluster.
+#[derive(Serialize)]
+struct View {
+    cluster: String,
+    /// The node that answers.
+    node: u64,
+    /// Whether writes and elections work, the losses that the cluster can still survive, and the nodes that are down.
+    now: Value,
+    /// Why writes do not work.
+    no_writes: Option<&'static str>,
+    /// The quorum system in force.
+    system: String,
+    /// The next one, during a change.
+    next_system: Option<String>,
+    epoch: u64,
+    leader: Option<u64>,
+    last_commit: Option<LastCommit>,
+    regions: Vec<String>,
+    /// In milliseconds, in the order of `regions`; within a region, between two of its nodes.
+    round_trips_ms: Vec<Vec<Option<f64>>>,
+    members: Vec<Seen>,
+    /// `default` and the others; none if there are no others.
+    keyspaces: Vec<Keyspace>,
+}
+
+/// A member, from the configuration and from its own status.
+#[derive(Serialize)]
+struct Seen {
+    node: u64,
+    name: String,
+    region: String,
+    zone: String,
+    part: Part,
+    up: bool,
+    /// Why it does not vote, although it is up.
+    abstains: Option<String>,
+    page: Option<OwnStatus>,
+}
+
+/// A node's own status.
+#[derive(Serialize)]
+struct OwnStatus {
+    endpoint: String,
+    role: Role,
+    version: String,
+    uptime_seconds: u64,
+    /// Slots that are chosen and that it has not applied.
+    lag: u64,
+    catching_up: Option<CatchingUp>,
+    draining: bool,
+    handing_over: Option<u64>,
+    disk: Space,
+    store_bytes: u64,
+    requests_per_second: f64,
+    commit_ms: Option<Quantiles>,
+}
+
+/// The status of all reached nodes, this one first.
+pub(super) struct Scene {
+    pub(super) live: Live,
+    pages: Vec<Page>,
+}
+
+impl Scene {
+    /// The error is a sentence: this node knows no cluster yet.
+    pub(super) async fn look(pages: &Arc<Pages>) -> Result<Scene, String> {
+        let own = pages.requests.status();
+        let endpoint = pages.listen.http.to_string();
+        let others = pages.console.peers.ask(&own, endpoint.clone()).await;
+        let mut told = vec![Page {
+            endpoint,
+            recent: pages.recent.summary(),
+            last_commit: pages.commits.last(&own),
+            status: NodeStatus::clone(&own),
+        }];
+        told.extend(others.iter().cloned());
+        let statuses = told.iter().map(|page| (page.endpoint.clone(), page.status.clone()));
+        let live = Live::of(statuses.collect(), Vec::new())
+            .map_err(|_| "this node has not read its disk yet, or belongs to no cluster".to_owned())?;
+        Ok(Scene { live, pages: told })
+    }
+
+    /// The regions of the members, in their order.
+    pub(super) fn regions(&self) -> Vec<String> {
+        let mut regions: Vec<String> = Vec::new();
+        for member in self.live.newest().members() {
+            if !regions.contains(&member.region) {
+                regions.push(member.region.clone());
+            }
+        }
+        regions
+    }
+
+    /// The shortest round trip that was measured between two nodes of each pair of regions, in microseconds.
+    pub(super) fn round_trips(&self, regions: &[String]) -> Vec<Vec<Option<u64>>> {
+        let (members, measured) = (self.live.newest().members(), self.live.round_trips());
+        let shortest = |from: &String, to: &String| {
+            let pairs = members.iter().flat_map(|a| members.iter().map(move |b| (a, b)));
+            let pairs = pairs.filter(|(a, b)| a.region == *from && b.region == *to && a.node != b.node);
+            let pairs: Vec<(&Member, &Member)> = pairs.collect();
+            if pairs.is_empty() {
+                // A single node in its region has no round trip there.
+                return Some(0);
+            }
+            pairs.iter().filter_map(|(a, b)| measured.between(a, b)).min()
+        };
+        let row = |from| regions.iter().map(|to| shortest(from, to)).collect();
+        regions.iter().map(row).collect()
+    }
+
+    /// The leader, according to the nodes with the highest ballot.
+    pub(super) fn leader(&self) -> Option<NodeId> {
+        let statuses = self.pages.iter().map(|page| &page.status);
+        let newest = statuses
+            .filter(|status| status.leader.is_some())
+            .max_by_key(|status| (status.ballot_round, status.leader == Some(status.node)));
+        newest.and_then(|status| status.leader).map(NodeId)
+    }
+
+    fn view(self, keyspaces: Vec<Keyspace>) -> View {
+        let now = Now::of(&self.live);
+        let own = &self.pages[0].status;
+        let regions = self.regions();
+        let millis = |micros: Option<u64>| micros.map(|micros| micros as f64 / 1000.0);
+        let round_trips = self.round_trips(&regions);
+        let leader = self.leader();
+        let mut members: Vec<&Member> = self.live.newest().members().iter().collect();
+        members.sort_by_key(|member| regions.iter().position(|region| *region == member.region));
+        let seen = members.into_iter().map(|member| Seen {
+            node: member.node.0,
+            name: member.name.clone(),
+            region: member.region.clone(),
+            zone: member.zone.clone(),
+            part: member.role,
+            up: !now.down.contains(&member.node),
+            abstains: now.abstention(member.node).map(|reason| reason.to_string()),
+            page: self
+                .pages
+                .iter()
+                .find(|page| page.status.node == member.node.0)
+                .map(told),
+        });
+        View {
+            cluster: own.cluster.clone(),
+            node: own.node,
+            no_writes: now.no_writes,
+            system: own.quorum_system.clone(),
+            next_system: own.is_changing().then(|| self.live.newest().spec().to_string()),
+            epoch: own.epoch,
+            last_commit: self
+                .pages
+                .iter()
+                .filter(|page| Some(NodeId(page.status.node)) == leader)
+                .find_map(|page| page.last_commit.clone()),
+            leader: leader.map(|leader| leader.0),
+            members: seen.collect(),
+            round_trips_ms: (round_trips.into_iter())
+                .map(|row| row.into_iter().map(millis).collect())
+                .collect(),
+            regions,
+            now: now.json(),
+            keyspaces,
+        }
+    }
+}
+
+fn told(page: &Page) -> OwnStatus {
+    let status = &page.status;
+    OwnStatus {
+        endpoint: page.endpoint.clone(),
+        role: status.role,
+        version: status.version.clone(),
+        uptime_seconds: status.uptime_seconds,
+        lag: status.lag(),
+        catching_up: status.catching_up.clone(),
+        draining: status.draining,
+        handing_over: status.handing_over,
+        disk: status.disk,
+        store_bytes: status.store_bytes,
+        requests_per_second: page.recent.throughput_rps,
+        commit_ms: page.recent.consensus_latency_ms,
+    }
+}
+
+pub(super) async fn cluster(State(pages): State<Arc<Pages>>) -> Response {
+    let scene = match Scene::look(&pages).await {
+        Ok(scene) => scene,
+        Err(reason) => return (StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")).into_response(),
+    };
+    // The survivable losses of a large system take long to compute.
+    let asked = pages.clone();
+    let view = move || scene.view(keyspaces::list(&asked));
+    match pages.console.compute.run(view).await {
+        Ok(view) => Json(view).into_response(),
+        Err(unanswered) => unanswered.into_response(),
+    }
+}

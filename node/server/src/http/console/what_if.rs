@@ -1,0 +1,307 @@
+//! `POST /v1/what-if`: the effect of losing nodes, and the cost of other quorum systems, computed by the planner.
+//!
+//! It uses the round trips that the nodes have measured. A time that depends on an unknown round trip is `null`: each time
+//! is computed with 0 and with infinity for unknown ones, and is known only if both results are equal.
+
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::State;
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use quorum::planner::{Losses, Outage, Wish, outage, plan};
+use quorum::{NodeId, SystemSpec};
+use serde::{Deserialize, Serialize};
+
+use super::compute::Unanswered;
+use super::view::Scene;
+use crate::http::Pages;
+
+/// Maximum number of systems in a request.
+const SYSTEMS: usize = 12;
+/// Maximum length of a system's text.
+const LONGEST: usize = 4096;
+/// Maximum number of voters for the planner: with more it takes too long.
+const PLANNED: usize = 15;
+/// A round trip in microseconds, longer than any real one.
+const FOR_EVER: u64 = 1 << 40;
+
+/// A request of the console.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct WhatIf {
+    /// The nodes that are left out.
+    #[serde(default)]
+    gone: Vec<u64>,
+    /// Quorum systems to compare with the present one.
+    #[serde(default)]
+    systems: Vec<String>,
+    /// Whether to add the planner's recommendations.
+    #[serde(default)]
+    best: bool,
+}
+
+/// The present system first, then the requested ones, then the planner's.
+#[derive(Serialize)]
+struct Answer {
+    systems: Vec<Row>,
+    /// Why the planner has no recommendation.
+    no_plan: Option<String>,
+}
+
+#[derive(Serialize)]
+struct Row {
+    system: String,
+    /// Its fault; the other fields are then empty.
+    fault: Option<String>,
+    told: Option<OutageTimes>,
+    /// The leader's region that the planner recommends.
+    best_leader: Option<u64>,
+}
+
+/// An [`Outage`] in which times may be unknown. Microseconds.
+#[derive(Serialize)]
+struct OutageTimes {
+    writes: bool,
+    elections: bool,
+    leader: Option<u64>,
+    commit: Option<u64>,
+    election: Option<u64>,
+    quorum: Vec<NodeId>,
+    clients: Vec<Wait>,
+    electing: Option<Losses>,
+    committing: Option<Losses>,
+    hazards: Vec<String>,
+}
+
+#[derive(Serialize)]
+struct Wait {
+    region: String,
+    write: Option<u64>,
+}
+
+pub(super) async fn answer(State(pages): State<Arc<Pages>>, Json(question): Json<WhatIf>) -> Response {
+    if question.systems.len() > SYSTEMS || question.systems.iter().any(|system| system.len() > LONGEST) {
+        let reason = format!("at most {SYSTEMS} systems are compared, of {LONGEST} bytes each\n");
+        return (StatusCode::BAD_REQUEST, reason).into_response();
+    }
+    let scene = match Scene::look(&pages).await {
+        Ok(scene) => scene,
+        Err(reason) => return (StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")).into_response(),
+    };
+    match pages.console.compute.run(move || answered(&scene, &question)).await {
+        Ok(answer) => Json(answer).into_response(),
+        Err(unanswered) => unanswered.into_response(),
+    }
+}
+
+impl IntoResponse for Unanswered {
+    fn into_response(self) -> Response {
+        let (code, reason) = match self {
+            Unanswered::Full => (
+                StatusCode::SERVICE_UNAVAILABLE,
+                "too many requests at the same time: try again\n",
+            ),
+            Unanswered::Broken => (
+                StatusCode::INTERNAL_SERVER_ERROR,
+                "the computation failed; see the log\n",
+            ),
+        };
+        (code, reason).into_response()
+    }
+}
+
+fn answered(scene: &Scene, question: &WhatIf) -> Answer {
+    let ground = Layout::new(scene);
+    let gone: Vec<NodeId> = question.gone.iter().copied().map(NodeId).collect();
+    let members = &ground.least.members;
+    let now = scene.live.newest().spec().clone();
+    let mut rows = vec![ground.row(now.to_string(), Ok(now), &gone, None)];
+    for text in &question.systems {
+        let system = SystemSpec::read(text, members).map_err(|fault| fault.to_string());
+        let named = system.as_ref().map_or_else(|_| text.clone(), ToString::to_string);
+        if rows.iter().all(|row| row.system != named) {
+            rows.push(ground.row(named, system, &gone, None));
+        }
+    }
+    let mut no_plan = None;
+    if question.best {
+        match ground.plan() {
+            Ok(choices) => {
+                for (system, leader) in choices {
+                    let named = system.to_string();
+                    match rows.iter_mut().find(|row| row.system == named) {
+                        Some(row) => _ = row.best_leader.get_or_insert(leader.0),
+                        None => rows.push(ground.row(named, Ok(system), &gone, Some(leader.0))),
+                    }
+                }
+            }
+            Err(reason) => no_plan = Some(reason),
+        }
+    }
+    Answer { systems: rows, no_plan }
+}
+
+/// The cluster for the planner: with the minimum, and with the maximum, for unknown round trips.
+struct Layout {
+    least: Wish,
+    most: Wish,
+    leader: Option<NodeId>,
+    /// Two regions without a measured distance.
+    unknown: Option<(String, String)>,
+}
+
+impl Layout {
+    fn new(scene: &Scene) -> Layout {
+        let members = scene.live.newest().members().to_vec();
+        let regions = scene.regions();
+        let measured = scene.round_trips(&regions);
+        let filled = |unknown: u64| {
+            let row = |row: &Vec<Option<u64>>| row.iter().map(|trip| trip.unwrap_or(unknown)).collect();
+            measured.iter().map(row).collect::<Vec<Vec<u64>>>()
+        };
+        let least = Wish::usual(members, regions.clone(), filled(0));
+        let most = Wish {
+            round_trips: filled(FOR_EVER),
+            ..least.clone()
+        };
+        let mut places = (0..regions.len()).flat_map(|from| (0..regions.len()).map(move |to| (from, to)));
+        let unknown = places.find(|(from, to)| measured[*from][*to].is_none());
+        Layout {
+            least,
+            most,
+            leader: scene.leader(),
+            unknown: unknown.map(|(from, to)| (regions[from].clone(), regions[to].clone())),
+        }
+    }
+
+    fn row(&self, named: String, system: Result<SystemSpec, String>, gone: &[NodeId], best_leader: Option<u64>) -> Row {
+        let told = system.and_then(|system| {
+            let compute = |wish| outage(wish, &system, self.leader, gone).map_err(|reason| reason.to_string());
+            let least = compute(&self.least)?;
+            let most = if self.unknown.is_some() {
+                compute(&self.most)?
+            } else {
+                least.clone()
+            };
+            Ok(OutageTimes::of(least, &most))
+        });
+        Row {
+            system: named,
+            fault: told.as_ref().err().cloned(),
+            told: told.ok(),
+            best_leader,
+        }
+    }
+
+    /// The best systems and leaders for the cluster.
+    fn plan(&self) -> Result<Vec<(SystemSpec, NodeId)>, String> {
+        if let Some((from, to)) = &self.unknown {
+            return Err(format!(
+                "no reachable node has measured the distance between {from} and {to}"
+            ));
+        }
+        let voters = self.least.members.iter().filter(|member| member.role.votes());
+        if voters.count() > PLANNED {
+            return Err(format!(
+                "with more than {PLANNED} voters this takes long: ask `synod quorum plan`"
+            ));
+        }
+        let planned = plan(&self.least).map_err(|reason| reason.to_string())?;
+        let choices = planned.choices.into_iter();
+        Ok(choices.map(|choice| (choice.system, choice.leader)).collect())
+    }
+}
+
+impl OutageTimes {
+    fn of(least: Outage, most: &Outage) -> OutageTimes {
+        let sure = |least: Option<u64>, most: Option<u64>| least.filter(|_| least == most);
+        let same_leader = least.leader == most.leader;
+        let clients = least.clients.iter().map(|wait| {
+            let far = most.clients.iter().find(|far| far.region == wait.region);
+            Wait {
+                region: wait.region.clone(),
+                write: sure(Some(wait.write), far.map(|far| far.write)),
+            }
+        });
+        OutageTimes {
+            writes: least.writes,
+            elections: least.elections,
+            leader: least.leader.filter(|_| same_leader).map(|leader| leader.0),
+            commit: sure(least.commit, most.commit),
+            election: sure(least.election, most.election),
+            clients: clients.collect(),
+            quorum: if least.quorum == most.quorum {
+                least.quorum
+            } else {
+                Vec::new()
+            },
+            electing: least.electing,
+            committing: least.committing,
+            hazards: least.hazards,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorum::Member;
+
+    use super::*;
+
+    /// Two nodes in "us", where node 1 leads, two in "eu" and one in "ap"; the distance between the last two is unknown.
+    fn ground() -> Layout {
+        let regions = ["us", "eu", "ap"].map(str::to_owned).to_vec();
+        let member = |(node, region): (u64, &str)| -> Member {
+            let text = format!("node = {node}\nname = \"n{node}\"\nregion = \"{region}\"\naddress = \"h:{node}\"\n");
+            toml::from_str(&text).expect("a member")
+        };
+        let members: Vec<Member> = (1..).zip(["us", "us", "eu", "eu", "ap"]).map(member).collect();
+        let wish = |unknown: u64| Wish {
+            members: members.clone(),
+            regions: regions.clone(),
+            round_trips: vec![
+                vec![1_000, 70_000, 150_000],
+                vec![70_000, 1_000, unknown],
+                vec![150_000, unknown, 0],
+            ],
+            clients: Vec::new(),
+            reads: 0,
+            leases: false,
+            electing: Losses::default(),
+            committing: Losses::default(),
+            commit_within: None,
+        };
+        Layout {
+            least: wish(0),
+            most: wish(FOR_EVER),
+            leader: Some(NodeId(1)),
+            unknown: Some(("eu".to_owned(), "ap".to_owned())),
+        }
+    }
+
+    fn told(gone: &[u64]) -> OutageTimes {
+        let gone: Vec<NodeId> = gone.iter().copied().map(NodeId).collect();
+        let row = ground().row("majority".to_owned(), Ok(SystemSpec::Majority), &gone, None);
+        row.told.expect("a majority is safe")
+    }
+
+    #[test]
+    fn a_time_that_depends_on_an_unknown_distance_is_not_told() {
+        let every_day = told(&[]);
+        assert_eq!(every_day.commit, Some(70_000));
+        let waits: Vec<Option<u64>> = every_day.clients.iter().map(|wait| wait.write).collect();
+        assert_eq!(waits, [Some(71_000), Some(140_000), Some(220_000)]);
+        // The remaining nodes are those with the unknown distance.
+        let without_us = told(&[1, 2]);
+        assert!(without_us.writes && without_us.elections);
+        assert_eq!((without_us.commit, without_us.leader), (None, None));
+        assert!(without_us.clients.iter().all(|wait| wait.write.is_none()));
+        assert!(
+            ground()
+                .plan()
+                .expect_err("too little is known")
+                .contains("between eu and ap")
+        );
+    }
+}

@@ -1,0 +1,123 @@
+//! `/v1/copy`: restores a backup into this log, for `synod snapshot restore --keyspace`.
+//!
+//! `GET` tells the [`Terms`]; `POST` proposes one step ([`Proposed`]) and answers how far the copy is ([`Reached`]). Every step may be
+//! repeated. A refusal is a sentence: with status 503 the step may succeed later or at another node, with 409 it will not.
+
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::State;
+use axum::http::StatusCode;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use engine::builds;
+use engine::requests::Failure;
+use paxos::Refusal;
+use serde::{Deserialize, Serialize};
+use storage::machine::{Command, CopyChange, CopyStep, KvError, Reply};
+use tracing::info;
+use transport::frames::MAX_FRAME;
+use transport::wire::COPIES_SINCE;
+
+use super::Pages;
+
+/// The path, in each keyspace.
+pub const PATH: &str = "/v1/copy";
+
+/// Maximum size of a request: no larger step reaches a peer.
+pub(super) const LONGEST: usize = MAX_FRAME / 3 * 4;
+
+/// What a sender must know before the first step.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Terms {
+    /// The limit of a key with its value.
+    pub max_request_bytes: usize,
+}
+
+/// One step.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Proposed {
+    /// The command for the log, in base64.
+    command: String,
+}
+
+impl Proposed {
+    /// The request for this step.
+    #[must_use]
+    pub fn of(change: CopyChange) -> Proposed {
+        let command = STANDARD.encode(Command::Copy(change).encode());
+        Proposed { command }
+    }
+}
+
+/// The progress of the copy after a step.
+#[derive(Copy, Clone, Debug, Serialize, Deserialize)]
+pub struct Reached {
+    /// The number of versions that are copied.
+    pub versions: u64,
+    /// Whether clients are served.
+    pub open: bool,
+}
+
+type Refused = (StatusCode, String);
+
+pub(super) async fn terms(State(pages): State<Arc<Pages>>) -> Result<Json<Terms>, Refused> {
+    check_builds(&pages)?;
+    let max_request_bytes = pages.largest_request;
+    Ok(Json(Terms { max_request_bytes }))
+}
+
+pub(super) async fn propose(
+    State(pages): State<Arc<Pages>>,
+    Json(proposed): Json<Proposed>,
+) -> Result<Json<Reached>, Refused> {
+    let payload = STANDARD.decode(proposed.command).unwrap_or_default().into();
+    let Ok(Command::Copy(CopyChange { source, step })) = Command::decode(&payload) else {
+        let reason = "this is no step of a copy that this node knows: use the command of the node's build";
+        return Err((StatusCode::BAD_REQUEST, reason.to_owned()));
+    };
+    check_builds(&pages)?;
+    let answer = pages.requests.propose(payload, pages.request_timeout).await;
+    let copied = match answer.map_err(of_failure)?.result.map_err(of_error)? {
+        Reply::Copy(copied) => copied,
+        other => unreachable!("{other:?} is no answer to a step of a copy"),
+    };
+    if matches!(step, CopyStep::Begin { .. } | CopyStep::Open(_)) {
+        info!(
+            source,
+            copied.revision, copied.versions, copied.open, "an operator restores a backup"
+        );
+    }
+    let (versions, open) = (copied.versions, copied.open);
+    Ok(Json(Reached { versions, open }))
+}
+
+fn check_builds(pages: &Pages) -> Result<(), Refused> {
+    let known = builds::check(&pages.requests.status(), COPIES_SINCE, "restores into a keyspace");
+    known.map_err(|reason| (StatusCode::SERVICE_UNAVAILABLE, reason))
+}
+
+fn of_failure(failure: Failure) -> Refused {
+    if failure == Failure::Refused(Refusal::TooLarge) {
+        let reason = format!("{failure}. Give every node the same [limits], and repeat the command");
+        return (StatusCode::CONFLICT, reason);
+    }
+    (StatusCode::SERVICE_UNAVAILABLE, failure.to_string())
+}
+
+fn of_error(error: KvError) -> Refused {
+    let anew = "Restore under another name, or first remove this keyspace with `synod keyspace delete NAME` and `synod keyspace purge NAME`";
+    let reason = match error {
+        KvError::TooLate => return (StatusCode::SERVICE_UNAVAILABLE, error.to_string()),
+        KvError::NotEmpty => format!("the keyspace has data, and a backup is restored only into an empty one. {anew}"),
+        KvError::OtherCopy => format!(
+            "the restore of another file, or with another --bump-revision, has begun in this keyspace, and repeating that command finishes it. {anew}"
+        ),
+        KvError::NoSpace | KvError::Corrupt => {
+            format!("{error}: end the keyspace's alarm first, with `etcdctl alarm disarm`")
+        }
+        error => error.to_string(),
+    };
+    (StatusCode::CONFLICT, reason)
+}

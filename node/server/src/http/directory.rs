@@ -1,0 +1,118 @@
+//! The keyspaces of this node by name: each is open, or has a reason why it is not.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, PoisonError, RwLock};
+
+use api::Served;
+use axum::Router;
+use base::failure::Failure;
+use engine::probes::Awaited;
+use engine::requests::Requests;
+use tracing::error;
+
+use super::Pages;
+
+/// A keyspace that this node serves. Cheap to clone.
+#[derive(Clone)]
+pub struct Open {
+    /// What goes through its core.
+    pub requests: Requests,
+    /// For clients.
+    pub clients: Arc<Served>,
+    /// For operators.
+    pub pages: Router,
+    /// What those pages show.
+    pub shown: Arc<Pages>,
+}
+
+/// Why this node does not serve a keyspace.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Unserved {
+    /// It will be served in a moment.
+    #[error("it is being opened")]
+    Opening,
+    /// This node stops, or becomes another member of it.
+    #[error("it is being closed")]
+    Closing,
+    /// No node serves it.
+    #[error("it is deleted")]
+    Deleted,
+    /// Other nodes serve it.
+    #[error("this node is not among its members")]
+    Outside,
+    /// An operator must act; the sentence says how.
+    #[error("{0}")]
+    Failed(String),
+}
+
+impl From<Failure> for Unserved {
+    fn from(failure: Failure) -> Unserved {
+        Unserved::Failed(failure.0)
+    }
+}
+
+/// A keyspace as it is here: open, or why it is not.
+pub type Entry = Result<Open, Unserved>;
+
+/// All keyspaces of the cluster but `default`, by name. Clones share it.
+#[derive(Clone, Default)]
+pub struct Directory {
+    entries: Arc<RwLock<BTreeMap<String, Entry>>>,
+    awaited: Awaited,
+}
+
+impl Directory {
+    /// The keyspace with this name; `None` if this node does not know it.
+    #[must_use]
+    pub fn find(&self, name: &str) -> Option<Entry> {
+        let entries = self.entries.read().unwrap_or_else(PoisonError::into_inner);
+        entries.get(name).cloned()
+    }
+
+    /// Each of which this node knows.
+    #[must_use]
+    pub fn all(&self) -> BTreeMap<String, Entry> {
+        self.entries.read().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// The keyspace with this name, for a client or an operator.
+    ///
+    /// # Errors
+    /// A sentence: this node does not serve it.
+    pub fn open(&self, name: &str) -> Result<Open, String> {
+        match self.find(name) {
+            Some(Ok(open)) => Ok(open),
+            Some(Err(reason)) => Err(format!("this node does not serve the keyspace {name}: {reason}")),
+            None => Err(format!("there is no keyspace \"{name}\" in this cluster")),
+        }
+    }
+
+    /// The keyspaces for which the readiness of a starting node waits.
+    pub(crate) fn awaited(&self) -> &Awaited {
+        &self.awaited
+    }
+
+    /// Notes why this node does not serve a keyspace. A new failure is logged.
+    pub(crate) fn refuse(&self, name: &str, reason: Unserved) {
+        let entries = self.entries.read().unwrap_or_else(PoisonError::into_inner);
+        let is_known = matches!(entries.get(name), Some(Err(known)) if *known == reason);
+        drop(entries);
+        if !is_known {
+            if let Unserved::Failed(reason) = &reason {
+                error!(keyspace = name, %reason, "a keyspace is not served here; it will be tried again");
+            }
+            self.put(name, Err(reason));
+        }
+    }
+
+    pub(crate) fn put(&self, name: &str, entry: Entry) {
+        let mut entries = self.entries.write().unwrap_or_else(PoisonError::into_inner);
+        entries.insert(name.to_owned(), entry);
+    }
+
+    /// Forgets all keyspaces but those whose names `stay`.
+    pub(crate) fn retain(&self, stays: impl Fn(&str) -> bool) {
+        let mut entries = self.entries.write().unwrap_or_else(PoisonError::into_inner);
+        entries.retain(|name, _| stays(name));
+    }
+}

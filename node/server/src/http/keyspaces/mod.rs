@@ -1,0 +1,180 @@
+//! Keyspaces, for operators.
+//!
+//! * `GET /v1/keyspaces`: which there are, and how each is ([`KeyspaceStatus`])
+//! * `POST /v1/keyspaces`: a [`KeyspaceRequest`]; twice is once. `home` creates and moves, `deletion` deletes, undeletes and purges
+//! * `refused`: why not, and the next step
+
+mod deletion;
+mod home;
+mod refused;
+mod shown;
+
+use std::sync::Arc;
+
+use axum::extract::State;
+use axum::response::{IntoResponse, Response};
+use axum::routing::{get, post};
+use axum::{Json, Router, middleware};
+use clap::ValueEnum;
+use quorum::Proposal;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use storage::machine::{Command, Keyspace, KeyspaceChange, Keyspaces, KvError};
+use tracing::info;
+
+pub use refused::without_quorum;
+
+use engine::present::Present;
+use engine::requests::{Failure, Requests};
+use settings::keyspace::DEFAULT;
+
+use super::{Directory, Pages, Unserved, operators};
+use refused::Refused;
+
+/// What these pages show and change.
+pub struct Catalogue {
+    /// The keyspaces that run here.
+    pub directory: Directory,
+    /// The state of `default`, which has the catalogue.
+    pub present: Arc<Present>,
+}
+
+/// An operator's request about a keyspace.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case", deny_unknown_fields)]
+pub enum KeyspaceRequest {
+    /// That there is one.
+    Create {
+        /// Its name.
+        name: String,
+        /// The region where it is led.
+        home: String,
+        /// Its first members and quorum system; the members are some of the cluster's, or all.
+        configuration: Proposal,
+        /// Whether it refuses clients until a backup is restored into it.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        for_restore: bool,
+    },
+    /// That it is led from another region.
+    Move {
+        /// Its name.
+        name: String,
+        /// The region.
+        home: String,
+    },
+    /// That it is gone: at once for clients, and for good a day later.
+    Delete {
+        /// Its name.
+        name: String,
+        /// The accepted risks.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        accept: Vec<Risk>,
+    },
+    /// That a deleted one is there again.
+    Undelete {
+        /// Its name.
+        name: String,
+    },
+    /// That a deleted one is erased now, and its name is free.
+    Purge {
+        /// Its name.
+        name: String,
+    },
+}
+
+/// The risks of a deletion that an operator may accept.
+#[derive(Copy, Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ValueEnum)]
+#[serde(rename_all = "kebab-case")]
+pub enum Risk {
+    /// It has no quorum here: members that are cut off may go on acknowledging writes, which are lost
+    LostWrites,
+}
+
+/// What a request works with.
+struct Desk {
+    /// Those of `default`.
+    pages: Arc<Pages>,
+    catalogue: Catalogue,
+}
+
+pub(super) fn router(pages: Arc<Pages>, catalogue: Catalogue) -> Router {
+    let admit = middleware::from_fn_with_state(pages.clone(), operators::admit);
+    Router::new()
+        .route("/v1/keyspaces", post(change))
+        .route_layer(admit)
+        .route("/v1/keyspaces", get(shown::list))
+        .with_state(Arc::new(Desk { pages, catalogue }))
+}
+
+async fn change(State(desk): State<Arc<Desk>>, Json(wish): Json<KeyspaceRequest>) -> Response {
+    info!(?wish, "an operator wants something of a keyspace");
+    let done = match wish {
+        KeyspaceRequest::Create {
+            name,
+            home,
+            configuration,
+            for_restore,
+        } => desk.create(name, home, configuration, for_restore).await.map(|()| None),
+        KeyspaceRequest::Move { name, home } => desk.move_home(&name, home).await.map(|()| None),
+        KeyspaceRequest::Delete { name, accept } => desk.delete(&name, &accept).await,
+        KeyspaceRequest::Undelete { name } => desk.undelete(&name).await.map(|()| None),
+        KeyspaceRequest::Purge { name } => desk.purge(&name).await,
+    };
+    match done {
+        Ok(None) => Json(json!({ "outcome": "done" })).into_response(),
+        Ok(Some(remark)) => Json(json!({ "outcome": "done", "remark": remark })).into_response(),
+        Err(refused) => refused.into_response(),
+    }
+}
+
+impl Desk {
+    /// The catalogue as this node has it, which may be an old one.
+    fn known(&self) -> Arc<Keyspaces> {
+        self.catalogue.present.keyspaces().unwrap_or_default()
+    }
+
+    /// The catalogue with every change that was acknowledged so far.
+    async fn current(&self) -> Result<Arc<Keyspaces>, Refused> {
+        let barrier = self.pages.requests.read_barrier(self.pages.request_timeout).await;
+        barrier.map_err(|failure| Refused::by_log(DEFAULT, failure))?;
+        let known = self.catalogue.present.keyspaces();
+        known.ok_or_else(|| Refused::for_now("this node is taking over a peer's state: ask again"))
+    }
+
+    /// The log of a keyspace on this node.
+    fn log_of(&self, row: &Keyspace) -> Result<Requests, String> {
+        let reason = match self.catalogue.directory.find(&row.name) {
+            Some(Ok(open)) if open.requests.status().cluster_id == row.id => return Ok(open.requests),
+            Some(Err(reason)) => reason,
+            // An earlier keyspace of this name may still be open.
+            Some(Ok(_)) | None => Unserved::Opening,
+        };
+        Err(format!("this node does not serve the keyspace {}: {reason}", row.name))
+    }
+
+    /// The inner error is the objection of the state machine.
+    async fn propose(&self, log: &Requests, change: KeyspaceChange) -> Result<Result<(), KvError>, Failure> {
+        let command = Command::Keyspace(change).encode();
+        let applied = log.propose(command, self.pages.request_timeout).await?;
+        Ok(applied.result.map(drop))
+    }
+
+    /// Changes what the log of the keyspace `name` says.
+    async fn write(&self, name: &str, log: &Requests, change: KeyspaceChange) -> Result<(), Refused> {
+        let answer = self.propose(log, change).await;
+        Ok(answer.map_err(|failure| Refused::by_log(name, failure))??)
+    }
+
+    /// Changes the catalogue.
+    async fn enter(&self, change: KeyspaceChange) -> Result<(), Refused> {
+        self.write(DEFAULT, &self.pages.requests, change).await
+    }
+}
+
+/// The row of a further keyspace.
+fn row_in<'k>(known: &'k Keyspaces, name: &str) -> Result<&'k Keyspace, Refused> {
+    if name == DEFAULT {
+        return Err(Refused::default_stays());
+    }
+    known.catalogue.get(name).ok_or_else(|| Refused::unknown(name))
+}

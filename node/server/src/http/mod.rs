@@ -1,0 +1,441 @@
+//! The port for operators: metrics, probes and status over HTTP.
+//!
+//! * `/livez`, `/readyz`: whether the node works, and whether clients should use it ([`probes`](engine::probes)). Not dependent on a quorum
+//!   here: in a partition a node that serves stale reads must stay reachable.
+//! * `/health`: as in etcd, whether requests succeed. It fails without a leader; `?serializable=true` checks local reads only.
+//! * `/metrics`, `/version`, `/v1/status`.
+//! * `/console/`: the console and its API (`console`).
+//! * `POST /v1/reconfigure`: changes the configuration ([`reconfigure`]).
+//! * `/v1/backup`: a backup of the log; `/v1/copy`: restores one ([`copy`]).
+//! * `POST /v1/drain`: drains this node ([`drain`]).
+//! * `/v1/keyspaces`: other keyspaces than `default` ([`keyspaces`]).
+//! * `/keyspaces/NAME/…`: the pages of one keyspace (`visit`).
+//!
+//! All clients that reach the port may read the cluster's state; only operators may read keys and make changes ([`operators`]).
+
+mod console;
+pub mod copy;
+mod directory;
+pub mod drain;
+pub mod keyspaces;
+mod namesakes;
+mod operators;
+mod others;
+pub mod reconfigure;
+mod visit;
+
+pub use console::Console;
+pub use directory::{Directory, Entry, Open, Unserved};
+pub use keyspaces::Catalogue;
+pub use namesakes::is_called;
+pub use others::Others;
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use api::ETCD_VERSION;
+use api::listen::{self, Guest, Port, Refusal, Speaks};
+use axum::extract::{DefaultBodyLimit, Query, State};
+use axum::http::{HeaderMap, StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use axum::routing::{MethodRouter, get, post};
+use axum::{Json, Router, middleware};
+use engine::drain::Drain;
+use engine::metrics::{Commits, LastCommit, NodeGauges, Outlook, QuorumGauges, Quorums, Recent, etcd, openmetrics};
+use engine::probes::{Asked, Only, UrlQuery, live_checks, ready_checks};
+use engine::requests::Requests;
+use prometheus::proto::MetricFamily;
+use prometheus::{Registry, TextEncoder};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use settings::Listen;
+use status::{NodeStatus, Summary};
+use tokio::sync::watch;
+use tonic::codegen::Service as _;
+
+/// The page with a backup, in each keyspace.
+pub const BACKUP: &str = "/v1/backup";
+
+/// The sources of the pages.
+pub struct Pages {
+    /// Where the status comes from.
+    pub requests: Requests,
+    /// Where the metrics are registered.
+    pub registry: Registry,
+    /// Filled from the status at every scrape.
+    pub gauges: NodeGauges,
+    /// Filled from the status and the peers that are reached, at every scrape.
+    pub quorum_gauges: QuorumGauges,
+    /// Properties of the present quorum systems.
+    pub quorums: Arc<Quorums>,
+    /// Drains the node.
+    pub drain: Drain,
+    /// The last minute.
+    pub recent: Recent,
+    /// Slots that the node may lag behind and still be ready.
+    pub ready_lag: u64,
+    /// The pages of etcd's checks of health.
+    pub checks: Router,
+    /// Timeout for a change of configuration to be chosen.
+    pub request_timeout: Duration,
+    /// The node's ports, for the answer to requests at the wrong one.
+    pub listen: Listen,
+    /// The file with the operators' token; `None`: every client on this machine is an operator.
+    pub operator_token: Option<PathBuf>,
+    /// The voters of the last commit.
+    pub commits: Commits,
+    /// The page that sends a backup.
+    pub backup: MethodRouter,
+    /// The limit of a client's request.
+    pub largest_request: usize,
+    /// The console.
+    pub console: Console,
+    /// At the pages of `default`: the other keyspaces.
+    pub others: Option<Others>,
+}
+
+/// Serves the pages until `stop` turns true.
+pub async fn serve(pages: Arc<Pages>, keyspaces: Catalogue, port: Port, stop: watch::Receiver<bool>) {
+    let directory = keyspaces.directory.clone();
+    let own = router(pages.clone()).merge(keyspaces::router(pages.clone(), keyspaces));
+    let router = visit::router(own, directory, port.names.clone());
+    let (clients, stopping) = (pages.listen.clients, stop.clone());
+    let serve = move |guest: Guest| {
+        let (router, stop) = (router.clone(), listen::stopped(stopping.clone()));
+        async move {
+            match guest.speaks {
+                Speaks::Http1 => listen::http::serve(guest, move |request| router.clone().call(request), stop).await,
+                Speaks::Http2 => {
+                    let reason = format!(
+                        "this is the port for operators (listen.http); clients are served at {clients} (listen.clients)"
+                    );
+                    listen::http::refuse(guest, Refusal::wrong_port(&reason)).await;
+                }
+            }
+        }
+    };
+    tokio::spawn(remember(pages, stop.clone()));
+    listen::accept(port, stop, serve).await;
+}
+
+/// Updates the figures of the last minute until `stop` is true.
+pub async fn remember(pages: Arc<Pages>, stop: watch::Receiver<bool>) {
+    tokio::select! {
+        () = pages.recent.keep() => {}
+        () = listen::stopped(stop) => {}
+    }
+}
+
+/// The pages of etcd's port for clients, except the health pages, which the API serves itself.
+pub fn for_clients(pages: Arc<Pages>) -> Router {
+    let elsewhere = format!(
+        "This is the port for clients (listen.clients): the etcd API, /health, /livez, /readyz, /version, /metrics. Everything else is at listen.http, {}\n",
+        pages.listen.http
+    );
+    Router::new()
+        .route("/version", get(version))
+        .route("/metrics", get(metrics_with_etcds))
+        .with_state(pages)
+        .fallback(async move || (StatusCode::NOT_FOUND, elsewhere.clone()))
+}
+
+fn router(pages: Arc<Pages>) -> Router {
+    let drain = Router::new()
+        .route("/v1/drain", post(drain::drain))
+        .route_layer(middleware::from_fn_with_state(pages.clone(), operators::admit));
+    let of_the_node = drain.merge(console::router(&pages)).with_state(pages.clone());
+    of_a_log(pages).merge(of_the_node)
+}
+
+/// The pages of each log.
+pub fn of_a_log(pages: Arc<Pages>) -> Router {
+    let changes = Router::new()
+        .route("/v1/reconfigure", post(reconfigure::reconfigure))
+        .route(
+            copy::PATH,
+            post(copy::propose).layer(DefaultBodyLimit::max(copy::LONGEST)),
+        )
+        .route_service(BACKUP, pages.backup.clone())
+        .route_layer(middleware::from_fn_with_state(pages.clone(), operators::admit));
+    Router::new()
+        .merge(changes)
+        .route("/livez", get(livez))
+        .route("/livez/{check}", get(livez))
+        .route("/readyz", get(readyz))
+        .route("/readyz/{check}", get(readyz))
+        .route("/version", get(version))
+        .route("/metrics", get(metrics))
+        .route("/health", get(health))
+        .route("/v1/status", get(status))
+        .route(copy::PATH, get(copy::terms))
+        .with_state(pages.clone())
+        .merge(pages.checks.clone())
+}
+
+/// The status with the four numbers that dashboards share.
+#[derive(Serialize)]
+struct StatusPage<'a> {
+    #[serde(flatten)]
+    node: &'a NodeStatus,
+    #[serde(flatten)]
+    recent: Summary,
+    /// The quorums, from the view of this node.
+    outlook: Option<Outlook>,
+    /// At the leader: the last commit, and the quorum that it used.
+    last_commit: Option<LastCommit>,
+}
+
+async fn status(State(pages): State<Arc<Pages>>) -> Response {
+    aside(move || {
+        let node = pages.requests.status();
+        Json(StatusPage {
+            node: &node,
+            recent: pages.recent.summary(),
+            outlook: pages.quorums.outlook(&node),
+            last_commit: pages.commits.last(&node),
+        })
+        .into_response()
+    })
+    .await
+}
+
+async fn metrics(State(pages): State<Arc<Pages>>, headers: HeaderMap) -> Response {
+    let open = wants_openmetrics(&headers);
+    aside(move || exposition(&pages.with_others(gathered(&pages, true)), open)).await
+}
+
+/// The same, with etcd's names added.
+async fn metrics_with_etcds(State(pages): State<Arc<Pages>>, headers: HeaderMap) -> Response {
+    let open = wants_openmetrics(&headers);
+    let all = move || {
+        let own = gathered(&pages, true);
+        // An etcd has one keyspace.
+        let renamed = etcd::renamed(&own);
+        let mut families = pages.with_others(own);
+        families.extend(renamed);
+        exposition(&families, open)
+    };
+    aside(all).await
+}
+
+fn wants_openmetrics(headers: &HeaderMap) -> bool {
+    let accept = headers.get(header::ACCEPT).and_then(|accept| accept.to_str().ok());
+    accept.is_some_and(openmetrics::is_accepted)
+}
+
+/// Runs on a separate thread, because the first analysis of a large quorum system takes long.
+async fn aside(work: impl FnOnce() -> Response + Send + 'static) -> Response {
+    match tokio::task::spawn_blocking(work).await {
+        Ok(response) => response,
+        Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, format!("the page failed: {error}\n")).into_response(),
+    }
+}
+
+/// The log's own metrics. Without `quorums`, those about its quorums are as they were told last.
+fn gathered(pages: &Pages, quorums: bool) -> Vec<MetricFamily> {
+    let status = pages.requests.status();
+    pages.gauges.update(&status);
+    if quorums {
+        pages.quorum_gauges.update(&status);
+    }
+    pages.registry.gather()
+}
+
+fn exposition(families: &[MetricFamily], open: bool) -> Response {
+    if open {
+        return (
+            [(header::CONTENT_TYPE, openmetrics::CONTENT_TYPE)],
+            openmetrics::encode(families),
+        )
+            .into_response();
+    }
+    match TextEncoder::new().encode_to_string(families) {
+        Ok(text) => ([(header::CONTENT_TYPE, "text/plain; version=0.0.4")], text).into_response(),
+        Err(error) => (
+            StatusCode::INTERNAL_SERVER_ERROR,
+            format!("the metrics do not encode: {error}\n"),
+        )
+            .into_response(),
+    }
+}
+
+async fn version() -> Response {
+    let synod = env!("CARGO_PKG_VERSION");
+    Json(json!({ "etcdserver": ETCD_VERSION, "etcdcluster": "3.5.0", "synod": synod })).into_response()
+}
+
+async fn livez(State(pages): State<Arc<Pages>>, only: Only, query: UrlQuery) -> Response {
+    Asked::new(only, query).answer(live_checks(&pages.requests.status()))
+}
+
+async fn readyz(State(pages): State<Arc<Pages>>, only: Only, query: UrlQuery) -> Response {
+    let status = pages.requests.status();
+    let mut checks = live_checks(&status);
+    checks.extend(ready_checks(&status, pages.ready_lag));
+    checks.extend(pages.others.as_ref().map(|others| others.directory.awaited().check()));
+    Asked::new(only, query).answer(checks)
+}
+
+#[derive(Deserialize)]
+struct HealthQuery {
+    serializable: Option<String>,
+}
+
+async fn health(State(pages): State<Arc<Pages>>, Query(query): Query<HealthQuery>) -> Response {
+    let status = pages.requests.status();
+    let serializable = query.serializable.is_some_and(|value| value == "true");
+    let errors = if serializable { Vec::new() } else { status.errors() };
+    match errors.first() {
+        None => Json(json!({ "health": "true", "reason": "" })).into_response(),
+        Some(reason) => (
+            StatusCode::SERVICE_UNAVAILABLE,
+            Json(json!({ "health": "false", "reason": reason })),
+        )
+            .into_response(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    async fn page(address: std::net::SocketAddr, path: &str) -> String {
+        ask(
+            address,
+            &format!("GET {path} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n"),
+        )
+        .await
+    }
+
+    async fn ask(address: std::net::SocketAddr, request: &str) -> String {
+        use tokio::io::{AsyncReadExt, AsyncWriteExt};
+        let mut stream = tokio::net::TcpStream::connect(address).await.expect("it listens");
+        stream.write_all(request.as_bytes()).await.expect("written");
+        let mut answer = String::new();
+        stream.read_to_string(&mut answer).await.expect("text");
+        answer
+    }
+
+    #[tokio::test]
+    async fn every_page_answers() {
+        let status = NodeStatus {
+            recovered: true,
+            node: 3,
+            name: "c".to_owned(),
+            ..NodeStatus::default()
+        };
+        let (requests, _inbox) = engine::requests::open(base::clock::Clock::start(), 1, status);
+        let registry = Registry::new();
+        let metrics = engine::metrics::ApiMetrics::new(&registry);
+        let (gauges, recent) = (NodeGauges::new(&registry), Recent::new(metrics, requests.clone()));
+        let quorums = Arc::new(Quorums::new(Box::new(|_| None)));
+        let quorum_gauges = QuorumGauges::new(&registry, quorums.clone());
+        let (drain, signs) = Drain::new();
+        signs.empty.send_replace(true);
+        let nowhere = std::net::SocketAddr::from(([127, 0, 0, 1], 0));
+        let pages = Arc::new(Pages {
+            requests,
+            registry,
+            gauges,
+            quorum_gauges,
+            quorums,
+            drain,
+            recent,
+            ready_lag: 0,
+            checks: Router::new(),
+            request_timeout: Duration::from_secs(1),
+            listen: Listen {
+                peers: nowhere,
+                clients: nowhere,
+                http: nowhere,
+            },
+            operator_token: None,
+            commits: Commits::default(),
+            backup: get(async || "keys"),
+            largest_request: 1 << 20,
+            console: Console::new(Router::new().route("/v3/kv/range", post(async || "keys")), true),
+            others: Some(Others {
+                directory: Directory::default(),
+                present: Arc::default(),
+                node: quorum::NodeId(3),
+                names: Arc::new(api::OnlyDefault),
+            }),
+        });
+        let listener = listen::bind(nowhere).expect("loopback has ports");
+        let address = listener.local_addr().expect("it is bound");
+        let (stop, stopped) = watch::channel(false);
+        let catalogue = Catalogue {
+            directory: Directory::default(),
+            present: Arc::default(),
+        };
+        let server = tokio::spawn(serve(pages, catalogue, listener.into(), stopped));
+        for (path, code, part) in [
+            ("/livez", "200", "ok"),
+            ("/readyz?verbose", "200", "[+]caught_up ok"),
+            ("/health", "503", "\"reason\":\"etcdserver: no leader\""),
+            ("/health?serializable=true", "200", "\"health\":\"true\""),
+            ("/version", "200", "\"etcdserver\":\"3.5."),
+            ("/v1/status", "200", "\"consensus_latency_ms\":null"),
+            ("/v1/status", "200", "\"name\":\"c\""),
+            ("/metrics", "200", "synod_leader_known 0"),
+            ("/metrics", "200", "synod_reconfiguration_in_progress 0"),
+            ("/metrics", "200", "synod_keyspaces_left_out 0"),
+            ("/nowhere", "404", ""),
+            ("/", "307", "location: /console/"),
+            ("/console/", "200", "content-security-policy: default-src 'none'"),
+            ("/console/main.js", "200", "content-type: text/javascript"),
+            ("/console/../mod.rs", "404", ""),
+            ("/v1/backup", "403", "by its address"),
+            ("/v1/cluster", "503", "has not read its disk yet"),
+            ("/console/v3/kv/range", "403", "by its address"),
+        ] {
+            let answer = page(address, path).await;
+            assert!(
+                answer.starts_with(&format!("HTTP/1.1 {code} ")) && answer.contains(part),
+                "{path}: {answer}"
+            );
+        }
+        let open = "GET /metrics HTTP/1.1\r\nHost: x\r\nAccept: application/openmetrics-text;version=1.0.0\r\nConnection: close\r\n\r\n";
+        let answer = ask(address, open).await;
+        assert!(
+            answer.contains("content-type: application/openmetrics-text") && answer.ends_with("# EOF\n"),
+            "{answer}"
+        );
+        for (host, json, code, part) in [
+            (
+                "example.org",
+                r#"{"linger_ms":0,"timeout_ms":60000}"#,
+                "403",
+                "by its address",
+            ),
+            (
+                "127.0.0.1",
+                r#"{"linger_ms":0,"timeout_ms":60000}"#,
+                "200",
+                "\"done\":true",
+            ),
+            (
+                "localhost:1",
+                r#"{"linger_ms":2,"timeout_ms":1}"#,
+                "400",
+                "at least linger_ms",
+            ),
+        ] {
+            let length = json.len();
+            let answer = ask(
+                address,
+                &format!(
+                    "POST /v1/drain HTTP/1.1\r\nHost: {host}\r\nContent-Type: application/json\r\nContent-Length: {length}\r\nConnection: close\r\n\r\n{json}"
+                ),
+            )
+            .await;
+            assert!(
+                answer.starts_with(&format!("HTTP/1.1 {code} ")) && answer.contains(part),
+                "{json}: {answer}"
+            );
+        }
+        drop(stop);
+        server.await.expect("no panic");
+    }
+}

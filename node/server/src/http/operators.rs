@@ -1,0 +1,179 @@
+//! The access control for changes.
+//!
+//! Without a token (`operators.token_file`) operators must use the node's own machine: over loopback, by `ssh`, or by `kubectl
+//! exec` and `port-forward`, which check their rights in Kubernetes. With a token every request must carry it, from loopback
+//! too: a proxy beside the node may make all requests look local.
+//!
+//! Any web page in a browser on this machine can send requests. A foreign page can make its own host name resolve to this node, and the
+//! browser would treat both as the same site. So a request without a token must name the node by its address, which no page can do.
+
+use std::net::{IpAddr, SocketAddr};
+use std::path::Path;
+use std::sync::Arc;
+
+use api::listen::http::is_address;
+use axum::extract::{ConnectInfo, Request, State};
+use axum::http::{StatusCode, header};
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Response};
+use ring::digest::{SHA256, digest};
+use settings::token;
+use tracing::warn;
+
+use super::Pages;
+
+/// Why a request is not served.
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Denied {
+    /// It comes from another machine, and the node has no token.
+    FromElsewhere(IpAddr),
+    /// It names this node by a host name, which a foreign page may have chosen.
+    ByName,
+    /// It has no token, or a wrong one.
+    WithoutToken,
+    /// The node cannot read its own token.
+    Unreadable(String),
+}
+
+/// Admits a request, or returns the reason for its refusal.
+pub(super) async fn admit(
+    State(pages): State<Arc<Pages>>,
+    ConnectInfo(peer): ConnectInfo<SocketAddr>,
+    request: Request,
+    next: Next,
+) -> Response {
+    let headers = request.headers();
+    let header = |name| headers.get(name).and_then(|value| value.to_str().ok());
+    let (called, said) = (header(header::HOST), header(header::AUTHORIZATION));
+    match judge(
+        pages.operator_token.as_deref(),
+        peer.ip(),
+        called.unwrap_or_default(),
+        said,
+    ) {
+        Ok(()) => next.run(request).await,
+        Err(denied) => {
+            warn!(%peer, path = request.uri().path(), ?denied, "a change is refused");
+            denied.into_response()
+        }
+    }
+}
+
+fn judge(file: Option<&Path>, peer: IpAddr, called: &str, said: Option<&str>) -> Result<(), Denied> {
+    let Some(file) = file else {
+        return match peer.to_canonical() {
+            own if own.is_loopback() && is_address(called) => Ok(()),
+            own if own.is_loopback() => Err(Denied::ByName),
+            other => Err(Denied::FromElsewhere(other)),
+        };
+    };
+    // Read at each request: changes are rare, and the file may be replaced.
+    let word = token::read(file).map_err(Denied::Unreadable)?;
+    let said = said.and_then(|said| said.split_once(' '));
+    let said = said.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"));
+    // Hashes are compared, so that the duration reveals nothing about the token.
+    let hash = |word: &str| digest(&SHA256, word.as_bytes());
+    match said {
+        Some((_, said)) if hash(said.trim()).as_ref() == hash(&word).as_ref() => Ok(()),
+        _ => Err(Denied::WithoutToken),
+    }
+}
+
+impl IntoResponse for Denied {
+    fn into_response(self) -> Response {
+        match self {
+            Denied::FromElsewhere(peer) => (
+                StatusCode::FORBIDDEN,
+                format!(
+                    "this node takes changes, and questions for keys, from its own machine only, not from {peer}: run the command there (with Kubernetes \
+                     through kubectl exec or port-forward), or set operators.token_file on the node\n"
+                ),
+            )
+                .into_response(),
+            Denied::ByName => (
+                StatusCode::FORBIDDEN,
+                "this node takes changes, and questions for keys, only from requests that name it by its address: ask \
+                 http://127.0.0.1:PORT, or set operators.token_file on the node\n",
+            )
+                .into_response(),
+            Denied::WithoutToken => (
+                StatusCode::UNAUTHORIZED,
+                [(header::WWW_AUTHENTICATE, "Bearer")],
+                "this node takes changes, and questions for keys, only with its operators' token: name the file that holds it with --token-file \
+                 or in SYNOD_OPERATORS_TOKEN_FILE\n",
+            )
+                .into_response(),
+            Denied::Unreadable(reason) => (
+                StatusCode::SERVICE_UNAVAILABLE,
+                format!("this node cannot tell operators from others: operators.token_file {reason}\n"),
+            )
+                .into_response(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn from(peer: &str) -> IpAddr {
+        peer.parse().expect("an address")
+    }
+
+    const CALLED: &str = "127.0.0.1:7480";
+
+    #[test]
+    fn without_a_token_only_the_machine_itself_may_change_something() {
+        for own in ["127.0.0.1", "127.9.9.9", "::1", "::ffff:127.0.0.1"] {
+            assert_eq!(judge(None, from(own), CALLED, None), Ok(()), "{own}");
+            for name in ["", "example.org:7480", "127.0.0.1.example.org"] {
+                let refused = judge(None, from(own), name, None);
+                assert_eq!(refused, Err(Denied::ByName), "{name}");
+                let answer = refused.expect_err("refused").into_response();
+                assert_eq!(answer.status(), StatusCode::FORBIDDEN);
+            }
+        }
+        for other in ["10.1.0.1", "0.0.0.0", "::ffff:10.1.0.1", "2001:db8::1", "fe80::1"] {
+            let refused = judge(None, from(other), CALLED, Some("Bearer 0123456789abcdef"));
+            assert_eq!(refused, Err(Denied::FromElsewhere(from(other).to_canonical())));
+            let answer = refused.expect_err("refused").into_response();
+            assert_eq!(answer.status(), StatusCode::FORBIDDEN);
+        }
+    }
+
+    #[test]
+    fn with_a_token_every_request_needs_it_and_it_may_be_renewed() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let path = folder.path().join("token");
+        let write = |word: &str| std::fs::write(&path, word).expect("written");
+        let judge = |peer: &str, said: Option<&str>| judge(Some(&path), from(peer), "db-1.example.org", said);
+        write("0123456789abcdef\n");
+        for peer in ["127.0.0.1", "10.1.0.1"] {
+            assert_eq!(judge(peer, Some("Bearer 0123456789abcdef")), Ok(()));
+            assert_eq!(judge(peer, Some("bearer 0123456789abcdef ")), Ok(()));
+            for wrong in [
+                "Bearer 0123456789abcdeg",
+                "Basic 0123456789abcdef",
+                "0123456789abcdef",
+                "Bearer ",
+                "",
+            ] {
+                assert_eq!(judge(peer, Some(wrong)), Err(Denied::WithoutToken), "{wrong}");
+            }
+            assert_eq!(judge(peer, None), Err(Denied::WithoutToken));
+        }
+        write("another word that is");
+        assert_eq!(
+            judge("127.0.0.1", Some("Bearer 0123456789abcdef"))
+                .map_err(IntoResponse::into_response)
+                .map_err(|answer| answer.status()),
+            Err(StatusCode::SERVICE_UNAVAILABLE)
+        );
+        write("fedcba9876543210");
+        assert_eq!(
+            judge("10.1.0.1", Some("Bearer 0123456789abcdef")),
+            Err(Denied::WithoutToken)
+        );
+        assert_eq!(judge("10.1.0.1", Some("Bearer fedcba9876543210")), Ok(()));
+    }
+}

@@ -1,0 +1,285 @@
+//! `POST /v1/reconfigure`: changes the configuration.
+//!
+//! The page takes a [`ChangeRequest`] as JSON and answers with [`Said`]. The leader checks the change, whichever node gets the
+//! request. Repeating a request is safe, because its epoch names the configuration that it follows (R2). The body must be
+//! declared as JSON, which a foreign web page cannot do without a preflight request.
+
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::State;
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use clap::ValueEnum;
+use engine::builds;
+use engine::requests::{Failure, Reconfigured};
+use paxos::{Objection, Refusal, Waivers};
+use quorum::{Configuration, Proposal};
+use serde::{Deserialize, Deserializer, Serialize};
+use settings::spelling::tidy;
+use status::{ConfigurationStatus, NodeStatus};
+use tracing::info;
+
+use super::Pages;
+
+/// The requested configuration.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ChangeRequest {
+    /// Members and quorum system, with the epoch after the newest. Blanks around names and regions are ignored.
+    #[serde(deserialize_with = "as_meant")]
+    pub configuration: Proposal,
+    /// The accepted risks; all others are refused.
+    #[serde(default)]
+    pub accept: Vec<Risk>,
+}
+
+fn as_meant<'de, D: Deserializer<'de>>(text: D) -> Result<Proposal, D::Error> {
+    let mut proposal = Proposal::deserialize(text)?;
+    proposal.members.iter_mut().for_each(tidy);
+    Ok(proposal)
+}
+
+/// The risks that an operator may accept (R5, R7).
+#[derive(Copy, Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ValueEnum)]
+#[serde(rename_all = "kebab-case")]
+pub enum Risk {
+    /// Too few new members have caught up, so commits may wait until they have
+    Behind,
+    /// The loss of one disk can lose acknowledged writes
+    OneDisk,
+    /// The loss of one zone can lose acknowledged writes
+    OneZone,
+}
+
+/// The result of a request.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(tag = "outcome", rename_all = "snake_case")]
+pub enum Said {
+    /// It is chosen and takes effect.
+    Chosen {
+        /// The number of the configuration.
+        epoch: u64,
+        /// The slot in which it was chosen.
+        slot: u64,
+        /// The first slot that it governs.
+        from_slot: u64,
+    },
+    /// It is certainly not done.
+    Refused {
+        /// Why.
+        reason: String,
+        /// Whether the same request may succeed a little later.
+        again: bool,
+    },
+    /// The outcome is unknown: see the status.
+    Unknown {
+        /// Why that is not known.
+        reason: String,
+    },
+}
+
+/// The accepted risks for the core. Accepting the loss of writes with one disk includes its zone.
+#[must_use]
+pub fn waivers(accept: &[Risk]) -> Waivers {
+    let accepts = |risk| accept.contains(&risk);
+    Waivers {
+        behind: accepts(Risk::Behind),
+        one_disk: accepts(Risk::OneDisk),
+        one_zone: accepts(Risk::OneZone) || accepts(Risk::OneDisk),
+    }
+}
+
+impl Said {
+    /// Converts the node's answer.
+    #[must_use]
+    pub fn of(answer: Result<Reconfigured, Failure>, status: &NodeStatus) -> Said {
+        match answer {
+            Ok(done) => Said::Chosen {
+                epoch: done.epoch.0,
+                slot: done.slot.0,
+                from_slot: done.from.0,
+            },
+            Err(failure @ Failure::Refused(refusal)) => Said::Refused {
+                reason: failure.advised(status),
+                again: passes(refusal),
+            },
+            Err(failure @ Failure::Unready(_)) => Said::Refused {
+                reason: failure.advised(status),
+                again: true,
+            },
+            Err(failure) => Said::Unknown {
+                reason: failure.advised(status),
+            },
+        }
+    }
+
+    fn code(&self) -> StatusCode {
+        match self {
+            Said::Chosen { .. } => StatusCode::OK,
+            Said::Refused { again: false, .. } => StatusCode::CONFLICT,
+            Said::Refused { again: true, .. } | Said::Unknown { .. } => StatusCode::SERVICE_UNAVAILABLE,
+        }
+    }
+}
+
+/// Whether the reason is temporary.
+fn passes(refusal: Refusal) -> bool {
+    match refusal {
+        Refusal::NoLeader | Refusal::NoQuorum | Refusal::NotLeader | Refusal::Overloaded => true,
+        Refusal::Change(objection) => matches!(
+            objection,
+            Objection::Pending { .. } | Objection::Unsettled { .. } | Objection::Behind { .. }
+        ),
+        Refusal::TooLarge | Refusal::NoSpace => false,
+    }
+}
+
+/// The first wire version whose builds know every quorum system (`SystemSpec::is_known_of_old` has those that all know).
+const KNOWS_ALL_SYSTEMS: u16 = 6;
+
+/// The reason if a member could not read this configuration from the log: its build is older, or unknown. A member stops for
+/// good at an entry that it cannot read, so this is checked before.
+fn unread(status: &NodeStatus, wanted: &Configuration) -> Option<String> {
+    // The log has such a system already, so a dead member cannot be kept from reading it, and must be replaceable.
+    let is_in_log = |newest: &ConfigurationStatus| !newest.configuration.system.is_known_of_old();
+    if wanted.spec().is_known_of_old() || status.newest().is_some_and(is_in_log) {
+        return None;
+    }
+    let what = format!("systems such as \"{}\"", wanted.spec());
+    let reason = builds::check(status, KNOWS_ALL_SYSTEMS, &what).err()?;
+    Some(format!("{reason}. All builds know majority, counts, zones and grids"))
+}
+
+pub(super) async fn reconfigure(State(pages): State<Arc<Pages>>, Json(wish): Json<ChangeRequest>) -> Response {
+    let namesake = |wanted: &Configuration| pages.others.as_ref()?.namesake(wanted.members());
+    let said = match Configuration::new(wish.configuration) {
+        Ok(configuration) if let Some(reason) = namesake(&configuration) => Said::Refused { reason, again: false },
+        Ok(configuration) if let Some(reason) = unread(&pages.requests.status(), &configuration) => {
+            Said::Refused { reason, again: false }
+        }
+        Ok(configuration) => {
+            info!(epoch = %configuration.epoch(), system = %configuration.spec(), accept = ?wish.accept, "an operator asks for a new configuration");
+            let asked = pages
+                .requests
+                .reconfigure(configuration, waivers(&wish.accept), pages.request_timeout);
+            Said::of(asked.await, &pages.requests.status())
+        }
+        Err(faults) => Said::Refused {
+            reason: format!(
+                "{faults}. Correct the configuration; `synod quorum check FILE` tests one without a cluster"
+            ),
+            again: false,
+        },
+    };
+    info!(?said, "answered the operator");
+    (said.code(), Json(said)).into_response()
+}
+
+#[cfg(test)]
+mod tests {
+    use paxos::{Doubt, Slot};
+    use quorum::Epoch;
+    use status::MemberStatus;
+
+    use super::*;
+
+    #[test]
+    fn what_passes_may_be_asked_again_and_what_does_not_may_not() {
+        let said = |answer| Said::of(answer, &NodeStatus::default());
+        let refused = |refusal| said(Err(Failure::Refused(refusal)));
+        let unsettled = refused(Refusal::Change(Objection::Unsettled { newest: Epoch(3) }));
+        assert!(matches!(unsettled, Said::Refused { again: true, .. }), "{unsettled:?}");
+        let zone = refused(Refusal::Change(Objection::OneZone {
+            node: quorum::NodeId(1),
+        }));
+        assert!(matches!(zone, Said::Refused { again: false, .. }), "{zone:?}");
+        assert!(matches!(
+            said(Err(Failure::Unknown(Doubt::TimedOut))),
+            Said::Unknown { .. }
+        ));
+        let done = Reconfigured {
+            epoch: Epoch(2),
+            slot: Slot(7),
+            from: Slot(23),
+        };
+        let text = serde_json::to_string(&said(Ok(done))).expect("plain data");
+        assert_eq!(text, r#"{"outcome":"chosen","epoch":2,"slot":7,"from_slot":23}"#);
+    }
+
+    fn configuration(system: &str) -> Configuration {
+        let mut text = format!("system = \"{system}\"\n");
+        for node in 1..=3 {
+            text += &format!("[[member]]\nnode = {node}\nname = \"n{node}\"\nregion = \"r\"\naddress = \"h:{node}\"\n");
+        }
+        toml::from_str(&text).expect("safe")
+    }
+
+    fn member(node: u64, spoke: Option<u16>) -> MemberStatus {
+        MemberStatus {
+            node,
+            name: format!("n{node}"),
+            spoke,
+            voter: true,
+            ..MemberStatus::default()
+        }
+    }
+
+    #[test]
+    fn members_that_could_not_read_a_system_are_named() {
+        let mut status = NodeStatus {
+            node: 1,
+            members: vec![member(1, None), member(2, Some(5)), member(3, None)],
+            ..NodeStatus::default()
+        };
+        assert_eq!(unread(&status, &configuration("counts 2/2")), None);
+        let weighted = configuration("weighted 2 of (1, 2, 3)");
+        let reason = unread(&status, &weighted).expect("two could not");
+        assert!(reason.contains("n2 speaks wire version 5"), "{reason}");
+        status.members[1].spoke = Some(KNOWS_ALL_SYSTEMS);
+        assert!(unread(&status, &weighted).is_some_and(|reason| reason.contains("never reached n3")));
+        status.members[2].spoke = Some(KNOWS_ALL_SYSTEMS);
+        assert_eq!(unread(&status, &weighted), None);
+    }
+
+    #[test]
+    fn a_dead_member_is_no_obstacle_if_the_log_has_such_a_system_already() {
+        let status = |system: &str| NodeStatus {
+            node: 1,
+            members: vec![member(1, None), member(2, Some(KNOWS_ALL_SYSTEMS)), member(3, None)],
+            configurations: vec![ConfigurationStatus {
+                from_slot: 1,
+                configuration: configuration(system).proposal().clone(),
+            }],
+            ..NodeStatus::default()
+        };
+        let wanted = configuration("2 of (1, 2, 3)");
+        assert_eq!(unread(&status("weighted 2 of (1, 2, 3)"), &wanted), None);
+        assert!(unread(&status("majority"), &wanted).is_some());
+    }
+
+    #[test]
+    fn a_blank_behind_a_region_makes_no_other_region() {
+        let member = |node: u64, region: &str| serde_json::json!({ "node": node, "name": format!("n{node}"), "region": region, "address": format!(" http://h:{node}/") });
+        let members = [member(1, "eu"), member(2, "eu "), member(3, "\u{a0}eu")];
+        let wish = serde_json::json!({ "configuration": { "member": members } });
+        let wish: ChangeRequest = serde_json::from_value(wish).expect("a wish");
+        let members = wish.configuration.members;
+        assert!(
+            members
+                .iter()
+                .all(|member| (&*member.region, &*member.zone) == ("eu", "eu"))
+        );
+        assert_eq!(members[2].address, "h:3");
+    }
+
+    #[test]
+    fn nothing_is_accepted_that_was_not_named() {
+        assert_eq!(waivers(&[]), Waivers::NONE);
+        let disk = waivers(&[Risk::OneDisk]);
+        assert!(disk.one_disk && disk.one_zone && !disk.behind);
+        let wish: Result<ChangeRequest, _> =
+            serde_json::from_str(r#"{"configuration":{"member":[]},"accept":["one-planet"]}"#);
+        assert!(wish.is_err());
+    }
+}

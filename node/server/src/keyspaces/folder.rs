@@ -1,0 +1,226 @@
+//! The folder of a keyspace on this node: made once for each time that the node becomes a member, and never again (S1 to S3,
+//! [`Keyspace::place`]).
+
+use std::path::Path;
+
+use base::failure::{Failure, during};
+use paxos::MemberId;
+use quorum::NodeId;
+use settings::Settings;
+use settings::keyspace::Record;
+use storage::machine::{FoundKeyspace, Keyspace, Place};
+use storage::{Found, Store};
+use tracing::{info, warn};
+
+use super::Roster;
+use crate::group::options::identity;
+use crate::http::Unserved;
+
+/// Finds the folder, or creates it if this node is a new member. `disk` is this node as a member of `default`, and `trusted` is
+/// whether its disk has passed the check of its extent there (A10).
+///
+/// # Errors
+/// Why this node does not take part.
+pub(super) fn find(
+    settings: &Settings,
+    roster: &mut Roster,
+    keyspace: &Keyspace,
+    disk: MemberId,
+    trusted: bool,
+) -> Result<Record, Unserved> {
+    let (data_dir, name, node) = (&settings.data_dir, &keyspace.name, disk.node);
+    let dir = Record::dir(data_dir, keyspace.number);
+    let enrolled = roster.member(keyspace.number);
+    // A record that is damaged, or of an earlier member, says nothing about the folder.
+    let record = Record::find(data_dir, keyspace.number).filter(|record| record.member(node) >= enrolled);
+    let recorded = record.as_ref().and_then(|record| record.member(node));
+    let owner = match (Store::found(&dir), recorded) {
+        (Found::Something, Some(member)) => Some(member),
+        (Found::Something, None) => match Store::owner(&dir) {
+            Ok(owner) => Some(MemberId {
+                node: owner.node,
+                incarnation: owner.incarnation,
+            }),
+            Err(_) if enrolled.is_some() => None,
+            Err(error) => {
+                return Err(Unserved::Failed(format!(
+                    "the folder {} does not say who began there ({error}). Run {}, and only then remove that folder",
+                    dir.display(),
+                    readmission(node, name)
+                )));
+            }
+        },
+        _ => None,
+    };
+    let begun = enrolled.max(recorded).max(owner);
+    let folder = owner.is_some() && owner == begun;
+    match keyspace.place(disk, trusted, FoundKeyspace { begun, folder }) {
+        Place::Continues => match record {
+            Some(record) => Ok(record),
+            None => {
+                warn!(keyspace = %name, "the record of a keyspace is missing or damaged, and is written anew");
+                Ok(write_down(settings, roster, record_of(keyspace, node, begun)?)?)
+            }
+        },
+        Place::Begins(member) => {
+            let record = record_of(keyspace, node, Some(member))?;
+            make(settings, &record, &dir, member)?;
+            let record = write_down(settings, roster, record)?;
+            info!(keyspace = %name, number = keyspace.number, "this node takes part in a keyspace");
+            Ok(record)
+        }
+        Place::Outside => Err(Unserved::Outside),
+        Place::FolderLost => Err(Unserved::Failed(missing(&dir, node, name))),
+        Place::DiskReplaced => Err(Unserved::Failed(format!(
+            "this node has another disk than when it became a member, and comes back as another member: {}",
+            readmission(node, name)
+        ))),
+        Place::Unproven => Err(Unserved::Opening),
+    }
+}
+
+/// S2: why a node does not begin anew in an empty folder.
+pub(super) fn missing(dir: &Path, node: NodeId, name: &str) -> String {
+    format!(
+        "its folder {} is missing, and with it what this node has promised. If a volume is not mounted, mount it. If the folder is \
+         lost, the node comes back as another member: {}",
+        dir.display(),
+        readmission(node, name)
+    )
+}
+
+fn readmission(node: NodeId, name: &str) -> String {
+    format!("synod member replace {node} --keyspace {name}")
+}
+
+/// The record of this node as `member`.
+fn record_of(keyspace: &Keyspace, node: NodeId, member: Option<MemberId>) -> Result<Record, Failure> {
+    let record = Record::of(keyspace, node).filter(|record| record.member(node) == member);
+    record.ok_or_else(|| Failure("the log of default does not know its newest members yet".to_owned()))
+}
+
+/// S2: from now on this disk has taken part.
+fn write_down(settings: &Settings, roster: &mut Roster, record: Record) -> Result<Record, Failure> {
+    let member = record.member(settings.node);
+    let enrolled = member.map_or(Ok(()), |member| roster.enrol(record.number(), member));
+    enrolled
+        .and_then(|()| record.keep(&settings.data_dir))
+        .map_err(during(format!(
+            "cannot write down that this node takes part in keyspace {}",
+            record.name()
+        )))?;
+    Ok(record)
+}
+
+/// An empty folder, in the place of what an earlier member of this node has left there.
+fn make(settings: &Settings, record: &Record, dir: &Path, member: MemberId) -> Result<(), Failure> {
+    let own = settings.of_keyspace(record).map_err(Failure)?;
+    if Store::found(dir) == Found::Something {
+        warn!(keyspace = record.name(), dir = %dir.display(), "this node is another member now: what it had as the one before is removed");
+        std::fs::remove_dir_all(dir).map_err(during(format!("cannot remove {}", dir.display())))?;
+    }
+    Store::create(dir, &identity(&own, member)).map_err(during("cannot make the folder of a keyspace"))
+}
+
+#[cfg(test)]
+mod tests {
+    use paxos::{Batch, Command as Logged, CommandId, Entry, Slot, Value};
+    use quorum::Configuration;
+    use settings::Layers;
+    use storage::machine::{Command, KeyspaceChange, Machine};
+    use storage::tables::MemoryTables;
+
+    use super::*;
+
+    const MINIMAL: &str = include_str!("../../../settings/src/minimal.toml");
+
+    /// A new keyspace as the catalogue has it.
+    fn created(genesis: &Configuration) -> Keyspace {
+        let mut machine = Machine::open(MemoryTables::new(), 0).expect("empty tables");
+        machine.found(genesis.clone());
+        let keyspace = Keyspace::new("orders".to_owned(), 7, "r".to_owned(), genesis.clone());
+        let id = CommandId {
+            origin: NodeId(1),
+            boot: 1,
+            sequence: 1,
+        };
+        let payload = Command::Keyspace(KeyspaceChange::Create(keyspace)).encode();
+        let value = Value::Commands(Batch::pack(&[Logged { id, payload }]));
+        let entry = Entry { slot: Slot(1), value };
+        let applied = machine.apply(&[entry], |_| false, |_, _| {});
+        applied.expect("memory does not fail");
+        machine.reader().keyspaces().catalogue["orders"].clone()
+    }
+
+    /// A node that has begun in a keyspace.
+    struct Node {
+        _dir: tempfile::TempDir,
+        settings: Settings,
+        roster: Roster,
+        keyspace: Keyspace,
+    }
+
+    impl Node {
+        fn new() -> Node {
+            let dir = tempfile::tempdir().expect("a folder");
+            let layers = Layers::new().with_text("synod.toml", dir.path().to_owned(), MINIMAL.to_owned());
+            let settings = Settings::resolve(&layers).unwrap_or_else(|faults| panic!("{faults}"));
+            let mut node = Node {
+                _dir: dir,
+                roster: Roster::empty(&settings.data_dir, settings.node),
+                keyspace: created(&settings.genesis),
+                settings,
+            };
+            node.find().expect("it takes part");
+            node
+        }
+
+        fn find(&mut self) -> Result<Record, Unserved> {
+            let me = self.settings.member().map(MemberId::of).expect("it is a member");
+            find(&self.settings, &mut self.roster, &self.keyspace, me, true)
+        }
+
+        fn path(&self, name: &str) -> std::path::PathBuf {
+            self.settings.data_dir.join(name)
+        }
+
+        fn misses_its_folder(&mut self) -> bool {
+            matches!(self.find(), Err(Unserved::Failed(reason)) if reason.contains("is missing"))
+        }
+    }
+
+    /// S2: its folder has the promises.
+    #[test]
+    fn a_node_that_has_lost_only_the_record_goes_on_with_its_folder() {
+        let mut node = Node::new();
+        let (record, mark) = (node.find(), node.path("keyspaces/1/mark"));
+        std::fs::write(&mark, "").expect("it is writable");
+        std::fs::remove_file(node.path("keyspaces/1.toml")).expect("it was written");
+        assert_eq!(node.find(), record);
+        assert!(mark.exists(), "the folder was made anew");
+        assert_eq!(Record::find(&node.settings.data_dir, 1), record.ok());
+    }
+
+    #[test]
+    fn a_node_without_its_keyspaces_waits_until_they_are_back() {
+        let mut node = Node::new();
+        let (there, away) = (node.path("keyspaces"), node.path("away"));
+        std::fs::rename(&there, &away).expect("it was made");
+        assert!(node.misses_its_folder());
+        assert!(!there.exists(), "it began anew");
+        std::fs::rename(&away, &there).expect("it is put back");
+        assert!(node.find().is_ok());
+    }
+
+    /// A volume that was thought lost is mounted again, over the folder of the later member.
+    #[test]
+    fn the_folder_of_an_earlier_member_does_not_pass_for_that_of_a_later_one() {
+        let mut node = Node::new();
+        let later = MemberId {
+            node: node.settings.node,
+            incarnation: quorum::Incarnation(7),
+        };
+        node.roster.enrol(1, later).expect("it is writable");
+        assert!(node.misses_its_folder());
+    }
+}

@@ -1,0 +1,105 @@
+//! The node that leads a keyspace has its members follow those of the cluster (S4), and tells the catalogue of them.
+
+use std::time::Duration;
+
+use engine::drain::leave_to_another;
+use engine::requests::Requests;
+use paxos::{MemberId, Waivers};
+use quorum::Configuration;
+use status::{NodeStatus, Role};
+use storage::machine::{Command, KeyspaceChange};
+use tokio::time::{MissedTickBehavior, interval};
+use tracing::{info, warn};
+
+use crate::group::Handles;
+
+/// How often a leader looks. Each look makes one change at most, and learners may have to catch up before the next.
+const ROUND: Duration = Duration::from_secs(1);
+
+/// A keyspace whose members follow those of the cluster.
+pub(super) struct Follower {
+    /// The number of the keyspace.
+    pub(super) number: u64,
+    pub(super) requests: Requests,
+    /// The keyspace `default`, whose members are those of the cluster.
+    pub(super) default: Handles,
+    /// This node there.
+    pub(super) disk: MemberId,
+    pub(super) patience: Duration,
+}
+
+impl Follower {
+    /// Never ends by itself.
+    pub(super) async fn run(self) {
+        let mut rounds = interval(ROUND);
+        rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        // The epochs at which there was nothing to change, and the last reason why nothing could be.
+        let (mut settled, mut told) = (None, String::new());
+        loop {
+            rounds.tick().await;
+            let (own, cluster) = (self.requests.status(), self.default.requests.status());
+            let epoch = |status: &NodeStatus| status.newest().map(|newest| newest.configuration.epoch);
+            let epochs = Some((epoch(&own), epoch(&cluster), cluster.may_stop));
+            if own.role != Role::Leader || !own.healthy || settled == epochs {
+                continue;
+            }
+            match self.step(&own, &cluster).await {
+                Ok(done) => settled = epochs.filter(|_| done),
+                Err(reason) if reason == told => {}
+                Err(reason) => {
+                    warn!(%reason, "the members of a keyspace do not follow those of the cluster yet");
+                    told = reason;
+                }
+            }
+        }
+    }
+
+    /// Makes the next change; whether there is none left.
+    async fn step(&self, own: &NodeStatus, cluster: &NodeStatus) -> Result<bool, String> {
+        let newest = |status: &NodeStatus| Configuration::new(status.newest()?.configuration.clone()).ok();
+        let lacks_this = |members: Configuration| members.index_of(self.disk.node, self.disk.incarnation).is_none();
+        if cluster.may_stop.is_some() || newest(cluster).is_some_and(lacks_this) {
+            // This node was removed, and hears no more of the cluster: its catalogue is an old one.
+            leave_to_another(&self.requests).await;
+            return Ok(false);
+        }
+        let known = self.default.present.keyspaces().unwrap_or_default();
+        let row = known.catalogue.values().find(|row| row.number == self.number);
+        let (Some(present), Some(cluster), Some(row)) = (newest(own), newest(cluster), row) else {
+            return Ok(false);
+        };
+        if row.newest().is_none_or(|known| known.epoch() < present.epoch()) {
+            // New members begin when they find themselves in the catalogue.
+            let change = KeyspaceChange::introduce(self.number, present);
+            return self.propose(&self.default.requests, change).await.map(|()| false);
+        }
+        if own.is_changing() {
+            return Ok(false);
+        }
+        let wanted = row.following(&present, &cluster).map_err(|faults| {
+            format!(
+                "the quorum system {} does not fit them: {faults}. Choose another, such as majority: synod quorum apply --keyspace {} --system majority",
+                present.spec(),
+                row.name
+            )
+        })?;
+        if wanted.is_same(&present) {
+            return Ok(true);
+        }
+        let next = present.towards(&wanted).map_err(|faults| faults.to_string())?;
+        let (epoch, members) = (next.epoch(), next.members().len());
+        // S4: behind the look at the present configuration.
+        let (waivers, cluster) = (Waivers::taken_by(&cluster), cluster.epoch());
+        self.propose(&self.requests, KeyspaceChange::Follow { cluster }).await?;
+        let changed = self.requests.reconfigure(next, waivers, self.patience).await;
+        changed.map_err(|failure| failure.to_string())?;
+        info!(%epoch, members, %cluster, "the members of a keyspace follow those of the cluster");
+        Ok(false)
+    }
+
+    async fn propose(&self, log: &Requests, change: KeyspaceChange) -> Result<(), String> {
+        let answer = log.propose(Command::Keyspace(change).encode(), self.patience).await;
+        let applied = answer.map_err(|failure| failure.to_string())?;
+        applied.result.map(drop).map_err(|error| error.to_string())
+    }
+}

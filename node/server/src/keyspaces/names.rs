@@ -1,0 +1,99 @@
+//! What the names of hosts and the ports of a node stand for, and what a client is told about a keyspace that is not served.
+
+use std::sync::Arc;
+
+use api::listen::Refusal;
+use api::{Names, Served};
+use engine::present::Present;
+use engine::requests::Requests;
+use settings::Settings;
+
+use crate::http::{Directory, Unserved, is_called};
+
+/// The keyspaces and nodes that this node has heard of.
+pub struct Lookup {
+    domain: Option<String>,
+    ports: Vec<(String, u16)>,
+    directory: Directory,
+    /// The state of `default`, which has the catalogue.
+    present: Arc<Present>,
+    /// The log of `default`, which has the members.
+    requests: Requests,
+}
+
+impl Lookup {
+    /// `present` and `requests` are those of `default`.
+    #[must_use]
+    pub fn new(settings: &Settings, directory: Directory, present: Arc<Present>, requests: Requests) -> Lookup {
+        let ports = settings.keyspace_ports.iter();
+        Lookup {
+            domain: settings.domain.clone(),
+            ports: ports.map(|(name, at)| (name.clone(), at.port())).collect(),
+            directory,
+            present,
+            requests,
+        }
+    }
+
+    /// A node that was removed reads the catalogue no more, so it would serve a deleted keyspace for ever. It still votes, because a
+    /// keyspace may need that to follow the cluster.
+    fn is_removed(&self) -> bool {
+        self.requests.status().may_stop.is_some()
+    }
+}
+
+impl Names for Lookup {
+    fn domain(&self) -> Option<&str> {
+        self.domain.as_deref()
+    }
+
+    fn at_port(&self, port: u16) -> Option<&str> {
+        let found = self.ports.iter().find(|(_, own)| *own == port);
+        found.map(|(name, _)| name.as_str())
+    }
+
+    fn has(&self, name: &str) -> bool {
+        let known = || self.present.keyspaces();
+        self.directory.find(name).is_some() || known().is_some_and(|known| known.catalogue.contains_key(name))
+    }
+
+    fn lacks(&self, name: &str) -> bool {
+        // The catalogue of a node that is behind, or was removed, is an old one.
+        self.requests.status().is_current() && !self.present.is_away() && !self.has(name)
+    }
+
+    /// Founders that have left count, too, because Go's clients name their first endpoint at every node.
+    fn is_node(&self, word: &str) -> bool {
+        let status = self.requests.status();
+        let configurations = status.configurations.iter().map(|one| &one.configuration);
+        let mut members = configurations.chain(&status.genesis).flat_map(|one| &one.members);
+        members.any(|member| is_called(member, word, self.domain()))
+    }
+
+    fn served(&self, name: &str) -> Option<Arc<Served>> {
+        let open = self.directory.find(name)?.ok()?;
+        (!self.is_removed()).then_some(open.clients)
+    }
+
+    fn is_starting(&self, name: &str) -> bool {
+        self.directory.awaited().has(name) && matches!(self.directory.find(name), Some(Err(Unserved::Opening)))
+    }
+
+    fn refusal(&self, name: &str) -> Refusal {
+        match self.directory.find(name) {
+            Some(Err(Unserved::Deleted)) => Refusal::gone(&format!(
+                "the keyspace {name} is deleted; until it is erased, synod keyspace undelete {name} brings it back"
+            )),
+            Some(Err(reason)) => Refusal::unserved(&format!(
+                "this node does not serve the keyspace {name}, ask another: {reason}"
+            )),
+            None if self.lacks(name) => Refusal::gone(&format!(
+                "there is no keyspace \"{name}\" in this cluster; synod keyspace list shows all"
+            )),
+            _ if self.is_removed() => Refusal::unserved(&format!(
+                "this node does not serve the keyspace {name}, ask another: it was removed from the cluster"
+            )),
+            None | Some(Ok(_)) => Refusal::unserved(&format!("this node does not serve the keyspace {name} yet")),
+        }
+    }
+}

@@ -1,0 +1,188 @@
+//! One keyspace at work on this node.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use api::listen::stopped;
+use base::failure::Failure;
+use engine::allowance::{OPENED_AT_ONCE, admits_keyspaces, entries};
+use engine::drain::{keep_from_leading, leave_to_another};
+use paxos::MemberId;
+use prometheus::Registry;
+use settings::Settings;
+use settings::keyspace::Record;
+use storage::{Found, Store};
+use tokio::sync::{Semaphore, watch};
+use tokio::task::block_in_place;
+use tokio::time::sleep;
+use tracing::info;
+
+use super::folder;
+use super::members::Follower;
+use crate::group::{Group, Handles, NodeParts, disk};
+use crate::http::{Directory, Open, Unserved};
+
+/// Pause before a keyspace that could not start, or has failed, is started again.
+pub(super) const AGAIN: Duration = Duration::from_secs(5);
+
+/// How often a keyspace looks whether this node was removed.
+const LOOK: Duration = Duration::from_secs(1);
+
+/// The services for clients and operators of a log. `stop` turns true when it is about to stop.
+pub(super) type Offer = dyn Fn(&Settings, Handles, Registry, &watch::Receiver<bool>) -> Open + Send + Sync;
+
+/// The parts that all keyspaces of this node share.
+pub(super) struct SharedParts {
+    /// The node's own.
+    pub(super) settings: Arc<Settings>,
+    pub(super) node: NodeParts,
+    /// The keyspace `default`.
+    pub(super) default: Handles,
+    /// This node as a member of `default`.
+    pub(super) disk: MemberId,
+    pub(super) directory: Directory,
+    pub(super) offer: Box<Offer>,
+    /// Has [`OPENED_AT_ONCE`] permits.
+    pub(super) openings: Semaphore,
+}
+
+/// Serves one keyspace until `halt` turns true, and begins again when it fails.
+pub(super) async fn serve(shared: Arc<SharedParts>, record: Record, mut halt: watch::Receiver<bool>) {
+    let name = record.name();
+    loop {
+        let turn = tokio::select! {
+            _ = halt.wait_for(|halt| *halt) => return,
+            turn = shared.openings.acquire() => turn,
+        };
+        let opened = block_in_place(|| open(&shared, &record));
+        drop(turn);
+        let reason = match opened {
+            Ok(mut serving) => {
+                shared.directory.put(name, Ok(serving.open.clone()));
+                let follower = shared.follower(record.number(), &serving.open);
+                let dismissal = shared.dismiss_clients_once_removed(serving.shut.clone());
+                let ended = tokio::select! {
+                    ended = serving.run(&mut halt) => ended,
+                    () = follower.run() => Ok(()),
+                    () = dismissal => Ok(()),
+                };
+                let reason = match &ended {
+                    Ok(()) => Unserved::Closing,
+                    Err(failure) => Unserved::Failed(failure.to_string()),
+                };
+                shared.directory.refuse(name, reason.clone());
+                serving.close(ended.is_err()).await;
+                reason
+            }
+            Err(failure) => failure.into(),
+        };
+        if *halt.borrow() {
+            return;
+        }
+        shared.directory.refuse(name, reason);
+        tokio::select! {
+            _ = halt.wait_for(|halt| *halt) => return,
+            () = sleep(AGAIN) => {}
+        }
+    }
+}
+
+impl SharedParts {
+    /// A node that was removed takes no new clients ([`Lookup`](super::Lookup)); this ends its present ones. Never ends by itself.
+    async fn dismiss_clients_once_removed(&self, shut: watch::Sender<bool>) {
+        while self.default.requests.status().may_stop.is_none() {
+            sleep(LOOK).await;
+        }
+        shut.send_replace(true);
+        std::future::pending().await
+    }
+
+    /// Has the members of a keyspace follow those of the cluster.
+    fn follower(&self, number: u64, open: &Open) -> Follower {
+        Follower {
+            number,
+            requests: open.requests.clone(),
+            default: self.default.clone(),
+            disk: self.disk,
+            patience: self.settings.timing.request_timeout,
+        }
+    }
+}
+
+struct Serving {
+    open: Open,
+    group: Group,
+    node: NodeParts,
+    /// Turns true when its clients are to go.
+    shut: watch::Sender<bool>,
+    /// Turns true when it is about to stop.
+    stop: watch::Sender<bool>,
+}
+
+fn open(shared: &SharedParts, record: &Record) -> Result<Serving, Failure> {
+    let settings = Arc::new(shared.settings.of_keyspace(record).map_err(Failure)?);
+    let me = settings.member().map(MemberId::of);
+    let me = me.ok_or_else(|| Failure("this node is not among its members".to_owned()))?;
+    if Store::found(&settings.data_dir) != Found::Something {
+        return Err(Failure(folder::missing(&settings.data_dir, me.node, record.name())));
+    }
+    let opening = OPENED_AT_ONCE - shared.openings.available_permits();
+    admits_keyspaces(opening, entries(&settings.data_dir.join("state"))).map_err(Failure)?;
+    let (shut, shutting) = watch::channel(false);
+    let (stop, stopping) = watch::channel(false);
+    let node = NodeParts {
+        shut: shutting,
+        stopping: stopping.clone(),
+        ..shared.node.clone()
+    };
+    let registry = Registry::new();
+    let found = |hooks| disk::open(&settings, me, false, hooks, &registry);
+    let group = Group::begin(node, settings.clone(), me, &registry, found)?;
+    let open = (shared.offer)(&settings, group.handles.clone(), registry, &stopping);
+    info!(number = record.number(), "a keyspace is served");
+    Ok(Serving {
+        open,
+        group,
+        node: shared.node.clone(),
+        shut,
+        stop,
+    })
+}
+
+impl Serving {
+    /// Resolves when it fails, or when `halt` turns true and another node leads.
+    async fn run(&mut self, halt: &mut watch::Receiver<bool>) -> Result<(), Failure> {
+        let (requests, mut draining) = (self.open.requests.clone(), self.node.draining.clone());
+        let drained = async {
+            if draining.wait_for(|draining| *draining).await.is_ok() {
+                leave_to_another(&requests).await;
+                keep_from_leading(requests.clone()).await;
+            }
+            std::future::pending::<()>().await;
+        };
+        let (node, shut) = (self.node.shut.clone(), self.shut.clone());
+        let emptied = async {
+            // Its clients go with those of the node; the log itself works on.
+            stopped(node).await;
+            shut.send_replace(true);
+            std::future::pending::<()>().await;
+        };
+        tokio::select! {
+            ended = self.group.ended() => return ended,
+            () = drained => {}
+            () = emptied => {}
+            _ = halt.wait_for(|halt| *halt) => {}
+        }
+        leave_to_another(&requests).await;
+        Ok(())
+    }
+
+    async fn close(self, failed: bool) {
+        let log = self.group.log();
+        self.shut.send_replace(true);
+        self.stop.send_replace(true);
+        self.open.requests.close();
+        self.group.end(failed).await;
+        self.node.neighbours.forget(log, &self.node.transport);
+    }
+}

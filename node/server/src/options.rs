@@ -1,0 +1,44 @@
+//! Creates the parts that exist once for each node from its settings.
+
+use base::failure::Failure;
+use paxos::MemberId;
+use settings::Settings;
+
+/// A registry with the metrics of the process: memory, CPU time, open files.
+pub(super) fn registry() -> prometheus::Registry {
+    let registry = prometheus::Registry::new();
+    let process = prometheus::process_collector::ProcessCollector::for_self();
+    registry
+        .register(Box::new(process))
+        .expect("an empty registry takes it");
+    registry
+}
+
+/// This node with the incarnation of its disk.
+pub(super) fn me(settings: &Settings) -> Result<MemberId, Failure> {
+    let member = settings.member().ok_or_else(|| {
+        Failure(format!(
+            "node {} is not among the members of the configuration",
+            settings.node
+        ))
+    })?;
+    Ok(MemberId::of(member))
+}
+
+/// Warnings about settings for tests.
+pub(super) fn test_aids(settings: &Settings) -> Vec<String> {
+    let mut set = Vec::new();
+    if !settings.sync_delay.is_zero() {
+        set.push(format!(
+            "sync_delay = {:?}: each sync takes that much longer",
+            settings.sync_delay
+        ));
+    }
+    if settings.clock_rate_ppm != 0 {
+        let rate = settings.clock_rate_ppm;
+        set.push(format!(
+            "clock_rate_ppm = {rate}: the clock is wrong by that many parts in a million"
+        ));
+    }
+    set
+}

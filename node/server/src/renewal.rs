@@ -1,0 +1,68 @@
+//! Loads this node's renewed certificate for peers.
+//!
+//! If the new files do not fit together or belong to another node, the old certificate stays in use, and the log
+//! and a metric report the fault. Existing connections stay; every new one, dialled or accepted, uses the new certificate.
+
+use std::path::PathBuf;
+
+use base::renewed;
+use engine::metrics::RenewalMetrics;
+use settings::Certificates;
+use time::OffsetDateTime;
+use tokio::sync::watch;
+use tracing::{info, warn};
+use transport::{Credentials, Transport};
+
+/// The bytes of the three files, or the reason why one cannot be read.
+pub(super) type Content = Result<[Vec<u8>; 3], String>;
+
+/// Follows the files until `stop` is true. `seen` is their content from before the certificate in use was loaded.
+pub(super) async fn run(
+    files: Certificates,
+    seen: Content,
+    transport: Transport,
+    metrics: RenewalMetrics,
+    stop: watch::Receiver<bool>,
+) {
+    let paths = paths(&files);
+    let renew = |content: Content| {
+        let renewed = content.and_then(|[authority, certificate, key]| {
+            let [ca, leaf, secret] = &paths;
+            let credentials = Credentials::read((ca, &authority), (leaf, &certificate), (secret, &key));
+            let credentials = credentials.map_err(|error| error.to_string())?;
+            transport.renew(credentials).map_err(|error| error.to_string())
+        });
+        metrics.changed(renewed.is_ok());
+        match renewed {
+            Ok(expiry) => info!(
+                expires = %day(expiry.node),
+                "the certificate was renewed: new connections use the new one"
+            ),
+            Err(reason) => warn!(
+                %reason,
+                "the certificate's files have changed and cannot be used: the old certificate stays in use"
+            ),
+        }
+    };
+    renewed::follow(seen, || content(&files), renew, stop).await;
+}
+
+fn paths(files: &Certificates) -> [PathBuf; 3] {
+    [&files.authority, &files.certificate, &files.key].map(PathBuf::clone)
+}
+
+/// Formats a time in seconds since 1970.
+fn day(seconds: i64) -> String {
+    let time = OffsetDateTime::from_unix_timestamp(seconds);
+    time.map_or_else(|_| seconds.to_string(), |time| time.date().to_string())
+}
+
+/// What the files contain now.
+pub(super) async fn content(files: &Certificates) -> Content {
+    let mut read = [Vec::new(), Vec::new(), Vec::new()];
+    for (path, bytes) in paths(files).iter().zip(&mut read) {
+        let there = tokio::fs::read(path).await;
+        *bytes = there.map_err(|error| format!("{}: {error}", path.display()))?;
+    }
+    Ok(read)
+}

@@ -1,0 +1,73 @@
+//! The signals that stop a node.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use tokio::io::{AsyncReadExt, stdin};
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::sync::watch;
+use tracing::info;
+
+/// The reason to stop, once there is one.
+pub(super) struct StopSignal {
+    reason: watch::Receiver<Option<&'static str>>,
+    is_heard: Arc<AtomicBool>,
+}
+
+/// Listens on a separate thread, so that no signal is missed while the node starts. A start may wait long for its disk, and has promised
+/// nothing: a signal ends the process then.
+pub(super) fn listen(with_stdin: bool) -> std::io::Result<StopSignal> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let (said, reason) = watch::channel(None);
+    let is_heard = Arc::new(AtomicBool::new(false));
+    let heard = is_heard.clone();
+    let work = move || {
+        let reason = runtime.block_on(requested(with_stdin));
+        if !heard.load(Ordering::SeqCst) {
+            info!(reason, "stopping during the start");
+            signal_hook::low_level::exit(0);
+        }
+        said.send_replace(Some(reason));
+    };
+    std::thread::Builder::new().name("signals".to_owned()).spawn(work)?;
+    Ok(StopSignal { reason, is_heard })
+}
+
+impl StopSignal {
+    /// From now on the node stops in order.
+    pub(super) fn is_heard(&self) {
+        self.is_heard.store(true, Ordering::SeqCst);
+    }
+
+    /// Resolves with the reason when the node must stop.
+    pub(super) async fn wished(mut self) -> &'static str {
+        match self.reason.wait_for(Option::is_some).await.map(|reason| *reason) {
+            Ok(Some(reason)) => reason,
+            // Without a listener a signal ends the process.
+            _ => std::future::pending().await,
+        }
+    }
+}
+
+async fn requested(with_stdin: bool) -> &'static str {
+    tokio::select! {
+        () = signalled(SignalKind::terminate()) => "SIGTERM",
+        () = signalled(SignalKind::interrupt()) => "SIGINT",
+        () = parent_gone(), if with_stdin => "standard input ended",
+    }
+}
+
+async fn signalled(kind: SignalKind) {
+    match signal(kind) {
+        Ok(mut signals) => {
+            signals.recv().await;
+        }
+        // Without a handler the signal ends the process.
+        Err(_) => std::future::pending().await,
+    }
+}
+
+async fn parent_gone() {
+    let mut ignored = [0; 64];
+    while !matches!(stdin().read(&mut ignored).await, Ok(0) | Err(_)) {}
+}

@@ -1,0 +1,332 @@
+//! Members and quorum system in a file: parses a [`quorum::Proposal`], and reports faults with their lines.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use config::{Map, Value, ValueKind};
+use quorum::{Configuration, Member, NodeId, Place, Proposal};
+
+use super::document::plain;
+use super::fault::Fault;
+use super::founding::{self, decides_alike};
+use super::join::Joining;
+use super::keys::{self, Keys, nearest, unknown};
+use super::restored;
+use super::spelling::{host_and_port, tidy};
+
+/// Keys of a `[[member]]` table; the first ones are required.
+const MEMBER_KEYS: [&str; 8] = [
+    "node",
+    "name",
+    "region",
+    "address",
+    "zone",
+    "client_url",
+    "incarnation",
+    "role",
+];
+const MEMBER_REQUIRED: usize = 4;
+/// Keys of a `[[dial]]` table; both are required.
+const DIAL_KEYS: [&str; 2] = ["node", "address"];
+
+/// The first configuration of the log.
+#[derive(Clone, Debug)]
+pub(super) struct Genesis {
+    /// The configuration of a cluster without any change.
+    pub(super) configuration: Configuration,
+    /// The settings' configuration, if the founding one overrides it.
+    pub(super) ineffective: Option<Configuration>,
+}
+
+impl Genesis {
+    fn new(configuration: Configuration) -> Genesis {
+        Genesis {
+            configuration,
+            ineffective: None,
+        }
+    }
+}
+
+/// The first configuration of the log, from the join document, the record in the data folder or the settings, in this order. `None`
+/// if there are faults, which are recorded.
+pub(super) fn read(keys: &mut Keys, join: Option<&Joining>, data_dir: Option<&Path>) -> Option<Genesis> {
+    let values = taken(keys);
+    // A node that has run before.
+    let runs = data_dir.is_some_and(|dir| dir.join("journal").exists());
+    if let Some(join) = join {
+        let mut genesis = Genesis::new(join.genesis.clone());
+        let written = check(&values);
+        let literal = check_as(&values, |_| {}).ok();
+        let is_first = |written: Configuration| restored::is_first(written, &join.genesis);
+        if let Some(members) = values.get("member")
+            && ![written.clone().ok(), literal].into_iter().flatten().any(is_first)
+        {
+            match written {
+                // As for a founder, later changes of the file have no effect.
+                Ok(written) if runs => genesis.ineffective = Some(written),
+                _ => {
+                    let reason =
+                        "differ from the cluster's first members, which the document of `join` names; leave them out";
+                    keys.fault_at(members.origin().unwrap_or(""), "member", reason);
+                }
+            }
+        }
+        return Some(genesis);
+    }
+    let founded = match data_dir.map(founding::load).transpose() {
+        Ok(founded) => founded.flatten(),
+        Err(reason) => {
+            keys.fault("data_dir", &format!("holds a file of no use: {reason}"));
+            return None;
+        }
+    };
+    let is_restored = data_dir.is_some_and(|dir| dir.join(restored::KEPT).exists());
+    let checked = match &founded {
+        // Founded by a build that used every text unchanged, as the other nodes still do.
+        None if runs && !is_restored => check_literally(&values),
+        None => check(&values),
+        // The quorum system of such a cluster may depend on blanks in the names of regions.
+        Some(_) => check(&values).or_else(|faults| check_literally(&values).map_err(|_| faults)),
+    };
+    match (checked, founded) {
+        (Ok(written), None) => {
+            let begun = data_dir.map_or(Ok(written.clone()), |dir| restored::begun(dir, written));
+            let begun = begun.map_err(|reason| keys.fault("data_dir", &format!("holds a file of no use: {reason}")));
+            begun.ok().map(Genesis::new)
+        }
+        (Ok(written), Some(founded)) => {
+            let alike = |written: &Configuration| decides_alike(&founded, written);
+            let is_alike = alike(&written) || check_literally(&values).is_ok_and(|literal| alike(&literal));
+            Some(Genesis {
+                configuration: founding::effective(&founded, &written),
+                ineffective: (!is_alike).then_some(written),
+            })
+        }
+        (Err(faults), _) => {
+            for fault in faults {
+                keys.fault_at(&fault.origin, &fault.key, fault.reason);
+            }
+            None
+        }
+    }
+}
+
+fn taken(keys: &mut Keys) -> Map<String, Value> {
+    let taken = ["epoch", "alpha", "system", "member"].map(|key| (key, keys.whole(key)));
+    let there = taken
+        .into_iter()
+        .filter_map(|(key, value)| Some((key.to_owned(), value?)));
+    there.collect()
+}
+
+/// Checks the values of `epoch`, `alpha`, `system` and `member`. Blanks around the members' values, and schemes of their addresses, are removed.
+///
+/// # Errors
+/// Every fault, with the line it is on.
+pub fn check(values: &Map<String, Value>) -> Result<Configuration, Vec<Fault>> {
+    check_as(values, tidy)
+}
+
+/// The same, with every text unchanged but the addresses: nodes need not agree on those.
+fn check_literally(values: &Map<String, Value>) -> Result<Configuration, Vec<Fault>> {
+    check_as(values, |member| {
+        member.address = host_and_port(&member.address).to_owned();
+    })
+}
+
+fn check_as(values: &Map<String, Value>, read: fn(&mut Member)) -> Result<Configuration, Vec<Fault>> {
+    let origin = |key: &str| values.get(key).and_then(Value::origin).unwrap_or("").to_owned();
+    let mut faults = Vec::new();
+    let members = match values.get("member").map(|value| &value.kind) {
+        Some(ValueKind::Array(members)) => members.as_slice(),
+        Some(_) => {
+            return Err(vec![Fault::new(
+                &origin("member"),
+                "member",
+                "is not a list of [[member]] tables",
+            )]);
+        }
+        None => {
+            return Err(vec![Fault::new(
+                "",
+                "member",
+                "is missing; write a [[member]] table for each node",
+            )]);
+        }
+    };
+    for (position, member) in members.iter().enumerate() {
+        faults.extend(faults_of_table(
+            "member",
+            position,
+            member,
+            &MEMBER_KEYS,
+            MEMBER_REQUIRED,
+        ));
+        if faults.is_empty()
+            && let Err(error) = plain(member).try_into::<Member>()
+        {
+            let origin = place_in(member, error.message()).unwrap_or_else(|| member.origin().unwrap_or("").to_owned());
+            faults.push(Fault::new(
+                &origin,
+                &format!("member {}", position + 1),
+                one_line(error.message()),
+            ));
+        }
+    }
+    if !faults.is_empty() {
+        return Err(faults);
+    }
+    let table = ["epoch", "alpha", "system", "member"]
+        .into_iter()
+        .filter_map(|key| Some((key.to_owned(), numeric(key, plain(values.get(key)?)))))
+        .collect();
+    let mut proposal: Proposal = toml::Value::Table(table).try_into().map_err(|error: toml::de::Error| {
+        // The members are valid, so the fault is in another key, which the message names.
+        let key = ["system", "alpha", "epoch"]
+            .into_iter()
+            .find(|key| error.to_string().contains(key))
+            .unwrap_or("system");
+        // A fault in a quorum system is shown under its position, on separate lines.
+        vec![Fault::new(&origin(key), key, format!("is wrong: {}", error.message()))]
+    })?;
+    proposal.members.iter_mut().for_each(read);
+    Configuration::new(proposal).map_err(|found| {
+        let located = found.iter().map(|fault| {
+            let (origin, key) = match fault.places().first() {
+                Some(Place::Member { position, key }) => (origin_in(&members[*position], key), (*key).to_owned()),
+                Some(Place::Key(key)) => (origin(key), (*key).to_owned()),
+                None => (String::new(), String::new()),
+            };
+            Fault::new(&origin, &key, format!("is wrong: {fault}"))
+        });
+        located.collect()
+    })
+}
+
+/// Faults of unknown keys: those that belong neither to the configuration nor to a node's settings.
+pub fn strangers(values: &Map<String, Value>) -> Vec<Fault> {
+    keys::strangers(values.clone())
+}
+
+/// Where to dial peers instead of at their addresses. A peer may be one that joins later.
+pub(super) fn read_dial(keys: &mut Keys) -> BTreeMap<NodeId, String> {
+    let mut dial = BTreeMap::new();
+    let Some(value) = keys.whole("dial") else { return dial };
+    let ValueKind::Array(entries) = &value.kind else {
+        keys.fault_at(value.origin().unwrap_or(""), "dial", "is not a list of [[dial]] tables");
+        return dial;
+    };
+    for (position, entry) in entries.iter().enumerate() {
+        let faults = faults_of_table("dial", position, entry, &DIAL_KEYS, DIAL_KEYS.len());
+        let faulty = !faults.is_empty();
+        for fault in faults {
+            keys.fault_at(&fault.origin, &fault.key, fault.reason);
+        }
+        let ValueKind::Table(table) = &entry.kind else { continue };
+        if faulty {
+            continue;
+        }
+        let node = table["node"].clone().into_uint().ok().map(NodeId);
+        let Some(node) = node.filter(|node| node.0 > 0) else {
+            keys.fault_at(&origin_in(entry, "node"), "dial.node", "is not the number of a node");
+            continue;
+        };
+        let address = table["address"].clone().into_string().unwrap_or_default();
+        let address = host_and_port(&address).to_owned();
+        match address.rsplit_once(':') {
+            Some((host, port)) if !host.is_empty() && port.parse::<u16>().is_ok() => {
+                if dial.insert(node, address).is_some() {
+                    keys.fault_at(
+                        &origin_in(entry, "node"),
+                        "dial.node",
+                        format!("names node {node} a second time"),
+                    );
+                }
+            }
+            _ => {
+                let reason = format!("\"{address}\" is not of the form host:port");
+                keys.fault_at(&origin_in(entry, "address"), "dial.address", reason);
+            }
+        }
+    }
+    dial
+}
+
+/// The member that `node` names, by number or by name.
+pub(super) fn this_node(keys: &mut Keys, node: Option<String>, genesis: Option<&Configuration>) -> Option<NodeId> {
+    let (node, genesis) = (node?, genesis?);
+    let found = match node.parse::<u64>() {
+        Ok(number) => genesis.member(NodeId(number)),
+        Err(_) => genesis.members().iter().find(|member| member.name == node),
+    };
+    if found.is_none() {
+        let members: Vec<String> = genesis
+            .members()
+            .iter()
+            .map(|member| format!("{} ({})", member.node, member.name))
+            .collect();
+        keys.fault(
+            "node",
+            &format!(
+                "is \"{node}\", which is no member; the members are {}",
+                members.join(", ")
+            ),
+        );
+    }
+    found.map(|member| member.node)
+}
+
+/// Missing and unknown keys in a table of a list.
+fn faults_of_table(list: &str, position: usize, entry: &Value, known: &[&str], required: usize) -> Vec<Fault> {
+    let origin = entry.origin().unwrap_or("");
+    let ValueKind::Table(table) = &entry.kind else {
+        return vec![Fault::new(origin, list, "is not a table")];
+    };
+    let missing = known[..required]
+        .iter()
+        .filter(|key| !table.contains_key(**key))
+        .map(|key| {
+            let which = position + 1;
+            Fault::new(
+                origin,
+                &format!("{list}.{key}"),
+                format!("is missing in [[{list}]] number {which}"),
+            )
+        });
+    let strange = table
+        .iter()
+        .filter(|(key, _)| !known.contains(&key.as_str()))
+        .map(|(key, value)| {
+            let reason = unknown("key", nearest(key, known));
+            Fault::new(value.origin().unwrap_or(origin), &format!("{list}.{key}"), reason)
+        });
+    missing.chain(strange).collect()
+}
+
+fn origin_in(entry: &Value, key: &str) -> String {
+    let inner = match &entry.kind {
+        ValueKind::Table(table) => table.get(key).and_then(Value::origin),
+        _ => None,
+    };
+    inner.or(entry.origin()).unwrap_or("").to_owned()
+}
+
+/// The origin of the key in serde's message, if it names one.
+fn place_in(entry: &Value, message: &str) -> Option<String> {
+    let key = MEMBER_KEYS.iter().find(|key| message.contains(*key))?;
+    Some(origin_in(entry, key))
+}
+
+fn one_line(text: &str) -> String {
+    text.split_whitespace().collect::<Vec<_>>().join(" ")
+}
+
+/// Values from variables and flags are texts, but two keys need numbers.
+fn numeric(key: &str, value: toml::Value) -> toml::Value {
+    match (key, &value) {
+        ("alpha" | "epoch", toml::Value::String(text)) => {
+            text.trim().parse().map_or(value.clone(), toml::Value::Integer)
+        }
+        _ => value,
+    }
+}

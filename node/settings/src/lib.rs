@@ -1,0 +1,486 @@
+//! A node's settings, resolved once into typed values.
+//!
+//! Later layers win: the defaults, the TOML file, the environment (`SYNOD_LISTEN_CLIENTS` is `listen.clients`), the
+//! flags (`--set listen.clients=…`). Every value remembers where it came from, down to the line, and *all* faults are
+//! reported together: an unknown key is a fault (with the nearest known one), so a misspelt key is never ignored.
+//! `deploy/synod.toml` documents every key, and a test reads it.
+//!
+//! The quorum system and the members (`system`, `alpha`, `[[member]]`) are the configuration of the cluster's first slot.
+//! They are read only at the first start, which records them in the data folder; later changes are in the log.
+//!
+//! * [`document`]: TOML with line numbers
+//! * [`layers`]: file, environment and flags, merged by the `config` crate
+//! * [`keys`]: takes typed values out, collects faults
+//! * `timing`, `limits`, [`compaction`]: intervals and timeouts, bounds, and the kept history
+//! * [`genesis`]: members and quorum system
+//! * `founding`: the record in a founder's data folder
+//! * [`restored`]: the common epoch of the nodes of a restored cluster
+//! * [`join`]: the document for a node that joins a running cluster
+//! * [`keyspace`]: the settings of a further keyspace
+//! * `copies`: files that the node may only read as copies
+//! * `remarks`: warnings about valid settings with unexpected effects
+//! * [`tls`]: certificates for clients and operators
+//! * [`token`]: the operators' token
+//! * [`text`], [`spelling`]: encodings of files, and common variants of texts
+//! * [`units`]: `100ms`, `64MiB`
+
+mod compaction;
+mod copies;
+pub mod document;
+mod fault;
+mod founding;
+pub mod genesis;
+pub mod join;
+mod keys;
+pub mod keyspace;
+mod layers;
+mod limits;
+mod log_level;
+mod origins;
+pub mod private;
+mod remarks;
+pub mod restored;
+pub mod spelling;
+pub mod text;
+mod timing;
+mod tls;
+pub mod token;
+mod units;
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use base::clock::MAX_RATE_PPM;
+use paxos::LeaseOptions;
+use quorum::{Configuration, NodeId};
+
+pub use compaction::{Compaction, Keep};
+pub use copies::Folder;
+pub use fault::{Fault, Faults};
+pub use founding::KEPT as FOUNDED;
+pub use layers::{Layers, is_setting};
+pub use limits::Limits;
+pub use origins::Origins;
+pub use timing::{TOKEN_LIFE, Timing};
+pub use tls::{Authority, Files};
+pub use units::{parse_bytes, parse_duration};
+
+use base::rate_limit::RateLimit;
+use transport::Congestion;
+
+use keys::Keys;
+
+/// Room for unfinished work when a node stops accepting writes: memtables of journal and state that are being written,
+/// their log files, and a compaction.
+const RESERVE_BYTES: usize = 512 << 20;
+
+/// The speed and the pauses of the scrub.
+#[derive(Clone, Debug)]
+pub struct ScrubSettings {
+    /// Maximum rate of reading, which the scrubs of all keyspaces share; `None`: no scrub.
+    pub rate_limit: Option<RateLimit>,
+    /// Pause between two passes.
+    pub rest: Duration,
+}
+
+/// The checked settings of a node.
+#[derive(Clone, Debug)]
+pub struct Settings {
+    /// The cluster's name; nodes of clusters with different names ignore each other.
+    pub cluster: String,
+    /// This node's number.
+    pub node: NodeId,
+    /// The folder of journal and store.
+    pub data_dir: PathBuf,
+    /// Where the node listens.
+    pub listen: Listen,
+    /// The origins whose web pages may call the API for clients.
+    pub cors: Origins,
+    /// Host names below this domain are names of keyspaces.
+    pub domain: Option<String>,
+    /// Ports for the clients of one keyspace each.
+    pub keyspace_ports: Vec<(String, SocketAddr)>,
+    /// The file with the operators' token; `None`: changes are accepted only from this machine.
+    pub operator_token: Option<PathBuf>,
+    /// The node's certificate for its peers.
+    pub certificates: Certificates,
+    /// TLS for clients; `None`: plain text.
+    pub client_tls: Option<Files>,
+    /// TLS for operators, likewise.
+    pub http_tls: Option<Files>,
+    /// The members and the quorum system of the first slot.
+    pub genesis: Configuration,
+    /// Members and quorum system in the settings, if the first start recorded others: these have no effect.
+    ineffective: Option<Configuration>,
+    /// Unknown variables with the prefix of settings.
+    ignored: Vec<String>,
+    /// The keyspace of these settings; `None` for `default`.
+    pub keyspace: Option<keyspace::Own>,
+    /// For a node that has joined later: the configuration that made it a member.
+    pub introduced: Option<Configuration>,
+    /// The operator's join document, if it still exists.
+    pub invitation: Option<PathBuf>,
+    /// Addresses of peers that replace those of the members, `host:port`.
+    pub dial: BTreeMap<NodeId, String>,
+    /// Intervals and timeouts.
+    pub timing: Timing,
+    /// Nodes with a higher value wait longer before they stand for election.
+    pub reluctance: u32,
+    /// Time for which a less reluctant node must be fit to lead before this one hands over to it; `None`: never.
+    pub hand_back: Option<Duration>,
+    /// Leases for reads; `None`: each is confirmed by a round.
+    pub lease: Option<LeaseOptions>,
+    /// By how many parts in a million a clock may run faster or slower than true time.
+    pub clock_drift_ppm: u32,
+    /// Congestion control for connections to peers.
+    pub congestion: Congestion,
+    /// Limits.
+    pub limits: Limits,
+    /// Automatic compaction.
+    pub compaction: Compaction,
+    /// How a node that is far behind is helped.
+    pub catch_up: CatchUp,
+    /// Speed and pauses of the scrub.
+    pub scrub: ScrubSettings,
+    /// Space that must be free on the disk of the data folder for the node to accept writes.
+    pub reserve_bytes: u64,
+    /// Maximum size of the store, above which clients cannot add data; 0: none.
+    pub quota_bytes: u64,
+    /// Interval of test writes that change nothing; zero: none.
+    pub canary: Duration,
+    /// The log settings.
+    pub log: Log,
+    /// For tests: a delay for every sync of the journal, to simulate a slow disk.
+    pub sync_delay: Duration,
+    /// For tests: by how many parts in a million the node's clock runs too fast or, if negative, too slowly.
+    pub clock_rate_ppm: i32,
+}
+
+/// The addresses on which a node listens.
+#[derive(Copy, Clone, Debug, PartialEq, Eq)]
+pub struct Listen {
+    /// QUIC for peers, UDP.
+    pub peers: SocketAddr,
+    /// The etcd API for clients, TCP.
+    pub clients: SocketAddr,
+    /// Metrics, probes and status, TCP.
+    pub http: SocketAddr,
+}
+
+/// The files of a node's certificate for peers.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Certificates {
+    /// PEM: the authorities whose certificates are accepted from peers.
+    pub authority: PathBuf,
+    /// PEM: this node's certificate, which carries its identity.
+    pub certificate: PathBuf,
+    /// PEM: the certificate's private key.
+    pub key: PathBuf,
+}
+
+/// How a node that is far behind is helped.
+#[derive(Clone, Debug)]
+pub struct CatchUp {
+    /// Maximum rate of all snapshots together that this node sends to peers. The settings of its keyspaces share it.
+    pub rate_limit: RateLimit,
+}
+
+/// The log settings.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Log {
+    /// The format of lines.
+    pub format: LogFormat,
+    /// A level, or directives as `info,synod::transport=debug`.
+    pub level: String,
+}
+
+/// The format of log lines.
+#[derive(Copy, Clone, Debug, PartialEq, Eq)]
+pub enum LogFormat {
+    /// As text.
+    Text,
+    /// One JSON object a line.
+    Json,
+}
+
+impl Settings {
+    /// Merges the layers and checks everything.
+    ///
+    /// # Errors
+    /// All faults, each with its key and the origin of its value.
+    pub fn resolve(layers: &Layers) -> Result<Settings, Faults> {
+        let (values, mut faults) = layers.merge();
+        let mut keys = Keys::new(values, layers.folder());
+        let read = Settings::read(&mut keys);
+        faults.extend(keys.finish());
+        match read {
+            Some(mut settings) if faults.is_empty() => {
+                settings.ignored = layers.ignored().map(str::to_owned).collect();
+                Ok(settings)
+            }
+            _ => {
+                faults.sort();
+                Err(Faults(faults))
+            }
+        }
+    }
+
+    /// Takes every key; `None` if a required one is missing or faulty, which `keys` has recorded.
+    fn read(keys: &mut Keys) -> Option<Settings> {
+        // Every `take` runs, even after faults, so that all faults are found.
+        let data_dir = keys.path("data_dir");
+        keys.know_copies();
+        let invited = join::read(keys, data_dir.as_deref());
+        let (join, invitation) = match invited.clone().flatten() {
+            Some(join::Invitation { joining, given }) => (Some(joining), given),
+            None => (None, None),
+        };
+        let cluster = match &join {
+            Some(join) => keys.or("cluster", join.cluster.clone(), keys::cluster),
+            None => keys.required("cluster", keys::cluster),
+        };
+        let listen = Listen::read(keys);
+        let cors = keys.or("listen.cors", Origins::none(), Origins::parse);
+        let domain = keys.or("listen.domain", None, keyspace::domain);
+        let keyspace_ports = keys.or("listen.keyspaces", Vec::new(), keyspace::ports);
+        let operator_token = read_operator_token(keys);
+        let certificates = Certificates::read(keys);
+        let served = tls::read(keys);
+        let timing = Timing::read(keys);
+        let reluctance = keys.or("reluctance", 0, |text| keys::integer(text, 0..=1000));
+        let hand_back = keys.or("hand_back", Duration::from_secs(30), units::duration);
+        let lease = read_lease(keys);
+        let congestion = keys.or("peers.congestion_control", Congestion::Rate, |text| match text {
+            "rate" => Ok(Congestion::Rate),
+            "cubic" => Ok(Congestion::Cubic),
+            _ => Err("is neither rate nor cubic".to_owned()),
+        });
+        let limits = Limits::read(keys);
+        let compaction = Compaction::read(keys);
+        let catch_up = CatchUp::read(keys);
+        let scrub = read_scrub(keys);
+        let reserve_bytes = keys.or("storage.reserve_bytes", RESERVE_BYTES, units::bytes);
+        let quota_bytes = keys.or("storage.quota_bytes", 0, units::bytes_or_none);
+        let canary = keys.or("canary.interval", Duration::ZERO, units::duration);
+        let log = Log::read(keys);
+        let sync_delay = keys.or("sync_delay", Duration::ZERO, units::duration);
+        let clock_rate_ppm = keys.or("clock_rate_ppm", 0, clock_rate);
+        let node = match &join {
+            Some(join) => keys.or("node", join.node.to_string(), |text| Ok(text.to_owned())),
+            None => keys.required("node", |text| Ok(text.to_owned())),
+        };
+        let genesis = genesis::read(keys, join.as_ref(), data_dir.as_deref());
+        let introduced = join.as_ref().map(|join| join.introduced.clone());
+        // A joining node is a member of the newest configuration, but perhaps not of the first.
+        let members = introduced
+            .as_ref()
+            .or(genesis.as_ref().map(|genesis| &genesis.configuration));
+        let dial = genesis::read_dial(keys);
+        let node = genesis::this_node(keys, node, members);
+        if let (Some(join), Some(cluster), Some(node)) = (&join, &cluster, &node)
+            && (&join.cluster, join.node) != (cluster, *node)
+        {
+            keys.fault(
+                "join",
+                &format!(
+                    "is for node {} of cluster {}, not for this one",
+                    join.node, join.cluster
+                ),
+            );
+        }
+        invited?;
+        let (lease, clock_drift_ppm) = lease?;
+        let genesis = genesis?;
+        let served = served?;
+        Some(Settings {
+            cluster: cluster?,
+            node: node?,
+            data_dir: data_dir?,
+            listen: listen?,
+            cors: cors?,
+            domain: domain?,
+            keyspace_ports: keyspace_ports?,
+            operator_token: operator_token?,
+            certificates: certificates?,
+            client_tls: served.clients,
+            http_tls: served.http,
+            genesis: genesis.configuration,
+            ineffective: genesis.ineffective,
+            ignored: Vec::new(),
+            keyspace: None,
+            introduced,
+            invitation,
+            dial,
+            timing: timing?,
+            reluctance: u32::try_from(reluctance?).ok()?,
+            hand_back: hand_back.map(|span| (!span.is_zero()).then_some(span))?,
+            lease,
+            clock_drift_ppm,
+            congestion: congestion?,
+            limits: limits?,
+            compaction: compaction?,
+            catch_up: catch_up?,
+            scrub: scrub?,
+            reserve_bytes: reserve_bytes? as u64,
+            quota_bytes: quota_bytes? as u64,
+            canary: canary?,
+            log: log?,
+            sync_delay: sync_delay?,
+            clock_rate_ppm: clock_rate_ppm?,
+        })
+    }
+
+    /// Records the first configuration in the data folder: the join document, which is then not needed again, or the founding
+    /// configuration, which later edits of the settings cannot change.
+    ///
+    /// # Errors
+    /// The data folder cannot be written.
+    pub fn keep_beginning(&self) -> std::io::Result<()> {
+        let Some(introduced) = &self.introduced else {
+            return founding::keep(&self.data_dir, &self.cluster, &self.genesis);
+        };
+        let joining = join::Joining {
+            cluster: self.cluster.clone(),
+            node: self.node,
+            genesis: self.genesis.clone(),
+            introduced: introduced.clone(),
+        };
+        joining.keep(&self.data_dir)
+    }
+
+    /// This node's member entry in the newest configuration of its settings.
+    #[must_use]
+    pub fn member(&self) -> Option<&quorum::Member> {
+        self.introduced.as_ref().unwrap_or(&self.genesis).member(self.node)
+    }
+
+    /// The log's number on the wire; that of `default` is the cluster's.
+    #[must_use]
+    pub fn cluster_id(&self) -> paxos::ClusterId {
+        if let Some(keyspace) = &self.keyspace {
+            return keyspace.log;
+        }
+        restored::cluster_id(&self.cluster, self.genesis.epoch())
+    }
+
+    /// Reads the first configuration from a data folder of the cluster, because settings on another machine may differ.
+    ///
+    /// # Errors
+    /// A sentence about a file in the folder.
+    pub fn begin_as(&mut self, dir: &Path) -> Result<(), String> {
+        self.genesis = match (join::kept(dir)?, founding::load(dir)?) {
+            (Some(join), _) => join.genesis,
+            (None, Some(founded)) => founding::effective(&founded, &self.genesis),
+            (None, None) => restored::begun(dir, self.genesis.clone())?,
+        };
+        Ok(())
+    }
+}
+
+/// Reads the token once, so that a node does not start with an unusable file; later every change reads it again, because it may be replaced.
+fn read_operator_token(keys: &mut Keys) -> Option<Option<PathBuf>> {
+    let Some(path) = keys.optional_file("operators.token_file") else {
+        return Some(None);
+    };
+    match token::read(&path) {
+        Ok(_) => Some(Some(path)),
+        Err(reason) => {
+            keys.fault("operators.token_file", &reason);
+            None
+        }
+    }
+}
+
+/// The error of a clock's rate.
+fn clock_rate(text: &str) -> Result<i32, String> {
+    let rate: Option<i32> = text.trim().parse().ok();
+    rate.filter(|rate| rate.unsigned_abs() <= MAX_RATE_PPM)
+        .ok_or_else(|| format!("\"{text}\" is not a whole number between -{MAX_RATE_PPM} and {MAX_RATE_PPM}"))
+}
+
+/// A leader's leases are off unless their length is set, because they depend on clocks. Clients' leases always need the drift.
+fn read_lease(keys: &mut Keys) -> Option<(Option<LeaseOptions>, u32)> {
+    let duration = keys.or("reads.lease", Duration::ZERO, units::duration);
+    let drift = keys.or("reads.clock_drift_ppm", 1_000, |text| keys::integer(text, 0..=200_000));
+    let lease = LeaseOptions {
+        duration: duration?,
+        drift_ppm: u32::try_from(drift?).ok()?,
+    };
+    Some(((!lease.duration.is_zero()).then_some(lease), lease.drift_ppm))
+}
+
+impl Listen {
+    fn read(keys: &mut Keys) -> Option<Listen> {
+        let peers = keys.or("listen.peers", SocketAddr::from(([0, 0, 0, 0], 7400)), keys::socket);
+        let clients = keys.or("listen.clients", SocketAddr::from(([127, 0, 0, 1], 2379)), keys::socket);
+        let http = keys.or("listen.http", SocketAddr::from(([127, 0, 0, 1], 7480)), keys::socket);
+        let listen = Listen {
+            peers: peers?,
+            clients: clients?,
+            http: http?,
+        };
+        // Peers use UDP, so only the other two ports can conflict.
+        if listen.clients == listen.http && listen.http.port() != 0 {
+            keys.fault("listen.http", &format!("{} is taken by listen.clients", listen.http));
+        }
+        Some(listen)
+    }
+}
+
+impl Certificates {
+    fn read(keys: &mut Keys) -> Option<Certificates> {
+        let authority = keys.file("certificates.authority");
+        let certificate = keys.file("certificates.certificate");
+        let key = keys.file("certificates.key");
+        Some(Certificates {
+            authority: authority?,
+            certificate: certificate?,
+            key: key?,
+        })
+    }
+}
+
+impl CatchUp {
+    fn read(keys: &mut Keys) -> Option<CatchUp> {
+        let max_bytes_per_second = keys.or("catch_up.max_bytes_per_second", 32 << 20, |text| {
+            // A piece of a snapshot has about 1 MiB, and its receiver times out after some seconds.
+            units::bytes(text).and_then(|bytes| match bytes {
+                0..0x10_0000 => Err("is below 1MiB: copies for peers would time out".to_owned()),
+                _ => Ok(bytes),
+            })
+        });
+        Some(CatchUp {
+            rate_limit: RateLimit::new(max_bytes_per_second? as u64),
+        })
+    }
+}
+
+fn read_scrub(keys: &mut Keys) -> Option<ScrubSettings> {
+    let bytes_per_second = keys.or("scrub.bytes_per_second", 4 << 20, units::bytes_or_none);
+    let rest = keys.or("scrub.rest", Duration::from_secs(24 * 3600), units::positive_duration);
+    let bytes_per_second = bytes_per_second? as u64;
+    Some(ScrubSettings {
+        rate_limit: (bytes_per_second > 0).then(|| RateLimit::new(bytes_per_second)),
+        rest: rest?,
+    })
+}
+
+impl Log {
+    fn read(keys: &mut Keys) -> Option<Log> {
+        let format = keys.or("log.format", LogFormat::Text, |text| match text {
+            "text" => Ok(LogFormat::Text),
+            "json" => Ok(LogFormat::Json),
+            _ => Err("is neither \"text\" nor \"json\"".to_owned()),
+        });
+        let level = keys.or("log.level", log_level::USUAL.to_owned(), log_level::parse);
+        Some(Log {
+            format: format?,
+            level: level?,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests;

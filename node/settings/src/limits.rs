@@ -1,0 +1,110 @@
+//! Bounds of requests, queues and logs.
+
+use transport::frames::MAX_FRAME;
+
+use super::keys::{self, Keys};
+use super::units;
+
+/// Bounds. Sizes are bytes.
+#[derive(Copy, Clone, Debug, PartialEq, Eq)]
+pub struct Limits {
+    /// Largest request of a client.
+    pub max_request_bytes: usize,
+    /// Maximum number of operations in one list of a transaction.
+    pub max_txn_ops: usize,
+    /// Maximum number of client requests that wait for the core.
+    pub max_waiting_requests: usize,
+    /// Maximum size of the commands in one slot.
+    pub max_batch_bytes: usize,
+    /// Maximum size of all proposed and not yet chosen commands.
+    pub max_inflight_bytes: usize,
+    /// Up to this number of slots in flight a leader does not wait for a batch to fill.
+    pub eager_slots: usize,
+    /// Maximum number of commands that wait to be proposed or forwarded.
+    pub max_queued: usize,
+    /// Maximum size of the commands that wait to be proposed or forwarded.
+    pub max_queued_bytes: usize,
+    /// Bytes of applied entries kept in memory for peers that are slightly behind.
+    pub cache_bytes: usize,
+    /// Applied slots kept in the journal for peers that are slightly behind.
+    pub keep_slots: u64,
+    /// Maximum size of their values.
+    pub keep_bytes: usize,
+    /// Bytes of the journal beyond which it is trimmed although a member still needs it.
+    pub max_log_bytes: usize,
+    /// Slots of the journal beyond which it is trimmed although a member still needs it.
+    pub max_log_slots: u64,
+    /// Maximum lag in slots of a node that is ready for clients.
+    pub ready_lag: u64,
+}
+
+/// The largest value of a slot: two mebibytes of a frame between nodes are for what comes with it.
+const LARGEST_BATCH: usize = MAX_FRAME - (2 << 20);
+
+impl Limits {
+    /// `max_request_bytes`, or less if no frame between nodes could carry such a request.
+    #[must_use]
+    pub fn largest_request(&self) -> usize {
+        self.max_request_bytes.min(LARGEST_BATCH / 5 * 4)
+    }
+
+    /// `max_batch_bytes`, or less if no frame between nodes could carry such a batch.
+    #[must_use]
+    pub fn largest_batch(&self) -> usize {
+        self.max_batch_bytes.min(LARGEST_BATCH)
+    }
+
+    pub(super) fn read(keys: &mut Keys) -> Option<Limits> {
+        let mut bytes = |key: &'static str, default: usize| keys.or(key, default, units::bytes);
+        let max_request_bytes = bytes("limits.max_request_bytes", 3 << 19);
+        let max_batch_bytes = bytes("limits.max_batch_bytes", 2 << 20);
+        let max_inflight_bytes = bytes("limits.max_inflight_bytes", 64 << 20);
+        let max_queued_bytes = bytes("limits.max_queued_bytes", 64 << 20);
+        let max_log_bytes = bytes("limits.max_log_bytes", 1 << 30);
+        let cache_bytes = bytes("limits.cache_bytes", 32 << 20);
+        let keep_bytes = bytes("limits.keep_bytes", 4 << 20);
+        let mut count = |key: &'static str, default: u64, least: u64| {
+            keys.or(key, default, move |text| {
+                keys::integer(text, least..=u64::from(u32::MAX))
+            })
+        };
+        let max_txn_ops = count("limits.max_txn_ops", 128, 1);
+        let max_waiting_requests = count("limits.max_waiting_requests", 16_384, 1);
+        let eager_slots = count("limits.eager_slots", 1, 1);
+        let max_queued = count("limits.max_queued", 16_384, 1);
+        let keep_slots = count("limits.keep_slots", 1_000, 0);
+        let max_log_slots = count("limits.max_log_slots", 10_000_000, 1_000);
+        let ready_lag = count("limits.ready_lag", 10_000, 0);
+        let limits = Limits {
+            max_request_bytes: max_request_bytes?,
+            max_txn_ops: max_txn_ops? as usize,
+            max_waiting_requests: max_waiting_requests? as usize,
+            max_batch_bytes: max_batch_bytes?,
+            max_inflight_bytes: max_inflight_bytes?,
+            eager_slots: eager_slots? as usize,
+            max_queued: max_queued? as usize,
+            max_queued_bytes: max_queued_bytes?,
+            cache_bytes: cache_bytes?,
+            keep_slots: keep_slots?,
+            keep_bytes: keep_bytes?,
+            max_log_bytes: max_log_bytes?,
+            max_log_slots: max_log_slots?,
+            ready_lag: ready_lag?,
+        };
+        for (key, value) in [
+            ("limits.max_batch_bytes", limits.max_batch_bytes),
+            ("limits.max_inflight_bytes", limits.max_inflight_bytes),
+            ("limits.max_queued_bytes", limits.max_queued_bytes),
+        ] {
+            // A request becomes one command with a header and the lengths of its keys; a quarter more is enough.
+            let least = limits.max_request_bytes + limits.max_request_bytes / 4;
+            if value < least {
+                keys.fault(
+                    key,
+                    &format!("is {value} bytes; a request of limits.max_request_bytes needs {least}"),
+                );
+            }
+        }
+        Some(limits)
+    }
+}

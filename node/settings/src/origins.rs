@@ -1,0 +1,83 @@
+//! `listen.cors`: the web pages that may call the JSON gateway.
+
+/// Origins whose pages may call, besides the port's own.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Origins {
+    /// These, as browsers write them.
+    Listed(Vec<String>),
+    /// All of them.
+    Any,
+}
+
+impl Origins {
+    /// Only the port's own origin.
+    #[must_use]
+    pub fn none() -> Origins {
+        Origins::Listed(Vec::new())
+    }
+
+    /// Reads `https://app.example.org,http://localhost:3000`, or `*` for all.
+    ///
+    /// # Errors
+    /// A sentence about the text.
+    pub fn parse(text: &str) -> Result<Origins, String> {
+        let parts = text.split(',').map(str::trim).filter(|part| !part.is_empty());
+        let origins = parts.map(|part| {
+            if part == "*" {
+                Ok(None)
+            } else {
+                canonical(part).map(Some)
+            }
+        });
+        // A `*` allows all, whatever else is in the list.
+        let origins: Option<Vec<String>> = origins.collect::<Result<Vec<_>, _>>()?.into_iter().collect();
+        Ok(origins.map_or(Origins::Any, Origins::Listed))
+    }
+}
+
+/// An origin as browsers write it: in lower case, without a path, and without the default port.
+fn canonical(text: &str) -> Result<String, String> {
+    let origin = text.strip_suffix('/').unwrap_or(text).to_ascii_lowercase();
+    let (scheme, authority) = origin.split_once("://").unwrap_or_default();
+    if scheme.is_empty() || authority.is_empty() || authority.contains(['/', '?', '#', '@', ' ', '*']) {
+        return Err(format!(
+            "\"{text}\" is not an origin such as https://app.example.org, and not *"
+        ));
+    }
+    let own = match scheme {
+        "http" => ":80",
+        "https" => ":443",
+        _ => return Ok(origin),
+    };
+    Ok(origin.strip_suffix(own).unwrap_or(&origin).to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn origins_are_compared_as_browsers_write_them() {
+        let listed = |origins: &[&str]| Ok(Origins::Listed(origins.iter().map(|one| (*one).to_owned()).collect()));
+        for (text, origins) in [
+            ("", listed(&[])),
+            ("*", Ok(Origins::Any)),
+            ("https://a.example, *", Ok(Origins::Any)),
+            (
+                " https://App.example:443/,http://localhost:3000",
+                listed(&["https://app.example", "http://localhost:3000"]),
+            ),
+        ] {
+            assert_eq!(Origins::parse(text), origins, "{text}");
+        }
+        for wrong in [
+            "app.example",
+            "https://",
+            "https://*.example",
+            "https://app.example/page",
+            "null",
+        ] {
+            assert!(Origins::parse(wrong).is_err(), "{wrong}");
+        }
+    }
+}

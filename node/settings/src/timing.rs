@@ -1,0 +1,60 @@
+//! Intervals and timeouts.
+
+use std::time::Duration;
+
+use super::keys::Keys;
+use super::units;
+
+/// Default validity of a token.
+pub const TOKEN_LIFE: Duration = Duration::from_secs(24 * 3600);
+
+/// Intervals and timeouts.
+#[derive(Copy, Clone, Debug, PartialEq, Eq)]
+pub struct Timing {
+    /// Interval of a leader's heartbeats.
+    pub heartbeat_interval: Duration,
+    /// Shortest silence after which a leader is suspected.
+    pub election_timeout: Duration,
+    /// Deadline of requests for which the client sets none.
+    pub request_timeout: Duration,
+    /// Shortest time between slots of a leader that has several in flight.
+    pub batch_interval: Duration,
+    /// Interval of progress notifications for watches without events, if the client requests them.
+    pub watch_progress: Duration,
+    /// Validity of tokens.
+    pub token_life: Duration,
+}
+
+impl Timing {
+    pub(super) fn read(keys: &mut Keys) -> Option<Timing> {
+        let millis = Duration::from_millis;
+        let heartbeat_interval = keys.or("timing.heartbeat_interval", millis(100), units::positive_duration);
+        let election_timeout = keys.or("timing.election_timeout", millis(1000), units::positive_duration);
+        let request_timeout = keys.or("timing.request_timeout", millis(7000), units::positive_duration);
+        let batch_interval = keys.or("timing.batch_interval", Duration::from_millis(1), units::duration);
+        let watch_progress = keys.or("timing.watch_progress", millis(600_000), units::positive_duration);
+        let token_life = keys.or("timing.token_life", TOKEN_LIFE, |text| {
+            let life = units::duration(text)?;
+            if life.as_secs() == 0 {
+                return Err("is shorter than a second: a login would expire before its first use".to_owned());
+            }
+            Ok(life)
+        });
+        let timing = Timing {
+            heartbeat_interval: heartbeat_interval?,
+            election_timeout: election_timeout?,
+            request_timeout: request_timeout?,
+            batch_interval: batch_interval?,
+            watch_progress: watch_progress?,
+            token_life: token_life?,
+        };
+        if timing.election_timeout < 3 * timing.heartbeat_interval {
+            let interval = timing.heartbeat_interval;
+            keys.fault(
+                "timing.election_timeout",
+                &format!("is shorter than three heartbeats (heartbeat_interval is {interval:?}): a single lost one would depose the leader"),
+            );
+        }
+        Some(timing)
+    }
+}

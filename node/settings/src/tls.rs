@@ -1,0 +1,185 @@
+//! TLS for clients over TCP: `[client_tls]` for the port of `listen.clients`, `[http_tls]` for that of `listen.http`.
+//!
+//! The keys have etcd's names and meaning: with an authority for clients, certificates are mandatory, unless `client_cert_auth` is false.
+
+use std::path::PathBuf;
+
+use super::Folder;
+use super::keys::Keys;
+
+/// The files of a port, with etcd's names.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Files {
+    /// PEM: the node's certificate, and those between it and its authority.
+    pub certificate: PathBuf,
+    /// PEM: its private key.
+    pub key: PathBuf,
+    /// The accepted certificates of clients; `None`: clients need none.
+    pub authority: Option<Authority>,
+    /// A folder with authorities of keyspaces, in files such as `orders.pem`. Clients of `orders` need a certificate of that one, which is
+    /// good for no other keyspace.
+    pub keyspaces: Option<Folder>,
+}
+
+/// The authorities for clients.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Authority {
+    /// PEM: one or more authorities.
+    pub file: PathBuf,
+    /// Whether clients without a certificate are refused.
+    pub required: bool,
+    /// PEM or DER: lists of revoked certificates.
+    pub revoked: Option<PathBuf>,
+}
+
+/// The keys of one port.
+struct Names {
+    certificate: &'static str,
+    key: &'static str,
+    authority: &'static str,
+    required: &'static str,
+    revoked: &'static str,
+    keyspaces: Option<&'static str>,
+}
+
+const CLIENTS: Names = Names {
+    certificate: "client_tls.cert_file",
+    key: "client_tls.key_file",
+    authority: "client_tls.trusted_ca_file",
+    required: "client_tls.client_cert_auth",
+    revoked: "client_tls.client_crl_file",
+    keyspaces: Some("client_tls.keyspace_ca_dir"),
+};
+
+const HTTP: Names = Names {
+    certificate: "http_tls.cert_file",
+    key: "http_tls.key_file",
+    authority: "http_tls.trusted_ca_file",
+    required: "http_tls.client_cert_auth",
+    revoked: "http_tls.client_crl_file",
+    keyspaces: None,
+};
+
+/// The certificates of the two ports; an inner `None` means a port without TLS.
+pub(super) struct Served {
+    pub(super) clients: Option<Files>,
+    pub(super) http: Option<Files>,
+}
+
+pub(super) fn read(keys: &mut Keys) -> Option<Served> {
+    let (clients, http) = (read_port(keys, &CLIENTS), read_port(keys, &HTTP));
+    Some(Served {
+        clients: clients?,
+        http: http?,
+    })
+}
+
+fn read_port(keys: &mut Keys, names: &Names) -> Option<Option<Files>> {
+    let certificate = keys.optional_file(names.certificate);
+    let key = keys.optional_file(names.key);
+    let authority = keys.optional_file(names.authority);
+    let revoked = keys.optional_file(names.revoked);
+    let keyspaces = names.keyspaces.and_then(|key| keys.optional_folder(key));
+    let required = keys.or(names.required, None, |text| match text {
+        "true" => Ok(Some(true)),
+        "false" => Ok(Some(false)),
+        _ => Err("is neither true nor false".to_owned()),
+    })?;
+    let (certificate, key) = match (certificate, key) {
+        (Some(certificate), Some(key)) => (certificate, key),
+        (None, None) if (&authority, &revoked, &keyspaces, required) == (&None, &None, &None, None) => {
+            return Some(None);
+        }
+        (certificate, _) => {
+            let missing = if certificate.is_none() {
+                names.certificate
+            } else {
+                names.key
+            };
+            keys.fault(missing, "is missing: TLS takes a certificate and its key");
+            return None;
+        }
+    };
+    let asks = if revoked.is_some() {
+        names.revoked
+    } else {
+        names.required
+    };
+    if authority.is_none() && (required == Some(true) || revoked.is_some()) {
+        let reason = format!("is missing: {asks} needs the authority of the accepted certificates");
+        keys.fault(names.authority, &reason);
+        return None;
+    }
+    Some(Some(Files {
+        certificate,
+        key,
+        authority: authority.map(|file| Authority {
+            file,
+            required: required.unwrap_or(true),
+            revoked,
+        }),
+        keyspaces,
+    }))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::PathBuf;
+
+    use super::*;
+    use crate::{Layers, Settings};
+
+    const NODE: &str = "cluster = \"c\"\nnode = 1\ndata_dir = \"data\"\nsystem = \"majority\"\n\
+        certificates = { authority = \"ca\", certificate = \"c\", key = \"k\" }\n\
+        member = [{ node = 1, name = \"a\", region = \"r\", address = \"127.0.0.1:7401\" }]\n";
+
+    fn resolved(table: &str) -> Result<Option<Files>, String> {
+        let text = format!("{NODE}[client_tls]\n{table}");
+        let layers = Layers::new().with_text("n.toml", PathBuf::from("/etc"), text);
+        let settings = Settings::resolve(&layers).map_err(|faults| faults.to_string())?;
+        assert_eq!(settings.http_tls, None);
+        Ok(settings.client_tls)
+    }
+
+    #[test]
+    fn an_authority_for_clients_requires_certificates_unless_told_otherwise() {
+        assert_eq!(resolved(""), Ok(None));
+        let both = "cert_file = \"c.pem\"\nkey_file = \"c.key\"\n";
+        let files = resolved(both).expect("valid").expect("TLS");
+        assert_eq!(
+            (files.certificate, files.authority),
+            (PathBuf::from("/etc/c.pem"), None)
+        );
+        for (more, required) in [
+            ("", true),
+            ("client_cert_auth = true", true),
+            ("client_cert_auth = false", false),
+        ] {
+            let files = resolved(&format!("{both}trusted_ca_file = \"ca.pem\"\n{more}")).expect("valid");
+            let authority = files.and_then(|files| files.authority).expect("one is named");
+            assert_eq!(authority.required, required, "{more}");
+        }
+    }
+
+    #[test]
+    fn half_a_certificate_is_a_fault() {
+        for (table, fault) in [
+            ("cert_file = \"c.pem\"", "client_tls.key_file"),
+            ("key_file = \"c.key\"", "client_tls.cert_file"),
+            ("trusted_ca_file = \"ca.pem\"", "client_tls.cert_file"),
+            (
+                "cert_file = \"c\"\nkey_file = \"k\"\nclient_cert_auth = true",
+                "client_tls.trusted_ca_file",
+            ),
+            ("client_cert_auth = \"maybe\"", "client_tls.client_cert_auth"),
+            ("client_crl_file = \"crl\"", "client_tls.cert_file"),
+            (
+                "cert_file = \"c\"\nkey_file = \"k\"\nclient_crl_file = \"crl\"",
+                "client_tls.trusted_ca_file",
+            ),
+        ] {
+            let faults = resolved(table).expect_err(table);
+            assert!(faults.contains(fault), "{table}: {faults}");
+        }
+    }
+}

@@ -1,0 +1,153 @@
+//! Members that answer and do not vote.
+//!
+//! A connection shows that a process runs, not that it votes. Each node decides this for itself ([`Abstention::own`]) and tells its peers in the
+//! [roll call](engine::driver). Every judgement of health counts [`NodeStatus::votes`].
+
+use std::fmt;
+
+use quorum::{Configuration, Member, NodeSet, Phase, QuorumSystem as _};
+use serde::{Deserialize, Serialize};
+
+use super::{NodeStatus, Space};
+
+/// Why a connected member counts in no quorum of a log.
+#[derive(Copy, Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Abstention {
+    /// Less than `storage.reserve_bytes` is free (E5).
+    DiskFull,
+    /// A write has not finished for some election timeouts (E5).
+    DiskHangs,
+    /// No peer has confirmed yet that its disk is no old copy (A10).
+    Untrusted,
+    /// The keyspace does not run there: it is being opened, has failed, or its folder is lost or condemned.
+    Unserved,
+    /// The process is an earlier incarnation than the member (A8).
+    Replaced,
+    /// It does not answer the leader's heartbeats.
+    Silent,
+    /// A reason that only a newer build knows.
+    #[serde(other)]
+    Other,
+}
+
+impl Abstention {
+    /// The reason of the node that has this core and this disk; `None` if it votes.
+    #[must_use]
+    pub fn own(core: &paxos::Status, disk: Space) -> Option<Abstention> {
+        let reasons = [
+            (!disk.enough, Abstention::DiskFull),
+            (core.stalled, Abstention::DiskHangs),
+            (!core.trusted, Abstention::Untrusted),
+        ];
+        reasons.into_iter().find_map(|(holds, reason)| holds.then_some(reason))
+    }
+
+    /// Whether the member's own process takes part in the log, and only withholds its votes.
+    #[must_use]
+    pub fn takes_part(self) -> bool {
+        !matches!(self, Abstention::Unserved | Abstention::Replaced | Abstention::Silent)
+    }
+
+    /// A few words for a summary, which the names of the members follow.
+    #[must_use]
+    pub fn heading(self) -> &'static str {
+        match self {
+            Abstention::DiskFull => "DISK FULL on",
+            Abstention::DiskHangs => "DISK HANGS on",
+            Abstention::Untrusted => "disk not yet trusted on",
+            Abstention::Unserved => "NOT SERVED by",
+            Abstention::Replaced => "a replaced identity runs on",
+            Abstention::Silent => "the leader gets no answer from",
+            Abstention::Other => "no votes from",
+        }
+    }
+
+    /// The operator's next step.
+    #[must_use]
+    pub fn remedy(self) -> &'static str {
+        match self {
+            Abstention::DiskFull => "Free space there",
+            Abstention::DiskHangs => "Repair its disk",
+            Abstention::Untrusted => "It votes once it hears from another member",
+            Abstention::Unserved => "`synod keyspace list` at that node says why",
+            Abstention::Replaced => "Stop it, and start it on an empty disk with its new join document",
+            Abstention::Silent | Abstention::Other => "Read its log",
+        }
+    }
+}
+
+impl fmt::Display for Abstention {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Abstention::DiskFull => "its disk is full",
+            Abstention::DiskHangs => "its disk hangs",
+            Abstention::Untrusted => "its disk is not yet trusted",
+            Abstention::Unserved => "it does not serve this keyspace",
+            Abstention::Replaced => "it runs under an identity that was replaced",
+            Abstention::Silent => "it does not answer the leader",
+            Abstention::Other => "a newer build knows why",
+        })
+    }
+}
+
+impl NodeStatus {
+    /// Why a change has to wait for this member, and what to do about it.
+    #[must_use]
+    pub fn awaiting(&self, node: u64) -> String {
+        let Some(member) = self.member(node) else {
+            return format!("Add node {node} as a learner first");
+        };
+        let name = &member.name;
+        match self.abstention(node) {
+            Some(reason) => format!("{name} does not vote: {reason}. {}", reason.remedy()),
+            None if member.connected => format!("{name} is catching up; `synod member list` shows how far it is"),
+            None if member.started == Some(false) => {
+                format!(
+                    "{name} is not connected, and has not started yet: `synod member join {name}` writes its join document"
+                )
+            }
+            None => format!("{name} is not connected. Start it; if its disk is lost: synod member replace {name}"),
+        }
+    }
+
+    /// Why this member does not vote, although it is connected.
+    #[must_use]
+    pub fn abstention(&self, node: u64) -> Option<Abstention> {
+        // Older builds report only their own disk.
+        let full = (node == self.node && !self.disk.enough).then_some(Abstention::DiskFull);
+        self.abstaining.get(&node).copied().or(full)
+    }
+
+    /// Whether this member is connected and would vote, if its role lets it.
+    #[must_use]
+    pub fn votes(&self, node: u64) -> bool {
+        let connected = node == self.node || self.member(node).is_some_and(|member| member.connected);
+        connected && self.abstention(node).is_none()
+    }
+
+    /// Whether there is a leader that gets the votes for a commit, as far as this node knows.
+    #[must_use]
+    pub fn commits(&self) -> bool {
+        self.leader.is_some() && self.healthy && !self.short_of_votes
+    }
+}
+
+/// The members of `configuration` that count.
+pub fn members_that(configuration: &Configuration, counts: impl Fn(&Member) -> bool) -> NodeSet {
+    let members = configuration.members().iter().zip(0_u8..);
+    let counted = members.filter(|(member, _)| counts(member));
+    counted.map(|(_, index)| index).collect()
+}
+
+/// Whether the members that answer hold a quorum of the phase only together with some that abstain.
+pub fn short_of_votes(
+    configuration: &Configuration,
+    phase: Phase,
+    answers: impl Fn(&Member) -> bool,
+    abstains: impl Fn(&Member) -> bool,
+) -> bool {
+    let answering = members_that(configuration, &answers);
+    let voting = members_that(configuration, |member| answers(member) && !abstains(member));
+    voting != answering && configuration.is_quorum(phase, answering) && !configuration.is_quorum(phase, voting)
+}

@@ -1,0 +1,318 @@
+//! The handle for the rest of the node, and the shared data of its tasks.
+
+use std::{
+    collections::BTreeMap,
+    net::SocketAddr,
+    sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock},
+    time::Duration,
+};
+
+use bytes::Bytes;
+use prometheus::Registry;
+use quinn::{ClientConfig, Connection, Endpoint};
+use quorum::NodeId;
+use tokio::{sync::watch, task::JoinHandle, time::timeout};
+use tracing::info;
+
+use super::{
+    Class, Credentials, PeerAddress, Recipient, TransportError, TransportSettings, acceptor,
+    link::Link,
+    metrics::Metrics,
+    quic,
+    refusal::{Rejection, Repeats},
+    tls::Expiry,
+    wire::{Hello, Kind},
+};
+
+/// Timeout of [`Transport::shutdown`] for flushing links and closing connections.
+const GOODBYE: Duration = Duration::from_secs(2);
+
+/// A bound transport. Clones share one socket and one set of connections; it lives until [`Transport::shutdown`].
+#[derive(Clone, Debug)]
+pub struct Transport {
+    shared: Arc<Shared>,
+}
+
+/// The shared data of the handle and all tasks.
+#[derive(Debug)]
+pub(super) struct Shared {
+    pub(super) settings: TransportSettings,
+    /// The configuration for dialling; replaced when the certificate is renewed.
+    client: RwLock<ClientConfig>,
+    pub(super) local_address: SocketAddr,
+    pub(super) metrics: Metrics,
+    pub(super) repeats: Repeats,
+    pub(super) stopping: watch::Sender<bool>,
+    /// Whether the peers are known; before that, peers and other nodes cannot be distinguished.
+    pub(super) acquainted: watch::Sender<bool>,
+    /// `None` after a shutdown: the socket closes with its last handle.
+    endpoint: Mutex<Option<Endpoint>>,
+    /// Written only when members change; read for every frame, for a few instructions.
+    links: RwLock<BTreeMap<NodeId, Running>>,
+    /// The connections peers have dialled to us, the newest of each.
+    accepted: Mutex<BTreeMap<NodeId, Connection>>,
+}
+
+#[derive(Debug)]
+struct Running {
+    link: Arc<Link>,
+    task: JoinHandle<()>,
+}
+
+impl Transport {
+    /// Binds the socket and dials every peer. Must be called within a tokio runtime. Diallers are neither accepted nor
+    /// refused before the peers are known: from the settings, or by the first [`Transport::set_peers`].
+    ///
+    /// Frames from peers go to `inbound`, whose bound is the back-pressure.
+    pub async fn bind(
+        settings: TransportSettings,
+        inbound: impl Recipient,
+        registry: &Registry,
+    ) -> Result<Self, TransportError> {
+        settings.check()?;
+        settings.check_identity(&settings.credentials)?;
+        let endpoint = quic::endpoint(&settings)?;
+        let client = quic::client_config(&settings.credentials)?;
+        let local_address = endpoint.local_addr().map_err(|source| TransportError::Listen {
+            address: settings.listen,
+            source,
+        })?;
+        let metrics = Metrics::register(registry)?;
+        metrics.expiry(settings.credentials.expiry()?);
+        let peers = settings.peers.clone();
+        let shared = Arc::new(Shared {
+            settings,
+            endpoint: Mutex::new(Some(endpoint.clone())),
+            client: RwLock::new(client),
+            local_address,
+            metrics,
+            repeats: Repeats::default(),
+            stopping: watch::Sender::new(false),
+            acquainted: watch::Sender::new(false),
+            links: RwLock::default(),
+            accepted: Mutex::default(),
+        });
+        let transport = Self { shared };
+        if !peers.is_empty() {
+            transport.set_peers(&peers);
+        }
+        tokio::spawn(acceptor::accept(transport.shared.clone(), endpoint, inbound));
+        Ok(transport)
+    }
+
+    /// The address the transport listens on, with the port it was given.
+    pub fn local_address(&self) -> SocketAddr {
+        self.shared.local_address
+    }
+
+    /// Replaces the set of peers: dials new ones, and changed addresses from the next attempt on. A removed peer is a guest
+    /// as long as it stays connected. Must be called within the runtime.
+    pub fn set_peers(&self, peers: &[PeerAddress]) {
+        let mut links = self.shared.links.write().unwrap_or_else(PoisonError::into_inner);
+        let accepted = self.shared.accepted();
+        let own = self.shared.settings.identity.node;
+        for peer in peers.iter().filter(|peer| peer.node != own) {
+            let address = Some(&*peer.address);
+            let begin = || Running::begin(Link::new(peer.node, address, &self.shared), &self.shared);
+            links.entry(peer.node).or_insert_with(begin).link.set_address(address);
+        }
+        links.retain(|node, running| {
+            if peers.iter().any(|peer| peer.node == *node) {
+                return true;
+            }
+            running.link.set_address(None);
+            let stays = accepted.contains_key(node);
+            if !stays {
+                running.end(&self.shared);
+            }
+            stays
+        });
+        drop(accepted);
+        drop(links);
+        self.shared.acquainted.send_replace(true);
+    }
+
+    /// Queues a frame for sending. Never blocks, and works from any thread, inside the runtime or not.
+    ///
+    /// Returns false when the frame was dropped: `to` is not a peer or not connected, its queue is full, or the frame
+    /// is too long. After true the frame may still be lost, if the connection ends before it is sent.
+    pub fn send(&self, to: NodeId, class: Class, frame: Bytes) -> bool {
+        let links = self.shared.links.read().unwrap_or_else(PoisonError::into_inner);
+        links
+            .get(&to)
+            .is_some_and(|running| running.link.send(class, frame, self.shared.settings.max_frame))
+    }
+
+    /// The number of possible losses of messages between this node and the peer: a connection ended, or a queue was full. A message that
+    /// is sent after a change arrives, or the number changes again.
+    pub fn breaks(&self, peer: NodeId) -> u64 {
+        self.shared.link(peer).map_or(0, |link| link.breaks())
+    }
+
+    /// The smoothed round trip of the current connection to a peer; `None` without one.
+    pub fn round_trip(&self, to: NodeId) -> Option<Duration> {
+        self.shared.link(to)?.round_trip()
+    }
+
+    /// The wire version of the connection to a peer; `None` without a connection.
+    pub fn wire_version(&self, to: NodeId) -> Option<u16> {
+        self.shared.link(to)?.wire_version()
+    }
+
+    /// The wire version of the last connection to a peer; `None` if there was none.
+    pub fn last_wire_version(&self, to: NodeId) -> Option<u16> {
+        self.shared.link(to)?.last_wire_version()
+    }
+
+    /// Whether there is a connection to this peer.
+    pub fn is_connected(&self, to: NodeId) -> bool {
+        self.shared.link(to).is_some_and(|link| link.is_connected())
+    }
+
+    /// Uses these credentials for every later connection, and returns their expiry. Existing connections stay.
+    ///
+    /// # Errors
+    /// The certificate is not this node's, has expired, or does not fit its key; then nothing changes.
+    pub fn renew(&self, credentials: Credentials) -> Result<Expiry, TransportError> {
+        let settings = &self.shared.settings;
+        settings.check_identity(&credentials)?;
+        let expiry = credentials.expiry()?;
+        let now = base::clock::since_1970().as_secs();
+        if expiry.node.min(expiry.ca) <= i64::try_from(now).unwrap_or(i64::MAX) {
+            return Err(TransportError::Tls(
+                "the certificate, or its authority, has expired".to_owned(),
+            ));
+        }
+        let (client, server) = (
+            quic::client_config(&credentials)?,
+            quic::server_config(settings, &credentials)?,
+        );
+        *self.shared.client.write().unwrap_or_else(PoisonError::into_inner) = client;
+        if let Some(endpoint) = self.shared.endpoint() {
+            endpoint.set_server_config(Some(server));
+        }
+        self.shared.metrics.expiry(expiry);
+        Ok(expiry)
+    }
+
+    /// Adds the expiry of another certificate to the metrics, in seconds since 1970.
+    pub fn show_end(&self, certificate: &str, at: i64) {
+        self.shared.metrics.ends(certificate, at);
+    }
+
+    /// Accepts no more frames, gives queued ones a second to be sent, closes all connections, and releases the port.
+    pub async fn shutdown(&self) {
+        self.shared.stopping.send_replace(true);
+        let tasks: Vec<Running> = {
+            let mut links = self.shared.links.write().unwrap_or_else(PoisonError::into_inner);
+            std::mem::take(&mut *links).into_values().collect()
+        };
+        for running in tasks {
+            let abort = running.task.abort_handle();
+            if timeout(GOODBYE, running.task).await.is_err() {
+                abort.abort();
+            }
+        }
+        let endpoint = self
+            .shared
+            .endpoint
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .take();
+        if let Some(endpoint) = endpoint {
+            endpoint.close(quic::CLOSE_SHUTDOWN, b"shutting down");
+            let _ = timeout(GOODBYE, endpoint.wait_idle()).await;
+        }
+    }
+}
+
+impl Running {
+    fn begin(link: Link, shared: &Arc<Shared>) -> Running {
+        let link = Arc::new(link);
+        let task = tokio::spawn(link.clone().run(shared.clone()));
+        Running { link, task }
+    }
+
+    fn end(&self, shared: &Shared) {
+        self.link.remove();
+        shared.metrics.forget(self.link.node);
+    }
+}
+
+impl Shared {
+    /// Stores the newest connection that a peer has dialled, and returns the previous one. A node that is no peer becomes a guest.
+    pub(super) fn receive(self: &Arc<Self>, node: NodeId, connection: &Connection) -> Option<Connection> {
+        let mut links = self.links.write().unwrap_or_else(PoisonError::into_inner);
+        let before = self.accepted().insert(node, connection.clone());
+        links.entry(node).or_insert_with(|| {
+            let address = connection.remote_address();
+            info!(peer = node.0, %address, "an unknown node of this cluster has connected");
+            Running::begin(Link::new(node, None, self), self)
+        });
+        if let Some(running) = links.get(&node) {
+            running.link.note_break();
+        }
+        before
+    }
+
+    /// Removes a connection that a peer has dialled, and a guest completely.
+    pub(super) fn part(&self, node: NodeId, connection: &Connection) {
+        let mut links = self.links.write().unwrap_or_else(PoisonError::into_inner);
+        let mut accepted = self.accepted();
+        let newest = accepted.get(&node).map(Connection::stable_id);
+        if newest != Some(connection.stable_id()) {
+            return;
+        }
+        accepted.remove(&node);
+        if let Some(running) = links.get(&node)
+            && running.link.is_guest()
+        {
+            running.end(self);
+            links.remove(&node);
+        }
+    }
+
+    /// The socket, until the shutdown.
+    pub(super) fn endpoint(&self) -> Option<Endpoint> {
+        self.endpoint.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// The present configuration for dialling.
+    pub(super) fn client(&self) -> ClientConfig {
+        self.client.read().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// The link to a peer, if it is one.
+    pub(super) fn link(&self, node: NodeId) -> Option<Arc<Link>> {
+        let links = self.links.read().unwrap_or_else(PoisonError::into_inner);
+        links.get(&node).map(|running| running.link.clone())
+    }
+
+    /// The connections peers have dialled to us.
+    pub(super) fn accepted(&self) -> MutexGuard<'_, BTreeMap<NodeId, Connection>> {
+        self.accepted.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// This node's hello for a stream of this kind.
+    pub(super) fn hello(&self, kind: Kind) -> Hello {
+        Hello {
+            kind,
+            cluster_id: self.settings.cluster_id,
+            from: self.settings.identity.node,
+            incarnation: self.settings.incarnation,
+            speaks: self.settings.speaks,
+        }
+    }
+
+    /// Refuses the number of another cluster.
+    pub(super) fn check_cluster(&self, cluster_id: u64) -> Result<(), Rejection> {
+        let own = self.settings.cluster_id;
+        if cluster_id == own {
+            return Ok(());
+        }
+        Err(Rejection::WrongCluster(format!(
+            "its cluster number is {cluster_id:016x} and this one's {own:016x}. If both are to be nodes of one restored cluster, all must \
+             be restored from the same file with the same flags"
+        )))
+    }
+}

@@ -1,0 +1,101 @@
+//! The reader's side of a stream: its bytes in order.
+
+use std::{io, time::Duration};
+
+use bytes::{Bytes, BytesMut};
+use futures_util::FutureExt;
+use quinn::RecvStream;
+use tokio::{io::AsyncReadExt, sync::mpsc};
+
+use super::{block::Parity, reassembly::Reassembly};
+
+/// Maximum number of bytes that wait for a lost packet before the reader stops.
+const WAITING_MAX: usize = 64 << 20;
+const SLOWED_BY: Duration = Duration::from_millis(10);
+/// Maximum number of pieces to process before the bytes in order are returned.
+const PIECES_AT_ONCE: usize = 128;
+
+/// A stream with its parity.
+pub(crate) struct Incoming {
+    stream: RecvStream,
+    parity: mpsc::Receiver<Bytes>,
+    /// The number of bytes returned in order.
+    read: u64,
+    /// Set from the first parity on: before that, QUIC orders the stream.
+    reassembly: Option<Reassembly>,
+}
+
+impl Incoming {
+    /// A stream at this offset.
+    pub(crate) fn new(stream: RecvStream, parity: mpsc::Receiver<Bytes>, read: u64) -> Self {
+        Self {
+            stream,
+            parity,
+            read,
+            reassembly: None,
+        }
+    }
+
+    /// Appends the next bytes and returns their number; 0 at the end of the stream.
+    pub(crate) async fn read(&mut self, to: &mut BytesMut) -> io::Result<usize> {
+        if self.reassembly.is_none() {
+            tokio::select! {
+                biased;
+                read = self.stream.read_buf(to) => {
+                    self.read += *read.as_ref().unwrap_or(&0) as u64;
+                    return read;
+                }
+                Some(datagram) = self.parity.recv() => {
+                    self.reassembly = Some(Reassembly::new(self.read));
+                    self.take_parity(datagram);
+                }
+            }
+        }
+        loop {
+            if self.waiting() > WAITING_MAX {
+                tokio::time::sleep(SLOWED_BY).await;
+            }
+            let mut more = self.take_in().await?;
+            for _ in 0..PIECES_AT_ONCE {
+                match self.take_in().now_or_never() {
+                    Some(Ok(came)) if more => more = came,
+                    // Received bytes are returned first. The next read returns the error again.
+                    _ => break,
+                }
+            }
+            let read = self.reassembly.as_mut().map_or(0, |reassembly| reassembly.hand_on(to));
+            if read > 0 || !more {
+                return Ok(read);
+            }
+        }
+    }
+
+    /// Number of bytes restored from parity since the last call.
+    pub(crate) fn take_restored(&mut self) -> u64 {
+        self.reassembly.as_mut().map_or(0, Reassembly::take_restored)
+    }
+
+    fn waiting(&self) -> usize {
+        self.reassembly.as_ref().map_or(0, Reassembly::waiting)
+    }
+
+    /// Processes one piece of the stream or of its parity; returns false at the end of the stream.
+    async fn take_in(&mut self) -> io::Result<bool> {
+        tokio::select! {
+            biased;
+            chunk = self.stream.read_chunk(usize::MAX, false) => match (chunk?, &mut self.reassembly) {
+                (Some(chunk), Some(reassembly)) => reassembly.insert(chunk.offset, chunk.bytes),
+                _ => return Ok(false),
+            },
+            Some(datagram) = self.parity.recv() => self.take_parity(datagram),
+        }
+        Ok(true)
+    }
+
+    fn take_parity(&mut self, datagram: Bytes) {
+        // Invalid parity is ignored.
+        if let (Some(parity), Some(reassembly)) = (Parity::decode(datagram), &mut self.reassembly) {
+            reassembly.insert_parity(parity);
+        }
+    }
+}
