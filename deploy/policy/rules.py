@@ -16,7 +16,7 @@ BACKGROUND_MIB = 256
 # A node reports itself dead (/livez) when its main loop has been silent for this time.
 WATCHDOG_SECONDS = 30
 
-# Objects that operators create by hand, as deploy/README.md describes.
+# Objects that operators create by hand, as the handbooks describe.
 BROUGHT = {
     ("Secret", "synod-certificates"), ("ConfigMap", "synod-authority"), ("ConfigMap", "synod-founding"), ("ConfigMap", "synod-join"),
     ("Secret", "synod-operators"),

@@ -1,4 +1,4 @@
-# Puts a backup onto the empty disk of one pod, while its StatefulSet has none. The commands in deploy/README.md fill in the pod's
+# Puts a backup onto the empty disk of one pod, while its StatefulSet has none. The commands in docs/restore.md fill in the pod's
 # INDEX and the IMAGE of the StatefulSet.
 apiVersion: v1
 kind: Pod

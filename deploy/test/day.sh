@@ -96,9 +96,9 @@ found() {
 
 replace_a_machine() {
     lose 10.3.0.2
-    follow docs/operations.md 'start_with_document()'
-    follow docs/operations.md 'replace apne1-b --address'
-    follow docs/operations.md 'rm certs/node-6'
+    follow docs/join.md 'start_with_document()'
+    follow docs/replace-node.md 'replace apne1-b --address'
+    follow docs/replace-node.md 'rm certs/node-6'
     names+=(-e 's/10\.3\.0\.2/10.3.0.3/')
 }
 
@@ -131,7 +131,7 @@ lose_a_region() {
 
 found
 check founding
-while_clients_write follow docs/operations.md 'dpkg --install'
+while_clients_write follow docs/restart.md 'dpkg --install'
 check upgrade
 while_clients_write replace_a_machine
 check dead-machine

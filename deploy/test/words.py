@@ -15,7 +15,9 @@ from functools import cache
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent.parent
-PAGES = ["README.md", "deploy/README.md", "deploy/chart/README.md", "deploy/compose/compose.yaml", "docs/operations.md", "docs/certificates.md", "docs/recovery.md", "docs/backup.md", "docs/keyspaces.md", "docs/quorums.md", "docs/compaction.md"]
+# A file without blocks is read whole, as comments with commands.
+PAGES = ["README.md", "deploy/README.md", "deploy/chart/README.md", "deploy/compose/compose.yaml"]
+PAGES += [f"docs/{page.name}" for page in sorted((ROOT / "docs").glob("*.md")) if "```" in page.read_text()]
 # What kubectl takes everywhere.
 EVERYWHERE = {"--context", "-n", "--namespace", "--help", "-o", "-f", "-w", "-k"}
 

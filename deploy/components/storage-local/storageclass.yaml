@@ -1,5 +1,5 @@
 # A volume stays when its claim is deleted: it holds promises that other nodes rely on. Kubernetes does not use it again:
-# deploy/README.md shows how to replace it. Make one for each machine, on a disk with ext4, as in the other components:
+# docs/replace-node.md shows how to replace it. Make one for each machine, on a disk with ext4, as in the other components:
 #
 #     apiVersion: v1
 #     kind: PersistentVolume
