@@ -84,6 +84,12 @@ paxos::mutants! {
     OrphanOpened = "orphan-opened", "B10";
     /// A mirror keeps the history from the time when it was not equal.
     HistoryClaimed = "history-claimed", "B10";
+    /// A switch goes on although the original has not confirmed its fence.
+    FenceAssumed = "fence-assumed", "B11";
+    /// A command removes its fence while the outcome of its `Open` is unknown.
+    LiftedFirst = "lifted-first", "B11";
+    /// A command removes every fence of its mirror.
+    FenceShared = "fence-shared", "B11";
 }
 
 pub(in crate::machine) use mutated as slips;

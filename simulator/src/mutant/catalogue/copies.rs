@@ -178,5 +178,26 @@ may die or sleep at any step while another goes on, and etcd's watch may lose ev
             outcome: "A read at an old revision misses keys, and a watch from there misses events.",
             expected: Elsewhere(RealTime),
         },
+        Entry {
+            name: "fence-assumed",
+            title: "A fence that never came",
+            change: "A switch goes on although the original has not confirmed its fence.",
+            outcome: "The keyspace opens, and the old etcd still takes writes.",
+            expected: Elsewhere(Acknowledged),
+        },
+        Entry {
+            name: "lifted-first",
+            title: "Back too soon",
+            change: "A command removes its fence while the outcome of its `Open` is unknown.",
+            outcome: "The `Open` was only slow. It takes effect, and both stores take writes.",
+            expected: Elsewhere(Acknowledged),
+        },
+        Entry {
+            name: "fence-shared",
+            title: "Tidying up after a rival",
+            change: "A command removes every fence of its mirror.",
+            outcome: "It also removes the fence of a switch that has begun meanwhile, and that switch opens the keyspace.",
+            expected: Elsewhere(Acknowledged),
+        },
     ],
 };

@@ -18,7 +18,9 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 pub use change::{CopiedPut, CopiedVersion, CopyChange, CopyStep, Inventory};
-pub use mirror::{Extent, Fingerprint, Mirror, MirrorChange, MirrorStep, Objection, Origin, Round, Sighting};
+pub use mirror::{
+    Extent, Fingerprint, Mirror, MirrorChange, MirrorStep, Objection, Origin, Outcome, Round, Sighting, Switch,
+};
 
 use super::apply::Machine;
 use super::command::Command;

@@ -12,7 +12,7 @@ use super::super::{CopiedVersion, Inventory};
 /// One step of a mirror, with what its sender knows.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct MirrorChange {
-    /// The sender's turn; in a claim, the turn that it ends.
+    /// The sender's turn; in a claim, the turn that it ends, or 0 in the first.
     pub turn: u64,
     /// The original, as the sender saw it last.
     pub sighting: Sighting,
@@ -34,7 +34,7 @@ pub struct Sighting {
 pub struct Origin {
     /// The original's address, for people.
     pub address: String,
-    /// Drawn at random: tells the fences of this mirror from other alarms of the original.
+    /// Drawn at random: tells the turns of this mirror from those of others.
     pub mark: u32,
     /// The mirror opens while the original still takes writes.
     pub trial: bool,

@@ -1,13 +1,15 @@
-//! A copy that follows a live original: a mirror (rules B6 to B10).
+//! A copy that follows a live original: a mirror (rules B6 to B11).
 //!
 //! The store has the original's revisions, one after the other (`changes`). Between them, *rounds* go through all keys in pages, each read
 //! at exactly the mirror's revision (`rounds`). The first round copies, later ones compare, and repair what was missed.
 //!
 //! One command at a time sends the steps: it has the *turn*. A claim begins the next turn, and so voids every step that is still under way.
+//! In the end it stops the original, and opens the mirror (`switch`).
 
 mod change;
 mod changes;
 mod rounds;
+mod switch;
 #[cfg(test)]
 mod tests;
 
@@ -15,6 +17,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 pub use change::{Extent, Fingerprint, MirrorChange, MirrorStep, Objection, Origin, Sighting};
+pub use switch::{Outcome, Switch};
 
 use super::super::apply::Machine;
 use super::super::reply::{Reply, Revision};
@@ -27,7 +30,7 @@ use crate::tables::{Finder, Tables, TablesError};
 pub struct Mirror {
     /// What the first claim said.
     pub origin: Origin,
-    /// The number of claims.
+    /// Its upper half is the origin's mark, and its lower half the number of claims.
     pub turn: u64,
     /// It never opens.
     pub abandoned: bool,
@@ -145,7 +148,8 @@ impl<T: Tables> Mirroring<'_, '_, T> {
     fn step(&mut self, step: MirrorStep) -> Verdict {
         match step {
             MirrorStep::Claim(_) => {
-                self.mirror.turn += 1;
+                let first = u64::from(self.mirror.origin.mark) << u32::BITS;
+                self.mirror.turn = self.mirror.turn.max(first).wrapping_add(1);
                 self.machine.drop_users();
                 self.machine.leases.drop_all();
             }

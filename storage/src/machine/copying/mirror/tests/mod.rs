@@ -1,5 +1,7 @@
 //! Mirrors against an original that changes, and one written case for each condition.
 
+mod switch;
+
 use proptest::prelude::*;
 
 use super::super::super::auth::User;
@@ -24,7 +26,10 @@ fn of(source: u64, turn: u64, step: MirrorStep) -> Command {
 }
 
 fn claim() -> MirrorStep {
-    MirrorStep::Claim(Origin::default())
+    MirrorStep::Claim(Origin {
+        mark: 5,
+        ..Origin::default()
+    })
 }
 
 impl Pair {
@@ -284,7 +289,10 @@ fn a_store_with_data_does_not_become_a_mirror() {
 
 fn a_mirror_has_one_original() {
     let mut pair = Pair::compared();
-    assert_eq!(pair.propose(of(8, 1, claim())), Err(Objection::OtherSource));
+    assert_eq!(
+        pair.propose(of(8, pair.mirror().turn, claim())),
+        Err(Objection::OtherSource)
+    );
     let (source, step) = (SOURCE, CopyStep::Leases(vec![(1, 1)]));
     let restored = apply(&mut pair.new, &Command::Copy(CopyChange { source, step }));
     assert_eq!(restored.result, Err(KvError::NotEmpty));
@@ -316,7 +324,10 @@ fn a_claim_voids_the_steps_of_earlier_turns() {
     assert_eq!(pair.take(MirrorStep::Users { users, roles }), Ok(()));
     assert_eq!(pair.take(claim()), Ok(()));
     for step in [pair.open(), claim()] {
-        assert_eq!(pair.propose(of(SOURCE, 1, step)), Err(Objection::OtherTurn));
+        assert_eq!(
+            pair.propose(of(SOURCE, pair.mirror().turn - 1, step)),
+            Err(Objection::OtherTurn)
+        );
     }
     pair.new = reopened(&pair.new);
     pair.switch();
