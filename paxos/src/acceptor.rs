@@ -2,9 +2,11 @@
 
 use alloc::vec;
 use alloc::vec::Vec;
+use core::hash::{Hash, Hasher};
 
 use crate::ballot::{Ballot, Slot};
-use crate::effect::{Logged, Record};
+use crate::context::Context;
+use crate::effect::{Logged, Record, WriteId};
 use crate::event::Event;
 use crate::lease::Release;
 use crate::message::{self, Envelope, MemberId, Message, Vote};
@@ -15,60 +17,41 @@ use crate::value::Value;
 /// Votes are taken up to this many windows ahead of the chosen prefix; further ahead this node must catch up first.
 const WINDOWS_AHEAD: u64 = 2;
 
-impl Replica {
-    /// A1: promises `ballot` unless a higher one was promised, and reports the votes from `first` on.
-    pub(crate) fn on_prepare(&mut self, from: MemberId, ballot: Ballot, first: Slot, release: Option<Release>) {
-        if self.is_outbid(ballot) && !mutated(Mutant::PromiseLowered) {
-            let promised = self.promised;
-            self.answer(from, Message::Reject(message::Reject { ballot, promised }));
-            return;
+/// This node's promise. Its votes are in the log.
+#[derive(Clone, Debug)]
+pub(crate) struct Acceptor {
+    /// What was told to others of it is durable; this may run ahead of the disk.
+    promised: Ballot,
+    /// The page of a promise that was last reported, and the write that it leaves with (L9).
+    reporting: Option<((MemberId, Ballot, Slot), WriteId)>,
+}
+
+impl Acceptor {
+    /// For a process that finds this promise on its disk.
+    pub(crate) fn new(promised: Ballot) -> Acceptor {
+        Acceptor {
+            promised,
+            reporting: None,
         }
-        if !self.may_vote() || self.cannot_serve(first) {
-            return;
-        }
-        let mut records = Vec::new();
-        if ballot != self.promised {
-            let wait = self.withholds(ballot, release);
-            if !wait.is_zero() {
-                return self.withhold(ballot, wait);
-            }
-            self.observe(ballot);
-            if release.is_some() {
-                self.event(Event::Called(ballot));
-            }
-            self.forget_grant(ballot);
-            self.promised = ballot;
-            records.push(Record::Promised(ballot));
-        }
-        if from == self.me() {
-            self.note_begun(ballot);
-        } else {
-            self.grant_time();
-        }
-        let page = (from, ballot, first);
-        if self
-            .reporting
-            .is_some_and(|(said, write)| said == page && write > self.persisted)
-        {
-            // L9: this very page waits for the disk already, and leaves with it (A3).
-            return;
-        }
-        self.reporting = Some((page, self.next_write()));
-        let promise = self.promise_page(ballot, first);
-        let reply = self.envelope(from, promise);
-        // A3: the promise leaves when it is on the disk.
-        self.write(records, vec![reply]);
     }
 
-    /// Whether this acceptor may promise and vote: its disk has room for records (E5), and is not an old copy (A10).
-    pub(crate) fn may_vote(&self) -> bool {
-        self.has_space() && self.is_trusted()
+    /// The promise, durable or about to be.
+    pub(crate) fn promised(&self) -> Ballot {
+        self.promised
     }
 
-    /// C3: whether this node has the slot neither in its journal nor in its state. Its promise would make the candidate wait for that slot
-    /// (L7), although the votes of others may be the only copies.
-    fn cannot_serve(&self, slot: Slot) -> bool {
-        self.lacks_state() && slot <= self.log.trimmed()
+    /// Promises `ballot`. No other node may hear of it before the record is durable (A3).
+    #[must_use]
+    pub(crate) fn promise(&mut self, ballot: Ballot) -> Record {
+        self.promised = ballot;
+        Record::Promised(ballot)
+    }
+
+    /// For [`Replica::fingerprint`]: sent messages make no difference any more.
+    pub(crate) fn fingerprint(&self, persisted: WriteId, into: &mut impl Hasher) {
+        let Acceptor { promised, reporting } = self;
+        let waiting = reporting.filter(|(_, write)| *write > persisted);
+        (promised, waiting.map(|(page, write)| (page, write.0 - persisted.0))).hash(into);
     }
 
     /// A1, A2: whether a higher ballot than this one is promised.
@@ -76,22 +59,107 @@ impl Replica {
         ballot < self.promised && !(ballot.round == self.promised.round && mutated(Mutant::RoundsOnly))
     }
 
+    /// A2: whether an `Accept` is refused.
+    fn refuses(&self, cx: &Context, ballot: Ballot, slot: Slot) -> bool {
+        let outvoted = || matches!(cx.log.at(slot), Some(Logged::Voted(voted, _)) if ballot < *voted);
+        if self.is_outbid(ballot) {
+            return !mutated(Mutant::AcceptUnchecked) && (!mutated(Mutant::VoteCompared) || outvoted());
+        }
+        (ballot == self.promised && mutated(Mutant::AcceptStrict)) || (outvoted() && mutated(Mutant::VoteKept))
+    }
+}
+
+impl Context {
+    /// The word of this node's vote, for the leader and for witnesses.
+    pub(crate) fn accepted(
+        &self,
+        leader: MemberId,
+        witnesses: &[MemberId],
+        ballot: Ballot,
+        slot: Slot,
+    ) -> Vec<Envelope> {
+        let accepted = Message::Accepted(message::Accepted { ballot, slot });
+        let everybody = [leader].into_iter().chain(witnesses.iter().copied());
+        everybody.map(|to| self.envelope(to, accepted.clone())).collect()
+    }
+}
+
+impl Replica {
+    /// A1: promises `ballot` unless a higher one was promised, and reports the votes from `first` on.
+    pub(crate) fn on_prepare(&mut self, from: MemberId, ballot: Ballot, first: Slot, release: Option<Release>) {
+        if self.acceptor.is_outbid(ballot) && !mutated(Mutant::PromiseLowered) {
+            return self.reject(from, ballot);
+        }
+        if !self.may_vote() || self.cannot_serve(first) {
+            return;
+        }
+        let mut records = Vec::new();
+        if ballot != self.acceptor.promised {
+            let wait = self.leases.withholds(&self.cx, ballot, release);
+            if !wait.is_zero() {
+                return self.withhold(ballot, wait);
+            }
+            self.observe(ballot);
+            if release.is_some() {
+                self.cx.event(Event::Called(ballot));
+            }
+            self.leases.forget_grant(ballot);
+            records.push(self.acceptor.promise(ballot));
+        }
+        if from == self.cx.me() {
+            self.note_begun(ballot);
+        } else {
+            self.grant_time();
+        }
+        let page = (from, ballot, first);
+        if self
+            .acceptor
+            .reporting
+            .is_some_and(|(said, write)| said == page && write > self.cx.persisted())
+        {
+            // L9: this very page waits for the disk already, and leaves with it (A3).
+            return;
+        }
+        self.acceptor.reporting = Some((page, self.cx.next_write()));
+        let promise = self.promise_page(ballot, first);
+        let reply = self.cx.envelope(from, promise);
+        // A3: the promise leaves when it is on the disk.
+        self.write(records, vec![reply]);
+    }
+
+    /// L6: tells the node that acts under `ballot` of the higher promise.
+    pub(crate) fn reject(&mut self, to: MemberId, ballot: Ballot) {
+        let promised = self.acceptor.promised;
+        self.answer(to, Message::Reject(message::Reject { ballot, promised }));
+    }
+
+    /// Whether this acceptor may promise and vote: its disk has room for records (E5), and is not an old copy (A10).
+    pub(crate) fn may_vote(&self) -> bool {
+        self.cx.has_space() && self.extents.is_trusted(&self.cx)
+    }
+
+    /// C3: whether this node has the slot neither in its journal nor in its state. Its promise would make the candidate wait for that slot
+    /// (L7), although the votes of others may be the only copies.
+    fn cannot_serve(&self, slot: Slot) -> bool {
+        self.cx.lacks_state() && slot <= self.cx.log.trimmed()
+    }
+
     /// L9: as many votes from `first` on as fit a page. Votes in ballots below a promised one are frozen, so pages taken
     /// at different times still make one promise.
     fn promise_page(&self, ballot: Ballot, first: Slot) -> Message {
-        let last = self.log.last();
+        let last = self.cx.log.last();
         let mut votes = Vec::new();
         let mut bytes = 0;
         let mut to = None;
         // L7: what is decided is not reported as a vote; the candidate learns it.
-        let mut slot = first.max(self.log.chosen().next());
+        let mut slot = first.max(self.cx.log.chosen().next());
         wrong!(OnlyLastReported => slot = slot.max(last));
         while slot <= last {
-            if bytes >= self.options.page_bytes {
+            if bytes >= self.cx.options.page_bytes {
                 to = Some(Slot(slot.0 - 1));
                 break;
             }
-            match self.log.at(slot) {
+            match self.cx.log.at(slot) {
                 Some(Logged::Voted(ballot, value)) => {
                     bytes += value.size();
                     votes.push(Vote {
@@ -115,7 +183,7 @@ impl Replica {
             slot = slot.next();
         }
         wrong!(VotesUnreported => votes.clear());
-        let (mut chosen, mut trimmed) = (self.log.chosen(), self.log.trimmed());
+        let (mut chosen, mut trimmed) = (self.cx.log.chosen(), self.cx.log.trimmed());
         wrong!(PrefixUnreported => (chosen, trimmed) = (Slot::ZERO, Slot::ZERO));
         Message::Promise(message::Promise {
             ballot,
@@ -135,33 +203,30 @@ impl Replica {
             value,
             chosen,
         } = accept;
-        if self.refuses(ballot, slot) {
-            let promised = self.promised;
-            self.answer(from, Message::Reject(message::Reject { ballot, promised }));
-            return;
+        if self.acceptor.refuses(&self.cx, ballot, slot) {
+            return self.reject(from, ballot);
         }
         self.follow(from, ballot);
-        if !self.may_vote() || self.is_behind() || self.withholds_vote(ballot) {
+        if !self.may_vote() || self.cx.is_behind() || self.withholds_vote(ballot) {
             return self.on_commit(from, ballot, chosen);
         }
-        if !self.has_memory(ballot, slot) {
+        if !self.cx.has_memory(ballot, slot) {
             // E6: with what is chosen by now this may be the next slot.
             self.note_commit(ballot, chosen);
         }
         let mut records = Vec::new();
-        if ballot > self.promised && !mutated(Mutant::VoteUnpromised) && !mutated(Mutant::VoteKept) {
+        if ballot > self.acceptor.promised && !mutated(Mutant::VoteUnpromised) && !mutated(Mutant::VoteKept) {
             // A vote promises its ballot: an older leader must not get past it .
-            self.promised = ballot;
-            records.push(Record::Promised(ballot));
+            records.push(self.acceptor.promise(ballot));
         }
-        if slot <= self.log.chosen() && !mutated(Mutant::ChosenOverwritten) {
+        if slot <= self.cx.log.chosen() && !mutated(Mutant::ChosenOverwritten) {
             // L10, A9: decided; what was chosen stays. A leader that proposes another value was deposed by a ballot which
             // this node was not asked to promise, and finds out when it learns the slot.
-            let reply = self.envelope(
+            let reply = self.cx.envelope(
                 from,
                 Message::Decided(message::Decided {
                     ballot,
-                    chosen: self.log.chosen(),
+                    chosen: self.cx.log.chosen(),
                 }),
             );
             self.write(records, vec![reply]);
@@ -172,11 +237,12 @@ impl Replica {
                 self.on_change_chosen(slot, change);
             }
             if self.must_record(slot, ballot, &value) {
-                self.log
-                    .put(slot, Logged::Voted(ballot, value.clone()), self.next_write());
+                self.cx
+                    .log
+                    .put(slot, Logged::Voted(ballot, value.clone()), self.cx.next_write());
                 records.push(Record::Voted { slot, ballot, value });
             }
-            let replies = self.accepted(from, witnesses, ballot, slot);
+            let replies = self.cx.accepted(from, witnesses, ballot, slot);
             // A3: the vote counts when it is on the disk.
             self.write(records, replies);
         } else if !records.is_empty() {
@@ -185,31 +251,9 @@ impl Replica {
         self.on_commit(from, ballot, chosen);
     }
 
-    /// The word of this node's vote, for the leader and for witnesses.
-    pub(crate) fn accepted(
-        &self,
-        leader: MemberId,
-        witnesses: &[MemberId],
-        ballot: Ballot,
-        slot: Slot,
-    ) -> Vec<Envelope> {
-        let accepted = Message::Accepted(message::Accepted { ballot, slot });
-        let everybody = [leader].into_iter().chain(witnesses.iter().copied());
-        everybody.map(|to| self.envelope(to, accepted.clone())).collect()
-    }
-
-    /// A2: whether an `Accept` is refused.
-    fn refuses(&self, ballot: Ballot, slot: Slot) -> bool {
-        let outvoted = || matches!(self.log.at(slot), Some(Logged::Voted(voted, _)) if ballot < *voted);
-        if self.is_outbid(ballot) {
-            return !mutated(Mutant::AcceptUnchecked) && (!mutated(Mutant::VoteCompared) || outvoted());
-        }
-        (ballot == self.promised && mutated(Mutant::AcceptStrict)) || (outvoted() && mutated(Mutant::VoteKept))
-    }
-
     /// Whether the vote is new to the disk; a repeated `Accept` is only answered again.
     fn must_record(&self, slot: Slot, ballot: Ballot, value: &Value) -> bool {
-        match self.log.at(slot) {
+        match self.cx.log.at(slot) {
             Some(Logged::Voted(earlier, voted)) if *earlier == ballot => {
                 // L4: one value for each ballot and slot.
                 assert!(
@@ -227,13 +271,18 @@ impl Replica {
     /// A9: whether another value was learned as chosen in this slot, above a gap. Its proposer was deposed unawares; it is
     /// not answered, as if the message had been lost.
     fn contradicts(&self, slot: Slot, value: &Value) -> bool {
-        matches!(self.log.at(slot), Some(Logged::Learned(known)) if known != value)
+        matches!(self.cx.log.at(slot), Some(Logged::Learned(known)) if known != value)
             && !mutated(Mutant::LearnedContradicted)
             && !mutated(Mutant::ChosenOverwritten)
     }
 
     /// A node far behind takes no further votes: they would only pile up in memory.
     fn may_hold(&self, ballot: Ballot, slot: Slot) -> bool {
-        slot <= self.log.chosen().plus(WINDOWS_AHEAD * self.configurations.alpha()) && self.has_memory(ballot, slot)
+        slot <= self
+            .cx
+            .log
+            .chosen()
+            .plus(WINDOWS_AHEAD * self.cx.configurations.alpha())
+            && self.cx.has_memory(ballot, slot)
     }
 }

@@ -12,27 +12,30 @@
 use quorum::{Configuration, NodeId};
 
 use crate::configurations::index_of;
+use crate::context::Context;
+use crate::extent::Extents;
 use crate::message::MemberId;
 use crate::mutant::{Mutant, mutated};
-use crate::replica::Replica;
 
-impl Replica {
-    /// R9: a node that `next` takes in under an identity that may have been a member before.
-    pub(crate) fn returning(&self, next: &Configuration) -> Option<NodeId> {
-        let members = next.members().iter().map(MemberId::of);
-        let mut new = members.filter(|member| !self.configurations.knows_newest(*member));
-        let returning = new.find(|member| self.may_have_left(*member) && !mutated(Mutant::MemberReturns));
-        returning.map(|member| member.node)
-    }
-
-    fn may_have_left(&self, member: MemberId) -> bool {
-        let genesis = &self.options.genesis;
-        let changed = self.configurations.newest().epoch() > genesis.epoch();
-        (changed && !self.is_ahead(member)) || index_of(genesis, member).is_some() || self.remembers(member)
-    }
-
+impl Context {
     /// R9: whether the incarnation is high enough for the next change, so that the number alone cannot keep this identity out.
     pub(crate) fn is_ahead(&self, member: MemberId) -> bool {
         member.incarnation >= self.configurations.newest().least_incarnation(member.node)
+    }
+}
+
+impl Extents {
+    /// R9: a node that `next` takes in under an identity that may have been a member before.
+    pub(crate) fn returning(&self, cx: &Context, next: &Configuration) -> Option<NodeId> {
+        let members = next.members().iter().map(MemberId::of);
+        let mut new = members.filter(|member| !cx.configurations.knows_newest(*member));
+        let returning = new.find(|member| self.may_have_left(cx, *member) && !mutated(Mutant::MemberReturns));
+        returning.map(|member| member.node)
+    }
+
+    fn may_have_left(&self, cx: &Context, member: MemberId) -> bool {
+        let genesis = &cx.options.genesis;
+        let changed = cx.configurations.newest().epoch() > genesis.epoch();
+        (changed && !cx.is_ahead(member)) || index_of(genesis, member).is_some() || self.remembers(member)
     }
 }

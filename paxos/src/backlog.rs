@@ -8,10 +8,10 @@
 use alloc::collections::VecDeque;
 
 use crate::ballot::{Ballot, Slot};
+use crate::context::Context;
 use crate::effect::{Record, Write, WriteId};
 use crate::message::Envelope;
 use crate::mutant::{Mutant, mutated};
-use crate::replica::Replica;
 
 /// Writes that are not durable yet.
 #[derive(Clone, Hash, Debug, Default)]
@@ -22,7 +22,8 @@ pub(crate) struct Backlog {
 }
 
 impl Backlog {
-    fn push(&mut self, id: WriteId, bytes: usize) {
+    /// A write of so many bytes goes to the disk.
+    pub(crate) fn push(&mut self, id: WriteId, bytes: usize) {
         self.writes.push_back((id, bytes));
         self.bytes += bytes;
     }
@@ -50,15 +51,10 @@ impl Write {
     }
 }
 
-impl Replica {
-    /// A write goes to the disk.
-    pub(crate) fn note_unwritten(&mut self, write: &Write) {
-        self.space.backlog.push(write.id, write.size());
-    }
-
+impl Context {
     /// E6: whether this node's disk has so much to do that nothing more is taken which it must hold.
     pub(crate) fn is_behind(&self) -> bool {
-        self.space.backlog.bytes >= self.options.max_backlog_bytes && !mutated(Mutant::BacklogIgnored)
+        self.backlog.bytes >= self.options.max_backlog_bytes && !mutated(Mutant::BacklogIgnored)
     }
 
     /// E6: whether the values in memory have reached their limit.

@@ -6,6 +6,7 @@ use core::time::Duration;
 use quorum::NodeId;
 
 use crate::ballot::Slot;
+use crate::context::Context;
 use crate::effect::{Logged, Output, Record};
 use crate::election::Role;
 use crate::event::Event;
@@ -56,56 +57,76 @@ impl CatchUp {
         self.trimmed.clear();
         self.again = false;
     }
+
+    pub(crate) fn catch_up_deadline(&self, cx: &Context) -> Time {
+        if !cx.has_space() {
+            return Time::NEVER;
+        }
+        self.due.unwrap_or(Time::NEVER)
+    }
+
+    /// Begins anew with asking for log entries, at that time.
+    pub(crate) fn restart_catch_up(&mut self, at: Time) {
+        *self = CatchUp {
+            due: Some(at),
+            ..CatchUp::default()
+        };
+    }
+
+    /// A node that asks for votes knows the chosen prefix up to `chosen`.
+    pub(crate) fn note_informant(&mut self, cx: &Context, node: MemberId, chosen: Slot) {
+        if chosen > cx.log.chosen() {
+            self.informant = Some(node);
+        }
+    }
+
+    /// C3: every peer was asked, the silent ones twice, and all that answered have trimmed the next slot.
+    fn is_out_of_reach(&self, peers: &[MemberId]) -> bool {
+        let trimmed = &self.trimmed;
+        let silent = |peer: &MemberId| trimmed.iter().all(|(known, _)| known != peer);
+        !trimmed.is_empty() && (self.again || !peers.iter().any(silent))
+    }
 }
 
 impl Replica {
     /// Notices that chosen slots are missing.
     pub(crate) fn settle_catch_up(&mut self) {
-        if self.log.chosen() >= self.log.known() {
+        if self.cx.log.chosen() >= self.cx.log.known() {
             self.catch_up = CatchUp::default();
             return;
         }
         let awaited = self.may_be_on_its_way();
         let asks = self.catch_up.due.is_some() && (awaited || !self.catch_up.awaited);
-        if asks || self.awaits_snapshot() {
+        if asks || self.snapshots.awaits_snapshot() {
             return;
         }
-        let far = self.log.known() > self.log.chosen().plus(self.configurations.alpha());
+        let far = self.cx.log.known() > self.cx.log.chosen().plus(self.cx.configurations.alpha());
         let wait = match self.role {
-            _ if awaited => self.silence(),
+            _ if awaited => self.cx.silence(),
             Role::Preparing(_) => Duration::ZERO,
             _ if far => Duration::ZERO,
-            _ => self.patience() / 4,
+            _ => self.cx.patience() / 4,
         };
-        self.catch_up.due = Some(self.now + wait);
+        self.catch_up.due = Some(self.cx.now + wait);
         self.catch_up.awaited = awaited;
-        self.catch_up.since = self.log.chosen();
+        self.catch_up.since = self.cx.log.chosen();
     }
 
     /// N5: heartbeats and answers to reads overtake the `Accept`s that they tell of. While a follower receives `Accept`s, it lacks something only
     /// if the news of it came behind them, or if something was lost lately.
     fn may_be_on_its_way(&self) -> bool {
-        let (now, silence, (announced, heard)) = (self.now, self.silence(), self.learner.announced);
         matches!(self.role, Role::Follower)
-            && self.leader().is_some()
-            && announced <= self.log.chosen()
-            && now.since(heard) < silence
-            && now.since(self.paths.broken) >= silence * 2
+            && self.election.leader().is_some()
+            && self.learner.hears_accepts(&self.cx)
+            && self.cx.paths.whole_for(self.cx.now) >= self.cx.silence() * 2
             && !mutated(Mutant::FetchedInFlight)
     }
 
-    pub(crate) fn catch_up_deadline(&self) -> Time {
-        if !self.has_space() {
-            return Time::NEVER;
-        }
-        self.catch_up.due.unwrap_or(Time::NEVER)
-    }
-
     pub(crate) fn tick_catch_up(&mut self) {
-        if self.now < self.catch_up_deadline() || self.log.chosen() >= self.log.known() {
+        if self.cx.now < self.catch_up.catch_up_deadline(&self.cx) || self.cx.log.chosen() >= self.cx.log.known() {
             return;
         }
-        let grows = self.log.chosen() > self.catch_up.since;
+        let grows = self.cx.log.chosen() > self.catch_up.since;
         let awaited = core::mem::take(&mut self.catch_up.awaited) || self.may_be_on_its_way();
         if awaited && grows {
             // It comes, if slowly.
@@ -127,20 +148,12 @@ impl Replica {
         self.settle_catch_up();
     }
 
-    /// Begins anew with asking for log entries, at that time.
-    pub(crate) fn restart_catch_up(&mut self, at: Time) {
-        self.catch_up = CatchUp {
-            due: Some(at),
-            ..CatchUp::default()
-        };
-    }
-
     /// Peers that may have the missing slots. These may contain changes after which no known member is left. But the
     /// leader that it follows is there in any case, and so is a node that has asked for votes.
     pub(crate) fn sources(&self) -> Vec<MemberId> {
         let mut sources: Vec<MemberId> = Vec::new();
-        let leader = self.leader().map(|(_, leader)| leader);
-        for peer in self.peers().into_iter().chain(self.catch_up.informant).chain(leader) {
+        let leader = self.election.leader().map(|(_, leader)| leader);
+        for peer in self.cx.peers().into_iter().chain(self.catch_up.informant).chain(leader) {
             match sources.iter_mut().find(|source| source.node == peer.node) {
                 // Only the last life of a node answers.
                 Some(source) => *source = peer.max(*source),
@@ -150,29 +163,22 @@ impl Replica {
         sources
     }
 
-    /// A node that asks for votes knows the chosen prefix up to `chosen`.
-    pub(crate) fn note_informant(&mut self, node: MemberId, chosen: Slot) {
-        if chosen > self.log.chosen() {
-            self.catch_up.informant = Some(node);
-        }
-    }
-
     fn fetch(&mut self) {
-        if self.log.chosen() > self.catch_up.since {
+        if self.cx.log.chosen() > self.catch_up.since {
             self.catch_up.renew();
         }
         let mut peers = self.sources();
         let server = self.catch_up.server;
-        peers.sort_by_key(|peer| (Some(*peer) != server, self.round_trip(peer.node)));
+        peers.sort_by_key(|peer| (Some(*peer) != server, self.cx.round_trip(peer.node)));
         let untried = |tried: &[NodeId]| peers.iter().copied().find(|peer| !tried.contains(&peer.node));
         let mut next = untried(&self.catch_up.tried);
         if next.is_none() {
-            if self.is_out_of_reach(&peers) {
+            if self.catch_up.is_out_of_reach(&peers) {
                 let trimmed = core::mem::take(&mut self.catch_up).trimmed;
                 let nearest = trimmed.iter().map(|(_, trimmed)| *trimmed).min().unwrap_or_default();
-                self.event(Event::OutOfReach { trimmed: nearest });
+                self.cx.event(Event::OutOfReach { trimmed: nearest });
                 let peers: Vec<MemberId> = trimmed.into_iter().map(|(peer, _)| peer).collect();
-                return self.ask_for_snapshot(&peers);
+                return self.snapshots.ask_for_snapshot(&mut self.cx, &peers);
             }
             // A peer that has trimmed the next slot need not be asked again.
             self.catch_up.again = !self.catch_up.trimmed.is_empty();
@@ -183,55 +189,49 @@ impl Replica {
             return;
         };
         // Chosen slots that wait for the state machine free memory when they are applied; slots above a gap do not.
-        let applying = self.log.applied() < self.log.chosen();
-        let full = (applying && self.is_full()) || self.is_behind() || !self.has_space();
+        let applying = self.cx.log.applied() < self.cx.log.chosen();
+        let full = (applying && self.cx.is_full()) || self.cx.is_behind() || !self.cx.has_space();
         let patience = if !full && (self.catch_up.again || server == Some(peer)) {
             // To read a large page may take a disk long, and to fetch a whole state takes longer.
-            self.silence() * 2
+            self.cx.silence() * 2
         } else if matches!(self.role, Role::Preparing(_)) {
             // There is no leader until this node has it.
-            self.patience()
+            self.cx.patience()
         } else {
-            self.silence()
+            self.cx.silence()
         };
-        self.catch_up.due = Some(self.now + patience);
+        self.catch_up.due = Some(self.cx.now + patience);
         if full {
             return;
         }
-        let from = self.log.chosen().next();
+        let from = self.cx.log.chosen().next();
         let to = self
+            .cx
             .log
             .known()
-            .min(self.log.chosen().plus(FETCH_SLOTS >> self.catch_up.halved));
+            .min(self.cx.log.chosen().plus(FETCH_SLOTS >> self.catch_up.halved));
         self.catch_up.asked = Some(peer);
-        self.catch_up.since = self.log.chosen();
-        self.send(peer, Message::Fetch(message::Fetch { from, to }));
-    }
-
-    /// C3: every peer was asked, the silent ones twice, and all that answered have trimmed the next slot.
-    fn is_out_of_reach(&self, peers: &[MemberId]) -> bool {
-        let trimmed = &self.catch_up.trimmed;
-        let silent = |peer: &MemberId| trimmed.iter().all(|(known, _)| known != peer);
-        !trimmed.is_empty() && (self.catch_up.again || !peers.iter().any(silent))
+        self.catch_up.since = self.cx.log.chosen();
+        self.cx.send(peer, Message::Fetch(message::Fetch { from, to }));
     }
 
     /// A peer misses chosen slots.
     pub(crate) fn on_fetch(&mut self, peer: MemberId, from: Slot, to: Slot) {
-        let (chosen, trimmed) = (self.log.chosen(), self.log.trimmed());
+        let (chosen, trimmed) = (self.cx.log.chosen(), self.cx.log.trimmed());
         if from <= trimmed {
             wrong!(TrimmedUntold => return);
-            self.send(peer, Message::Trimmed(message::Trimmed { trimmed }));
+            self.cx.send(peer, Message::Trimmed(message::Trimmed { trimmed }));
             return;
         }
         let mut chosen = chosen;
-        wrong!(VotesServed => chosen = self.voted_up_to(chosen, to));
+        wrong!(VotesServed => chosen = self.cx.voted_up_to(chosen, to));
         let to = to.min(chosen).min(from.plus(FETCH_SLOTS - 1));
-        self.note_fetch(peer, from, to == chosen);
-        let evicted = self.log.evicted();
+        self.trimming.note_fetch(&self.cx, peer, from, to == chosen);
+        let evicted = self.cx.log.evicted();
         if from <= to && from <= evicted {
             // Evicted slots are chosen in the journal as well. Further on the journal may lag behind memory, and hold a
             // vote that came to nothing.
-            self.output(Output::Load {
+            self.cx.output(Output::Load {
                 peer,
                 from,
                 to: to.min(evicted),
@@ -244,6 +244,7 @@ impl Replica {
         let mut slot = from;
         while slot <= to {
             let value = self
+                .cx
                 .log
                 .value(slot)
                 .expect("a chosen slot above the evicted ones is in memory");
@@ -255,12 +256,14 @@ impl Replica {
             values.push(value.clone());
             slot = slot.next();
         }
-        self.send(peer, Message::Chosen(message::Chosen { from, values, chosen }));
+        self.cx
+            .send(peer, Message::Chosen(message::Chosen { from, values, chosen }));
     }
 
     pub(crate) fn on_loaded(&mut self, peer: MemberId, from: Slot, values: Vec<Value>) {
-        let chosen = self.log.chosen();
-        self.send(peer, Message::Chosen(message::Chosen { from, values, chosen }));
+        let chosen = self.cx.log.chosen();
+        self.cx
+            .send(peer, Message::Chosen(message::Chosen { from, values, chosen }));
     }
 
     /// C1: chosen values of slots from `first` on.
@@ -270,17 +273,17 @@ impl Replica {
             values,
             chosen,
         } = served;
-        self.log.raise_known(chosen);
-        if !self.has_space() || self.is_behind() {
+        self.cx.log.raise_known(chosen);
+        if !self.cx.has_space() || self.cx.is_behind() {
             // E5, E6: what is learned is recorded.
             return;
         }
-        let before = self.log.chosen();
+        let before = self.cx.log.chosen();
         let ahead = before.plus(FETCH_SLOTS);
         let mut records = Vec::new();
         let mut slot = first;
         for value in values {
-            if slot > self.log.chosen() && slot <= ahead {
+            if slot > self.cx.log.chosen() && slot <= ahead {
                 self.learn(slot, value, &mut records);
             }
             slot = slot.next();
@@ -289,18 +292,18 @@ impl Replica {
             self.write(records, Vec::new());
         }
         self.advance();
-        if self.log.chosen() > before && !self.catch_up.tried.is_empty() {
+        if self.cx.log.chosen() > before && !self.catch_up.tried.is_empty() {
             self.catch_up.server = Some(from);
         }
         if self.catch_up.asked == Some(from) {
             self.catch_up.asked = None;
             self.catch_up.halved = self.catch_up.halved.saturating_sub(1);
-            if self.log.chosen() > self.catch_up.since {
+            if self.cx.log.chosen() > self.catch_up.since {
                 self.catch_up.renew();
             } else {
                 self.catch_up.tried.push(from.node);
             }
-            if self.log.chosen() >= self.log.known() {
+            if self.cx.log.chosen() >= self.cx.log.known() {
                 return;
             }
             if self.may_be_on_its_way() {
@@ -319,7 +322,7 @@ impl Replica {
     }
 
     fn learn(&mut self, slot: Slot, value: Value, records: &mut Vec<Record>) {
-        match self.log.at(slot) {
+        match self.cx.log.at(slot) {
             Some(Logged::Learned(known)) => {
                 // A9: what is chosen never changes.
                 assert!(
@@ -334,13 +337,15 @@ impl Replica {
             }
             _ => {}
         }
-        self.log.put(slot, Logged::Learned(value.clone()), self.next_write());
+        self.cx
+            .log
+            .put(slot, Logged::Learned(value.clone()), self.cx.next_write());
         records.push(Record::Learned { slot, value });
     }
 
     /// C3: a peer no longer has what this node needs.
     pub(crate) fn on_trimmed(&mut self, from: MemberId, trimmed: Slot) {
-        self.log.raise_known(trimmed);
+        self.cx.log.raise_known(trimmed);
         if self.catch_up.asked == Some(from) {
             self.catch_up.asked = None;
             self.catch_up.server = None;
@@ -352,7 +357,7 @@ impl Replica {
         // It was given up, and was only slow: others are preferred.
         let catch_up = &mut self.catch_up;
         let counted = catch_up.trimmed.iter().any(|(peer, _)| *peer == from);
-        if catch_up.tried.contains(&from.node) && !counted && trimmed > self.log.chosen() {
+        if catch_up.tried.contains(&from.node) && !counted && trimmed > self.cx.log.chosen() {
             catch_up.trimmed.push((from, trimmed));
         }
     }

@@ -6,12 +6,12 @@
 
 use core::time::Duration;
 
+use crate::context::Context;
 use crate::event::Event;
-use crate::follower::Follower;
-use crate::lease::Moment;
+use crate::leader::Leading;
+use crate::lease::{Echo, Moment};
 use crate::message::MemberId;
 use crate::mutant::{Mutant, mutated};
-use crate::replica::Replica;
 use crate::time::Time;
 
 /// New readings are compared with two old ones, which are so far apart: a clock that has become right is trusted again after twice that.
@@ -24,10 +24,10 @@ const MILLION: u128 = 1_000_000;
 
 /// A moment of a peer's clock, and those of this node's between which it fell.
 #[derive(Copy, Clone, Hash, Debug)]
-pub(crate) struct Reading {
-    pub(crate) theirs: Moment,
-    pub(crate) sent: Time,
-    pub(crate) arrived: Time,
+struct Reading {
+    theirs: Moment,
+    sent: Time,
+    arrived: Time,
 }
 
 /// The bounds from the readings of one peer's clock.
@@ -36,7 +36,7 @@ pub(crate) struct ClockRate {
     /// The readings with which others are compared, the older first.
     marks: [Option<Reading>; 2],
     /// By how many parts in a million at least that clock runs faster than this one; slower, if that is negative.
-    pub(crate) difference: i64,
+    difference: i64,
 }
 
 impl Reading {
@@ -55,7 +55,7 @@ impl Reading {
 }
 
 impl ClockRate {
-    pub(crate) fn note(&mut self, reading: Reading) {
+    fn note(&mut self, reading: Reading) {
         if self.marks[0].is_some_and(|mark| mark.theirs.boot != reading.theirs.boot) {
             // Another process counts from another moment.
             *self = ClockRate::default();
@@ -72,33 +72,39 @@ impl ClockRate {
             _ => {}
         }
     }
-}
 
-impl Replica {
-    /// D8: whether that member's clock is not known to differ from this one by more than leases allow for.
-    pub(crate) fn keeps_time(&self, follower: &Follower) -> bool {
-        let Some(lease) = self.options.lease else { return true };
+    /// By how many parts in a million at least that clock runs faster than this one; slower, if that is negative.
+    pub(crate) fn difference(&self) -> i64 {
+        self.difference
+    }
+
+    /// D8: whether that clock is not known to differ from this one by more than leases allow for.
+    pub(crate) fn keeps_time(&self, cx: &Context) -> bool {
+        let Some(lease) = cx.options.lease else { return true };
         let drift = i64::from(lease.drift_ppm);
         // One clock may be fast by ρ and the other slow: (1 + ρ) / (1 − ρ), less 1, rounded up.
         let most = 2 * drift * 1_000_000 / (1_000_000 - drift).max(1) + 1;
-        follower.contact.clock_rate.difference.abs() <= most || mutated(Mutant::WrongClockTrusted)
+        self.difference.abs() <= most || mutated(Mutant::WrongClockTrusted)
     }
+}
 
+impl Leading {
     /// A member's clock was read: says so if that changes whether it is good enough for leases.
-    pub(crate) fn note_reading(&mut self, from: MemberId, reading: Reading) {
-        let keeps_time = |replica: &Replica| {
-            let follower = replica.follower(from);
-            follower.is_none_or(|follower| replica.keeps_time(follower))
-        };
-        let before = keeps_time(self);
+    pub(crate) fn note_reading(&mut self, cx: &mut Context, from: MemberId, echo: &Echo) {
         let Some(follower) = self.follower_mut(from) else {
             return;
         };
-        follower.contact.clock_rate.note(reading);
-        let parts = follower.contact.clock_rate.difference;
-        if keeps_time(self) != before {
+        let rate = &mut follower.clock_rate;
+        let before = rate.keeps_time(cx);
+        rate.note(Reading {
+            theirs: echo.heard,
+            sent: echo.sent,
+            arrived: cx.now,
+        });
+        let parts = rate.difference;
+        if rate.keeps_time(cx) != before {
             let node = from.node;
-            self.event(if before {
+            cx.event(if before {
                 Event::ClockBeyond { node, parts }
             } else {
                 Event::ClockWithin { node }

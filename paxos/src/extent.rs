@@ -13,10 +13,10 @@ use core::time::Duration;
 use quorum::Phase;
 
 use crate::ballot::{Ballot, Slot};
+use crate::context::Context;
 use crate::effect::{Output, Record, WriteId};
 use crate::message::MemberId;
 use crate::mutant::{Mutant, mutated};
-use crate::replica::Replica;
 use crate::time::Time;
 
 /// Shortest time between two records of what others said: a copy that was put back is older than that.
@@ -100,7 +100,7 @@ impl Extents {
         }
     }
 
-    /// For [`Replica::fingerprint`]: of a write, how far it is from being durable.
+    /// For [`Replica::fingerprint`](crate::Replica::fingerprint): of a write, how far it is from being durable.
     pub(crate) fn fingerprint(&self, persisted: WriteId, into: &mut impl Hasher) {
         let Extents {
             own,
@@ -115,66 +115,58 @@ impl Extents {
             (write.0.saturating_sub(persisted.0), extent).hash(into);
         }
     }
-}
-
-impl Replica {
-    // ---- this node's disk ----
 
     /// How far this node's record durably reaches.
-    pub(crate) fn extent(&self) -> Extent {
-        self.extents.own
+    pub(crate) fn own(&self) -> Extent {
+        self.own
     }
 
     /// A write is made.
     pub(crate) fn note_growth(&mut self, write: WriteId, records: &[Record]) {
-        let before = self
-            .extents
-            .growing
-            .back()
-            .map_or(self.extents.own, |(_, extent)| *extent);
+        let before = self.growing.back().map_or(self.own, |(_, extent)| *extent);
         let extent = records.iter().fold(before, Extent::with);
         if extent != before {
-            self.extents.growing.push_back((write, extent));
+            self.growing.push_back((write, extent));
         }
     }
 
     /// Every write up to this one is durable.
     pub(crate) fn note_grown(&mut self, persisted: WriteId) {
-        while let Some((write, extent)) = self.extents.growing.front().copied() {
+        while let Some((write, extent)) = self.growing.front().copied() {
             if write > persisted {
                 return;
             }
-            self.extents.own = extent;
-            self.extents.growing.pop_front();
+            self.own = extent;
+            self.growing.pop_front();
         }
     }
 
     /// A10: `by` remembers that this node's record reached so far.
-    pub(crate) fn on_remembered(&mut self, by: MemberId, remembered: Extent) {
-        if by == self.me() {
+    pub(crate) fn on_remembered(&mut self, cx: &mut Context, by: MemberId, remembered: Extent) {
+        if by == cx.me() {
             return;
         }
-        let held = match self.extents.trust {
+        let held = match self.trust {
             Trust::Untold(found) if !mutated(Mutant::JudgedLate) => found,
-            Trust::Untold(_) | Trust::Told => self.extents.own,
+            Trust::Untold(_) | Trust::Told => self.own,
             Trust::Denied => return,
         };
         if held.covers(remembered) || mutated(Mutant::MemoryIgnored) {
-            self.extents.trust = Trust::Told;
+            self.trust = Trust::Told;
         } else {
-            self.extents.trust = Trust::Denied;
-            self.output(Output::Condemn { by, remembered, held });
+            self.trust = Trust::Denied;
+            cx.output(Output::Condemn { by, remembered, held });
         }
     }
 
     /// A10: whether this node may promise and vote. A node that is a quorum of both phases by itself has no peer to ask.
-    pub(crate) fn is_trusted(&self) -> bool {
-        let alone = [self.me()];
-        match self.extents.trust {
+    pub(crate) fn is_trusted(&self, cx: &Context) -> bool {
+        let alone = [cx.me()];
+        match self.trust {
             Trust::Told => true,
             Trust::Denied => false,
             Trust::Untold(_) => {
-                let is_quorum = |phase| self.have_quorum(phase, &alone);
+                let is_quorum = |phase| cx.have_quorum(phase, &alone);
                 is_quorum(Phase::One) && is_quorum(Phase::Two) || mutated(Mutant::UntoldVotes)
             }
         }
@@ -183,68 +175,65 @@ impl Replica {
     /// This node stands. If it is a quorum by itself, it may do so untold. Its record then grows beyond the extent that the process found,
     /// and a peer may hear of the longer record before it tells what it remembers.
     pub(crate) fn note_unasked(&mut self) {
-        if matches!(self.extents.trust, Trust::Untold(_)) {
-            self.extents.trust = Trust::Told;
+        if matches!(self.trust, Trust::Untold(_)) {
+            self.trust = Trust::Told;
         }
     }
 
-    // ---- those of others ----
-
     /// How far another node's record is known to have reached.
     pub(crate) fn remembered(&self, of: MemberId) -> Extent {
-        self.extents.heard.get(&of).copied().unwrap_or_default()
+        self.heard.get(&of).copied().unwrap_or_default()
     }
 
     /// Whether anything is known of that disk.
     pub(crate) fn remembers(&self, of: MemberId) -> bool {
-        self.extents.heard.contains_key(&of)
-    }
-
-    /// Whether the extent of that disk is kept: it is a member's, or one that must be recognised if a change names it again (R9).
-    fn keeps_extent(&self, of: MemberId) -> bool {
-        self.configurations.knows(of) || (self.is_ahead(of) && !mutated(Mutant::FormerForgotten))
+        self.heard.contains_key(&of)
     }
 
     /// All that is known of disks, this node's own included.
-    pub(crate) fn all_remembered(&self) -> Vec<(MemberId, Extent)> {
-        let others = self.extents.heard.iter().map(|(member, extent)| (*member, *extent));
-        others.chain([(self.me(), self.extents.own)]).collect()
+    pub(crate) fn all_remembered(&self, cx: &Context) -> Vec<(MemberId, Extent)> {
+        let others = self.heard.iter().map(|(member, extent)| (*member, *extent));
+        others.chain([(cx.me(), self.own)]).collect()
     }
 
     /// Another node says what it knows of all members' disks.
-    pub(crate) fn on_passed_on(&mut self, extents: Vec<(MemberId, Extent)>) {
+    pub(crate) fn on_passed_on(&mut self, cx: &Context, extents: Vec<(MemberId, Extent)>) {
         for (of, extent) in extents {
-            self.note_extent(of, extent);
+            self.note_extent(cx, of, extent);
         }
     }
 
     /// Another node's record reaches so far, as it says itself or as a peer has heard.
-    pub(crate) fn note_extent(&mut self, of: MemberId, extent: Extent) {
-        if of == self.me() || !self.keeps_extent(of) {
+    pub(crate) fn note_extent(&mut self, cx: &Context, of: MemberId, extent: Extent) {
+        if of == cx.me() || !cx.keeps_extent(of) {
             return;
         }
-        let heard = self.extents.heard.entry(of).or_default();
+        let heard = self.heard.entry(of).or_default();
         let joined = heard.joined(extent);
-        self.extents.news |= joined != *heard;
+        self.news |= joined != *heard;
         *heard = joined;
     }
 
     /// The record with the known extents of other disks, if it is due. It is written together with other records: without
     /// those, there is nothing important to forget.
-    pub(crate) fn heard_record(&mut self) -> Option<Record> {
-        let due = self
-            .extents
-            .noted
-            .is_none_or(|noted| self.now.since(noted) >= NOTE_EVERY);
-        if !due || !self.extents.news {
+    pub(crate) fn heard_record(&mut self, cx: &Context) -> Option<Record> {
+        let due = self.noted.is_none_or(|noted| cx.now.since(noted) >= NOTE_EVERY);
+        if !due || !self.news {
             return None;
         }
-        let mut heard = core::mem::take(&mut self.extents.heard);
-        heard.retain(|member, _| self.keeps_extent(*member));
-        self.extents.heard = heard;
-        self.extents.news = false;
-        self.extents.noted = Some(self.now);
-        let heard = self.extents.heard.iter().map(|(member, extent)| (*member, *extent));
+        let mut heard = core::mem::take(&mut self.heard);
+        heard.retain(|member, _| cx.keeps_extent(*member));
+        self.heard = heard;
+        self.news = false;
+        self.noted = Some(cx.now);
+        let heard = self.heard.iter().map(|(member, extent)| (*member, *extent));
         Some(Record::Heard(heard.collect()))
+    }
+}
+
+impl Context {
+    /// Whether the extent of that disk is kept: it is a member's, or one that must be recognised if a change names it again (R9).
+    fn keeps_extent(&self, of: MemberId) -> bool {
+        self.configurations.knows(of) || (self.is_ahead(of) && !mutated(Mutant::FormerForgotten))
     }
 }

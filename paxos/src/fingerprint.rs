@@ -12,17 +12,12 @@ impl Replica {
     /// If it has something left to say: [`Replica::next_output`] comes first.
     pub fn fingerprint(&self, into: &mut impl Hasher) {
         let Replica {
-            options,
-            configurations,
-            reconfiguration,
-            rng: _,
-            now: _,
-            promised,
-            reporting,
-            highest,
-            log,
+            cx,
             role,
+            acceptor,
             election,
+            succession,
+            reconfiguration,
             extents,
             // Without leases it only says how old the state is, which decides nothing.
             leases: _,
@@ -31,29 +26,15 @@ impl Replica {
             catch_up,
             snapshots,
             trimming,
-            // Nothing stalls while the clock stands still, and the disk has room.
-            space: _,
             proposals,
             reads,
-            paths,
-            last_write,
-            persisted,
-            outputs,
-            unsettled,
+            questions,
         } = self;
-        assert!(
-            outputs.is_empty() && !unsettled,
-            "a replica that has something to say is compared"
-        );
-        (options.me, options.boot).hash(into);
-        (configurations, reconfiguration).hash(into);
-        extents.fingerprint(*persisted, into);
-        (promised, highest, role, election).hash(into);
-        // Sent messages make no difference any more.
-        let reporting = reporting.filter(|(_, write)| write > persisted);
-        reporting.map(|(page, write)| (page, write.0 - persisted.0)).hash(into);
-        log.fingerprint(*persisted, into);
-        (learner, witness, catch_up, snapshots, trimming, proposals, reads, paths).hash(into);
-        (last_write.0 - persisted.0).hash(into);
+        cx.fingerprint(into);
+        acceptor.fingerprint(cx.persisted(), into);
+        extents.fingerprint(cx.persisted(), into);
+        (role, election, succession, reconfiguration).hash(into);
+        (learner, witness, catch_up, snapshots, trimming).hash(into);
+        (proposals, reads, questions).hash(into);
     }
 }

@@ -1,14 +1,17 @@
 //! A leader's knowledge of each member.
 
 use alloc::vec::Vec;
+use core::time::Duration;
 
 use crate::ballot::Slot;
-use crate::election::Role;
+use crate::clock_rate::ClockRate;
+use crate::context::Context;
+use crate::extent::Extents;
+use crate::leader::Leading;
 use crate::lease::Contact;
-use crate::message::MemberId;
+use crate::message::{HeartbeatAck, MemberId};
 use crate::relay::Sharing;
 use crate::repetition::Voting;
-use crate::replica::Replica;
 use crate::status::MemberProgress;
 use crate::time::Time;
 
@@ -16,15 +19,17 @@ use crate::time::Time;
 #[derive(Clone, Copy, Hash, Debug)]
 pub(crate) struct Follower {
     /// The last round of heartbeats that it answered (D1).
-    pub(crate) round: u64,
+    round: u64,
     /// When it was last heard under this ballot.
-    pub(crate) heard: Time,
+    heard: Time,
     /// The chosen prefix that it knows.
-    pub(crate) chosen: Slot,
+    chosen: Slot,
     /// The prefix that its state machine holds durably.
-    pub(crate) flushed: Slot,
+    flushed: Slot,
     /// The times in its answers, and its own state.
     pub(crate) contact: Contact,
+    /// D8: how fast its clock runs.
+    pub(crate) clock_rate: ClockRate,
     /// What of its votes is awaited.
     pub(crate) voting: Voting,
     /// Whether it shares copies with others.
@@ -40,41 +45,89 @@ impl Follower {
             chosen: Slot::ZERO,
             flushed: Slot::ZERO,
             contact: Contact::default(),
+            clock_rate: ClockRate::default(),
             voting: Voting::new(now),
             sharing: Sharing::new(),
         }
     }
+
+    /// It has voted in `slot`.
+    pub(crate) fn note_vote(&mut self, slot: Slot, now: Time) {
+        self.heard = now;
+        self.voting.note(slot, now);
+        self.sharing.note_vote(slot);
+    }
+
+    /// It says that every slot up to `chosen` is chosen.
+    pub(crate) fn note_chosen(&mut self, chosen: Slot, now: Time) {
+        self.heard = now;
+        self.chosen = self.chosen.max(chosen);
+    }
+
+    /// It has answered a heartbeat.
+    pub(crate) fn note_ack(&mut self, ack: &HeartbeatAck, now: Time) {
+        self.note_chosen(ack.chosen, now);
+        self.round = self.round.max(ack.round);
+        self.flushed = self.flushed.max(ack.flushed);
+        self.contact.note(ack.round, &ack.echo, now);
+    }
+
+    /// D1: whether it has answered that round of heartbeats, or a later one.
+    pub(crate) fn has_answered(&self, round: u64) -> bool {
+        self.round >= round
+    }
+
+    /// For how long it has not been heard.
+    pub(crate) fn silent_for(&self, now: Time) -> Duration {
+        now.since(self.heard)
+    }
+
+    /// The chosen prefix that it knows.
+    pub(crate) fn chosen(&self) -> Slot {
+        self.chosen
+    }
+
+    /// Whether it lacks a window at most, so that it would vote or lead without delay.
+    pub(crate) fn is_near(&self, cx: &Context) -> bool {
+        self.chosen.plus(cx.configurations.alpha()) >= cx.log.chosen()
+    }
 }
 
-impl Replica {
+impl Leading {
     /// How far each member has come, for the operator.
-    pub(crate) fn progress_of_members(&self) -> Vec<MemberProgress> {
-        let Role::Leading(leading) = &self.role else {
-            return Vec::new();
-        };
+    pub(crate) fn progress_of_members(&self, cx: &Context, extents: &Extents) -> Vec<MemberProgress> {
         let progress = |(member, follower): (&MemberId, &Follower)| MemberProgress {
             member: *member,
-            heard: self.now.since(follower.heard),
+            heard: cx.now.since(follower.heard),
             chosen: follower.chosen,
-            kept: self.remembered(*member).chosen,
+            kept: extents.remembered(*member).chosen,
             flushed: follower.flushed,
-            clock: follower.contact.clock_rate.difference,
+            clock: follower.clock_rate.difference(),
         };
-        leading.followers.iter().map(progress).collect()
+        self.followers.iter().map(progress).collect()
     }
 
     /// This leader's knowledge of a member.
     pub(crate) fn follower(&self, member: MemberId) -> Option<&Follower> {
-        match &self.role {
-            Role::Leading(leading) => leading.followers.get(&member),
-            _ => None,
-        }
+        self.followers.get(&member)
     }
 
     pub(crate) fn follower_mut(&mut self, member: MemberId) -> Option<&mut Follower> {
-        match &mut self.role {
-            Role::Leading(leading) => leading.followers.get_mut(&member),
-            _ => None,
+        self.followers.get_mut(&member)
+    }
+
+    /// Keeps one follower for each peer, and no others.
+    pub(crate) fn meet_peers(&mut self, cx: &Context) {
+        let peers = cx.peers();
+        self.followers.retain(|member, _| peers.contains(member));
+        for peer in peers {
+            self.followers.entry(peer).or_insert_with(|| Follower::new(cx.now));
         }
+    }
+
+    /// C4: the prefix that the state machines of all members hold durably.
+    pub(crate) fn everywhere(&self, cx: &Context) -> Slot {
+        let flushed = self.followers.values().map(|follower| follower.flushed);
+        flushed.fold(cx.spare(), Slot::min)
     }
 }

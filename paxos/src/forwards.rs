@@ -9,11 +9,12 @@ use alloc::vec::Vec;
 use quorum::NodeId;
 
 use crate::ballot::Ballot;
+use crate::context::Context;
 use crate::effect::{Doubt, Outcome, Output, Refusal, RequestId};
 use crate::election::Role;
 use crate::message::{self, MemberId, Message};
 use crate::mutant::{Mutant, mutated, wrong};
-use crate::proposals::{Asked, FORWARDED_PATIENCE, Queued};
+use crate::proposals::{Asked, FORWARDED_PATIENCE, Proposals, Queued};
 use crate::replica::Replica;
 use crate::value::{Command, CommandId};
 
@@ -50,19 +51,7 @@ impl Judged {
     }
 }
 
-impl Replica {
-    /// Takes what is queued to the leader.
-    pub(crate) fn forward_commands(&mut self, ballot: Ballot, leader: MemberId) {
-        while !self.proposals.queue.is_empty() {
-            let taken = self.proposals.queue.take(self.options.max_batch_bytes);
-            self.proposals.forwards += 1;
-            let number = self.proposals.forwards;
-            self.remember(ballot, Some(number), &taken);
-            let commands = taken.into_iter().map(|queued| queued.command).collect();
-            self.send_forward(leader, ballot, number, commands);
-        }
-    }
-
+impl Context {
     fn send_forward(&mut self, leader: MemberId, ballot: Ballot, number: u64, commands: Vec<Command>) {
         self.send(
             leader,
@@ -74,10 +63,48 @@ impl Replica {
         );
     }
 
+    /// The leader of `ballot` does certainly not propose these.
+    pub(crate) fn send_forward_refused(
+        &mut self,
+        origin: MemberId,
+        ballot: Ballot,
+        boot: u64,
+        reason: Refusal,
+        sequences: Vec<u64>,
+    ) {
+        self.send(
+            origin,
+            Message::ForwardRefused(message::ForwardRefused {
+                ballot,
+                boot,
+                reason,
+                sequences,
+            }),
+        );
+    }
+}
+
+impl Proposals {
+    /// Takes what is queued to the leader.
+    pub(crate) fn forward_commands(&mut self, cx: &mut Context, ballot: Ballot, leader: MemberId) {
+        while !self.queue.is_empty() {
+            let taken = self.queue.take(cx.options.max_batch_bytes);
+            self.forwards += 1;
+            let number = self.forwards;
+            self.remember(cx, ballot, Some(number), &taken);
+            let commands = taken.into_iter().map(|queued| queued.command).collect();
+            cx.send_forward(leader, ballot, number, commands);
+        }
+    }
+}
+
+impl Replica {
     /// N1: sends the leader again what it was sent under its ballot and is not settled, under the old numbers.
     pub(crate) fn repeat_forwards(&mut self) {
-        let Some((ballot, leader)) = self.leader() else { return };
-        let (origin, boot) = (self.me().node, self.options.boot);
+        let Some((ballot, leader)) = self.election.leader() else {
+            return;
+        };
+        let (origin, boot) = (self.cx.me().node, self.cx.options.boot);
         let mut commands: BTreeMap<u64, Vec<Command>> = BTreeMap::new();
         let mut changes = BTreeMap::new();
         for (sequence, outstanding) in &self.proposals.outstanding {
@@ -102,17 +129,17 @@ impl Replica {
             }
         }
         for (number, queued) in changes {
-            self.send_change(leader, ballot, number, queued);
+            self.cx.send_change(leader, ballot, number, queued);
         }
         for (number, commands) in commands {
-            self.send_forward(leader, ballot, number, commands);
+            self.cx.send_forward(leader, ballot, number, commands);
         }
     }
 
     /// X2: whether this process is to judge what another forwarded under `ballot`; that it does so is noted.
     pub(crate) fn judges(&mut self, origin: NodeId, boot: u64, ballot: Ballot, number: u64) -> bool {
-        let earlier = !self.began(ballot) && !mutated(Mutant::EarlierProcessRefuses);
-        if ballot.leader != self.me().node || earlier {
+        let earlier = !self.election.began(ballot) && !mutated(Mutant::EarlierProcessRefuses);
+        if ballot.leader != self.cx.me().node || earlier {
             // An earlier process of this node led then. It may have taken this, so refusing it would not be certain.
             return false;
         }
@@ -125,33 +152,13 @@ impl Replica {
     /// Why this node does not take what was forwarded to the leader of `ballot`, if so. `full` says that there is no room for it.
     pub(crate) fn refusal_of_forward(&self, ballot: Ballot, full: bool) -> Option<Refusal> {
         match &self.role {
-            Role::Leading(leading) if leading.ballot == ballot => match (leading.healthy, full) {
+            Role::Leading(leading) if leading.ballot() == ballot => match (leading.is_healthy(), full) {
                 (false, _) => Some(Refusal::NoQuorum),
                 (true, true) => Some(Refusal::Overloaded),
                 (true, false) => None,
             },
             _ => Some(Refusal::NotLeader),
         }
-    }
-
-    /// The leader of `ballot` does certainly not propose these.
-    pub(crate) fn send_forward_refused(
-        &mut self,
-        origin: MemberId,
-        ballot: Ballot,
-        boot: u64,
-        reason: Refusal,
-        sequences: Vec<u64>,
-    ) {
-        self.send(
-            origin,
-            Message::ForwardRefused(message::ForwardRefused {
-                ballot,
-                boot,
-                reason,
-                sequences,
-            }),
-        );
     }
 
     /// A peer forwards its clients' commands.
@@ -176,25 +183,25 @@ impl Replica {
             return;
         }
         let bytes = commands.iter().map(Command::encoded_len).sum();
-        let full = self.queue_is_full(bytes);
+        let full = self.proposals.queue_is_full(&self.cx, bytes);
         let reason = match self.refusal_of_forward(ballot, full) {
             None if repeated && mutated(Mutant::RepeatRefused) => Some(Refusal::NotLeader),
             reason => reason,
         };
         if let Some(reason) = reason {
             let sequences = commands.iter().map(|command| command.id.sequence).collect();
-            return self.send_forward_refused(from, ballot, boot, reason, sequences);
+            return self.cx.send_forward_refused(from, ballot, boot, reason, sequences);
         }
-        let deadline = self.now + FORWARDED_PATIENCE;
+        let deadline = self.cx.now + FORWARDED_PATIENCE;
         for command in commands {
             self.proposals.queue.push(Queued {
                 command,
-                since: self.now,
+                since: self.cx.now,
                 deadline,
                 doubted: false,
             });
         }
-        self.schedule_sweep();
+        self.proposals.schedule_sweep(&self.cx);
     }
 
     /// The leader of `ballot` did certainly not propose these. An earlier one may have, if they were in doubt before (X2).
@@ -205,11 +212,11 @@ impl Replica {
             reason,
             sequences,
         } = refused;
-        if boot != self.options.boot {
+        if boot != self.cx.options.boot {
             return;
         }
         if reason == Refusal::NotLeader {
-            self.forget_leader(ballot);
+            self.election.forget_leader(ballot);
         }
         // From the back, so that what returns to the front of the queue keeps its order.
         for sequence in sequences.iter().rev() {
@@ -225,12 +232,13 @@ impl Replica {
                 continue;
             };
             if reason == Refusal::NotLeader {
-                self.ask_anew(*sequence, outstanding);
+                self.proposals.ask_anew(&self.cx, *sequence, outstanding);
             } else if outstanding.doubted {
                 let outcome = Outcome::Unknown(Doubt::LeaderChanged);
-                self.output(Output::Answer(RequestId(*sequence), outcome));
+                self.cx.output(Output::Answer(RequestId(*sequence), outcome));
             } else {
-                self.output(Output::Answer(RequestId(*sequence), Outcome::Refused(reason)));
+                self.cx
+                    .output(Output::Answer(RequestId(*sequence), Outcome::Refused(reason)));
             }
         }
     }

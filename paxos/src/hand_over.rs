@@ -16,13 +16,14 @@ use quorum::{NodeId, Phase};
 
 use crate::ballot::{Ballot, Slot};
 use crate::configurations::may_lead;
+use crate::context::Context;
 use crate::effect::{Outcome, Output, RequestId};
 use crate::election::Role;
 use crate::event::Event;
-use crate::follower::Follower;
 use crate::leader::Leading;
 use crate::lease::Release;
 use crate::message::{self, MemberId, Message};
+use crate::reign::Reign;
 use crate::replica::Replica;
 use crate::time::Time;
 
@@ -79,9 +80,38 @@ impl fmt::Display for Stays {
     }
 }
 
+/// E4: a leader's hand-overs.
+#[derive(Clone, Hash, Debug, Default)]
+pub(crate) struct Handing {
+    current: Option<HandOver>,
+    /// The last heartbeat whose lease was given back.
+    given_back: u64,
+    preferred: Preferred,
+}
+
+impl Handing {
+    pub(crate) fn is_under_way(&self) -> bool {
+        self.current.is_some()
+    }
+
+    /// E4: the last heartbeat whose lease must not be used any more.
+    pub(crate) fn given_back(&self) -> u64 {
+        self.given_back
+    }
+}
+
+/// E4: the hand-overs of a node that does not lead.
+#[derive(Clone, Hash, Debug, Default)]
+pub(crate) struct Succession {
+    /// The leader asks this node to take its place, when it has everything up to that slot.
+    called: Option<(Release, Slot)>,
+    /// This node led, and asked another to take its place.
+    handed_over: Option<HandedOver>,
+}
+
 /// A hand-over under way, at the leader.
 #[derive(Clone, Hash, Debug)]
-pub(crate) struct HandOver {
+struct HandOver {
     to: MemberId,
     /// The requests for it; none, if the leader began by itself.
     wishes: Vec<RequestId>,
@@ -102,7 +132,7 @@ enum Stage {
 
 /// A hand-over whose old leader has given way.
 #[derive(Clone, Hash, Debug)]
-pub(crate) struct HandedOver {
+struct HandedOver {
     to: NodeId,
     wishes: Vec<RequestId>,
     began: Time,
@@ -111,7 +141,7 @@ pub(crate) struct HandedOver {
 /// Since when a better leader is available. The member is chosen only when the hand-over is due: of two equally good members,
 /// jitter makes sometimes the one and sometimes the other the nearer.
 #[derive(Copy, Clone, Hash, Debug, Default)]
-pub(crate) struct Preferred {
+struct Preferred {
     since: Option<Time>,
     failures: u32,
 }
@@ -130,44 +160,84 @@ impl Leading {
     /// E4: whether it proposes nothing new any more.
     pub(crate) fn has_drained(&self) -> bool {
         self.handing
+            .current
             .as_ref()
             .is_some_and(|handing| handing.stage != Stage::Nearing)
     }
 
     /// E4: whether it has given its leases back and has not taken up its reign again.
     pub(crate) fn has_released(&self) -> bool {
-        let stage = self.handing.as_ref().map(|handing| handing.stage);
+        let stage = self.handing.current.as_ref().map(|handing| handing.stage);
         matches!(stage, Some(Stage::Released(_)))
+    }
+
+    /// Whether a node may be asked to lead.
+    fn may_succeed(&self, cx: &Context, node: NodeId) -> Result<MemberId, Stays> {
+        let member = cx.configurations.newest().member(node);
+        let member = MemberId::of(member.ok_or(Stays::NoSuchMember)?);
+        if member == cx.me() {
+            return Err(Stays::AlreadyLeads);
+        }
+        if !may_lead(cx.configurations.newest(), member) {
+            return Err(Stays::CannotLead);
+        }
+        let follower = self.followers.get(&member).ok_or(Stays::Unheard)?;
+        if !self.hears(cx, member) {
+            return Err(Stays::Unheard);
+        }
+        follower.contact.reluctance().ok_or(Stays::Unfit)?;
+        if follower.chosen() < cx.log.trimmed() {
+            return Err(Stays::Behind);
+        }
+        if !self.could_elect_another(cx) {
+            return Err(Stays::NoQuorum);
+        }
+        Ok(member)
+    }
+
+    /// Whether the members that are there could elect another leader. This node's promise does not come while its disk stalls.
+    fn could_elect_another(&self, cx: &Context) -> bool {
+        let own = Some(cx.me()).filter(|_| !cx.is_stalled());
+        self.hears_quorum(cx, Phase::One, own)
+    }
+
+    /// The best successor among those that lead less reluctantly than `below`: the least reluctant, then the one that lacks
+    /// least, then the nearest.
+    pub(crate) fn best_successor(&self, cx: &Context, below: u32) -> Option<MemberId> {
+        self.successors(cx, below)
+            .into_iter()
+            .min()
+            .map(|candidate| candidate.member)
+    }
+
+    /// The members that could lead now and are less reluctant than `below`.
+    fn successors(&self, cx: &Context, below: u32) -> Vec<Successor> {
+        let able = self.followers.iter().filter_map(|(member, follower)| {
+            let reluctance = follower.contact.reluctance().filter(|fit| *fit < below)?;
+            let near = follower.is_near(cx);
+            let member = self.may_succeed(cx, member.node).ok()?;
+            Some(Successor {
+                reluctance,
+                far: !near,
+                round_trip: cx.round_trip(member.node),
+                member,
+            })
+        });
+        able.collect()
+    }
+
+    /// Asks the successor to stand, again if need be.
+    fn ask_successor(&self, cx: &mut Context) {
+        let chosen = cx.log.chosen();
+        if let Some(handing) = &self.handing.current
+            && let Stage::Released(release) = handing.stage
+        {
+            cx.send(handing.to, Message::HandOver(message::HandOver { release, chosen }));
+        }
     }
 }
 
-impl Replica {
-    /// An operator, or a node that stops, wants another node to lead: a certain one, or the best.
-    pub(crate) fn on_wish(&mut self, id: RequestId, to: Option<NodeId>) {
-        if let Role::Leading(leading) = &mut self.role
-            && let Some(handing) = &mut leading.handing
-            && to.is_none_or(|to| to == handing.to.node)
-        {
-            // That is under way.
-            handing.wishes.push(id);
-            return;
-        }
-        let chosen = match to {
-            Some(node) => self.may_succeed(node),
-            None if !self.could_elect_another() => Err(Stays::NoQuorum),
-            None => self.best_successor(u32::MAX).ok_or(Stays::NoneFit),
-        };
-        let verdict = match &self.role {
-            Role::Leading(leading) if leading.handing.is_some() => Err(Stays::Busy),
-            Role::Leading(_) => chosen,
-            _ => Err(Stays::NotLeader),
-        };
-        match verdict {
-            Ok(successor) => self.begin_hand_over(successor, vec![id]),
-            Err(reason) => self.note_stays(to, vec![id], reason),
-        }
-    }
-
+impl Context {
     /// A hand-over comes to nothing.
     fn note_stays(&mut self, to: Option<NodeId>, wishes: Vec<RequestId>, reason: Stays) {
         self.event(Event::HandOverFailed { to, reason });
@@ -175,84 +245,69 @@ impl Replica {
             self.output(Output::Answer(id, Outcome::Stays(reason)));
         }
     }
+}
 
-    /// Whether a node may be asked to lead.
-    fn may_succeed(&self, node: NodeId) -> Result<MemberId, Stays> {
-        let Role::Leading(leading) = &self.role else {
-            return Err(Stays::NotLeader);
-        };
-        let member = self.configurations.newest().member(node);
-        let member = MemberId::of(member.ok_or(Stays::NoSuchMember)?);
-        if member == self.me() {
-            return Err(Stays::AlreadyLeads);
-        }
-        if !may_lead(self.configurations.newest(), member) {
-            return Err(Stays::CannotLead);
-        }
-        let follower = leading.followers.get(&member).ok_or(Stays::Unheard)?;
-        if !self.hears(member) {
-            return Err(Stays::Unheard);
-        }
-        follower.contact.fit.ok_or(Stays::Unfit)?;
-        if follower.chosen < self.log.trimmed() {
-            return Err(Stays::Behind);
-        }
-        if !self.could_elect_another() {
-            return Err(Stays::NoQuorum);
-        }
-        Ok(member)
-    }
-
-    /// Whether the members that are there could elect another leader. This node's promise does not come while its disk stalls.
-    fn could_elect_another(&self) -> bool {
-        let own = Some(self.me()).filter(|_| !self.is_stalled());
-        self.hears_quorum(Phase::One, own)
-    }
-
-    /// The best successor among those that lead less reluctantly than `below`: the least reluctant, then the one that lacks
-    /// least, then the nearest.
-    pub(crate) fn best_successor(&self, below: u32) -> Option<MemberId> {
-        self.successors(below)
-            .into_iter()
-            .min()
-            .map(|candidate| candidate.member)
-    }
-
-    /// The members that could lead now and are less reluctant than `below`.
-    fn successors(&self, below: u32) -> Vec<Successor> {
-        let Role::Leading(leading) = &self.role else {
-            return Vec::new();
-        };
-        let able = leading.followers.iter().filter_map(|(member, follower)| {
-            let reluctance = follower.contact.fit.filter(|fit| *fit < below)?;
-            let near = self.is_near(follower);
-            let member = self.may_succeed(member.node).ok()?;
-            Some(Successor {
-                reluctance,
-                far: !near,
-                round_trip: self.round_trip(member.node),
-                member,
-            })
+impl Succession {
+    /// This node has led and gives way: what becomes of its hand-over is seen when another leads.
+    pub(crate) fn note_gone(&mut self, leading: &Leading) {
+        self.handed_over = leading.handing.current.as_ref().map(|handing| HandedOver {
+            to: handing.to.node,
+            wishes: handing.wishes.clone(),
+            began: handing.began,
         });
-        able.collect()
     }
 
-    /// Whether a member lacks so little that it would lead without delay.
-    fn is_near(&self, follower: &Follower) -> bool {
-        self.log.chosen().0 - follower.chosen.0.min(self.log.chosen().0) <= self.configurations.alpha()
+    /// Another node leads, or, with no ballot, no leader was heard of for long.
+    pub(crate) fn note_successor(&mut self, cx: &mut Context, ballot: Option<Ballot>) {
+        let Some(HandedOver { to, wishes, began }) = self.handed_over.take() else {
+            return;
+        };
+        let took: Duration = cx.now.since(began);
+        match ballot {
+            Some(ballot) if ballot.leader == to => {
+                cx.event(Event::HandedOver { to, took });
+                for id in wishes {
+                    cx.output(Output::Answer(id, Outcome::HandedOver(to)));
+                }
+            }
+            Some(_) => cx.note_stays(Some(to), wishes, Stays::Overtaken),
+            None => cx.note_stays(Some(to), wishes, Stays::TimedOut),
+        }
+    }
+}
+
+impl Reign<'_> {
+    /// Joins the hand-over under way, begins one, or refuses.
+    fn take_wish(&mut self, id: RequestId, to: Option<NodeId>) {
+        if let Some(handing) = &mut self.leading.handing.current
+            && to.is_none_or(|to| to == handing.to.node)
+        {
+            // That is under way.
+            handing.wishes.push(id);
+            return;
+        }
+        let verdict = match to {
+            _ if self.leading.handing.is_under_way() => Err(Stays::Busy),
+            Some(node) => self.leading.may_succeed(self.cx, node),
+            None if !self.leading.could_elect_another(self.cx) => Err(Stays::NoQuorum),
+            None => self.leading.best_successor(self.cx, u32::MAX).ok_or(Stays::NoneFit),
+        };
+        match verdict {
+            Ok(successor) => self.begin_hand_over(successor, vec![id]),
+            Err(reason) => self.cx.note_stays(to, vec![id], reason),
+        }
     }
 
     pub(crate) fn begin_hand_over(&mut self, to: MemberId, wishes: Vec<RequestId>) {
-        let (now, until) = (self.now, self.now + self.silence());
-        let Role::Leading(leading) = &mut self.role else { return };
-        leading.handing = Some(HandOver {
+        let (now, until) = (self.cx.now, self.cx.now + self.cx.silence());
+        self.leading.handing.current = Some(HandOver {
             to,
             wishes,
             began: now,
             until,
             stage: Stage::Nearing,
         });
-        self.event(Event::HandingOver { to: to.node });
+        self.cx.event(Event::HandingOver { to: to.node });
         // Its answer says how far it is.
         self.send_heartbeats();
         self.settle_hand_over();
@@ -260,27 +315,27 @@ impl Replica {
 
     /// E4: goes on with a hand-over as soon as the next step can be done.
     pub(crate) fn settle_hand_over(&mut self) {
-        let Role::Leading(leading) = &self.role else { return };
-        let Some(handing) = &leading.handing else { return };
+        let Some(handing) = &self.leading.handing.current else {
+            return;
+        };
         let (to, stage) = (handing.to, handing.stage);
-        let Some(follower) = leading.followers.get(&to) else {
+        let Some(follower) = self.leading.followers.get(&to) else {
             return self.stay(Stays::NoSuchMember);
         };
-        if follower.contact.fit.is_none() {
+        if follower.contact.reluctance().is_none() {
             return self.stay(Stays::Unfit);
         }
         match stage {
-            Stage::Nearing if self.is_near(follower) => self.stop_proposing(),
-            Stage::Draining if leading.is_idle() => self.release(),
+            Stage::Nearing if follower.is_near(self.cx) => self.stop_proposing(),
+            Stage::Draining if self.leading.is_idle() => self.release(),
             _ => {}
         }
     }
 
     fn stop_proposing(&mut self) {
-        let until = self.now + self.silence();
-        let Role::Leading(leading) = &mut self.role else { return };
-        let idle = leading.is_idle();
-        if let Some(handing) = &mut leading.handing {
+        let until = self.cx.now + self.cx.silence();
+        let idle = self.leading.is_idle();
+        if let Some(handing) = &mut self.leading.handing.current {
             handing.until = until;
             handing.stage = Stage::Draining;
         }
@@ -291,67 +346,56 @@ impl Replica {
 
     /// E4: gives the leases back, and asks the successor to stand. From here on nothing is read under a lease of an earlier
     /// heartbeat, whatever becomes of the hand-over: acceptors may promise the successor's ballot at any time.
-    fn release(&mut self) {
-        if !self.could_elect_another() {
+    pub(crate) fn release(&mut self) {
+        if !self.leading.could_elect_another(self.cx) {
             return self.stay(Stays::NoQuorum);
         }
-        let until = self.now + self.silence();
-        let Role::Leading(leading) = &mut self.role else { return };
-        let (ballot, round) = (leading.ballot, leading.round);
-        leading.given_back = round;
-        let Some(handing) = &mut leading.handing else { return };
+        let until = self.cx.now + self.cx.silence();
+        let (ballot, round) = (self.leading.ballot(), self.leading.beat.round());
+        self.leading.handing.given_back = round;
+        let Some(handing) = &mut self.leading.handing.current else {
+            return;
+        };
         handing.until = until;
         handing.stage = Stage::Released(Release { ballot, round });
-        self.ask_successor();
-    }
-
-    /// Asks the successor to stand, again if need be.
-    fn ask_successor(&mut self) {
-        let chosen = self.log.chosen();
-        if let Role::Leading(leading) = &self.role
-            && let Some(handing) = &leading.handing
-            && let Stage::Released(release) = handing.stage
-        {
-            self.send(handing.to, Message::HandOver(message::HandOver { release, chosen }));
-        }
+        self.leading.ask_successor(self.cx);
     }
 
     /// A hand-over comes to nothing: the leader goes on.
     fn stay(&mut self, reason: Stays) {
-        let Role::Leading(leading) = &mut self.role else { return };
-        let Some(handing) = leading.handing.take() else { return };
-        leading.preferred.since = None;
-        leading.preferred.failures += 1;
-        self.note_stays(Some(handing.to.node), handing.wishes, reason);
+        let Some(handing) = self.leading.handing.current.take() else {
+            return;
+        };
+        self.leading.handing.preferred.since = None;
+        self.leading.handing.preferred.failures += 1;
+        self.cx.note_stays(Some(handing.to.node), handing.wishes, reason);
         // Leases are asked for again.
         self.send_heartbeats();
     }
 
     /// With the leader's own beat: gives up, asks again, or begins by itself.
     pub(crate) fn tick_hand_over(&mut self) {
-        let Role::Leading(leading) = &self.role else { return };
-        match &leading.handing {
-            Some(handing) if handing.until <= self.now => {
+        match &self.leading.handing.current {
+            Some(handing) if handing.until <= self.cx.now => {
                 let nearing = handing.stage == Stage::Nearing;
                 self.stay(if nearing { Stays::Behind } else { Stays::TimedOut });
             }
-            Some(_) => self.ask_successor(),
+            Some(_) => self.leading.ask_successor(self.cx),
             None => self.consider_handing_back(),
         }
     }
 
     /// E2, E4: hands over to a less reluctant node that is near, once some such node has been fit for long enough.
     fn consider_handing_back(&mut self) {
-        let Some(rest) = self.options.hand_back else { return };
-        if self.options.reluctance == 0 {
+        let Some(rest) = self.cx.options.hand_back else { return };
+        if self.cx.options.reluctance == 0 {
             return;
         }
-        let candidates = self.successors(self.options.reluctance);
+        let candidates = self.leading.successors(self.cx, self.cx.options.reluctance);
         let near = candidates.iter().filter(|candidate| !candidate.far);
         let (fit, best) = (!candidates.is_empty(), near.min().map(|candidate| candidate.member));
-        let now = self.now;
-        let Role::Leading(leading) = &mut self.role else { return };
-        let preferred = &mut leading.preferred;
+        let now = self.cx.now;
+        let preferred = &mut self.leading.handing.preferred;
         if !fit {
             preferred.since = None;
             return;
@@ -362,71 +406,52 @@ impl Replica {
             self.begin_hand_over(best, Vec::new());
         }
     }
+}
+
+impl Replica {
+    /// An operator, or a node that stops, wants another node to lead: a certain one, or the best.
+    pub(crate) fn on_wish(&mut self, id: RequestId, to: Option<NodeId>) {
+        match self.reign() {
+            Some(mut reign) => reign.take_wish(id, to),
+            None => self.cx.note_stays(to, vec![id], Stays::NotLeader),
+        }
+    }
 
     /// The leader asks this node to take its place.
     pub(crate) fn on_hand_over(&mut self, from: MemberId, release: Release, chosen: Slot) {
         let ballot = release.ballot;
-        if ballot < self.promised {
-            let promised = self.promised;
-            self.answer(from, Message::Reject(message::Reject { ballot, promised }));
-            return;
+        if ballot < self.acceptor.promised() {
+            return self.reject(from, ballot);
         }
         self.follow(from, ballot);
         self.note_commit(ballot, chosen);
-        self.election.called = Some((release, chosen));
+        self.succession.called = Some((release, chosen));
         self.settle_call();
     }
 
     /// Stands as successor once everything is here that the leader has seen chosen: until then that one can go on.
     pub(crate) fn settle_call(&mut self) {
-        let Some((release, chosen)) = self.election.called else {
+        let Some((release, chosen)) = self.succession.called else {
             return;
         };
-        if self.election.leader != Some(release.ballot) {
-            self.election.called = None;
-        } else if self.log.chosen() >= chosen
+        if self.election.followed() != Some(release.ballot) {
+            self.succession.called = None;
+        } else if self.cx.log.chosen() >= chosen
             && matches!(self.role, Role::Follower)
             && self.could_stand()
-            && !self.is_stalled()
+            && !self.cx.is_stalled()
         {
-            self.election.called = None;
+            self.succession.called = None;
             // Without canvassing: the leader itself wants it.
             self.stand(Some(release));
-        }
-    }
-
-    /// This node has led and gives way: what becomes of its hand-over is seen when another leads.
-    pub(crate) fn note_gone(&mut self, leading: &Leading) {
-        self.election.handed_over = leading.handing.as_ref().map(|handing| HandedOver {
-            to: handing.to.node,
-            wishes: handing.wishes.clone(),
-            began: handing.began,
-        });
-    }
-
-    /// Another node leads, or, with no ballot, no leader was heard of for long.
-    pub(crate) fn note_successor(&mut self, ballot: Option<Ballot>) {
-        let Some(HandedOver { to, wishes, began }) = self.election.handed_over.take() else {
-            return;
-        };
-        let took: Duration = self.now.since(began);
-        match ballot {
-            Some(ballot) if ballot.leader == to => {
-                self.event(Event::HandedOver { to, took });
-                for id in wishes {
-                    self.output(Output::Answer(id, Outcome::HandedOver(to)));
-                }
-            }
-            Some(_) => self.note_stays(Some(to), wishes, Stays::Overtaken),
-            None => self.note_stays(Some(to), wishes, Stays::TimedOut),
         }
     }
 
     /// The next leader, if this node hands over.
     pub(crate) fn handing_over_to(&self) -> Option<NodeId> {
         match &self.role {
-            Role::Leading(leading) => leading.handing.as_ref().map(|handing| handing.to.node),
-            _ => self.election.handed_over.as_ref().map(|handed| handed.to),
+            Role::Leading(leading) => leading.handing.current.as_ref().map(|handing| handing.to.node),
+            _ => self.succession.handed_over.as_ref().map(|handed| handed.to),
         }
     }
 }

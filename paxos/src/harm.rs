@@ -2,14 +2,13 @@
 
 use alloc::vec::Vec;
 
-use quorum::{Configuration, Member, NodeSet, Phase};
+use quorum::{Configuration, NodeSet, Phase};
 
 use crate::ballot::Slot;
+use crate::context::Context;
 use crate::message::MemberId;
-use crate::phase_one::PhaseOne;
-use crate::replica::Replica;
 
-impl Replica {
+impl Context {
     /// So few of these that they are a phase-2 quorum with this node.
     pub(crate) fn thrifty(&self, mut peers: Vec<MemberId>) -> Vec<MemberId> {
         let enough = |count: &usize| {
@@ -26,15 +25,6 @@ impl Replica {
             slot = slot.next();
         }
         slot
-    }
-}
-
-impl PhaseOne {
-    /// Counts a promise of a member that gave none.
-    pub(crate) fn invent_promise(&mut self, members: &[Member]) {
-        let mut members = members.iter().map(MemberId::of);
-        let absent = members.find(|other| !self.promised.contains(other));
-        self.promised.extend(absent);
     }
 }
 

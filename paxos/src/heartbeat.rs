@@ -5,89 +5,131 @@ use alloc::vec::Vec;
 
 use quorum::Phase;
 
-use crate::ballot::Slot;
-use crate::clock_rate::Reading;
-use crate::election::Role;
+use crate::context::Context;
 use crate::event::Event;
-use crate::lease::{Moment, Pulse};
+use crate::leader::Leading;
+use crate::lease::Pulse;
 use crate::message::{self, MemberId, Message};
 use crate::mutant::{Mutant, mutated};
+use crate::reign::Reign;
 use crate::replica::Replica;
 use crate::time::Time;
 
 /// A10: in one of so many rounds of heartbeats a leader passes on what it knows of all members' disks.
 const PASSED_ON_EVERY: u64 = 8;
 
-impl Replica {
-    pub(crate) fn leader_deadline(&self) -> Time {
-        match &self.role {
-            Role::Leading(leading) => leading.heartbeat_at,
-            _ => Time::NEVER,
+/// A leader's heartbeats, and what their answers say of its health.
+#[derive(Clone, Hash, Debug)]
+pub(crate) struct Beat {
+    /// The number of the last round.
+    round: u64,
+    /// The time of the next regular heartbeat, with which the leader also repeats lost messages. Additional heartbeats for reads do not change it.
+    next_at: Time,
+    /// E3: whether a phase-2 quorum was heard within the election timeout.
+    healthy: bool,
+}
+
+impl Beat {
+    pub(crate) fn new(cx: &Context) -> Beat {
+        Beat {
+            round: 0,
+            next_at: cx.now + cx.options.heartbeat_interval,
+            healthy: true,
         }
+    }
+
+    /// The number of the last round that was sent.
+    pub(crate) fn round(&self) -> u64 {
+        self.round
+    }
+}
+
+impl Leading {
+    /// E3: whether it hears a phase-2 quorum.
+    pub(crate) fn is_healthy(&self) -> bool {
+        self.beat.healthy
+    }
+
+    /// A regular heartbeat is due: sets the time of the next.
+    pub(crate) fn schedule_beat(&mut self, cx: &Context) {
+        let mut next = cx.now + cx.options.heartbeat_interval;
+        if cx.options.heartbeats_together {
+            next = next.multiple_of(cx.options.heartbeat_interval);
+        }
+        self.beat.next_at = next;
+    }
+
+    /// Whether the members that this leader has heard lately are a quorum, together with `other`.
+    pub(crate) fn hears_quorum(&self, cx: &Context, phase: Phase, other: Option<MemberId>) -> bool {
+        let heard = self.followers.keys().copied().filter(|member| self.hears(cx, *member));
+        let heard: Vec<MemberId> = heard.chain(other).collect();
+        cx.have_quorum(phase, &heard)
+    }
+
+    /// Whether a member has answered this leader lately.
+    pub(crate) fn hears(&self, cx: &Context, member: MemberId) -> bool {
+        let follower = self.follower(member);
+        follower.is_some_and(|follower| follower.silent_for(cx.now) < cx.silence())
+    }
+}
+
+impl Reign<'_> {
+    /// E3: tells the followers not to wait for this leader, which is about to give way.
+    pub(crate) fn resign(&mut self) {
+        self.leading.beat.healthy = false;
+        self.send_heartbeats();
     }
 
     /// E3: a leader that has not heard a phase-2 quorum for an election timeout takes no more proposals.
     pub(crate) fn check_health(&mut self) {
-        let healthy = self.hears_quorum(Phase::Two, Some(self.me())) || mutated(Mutant::AilingUnnoticed);
-        let Role::Leading(leading) = &mut self.role else { return };
-        if healthy == leading.healthy {
+        let healthy =
+            self.leading.hears_quorum(self.cx, Phase::Two, Some(self.cx.me())) || mutated(Mutant::AilingUnnoticed);
+        if healthy == self.leading.beat.healthy {
             return;
         }
-        leading.healthy = healthy;
-        let ballot = leading.ballot;
-        self.note_health(ballot, healthy);
+        self.leading.beat.healthy = healthy;
+        let ballot = self.leading.ballot();
+        self.election.note_health(ballot, healthy);
         if healthy {
-            self.event(Event::QuorumRegained);
+            self.cx.event(Event::QuorumRegained);
         } else {
-            self.event(Event::QuorumLost);
+            self.cx.event(Event::QuorumLost);
             self.refuse_everything();
         }
     }
 
-    /// Whether the members that this leader has heard lately are a quorum, together with `other`.
-    pub(crate) fn hears_quorum(&self, phase: Phase, other: Option<MemberId>) -> bool {
-        let Role::Leading(leading) = &self.role else {
-            return false;
-        };
-        let heard = leading.followers.keys().copied().filter(|member| self.hears(*member));
-        let heard: Vec<MemberId> = heard.chain(other).collect();
-        self.have_quorum(phase, &heard)
-    }
-
-    /// Whether a member has answered this leader lately.
-    pub(crate) fn hears(&self, member: MemberId) -> bool {
-        let follower = self.follower(member);
-        follower.is_some_and(|follower| self.now.since(follower.heard) < self.silence())
-    }
-
     /// Opens a round of heartbeats, which also confirms reads (D1).
     pub(crate) fn send_heartbeats(&mut self) {
-        let (now, chosen, flushed) = (self.now, self.log.chosen(), self.spare());
-        let lease = self.wanted_lease();
+        let (now, chosen) = (self.cx.now, self.cx.log.chosen());
+        let lease = self.leading.wanted_lease(self.cx);
         // D2: until the horizon is known, more may have been chosen than this leader says.
         let confirmed = self
-            .confirmed()
-            .filter(|_| self.knows_horizon() || mutated(Mutant::HorizonClaimed));
-        let Role::Leading(leading) = &mut self.role else { return };
-        leading.round += 1;
-        let everywhere = leading
-            .followers
-            .values()
-            .map(|follower| follower.flushed)
-            .fold(flushed, Slot::min);
-        let (ballot, round, horizon, healthy) = (leading.ballot, leading.round, leading.visible(), leading.healthy);
-        let oldest = self.configurations.oldest().epoch();
+            .leading
+            .confirmed(self.cx)
+            .filter(|_| self.leading.knows_horizon() || mutated(Mutant::HorizonClaimed));
+        self.leading.beat.round += 1;
+        let everywhere = self.leading.everywhere(self.cx);
+        let (ballot, round, horizon, healthy) = (
+            self.leading.ballot(),
+            self.leading.beat.round,
+            self.leading.visible(),
+            self.leading.beat.healthy,
+        );
+        let oldest = self.cx.configurations.oldest().epoch();
         let others = if round % PASSED_ON_EVERY == 1 {
-            self.all_remembered()
+            self.extents.all_remembered(self.cx)
         } else {
             Vec::new()
         };
-        for peer in self.peers() {
+        for peer in self.cx.peers() {
             let pulse = Pulse {
                 sent: now,
                 lease,
                 confirmed,
-                heard: self.heard_from(peer),
+                heard: self
+                    .leading
+                    .follower(peer)
+                    .and_then(|follower| follower.contact.heard()),
             };
             let heartbeat = Message::Heartbeat(message::Heartbeat {
                 ballot,
@@ -98,15 +140,31 @@ impl Replica {
                 healthy,
                 oldest,
                 pulse,
-                remembered: self.remembered(peer),
+                remembered: self.extents.remembered(peer),
                 others: others.clone(),
             });
-            self.send(peer, heartbeat);
+            self.cx.send(peer, heartbeat);
         }
         if let Some(confirmed) = confirmed {
-            self.note_fresh(chosen.max(horizon), now.before(confirmed));
+            self.leases
+                .note_fresh(self.cx, chosen.max(horizon), now.before(confirmed));
         }
-        self.note_everywhere(everywhere);
+        self.trimming.note_everywhere(self.cx, self.reconfiguration, everywhere);
+    }
+
+    /// A follower has answered a heartbeat of this ballot.
+    fn note_ack(&mut self, from: MemberId, ack: &message::HeartbeatAck) {
+        if let Some(follower) = self.leading.follower_mut(from) {
+            follower.note_ack(ack, self.cx.now);
+        }
+        self.leading.note_reading(self.cx, from, &ack.echo);
+        self.confirm_rounds();
+    }
+}
+
+impl Replica {
+    pub(crate) fn leader_deadline(&self) -> Time {
+        self.role.leading().map_or(Time::NEVER, |leading| leading.beat.next_at)
     }
 
     pub(crate) fn on_heartbeat(&mut self, from: MemberId, heartbeat: message::Heartbeat) {
@@ -122,29 +180,26 @@ impl Replica {
             remembered,
             others,
         } = heartbeat;
-        self.on_remembered(from, remembered);
-        self.on_passed_on(others);
-        if ballot < self.promised && !mutated(Mutant::HeartbeatAlwaysAnswered) {
+        self.extents.on_remembered(&mut self.cx, from, remembered);
+        self.extents.on_passed_on(&self.cx, others);
+        if ballot < self.acceptor.promised() && !mutated(Mutant::HeartbeatAlwaysAnswered) {
             // D1: no confirmation once a higher ballot is promised; L6: the old leader learns of it.
-            let promised = self.promised;
-            self.answer(from, Message::Reject(message::Reject { ballot, promised }));
-            return;
+            return self.reject(from, ballot);
         }
-        self.note_health(ballot, healthy);
+        self.election.note_health(ballot, healthy);
         self.follow(from, ballot);
-        // Later ones may be higher (C5), but what phase 1 brought back was at or below the first.
-        let first = self.election.horizon.filter(|(of, _)| *of == ballot);
-        let lowest = first.map_or(horizon, |(_, first)| first.min(horizon));
-        self.election.horizon = Some((ballot, lowest));
+        self.election.hear_horizon(ballot, horizon);
         self.note_commit(ballot, chosen);
-        self.note_everywhere(everywhere);
+        self.trimming
+            .note_everywhere(&mut self.cx, &self.reconfiguration, everywhere);
         self.note_oldest(oldest);
-        self.note_pulse(&pulse, chosen.max(horizon));
+        self.leases.note_pulse(&self.cx, &pulse, chosen.max(horizon));
         // E3: a leader without a quorum holds no follower back from electing another.
-        let granted = (healthy || mutated(Mutant::AilingFollowed)) && self.grant(ballot, round, pulse.lease);
+        let granted =
+            (healthy || mutated(Mutant::AilingFollowed)) && self.leases.grant(&self.cx, ballot, round, pulse.lease);
         let echo = self.echo(pulse.sent, granted);
-        let (chosen, flushed, extent) = (self.log.chosen(), self.spare(), self.extent());
-        self.send(
+        let (chosen, flushed, extent) = (self.cx.log.chosen(), self.cx.spare(), self.extents.own());
+        self.cx.send(
             from,
             Message::HeartbeatAck(message::HeartbeatAck {
                 ballot,
@@ -158,44 +213,17 @@ impl Replica {
     }
 
     pub(crate) fn on_heartbeat_ack(&mut self, from: MemberId, ack: message::HeartbeatAck) {
-        let message::HeartbeatAck {
-            ballot,
-            round,
-            chosen,
-            flushed,
-            extent,
-            echo,
-        } = ack;
-        self.note_extent(from, extent);
-        let now = self.now;
-        let Role::Leading(leading) = &mut self.role else { return };
-        if leading.ballot != ballot {
+        self.extents.note_extent(&self.cx, from, ack.extent);
+        let Some(mut reign) = self.reign().filter(|reign| reign.leading.ballot() == ack.ballot) else {
             return;
-        }
+        };
+        let cx = &mut *reign.cx;
         // This leader may know only a configuration that is retired, in which no node votes any more (R6).
-        self.log.raise_known(chosen);
-        if !leading.all_open() && chosen > self.log.chosen().plus(self.configurations.alpha()) {
+        cx.log.raise_known(ack.chosen);
+        if !reign.leading.opening.is_whole() && ack.chosen > cx.log.chosen().plus(cx.configurations.alpha()) {
             // Another leader has got that far. The members wait for none that has to fetch it all first.
             return self.hand_in();
         }
-        if let Some(follower) = leading.followers.get_mut(&from) {
-            follower.heard = now;
-            follower.round = follower.round.max(round);
-            follower.chosen = follower.chosen.max(chosen);
-            follower.flushed = follower.flushed.max(flushed);
-            follower.contact.note(round, &echo, now);
-        }
-        let reading = Reading {
-            theirs: echo.heard,
-            sent: echo.sent,
-            arrived: now,
-        };
-        self.note_reading(from, reading);
-        self.confirm_rounds();
-    }
-
-    /// A follower's clock in its last answer.
-    fn heard_from(&self, peer: MemberId) -> Option<Moment> {
-        self.follower(peer)?.contact.heard
+        reign.note_ack(from, &ack);
     }
 }

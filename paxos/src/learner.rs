@@ -1,6 +1,7 @@
 //! The learner: finds the chosen slots, and hands them to the applier in order (rules C1, C2).
 
 use crate::ballot::{Ballot, Slot};
+use crate::context::Context;
 use crate::effect::{Entry, Logged, Output, Record};
 use crate::message::MemberId;
 use crate::mutant::{Mutant, mutated, wrong};
@@ -14,7 +15,7 @@ pub(crate) struct Learner {
     /// C1: the highest ballot whose leader announced a chosen prefix, and that prefix.
     commit: (Ballot, Slot),
     /// The chosen prefix that came on the way of the `Accept`s, behind all that it is about, and when something last came there.
-    pub(crate) announced: (Slot, Time),
+    announced: (Slot, Time),
     /// The chosen prefix that the journal was last told.
     recorded: Slot,
 }
@@ -32,19 +33,25 @@ impl Learner {
             Record::Chosen(chosen)
         })
     }
+
+    /// N5: whether `Accept`s came lately, and all that was announced behind them is chosen here.
+    pub(crate) fn hears_accepts(&self, cx: &Context) -> bool {
+        let (announced, heard) = self.announced;
+        announced <= cx.log.chosen() && cx.now.since(heard) < cx.silence()
+    }
 }
 
 impl Replica {
     /// After a restart: what the disk knows to be chosen is chosen still. The journal has recorded as much as `recorded` of it.
     pub(crate) fn restore_chosen(&mut self, chosen: Slot, recorded: Slot) {
         self.learner.recorded = recorded;
-        while self.log.chosen() < chosen {
-            let slot = self.log.chosen().next();
+        while self.cx.log.chosen() < chosen {
+            let slot = self.cx.log.chosen().next();
             assert!(
-                self.log.at(slot).is_some(),
+                self.cx.log.at(slot).is_some(),
                 "slot {slot} is chosen (up to {chosen}) but the journal does not have it"
             );
-            self.log.raise_chosen(slot);
+            self.cx.log.raise_chosen(slot);
             self.judge_change(slot);
         }
         self.advance();
@@ -52,10 +59,10 @@ impl Replica {
 
     /// C1: the leader of `ballot` announces that every slot up to `chosen` is chosen.
     pub(crate) fn on_commit(&mut self, from: MemberId, ballot: Ballot, chosen: Slot) {
-        if ballot >= self.promised {
+        if ballot >= self.acceptor.promised() {
             self.follow(from, ballot);
         }
-        self.learner.announced = (self.learner.announced.0.max(chosen), self.now);
+        self.learner.announced = (self.learner.announced.0.max(chosen), self.cx.now);
         self.note_commit(ballot, chosen);
     }
 
@@ -65,7 +72,7 @@ impl Replica {
         if ballot > highest || (ballot == highest && chosen > prefix) {
             self.learner.commit = (ballot, chosen);
         }
-        self.log.raise_known(chosen);
+        self.cx.log.raise_known(chosen);
         self.advance();
     }
 
@@ -73,12 +80,12 @@ impl Replica {
     pub(crate) fn advance(&mut self) {
         let (ballot, prefix) = self.learner.commit;
         loop {
-            let slot = self.log.chosen().next();
-            let chosen = match self.log.at(slot) {
+            let slot = self.cx.log.chosen().next();
+            let chosen = match self.cx.log.at(slot) {
                 // C1: only a vote of exactly the announcing ballot is known to be the chosen value.
                 Some(Logged::Voted(voted, _)) => {
                     let announced = slot <= prefix && (*voted == ballot || mutated(Mutant::AnyVoteBlessed));
-                    announced || self.is_witnessed(slot, *voted)
+                    announced || self.witness.is_witnessed(&self.cx, slot, *voted)
                 }
                 Some(Logged::Learned(_)) => true,
                 None => slot <= prefix && mutated(Mutant::HoleSkipped),
@@ -86,16 +93,16 @@ impl Replica {
             if !chosen {
                 break;
             }
-            self.log.raise_chosen(slot);
+            self.cx.log.raise_chosen(slot);
             self.judge_change(slot);
         }
-        self.forget_witnessed();
+        self.witness.forget_witnessed(&self.cx);
         self.feed_applier();
     }
 
     /// R1, R2: the chosen prefix has reached `slot`; if it holds a change of configuration, that is judged now, by all alike.
     fn judge_change(&mut self, slot: Slot) {
-        if let Some(Value::Reconfigure(change)) = self.log.value(slot) {
+        if let Some(Value::Reconfigure(change)) = self.cx.log.value(slot) {
             let change = change.clone();
             self.on_change_chosen(slot, &change);
         }
@@ -107,35 +114,36 @@ impl Replica {
     /// holds as it was chosen, and can serve it to others after any crash.
     pub(crate) fn feed_applier(&mut self) {
         // C3: a state machine that was lost has nothing to apply entries to.
-        while self.log.handed() < self.log.chosen() && self.log.handed() >= self.log.trimmed() {
-            let slot = self.log.handed().next();
-            let write = self.log.write_of(slot);
-            wrong!(HoleSkipped if write.is_none() => { self.log.raise_handed(slot); continue });
+        while self.cx.log.handed() < self.cx.log.chosen() && self.cx.log.handed() >= self.cx.log.trimmed() {
+            let slot = self.cx.log.handed().next();
+            let write = self.cx.log.write_of(slot);
+            wrong!(HoleSkipped if write.is_none() => { self.cx.log.raise_handed(slot); continue });
             let write = write.expect("a chosen slot above the applied prefix is in memory");
-            if write > self.persisted && !mutated(Mutant::AppliedBeforeDurable) {
+            if write > self.cx.persisted() && !mutated(Mutant::AppliedBeforeDurable) {
                 return;
             }
-            let value = self.log.value(slot).expect("the cell was just read").clone();
-            self.note_handed(&value);
-            self.note_length(slot, value.size());
-            self.log.raise_handed(slot);
-            self.output(Output::Apply(Entry { slot, value }));
+            let value = self.cx.log.value(slot).expect("the cell was just read").clone();
+            self.proposals.note_handed(&self.cx, &value);
+            self.trimming.note_length(&self.cx, slot, value.size());
+            self.cx.log.raise_handed(slot);
+            self.cx.output(Output::Apply(Entry { slot, value }));
         }
     }
 
     pub(crate) fn on_applied(&mut self, slot: Slot) {
-        self.log.raise_applied(slot);
-        self.log.evict(self.options.cache_bytes, self.persisted);
-        self.note_applied_fresh();
-        self.answer_ready_reads();
+        self.cx.log.raise_applied(slot);
+        self.cx.log.evict(self.cx.options.cache_bytes, self.cx.persisted());
+        self.leases.note_applied_fresh(&self.cx);
+        self.questions.pose_ready(&mut self.cx);
+        self.reads.answer_ready_reads(&mut self.cx);
     }
 
     pub(crate) fn on_flushed(&mut self, slot: Slot) {
         // A slot that is durable in the state machine is also applied: this report may overtake the other one.
-        if slot > self.log.applied() {
+        if slot > self.cx.log.applied() {
             self.on_applied(slot);
         }
-        self.log.raise_flushed(slot);
-        self.trim();
+        self.cx.log.raise_flushed(slot);
+        self.trimming.trim(&mut self.cx, &self.reconfiguration);
     }
 }

@@ -19,10 +19,10 @@ use core::time::Duration;
 use quorum::{Configuration, NodeSet, Phase, QuorumSystem};
 
 use crate::ballot::{Ballot, Slot};
-use crate::clock_rate::ClockRate;
-use crate::election::Role;
+use crate::context::Context;
 use crate::event::Event;
 use crate::follower::Follower;
+use crate::leader::Leading;
 use crate::mutant::{Mutant, mutated, wrong};
 use crate::replica::{Replica, members};
 use crate::time::Time;
@@ -124,23 +124,19 @@ impl Leases {
             ..Leases::default()
         }
     }
-}
-
-impl Replica {
-    // ---- granting ----
 
     /// D3: grants the lease that a heartbeat asks for, unless it is for longer than this node can remember (D4).
-    pub(crate) fn grant(&mut self, ballot: Ballot, round: u64, span: Duration) -> bool {
-        let Some(own) = self.options.lease else { return false };
-        let outbid = self.leases.grant.is_some_and(|grant| {
-            let runs = grant.ballot != ballot && grant.until > self.now;
+    pub(crate) fn grant(&mut self, cx: &Context, ballot: Ballot, round: u64, span: Duration) -> bool {
+        let Some(own) = cx.options.lease else { return false };
+        let outbid = self.grant.is_some_and(|grant| {
+            let runs = grant.ballot != ballot && grant.until > cx.now;
             grant.ballot > ballot || (runs && !mutated(Mutant::GrantReplaced))
         });
         if span.is_zero() || span > own.duration || outbid {
             return false;
         }
-        let until = self.now + span;
-        let grant = match self.leases.grant {
+        let until = cx.now + span;
+        let grant = match self.grant {
             Some(grant) if grant.ballot == ballot => Grant {
                 ballot,
                 round: grant.round.max(round),
@@ -148,158 +144,166 @@ impl Replica {
             },
             _ => Grant { ballot, round, until },
         };
-        self.leases.grant = Some(grant);
+        self.grant = Some(grant);
         true
     }
 
     /// D3, D4: for how long this acceptor may not promise `ballot`, whatever its candidate shows.
-    pub(crate) fn withholds(&self, ballot: Ballot, release: Option<Release>) -> Duration {
-        let mut until = self.leases.free_at;
-        if let Some(grant) = self.leases.grant
+    pub(crate) fn withholds(&self, cx: &Context, ballot: Ballot, release: Option<Release>) -> Duration {
+        let mut until = self.free_at;
+        if let Some(grant) = self.grant
             && grant.ballot < ballot
             && !grant.is_released(release)
             && !mutated(Mutant::GrantIgnored)
         {
             until = until.max(grant.until);
         }
-        until.since(self.now)
-    }
-
-    /// D3: whether this acceptor may not vote in `ballot` yet, because a vote promises it. Its leader may need no promise from here: R3, or
-    /// another quorum.
-    pub(crate) fn withholds_vote(&self, ballot: Ballot) -> bool {
-        ballot > self.promised && !self.withholds(ballot, None).is_zero() && !mutated(Mutant::GrantOutvoted)
+        until.since(cx.now)
     }
 
     /// `ballot` is promised: no lease of a lower one runs, or its holder has given it back.
     pub(crate) fn forget_grant(&mut self, ballot: Ballot) {
-        self.leases.grant.take_if(|grant| grant.ballot < ballot);
+        self.grant.take_if(|grant| grant.ballot < ballot);
     }
 
-    /// The same for whatever ballot this node may stand under next, or another that asks.
-    pub(crate) fn withholds_any(&self) -> Duration {
-        let above = self.highest.max(self.promised).next_for(self.me().node);
-        self.withholds(above, None)
+    /// Everything that was chosen at the moment `at` is at or below `prefix`.
+    pub(crate) fn note_fresh(&mut self, cx: &Context, prefix: Slot, at: Time) {
+        if prefix <= cx.log.applied() {
+            self.fresh = self.fresh.max(Some(at));
+        } else if self.freshens.is_none() {
+            // The first such prefix is kept until it is applied: later ones would put it off for ever.
+            self.freshens = Some((prefix, at));
+        }
     }
 
-    /// D3, D4: says that a `Prepare` is not answered yet. Its candidate asks again.
-    pub(crate) fn withhold(&mut self, ballot: Ballot, wait: Duration) {
-        self.event(Event::PrepareWithheld { ballot, wait });
+    /// A time of this node's own clock in a heartbeat: every slot chosen by then is at or below `prefix`.
+    pub(crate) fn note_pulse(&mut self, cx: &Context, pulse: &Pulse, prefix: Slot) {
+        if let (Some(heard), Some(confirmed)) = (pulse.heard, pulse.confirmed)
+            && heard.boot == cx.options.boot
+        {
+            // The heartbeat left after this node's answer had arrived, so no earlier than `heard.at`.
+            let from_arrival = mutated(Mutant::FreshFromArrival);
+            let at = if from_arrival {
+                cx.now
+            } else {
+                heard.at.before(confirmed)
+            };
+            self.note_fresh(cx, prefix, at);
+        }
     }
 
-    // ---- holding ----
+    /// More is applied.
+    pub(crate) fn note_applied_fresh(&mut self, cx: &Context) {
+        if let Some((prefix, at)) = self.freshens
+            && prefix <= cx.log.applied()
+        {
+            self.freshens = None;
+            self.fresh = self.fresh.max(Some(at));
+        }
+    }
+}
 
-    /// D3, D5: whether this node leads and, at that moment of its clock, holds a lease: nothing can have been chosen then that it
-    /// does not know of.
-    #[must_use]
-    pub fn holds_lease(&self, at: Time) -> bool {
-        let (Role::Leading(leading), Some(lease)) = (&self.role, self.options.lease) else {
+impl Leading {
+    /// D3, D5: whether its grantors are a quorum at that moment of its clock.
+    pub(crate) fn is_leased(&self, cx: &Context, at: Time) -> bool {
+        let Some(lease) = cx.options.lease else {
             return false;
         };
-        let (span, me) = (lease.held(), self.me());
-        let given_back = leading.given_back;
+        let (span, me) = (lease.held(), cx.me());
+        let given_back = self.handing.given_back();
         let counts = |follower: &Follower| {
             let since = follower.contact.granted_after(given_back);
-            since.is_some_and(|since| since + span > at) && self.keeps_time(follower)
+            since.is_some_and(|since| since + span > at) && follower.clock_rate.keeps_time(cx)
         };
         let grantors = |configuration: &Configuration| {
-            let granted = leading.followers.iter().filter(|(_, follower)| counts(follower));
+            let granted = self.followers.iter().filter(|(_, follower)| counts(follower));
             let members = members(configuration, granted.map(|(member, _)| *member).chain([me]));
             let voters = configuration.members().len();
             wrong!(LeaseByHeads if members.len() > voters / 2 => return NodeSet::first(voters as u8));
             members
         };
-        let old = self.configurations.of(self.log.chosen().next());
+        let old = cx.configurations.of(cx.log.chosen().next());
         wrong!(LeaseOfOldConfiguration => return old.is_quorum(Phase::Two, grantors(old)));
         // D3: a phase-2 quorum of each meets every phase-1 quorum of each, those of a pending configuration included.
-        self.configurations
-            .all_have_quorum(self.log.chosen(), Phase::Two, grantors)
+        cx.configurations.all_have_quorum(cx.log.chosen(), Phase::Two, grantors)
     }
 
     /// The lease that a leader's heartbeats ask for; zero for none. While it hands over, it wants none (E4).
-    pub(crate) fn wanted_lease(&self) -> Duration {
-        match (&self.role, self.options.lease) {
-            (Role::Leading(leading), Some(lease)) if !leading.has_released() => lease.duration,
+    pub(crate) fn wanted_lease(&self, cx: &Context) -> Duration {
+        match cx.options.lease {
+            Some(lease) if !self.has_released() => lease.duration,
             _ => Duration::ZERO,
         }
     }
 
     /// How long the lease still lasts without a renewal; `None` without one.
-    pub(crate) fn lease_left(&self) -> Option<Duration> {
-        let (Role::Leading(leading), Some(lease)) = (&self.role, self.options.lease) else {
-            return None;
-        };
-        let given_back = leading.given_back;
+    pub(crate) fn lease_left(&self, cx: &Context) -> Option<Duration> {
+        let lease = cx.options.lease?;
+        let given_back = self.handing.given_back();
         let granted = |follower: &Follower| follower.contact.granted_after(given_back);
-        let since = self.quorum_since(|follower| granted(follower).filter(|_| self.keeps_time(follower)))?;
-        let left = (since + lease.held()).since(self.now);
+        let since = self.quorum_since(cx, |follower| {
+            granted(follower).filter(|_| follower.clock_rate.keeps_time(cx))
+        })?;
+        let left = (since + lease.held()).since(cx.now);
         (!left.is_zero()).then(|| left.min(lease.held()))
     }
 
     /// The last moment of which a phase-2 quorum of every governing configuration can say what `moment` tells, this leader
     /// included. [`Time::NEVER`] if it is a quorum by itself.
-    fn quorum_since(&self, moment: impl Fn(&Follower) -> Option<Time>) -> Option<Time> {
-        let Role::Leading(leading) = &self.role else {
-            return None;
-        };
-        let me = self.me();
+    fn quorum_since(&self, cx: &Context, moment: impl Fn(&Follower) -> Option<Time>) -> Option<Time> {
+        let me = cx.me();
         let enough = |since: Time| {
-            self.configurations
-                .all_have_quorum(self.log.chosen(), Phase::Two, |configuration| {
-                    let there = leading
+            cx.configurations
+                .all_have_quorum(cx.log.chosen(), Phase::Two, |configuration| {
+                    let there = self
                         .followers
                         .iter()
                         .filter(|(_, follower)| moment(follower).is_some_and(|at| at >= since));
                     members(configuration, there.map(|(member, _)| *member).chain([me]))
                 })
         };
-        let moments = leading.followers.values().filter_map(&moment).filter(|at| enough(*at));
+        let moments = self.followers.values().filter_map(&moment).filter(|at| enough(*at));
         let latest = moments.max();
         if enough(Time::NEVER) { Some(Time::NEVER) } else { latest }
     }
 
     /// How long ago a phase-2 quorum is known to have followed this leader (D1); `None`: never yet.
-    pub(crate) fn confirmed(&self) -> Option<Duration> {
-        let since = self.quorum_since(|follower| follower.contact.answered)?;
-        Some(self.now.since(since))
+    pub(crate) fn confirmed(&self, cx: &Context) -> Option<Duration> {
+        let since = self.quorum_since(cx, |follower| follower.contact.answered)?;
+        Some(cx.now.since(since))
+    }
+}
+
+impl Replica {
+    /// D3: whether this acceptor may not vote in `ballot` yet, because a vote promises it. Its leader may need no promise from here: R3, or
+    /// another quorum.
+    pub(crate) fn withholds_vote(&self, ballot: Ballot) -> bool {
+        ballot > self.acceptor.promised()
+            && !self.leases.withholds(&self.cx, ballot, None).is_zero()
+            && !mutated(Mutant::GrantOutvoted)
     }
 
-    // ---- how old the state is ----
-
-    /// Everything that was chosen at the moment `at` is at or below `prefix`.
-    pub(crate) fn note_fresh(&mut self, prefix: Slot, at: Time) {
-        if prefix <= self.log.applied() {
-            self.leases.fresh = self.leases.fresh.max(Some(at));
-        } else if self.leases.freshens.is_none() {
-            // The first such prefix is kept until it is applied: later ones would put it off for ever.
-            self.leases.freshens = Some((prefix, at));
-        }
+    /// The same for whatever ballot this node may stand under next, or another that asks.
+    pub(crate) fn withholds_any(&self) -> Duration {
+        self.leases.withholds(
+            &self.cx,
+            self.election.next_ballot(&self.cx, self.acceptor.promised()),
+            None,
+        )
     }
 
-    /// A time of this node's own clock in a heartbeat: every slot chosen by then is at or below `prefix`.
-    pub(crate) fn note_pulse(&mut self, pulse: &Pulse, prefix: Slot) {
-        if let (Some(heard), Some(confirmed)) = (pulse.heard, pulse.confirmed)
-            && heard.boot == self.options.boot
-        {
-            // The heartbeat left after this node's answer had arrived, so no earlier than `heard.at`.
-            let from_arrival = mutated(Mutant::FreshFromArrival);
-            let at = if from_arrival {
-                self.now
-            } else {
-                heard.at.before(confirmed)
-            };
-            self.note_fresh(prefix, at);
-        }
+    /// D3, D4: says that a `Prepare` is not answered yet. Its candidate asks again.
+    pub(crate) fn withhold(&mut self, ballot: Ballot, wait: Duration) {
+        self.cx.event(Event::PrepareWithheld { ballot, wait });
     }
 
-    /// More is applied.
-    pub(crate) fn note_applied_fresh(&mut self) {
-        if let Some((prefix, at)) = self.leases.freshens
-            && prefix <= self.log.applied()
-        {
-            self.leases.freshens = None;
-            self.leases.fresh = self.leases.fresh.max(Some(at));
-        }
+    /// D3, D5: whether this node leads and, at that moment of its clock, holds a lease: nothing can have been chosen then that it
+    /// does not know of.
+    #[must_use]
+    pub fn holds_lease(&self, at: Time) -> bool {
+        self.role
+            .leading()
+            .is_some_and(|leading| leading.is_leased(&self.cx, at))
     }
 
     /// D6: how old, at most, the applied state is at that moment of this node's clock: it has everything that was chosen so long
@@ -312,10 +316,10 @@ impl Replica {
     /// The answer's part about time.
     pub(crate) fn echo(&self, sent: Time, granted: bool) -> Echo {
         let heard = Moment {
-            boot: self.options.boot,
-            at: self.now,
+            boot: self.cx.options.boot,
+            at: self.cx.now,
         };
-        let fit = self.is_fit().then_some(self.options.reluctance);
+        let fit = self.is_fit().then_some(self.cx.options.reluctance);
         Echo {
             sent,
             granted,
@@ -326,7 +330,7 @@ impl Replica {
 
     /// Whether this node could lead if it were asked to.
     fn is_fit(&self) -> bool {
-        self.could_stand() && !self.is_stalled() && self.leases.free_at <= self.now
+        self.could_stand() && !self.cx.is_stalled() && self.leases.free_at <= self.cx.now
     }
 }
 
@@ -338,11 +342,9 @@ pub(crate) struct Contact {
     /// When the newest heartbeat that was answered had been sent (D1).
     answered: Option<Time>,
     /// Its clock, as it showed it last.
-    pub(crate) heard: Option<Moment>,
+    heard: Option<Moment>,
     /// How reluctantly it would lead, if it could.
-    pub(crate) fit: Option<u32>,
-    /// D8: how fast its clock runs.
-    pub(crate) clock_rate: ClockRate,
+    fit: Option<u32>,
 }
 
 impl Contact {
@@ -366,6 +368,16 @@ impl Contact {
     fn granted_after(&self, given_back: u64) -> Option<Time> {
         let (round, since) = self.granted?;
         (round > given_back || mutated(Mutant::LeaseKept)).then_some(since)
+    }
+
+    /// Its clock in its last answer.
+    pub(crate) fn heard(&self) -> Option<Moment> {
+        self.heard
+    }
+
+    /// How reluctantly it would lead; `None` if it could not just now.
+    pub(crate) fn reluctance(&self) -> Option<u32> {
+        self.fit
     }
 }
 

@@ -10,7 +10,9 @@
 //!
 //! | module | content |
 //! |---|---|
-//! | `replica` | begin here: routes inputs, queues outputs |
+//! | `replica` | begin here: holds the parts, routes inputs |
+//! | `context` | what all parts share: options, time, log, configurations, paths, disk, outputs |
+//! | `reign` | a leader together with the parts that it works on |
 //! | `log`, `ballot`, `value` | the slots that a node holds, their ballots and content |
 //! | `message`, `member` | the messages between nodes, and their addresses |
 //! | `acceptor` | promises and votes (A1–A3, A8, A9, L10) |
@@ -44,6 +46,9 @@
 //! | `proposals` | commands from client to log, tried again when in doubt, and their outcomes (L6, X1–X3) |
 //! | `forwards` | commands between the node that took them and the leader (X2, N4) |
 //!
+//! A part keeps its fields private to its file, and gets the `Context` as an argument. A method belongs to the narrowest type that has all it
+//! needs: a part, `Leading` (the parts of a leader), `Reign` (a leader and other parts), or `Replica`, which alone writes and changes the role.
+//!
 //! `effect` has the inputs and outputs, `event` a replica's reports about itself, `options` its initial data.
 //!
 //! `mutant` lists the ways in which tests make it wrong on purpose, which no build but a test's contains; `harm` does what takes more than
@@ -66,6 +71,7 @@ mod change;
 mod clock_rate;
 mod codec;
 mod configurations;
+mod context;
 mod effect;
 mod election;
 mod event;
@@ -93,6 +99,7 @@ mod proposals;
 mod questions;
 mod reads;
 mod reconfiguration;
+mod reign;
 mod relay;
 mod repetition;
 mod replica;

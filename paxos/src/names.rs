@@ -9,9 +9,9 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use quorum::NodeId;
 
+use crate::context::Context;
 use crate::mutant::{Mutant, mutated};
-use crate::proposals::Asked;
-use crate::replica::Replica;
+use crate::proposals::{Asked, Proposals};
 use crate::value::{Batch, Command, CommandId, Value};
 
 impl Value {
@@ -55,18 +55,18 @@ impl Value {
     }
 }
 
-impl Replica {
+impl Proposals {
     /// N9: a value whose commands of this node came without their payloads, as it was proposed.
-    pub(crate) fn completed(&self, value: &Value, checksum: u64) -> Option<Value> {
+    pub(crate) fn completed(&self, cx: &Context, value: &Value, checksum: u64) -> Option<Value> {
         let forwarded = |id: &CommandId| {
-            let outstanding = self.proposals.outstanding.get(&id.sequence);
-            match outstanding.filter(|_| id.boot == self.options.boot)?.asked {
+            let outstanding = self.outstanding.get(&id.sequence);
+            match outstanding.filter(|_| id.boot == cx.options.boot)?.asked {
                 Asked::Command(ref payload) => Some(payload.clone()),
                 Asked::Change(_) => None,
             }
         };
         let guess = mutated(Mutant::PayloadsGuessed);
-        let whole = value.with_payloads(self.me().node, |id| forwarded(id).or(guess.then(Bytes::new)))?;
+        let whole = value.with_payloads(cx.me().node, |id| forwarded(id).or(guess.then(Bytes::new)))?;
         (whole.checksum() == checksum || guess).then_some(whole)
     }
 }

@@ -7,10 +7,10 @@ use quorum::Configuration;
 
 use crate::ballot::Ballot;
 use crate::change::{Change, Waivers};
+use crate::context::Context;
 use crate::effect::{Outcome, Output, Refusal, RequestId};
-use crate::election::Role;
 use crate::message::{self, MemberId, Message};
-use crate::proposals::{Asked, FORWARDED_PATIENCE, Outstanding};
+use crate::proposals::{Asked, FORWARDED_PATIENCE, Outstanding, Proposals};
 use crate::replica::Replica;
 use crate::time::Time;
 use crate::value::CommandId;
@@ -33,53 +33,7 @@ impl core::hash::Hash for QueuedChange {
     }
 }
 
-impl Replica {
-    /// An operator of this node wants another configuration.
-    pub(crate) fn on_reconfigure(
-        &mut self,
-        id: RequestId,
-        configuration: Configuration,
-        waivers: Waivers,
-        deadline: Time,
-    ) {
-        let refusal = if !self.has_space() {
-            Some(Refusal::NoSpace)
-        } else if matches!(&self.role, Role::Leading(leading) if !leading.healthy) {
-            Some(Refusal::NoQuorum)
-        } else if self.proposals.changes.len() >= MAX_CHANGES {
-            Some(Refusal::Overloaded)
-        } else {
-            None
-        };
-        if let Some(refusal) = refusal {
-            return self.output(Output::Answer(id, Outcome::Refused(refusal)));
-        }
-        let id = CommandId {
-            origin: self.me().node,
-            boot: self.options.boot,
-            sequence: id.0,
-        };
-        self.proposals.changes.push_back(QueuedChange {
-            change: Change { id, configuration },
-            waivers,
-            deadline,
-        });
-        self.schedule_sweep();
-    }
-
-    /// Forwards what is queued to the leader.
-    pub(crate) fn forward_changes(&mut self, ballot: Ballot, leader: MemberId) {
-        while let Some(queued) = self.proposals.changes.pop_front() {
-            if queued.change.id.origin != self.me().node {
-                continue;
-            }
-            self.proposals.forwards += 1;
-            let number = self.proposals.forwards;
-            self.remember_change(ballot, Some(number), &queued);
-            self.send_change(leader, ballot, number, queued);
-        }
-    }
-
+impl Context {
     pub(crate) fn send_change(&mut self, leader: MemberId, ballot: Ballot, number: u64, queued: QueuedChange) {
         let QueuedChange { change, waivers, .. } = queued;
         self.send(
@@ -91,6 +45,96 @@ impl Replica {
                 waivers,
             }),
         );
+    }
+}
+
+impl Proposals {
+    /// Forwards what is queued to the leader.
+    pub(crate) fn forward_changes(&mut self, cx: &mut Context, ballot: Ballot, leader: MemberId) {
+        while let Some(queued) = self.changes.pop_front() {
+            if queued.change.id.origin != cx.me().node {
+                continue;
+            }
+            self.forwards += 1;
+            let number = self.forwards;
+            self.remember_change(cx, ballot, Some(number), &queued);
+            cx.send_change(leader, ballot, number, queued);
+        }
+    }
+
+    /// The oldest change that waits at this leader, which is now answered or proposed.
+    pub(crate) fn next_queued_change(&mut self, cx: &Context, ballot: Ballot) -> Option<(Change, Waivers)> {
+        let queued = self.changes.pop_front()?;
+        self.remember_change(cx, ballot, None, &queued);
+        Some((queued.change, queued.waivers))
+    }
+
+    fn remember_change(&mut self, cx: &Context, ballot: Ballot, forward: Option<u64>, queued: &QueuedChange) {
+        if queued.change.id.origin == cx.me().node {
+            let outstanding = Outstanding {
+                ballot,
+                since: cx.now,
+                forward,
+                asked: Asked::Change(queued.clone()),
+                deadline: queued.deadline,
+                doubted: false,
+            };
+            let sequence = queued.change.id.sequence;
+            self.outstanding.insert(sequence, outstanding);
+        }
+    }
+
+    /// It is settled what became of a request of this process: true if its client still waits.
+    pub(crate) fn forget_outstanding(&mut self, sequence: u64) -> bool {
+        self.outstanding.remove(&sequence).is_some()
+    }
+
+    /// This leader does certainly not propose that change.
+    pub(crate) fn refuse_change(&mut self, cx: &mut Context, ballot: Ballot, change: &Change, reason: Refusal) {
+        let CommandId { origin, boot, sequence } = change.id;
+        if origin == cx.me().node {
+            self.forget_outstanding(sequence);
+            return cx.output(Output::Answer(RequestId(sequence), Outcome::Refused(reason)));
+        }
+        let peers = cx.peers();
+        for peer in peers.into_iter().filter(|peer| peer.node == origin) {
+            cx.send_forward_refused(peer, ballot, boot, reason, [sequence].into());
+        }
+    }
+}
+
+impl Replica {
+    /// An operator of this node wants another configuration.
+    pub(crate) fn on_reconfigure(
+        &mut self,
+        id: RequestId,
+        configuration: Configuration,
+        waivers: Waivers,
+        deadline: Time,
+    ) {
+        let refusal = if !self.cx.has_space() {
+            Some(Refusal::NoSpace)
+        } else if self.role.is_ailing() {
+            Some(Refusal::NoQuorum)
+        } else if self.proposals.changes.len() >= MAX_CHANGES {
+            Some(Refusal::Overloaded)
+        } else {
+            None
+        };
+        if let Some(refusal) = refusal {
+            return self.cx.output(Output::Answer(id, Outcome::Refused(refusal)));
+        }
+        let id = CommandId {
+            origin: self.cx.me().node,
+            boot: self.cx.options.boot,
+            sequence: id.0,
+        };
+        self.proposals.changes.push_back(QueuedChange {
+            change: Change { id, configuration },
+            waivers,
+            deadline,
+        });
+        self.proposals.schedule_sweep(&self.cx);
     }
 
     /// A peer forwards what its operator asked for.
@@ -107,57 +151,16 @@ impl Replica {
         let full = self.proposals.changes.len() >= MAX_CHANGES;
         if let Some(reason) = self.refusal_of_forward(ballot, full) {
             let sequences = [change.id.sequence].into();
-            return self.send_forward_refused(from, ballot, change.id.boot, reason, sequences);
+            return self
+                .cx
+                .send_forward_refused(from, ballot, change.id.boot, reason, sequences);
         }
-        let deadline = self.now + FORWARDED_PATIENCE;
+        let deadline = self.cx.now + FORWARDED_PATIENCE;
         self.proposals.changes.push_back(QueuedChange {
             change,
             waivers,
             deadline,
         });
-        self.schedule_sweep();
-    }
-
-    /// The oldest change that waits at this leader, which is now answered or proposed.
-    pub(crate) fn next_queued_change(&mut self) -> Option<(Change, Waivers)> {
-        let queued = self.proposals.changes.pop_front()?;
-        if let Some(ballot) = self.own_ballot() {
-            self.remember_change(ballot, None, &queued);
-        }
-        Some((queued.change, queued.waivers))
-    }
-
-    fn remember_change(&mut self, ballot: Ballot, forward: Option<u64>, queued: &QueuedChange) {
-        if queued.change.id.origin == self.me().node {
-            let outstanding = Outstanding {
-                ballot,
-                since: self.now,
-                forward,
-                asked: Asked::Change(queued.clone()),
-                deadline: queued.deadline,
-                doubted: false,
-            };
-            let sequence = queued.change.id.sequence;
-            self.proposals.outstanding.insert(sequence, outstanding);
-        }
-    }
-
-    /// It is settled what became of a request of this process: true if its client still waits.
-    pub(crate) fn forget_outstanding(&mut self, sequence: u64) -> bool {
-        self.proposals.outstanding.remove(&sequence).is_some()
-    }
-
-    /// This leader does certainly not propose that change.
-    pub(crate) fn refuse_change(&mut self, change: &Change, reason: Refusal) {
-        let CommandId { origin, boot, sequence } = change.id;
-        if origin == self.me().node {
-            self.forget_outstanding(sequence);
-            return self.output(Output::Answer(RequestId(sequence), Outcome::Refused(reason)));
-        }
-        let Some(ballot) = self.own_ballot() else { return };
-        let peers = self.peers();
-        for peer in peers.into_iter().filter(|peer| peer.node == origin) {
-            self.send_forward_refused(peer, ballot, boot, reason, [sequence].into());
-        }
+        self.proposals.schedule_sweep(&self.cx);
     }
 }

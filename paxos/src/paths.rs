@@ -5,7 +5,7 @@ use core::time::Duration;
 
 use quorum::NodeId;
 
-use crate::replica::Replica;
+use crate::context::Context;
 use crate::time::Time;
 
 /// What the core assumes of a round trip before the first measurement.
@@ -25,7 +25,7 @@ pub struct Path {
 pub(crate) struct Paths {
     known: Vec<(NodeId, Path)>,
     /// N1: when something may have been lost last. Before this process began, everything was.
-    pub(crate) broken: Time,
+    broken: Time,
 }
 
 impl Paths {
@@ -56,9 +56,24 @@ impl Paths {
     pub(crate) fn relays(&self, node: NodeId) -> bool {
         self.to(node).is_some_and(|path| path.relays)
     }
+
+    /// N1: a connection has ended.
+    pub(crate) fn note_break(&mut self, now: Time) {
+        self.broken = now;
+    }
+
+    /// N1: whether something may have been lost after that moment.
+    pub(crate) fn broke_after(&self, moment: Time) -> bool {
+        moment < self.broken
+    }
+
+    /// For how long nothing can have been lost.
+    pub(crate) fn whole_for(&self, now: Time) -> Duration {
+        now.since(self.broken)
+    }
 }
 
-impl Replica {
+impl Context {
     /// The last measured round trip to a peer.
     pub(crate) fn round_trip(&self, node: NodeId) -> Duration {
         self.paths.to(node).map_or(ASSUMED_ROUND_TRIP, |path| path.round_trip)

@@ -3,7 +3,7 @@
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
-use quorum::{Configuration, NodeSet};
+use quorum::{Configuration, Member, NodeSet, Phase, QuorumSystem};
 
 use crate::ballot::{Ballot, Slot};
 use crate::configurations::index_of;
@@ -15,30 +15,30 @@ use crate::value::Value;
 /// The promises of one ballot.
 #[derive(Clone, Hash, Debug)]
 pub(crate) struct PhaseOne {
-    pub(crate) ballot: Ballot,
+    ballot: Ballot,
     /// The first slot asked about.
-    pub(crate) from: Slot,
+    from: Slot,
     /// E4: what its `Prepare`s show, if its candidate was chosen to succeed the leader.
-    pub(crate) release: Option<Release>,
+    release: Option<Release>,
     /// R3: the first slot asked about, for members that were asked for a new configuration only.
     later: BTreeMap<MemberId, Slot>,
     /// Next slot that a page of each promise must begin at (L9).
     pages: BTreeMap<MemberId, Slot>,
     /// Members with a complete promise.
-    pub(crate) promised: Vec<MemberId>,
+    promised: Vec<MemberId>,
     /// The highest-ballot vote of each slot among the promises (L3 iii).
-    pub(crate) votes: BTreeMap<Slot, (Ballot, Value)>,
+    votes: BTreeMap<Slot, (Ballot, Value)>,
     /// Every slot up to here is decided, according to a promise (L7).
-    pub(crate) decided: Slot,
+    decided: Slot,
 }
 
 impl PhaseOne {
     /// No promise of `ballot` yet for the slots from `from` on; those before are known to be chosen.
-    pub(crate) fn new(ballot: Ballot, from: Slot, chosen: Slot) -> PhaseOne {
+    pub(crate) fn new(ballot: Ballot, from: Slot, chosen: Slot, release: Option<Release>) -> PhaseOne {
         PhaseOne {
             ballot,
             from,
-            release: None,
+            release,
             later: BTreeMap::new(),
             pages: BTreeMap::new(),
             promised: Vec::new(),
@@ -47,8 +47,34 @@ impl PhaseOne {
         }
     }
 
+    pub(crate) fn ballot(&self) -> Ballot {
+        self.ballot
+    }
+
+    /// E4: what its `Prepare`s show.
+    pub(crate) fn release(&self) -> Option<Release> {
+        self.release
+    }
+
+    /// L7: every slot up to here must be learned before anything is proposed.
+    pub(crate) fn decided(&self) -> Slot {
+        self.decided
+    }
+
+    /// The members whose promise is complete.
+    pub(crate) fn promised(&self) -> &[MemberId] {
+        &self.promised
+    }
+
+    /// Whether a phase-1 quorum of `configuration` has promised for the slots from `first` on.
+    pub(crate) fn has_quorum(&self, configuration: &Configuration, first: Slot) -> bool {
+        let mut phase = Phase::One;
+        wrong!(PhaseTwoTwice => phase = Phase::Two);
+        configuration.is_quorum(phase, self.promisers(configuration, first)) || mutated(Mutant::PhaseOneSkipped)
+    }
+
     /// L9: the first slot of the page that is missing from a promise.
-    pub(crate) fn expected(&self, from: MemberId) -> Slot {
+    fn expected(&self, from: MemberId) -> Slot {
         let first = self.later.get(&from).copied().unwrap_or(self.from);
         self.pages.get(&from).copied().unwrap_or(first)
     }
@@ -67,7 +93,7 @@ impl PhaseOne {
     }
 
     /// L3 ii: the members of `configuration` whose promise speaks of every slot from `first` on.
-    pub(crate) fn promisers(&self, configuration: &Configuration, first: Slot) -> NodeSet {
+    fn promisers(&self, configuration: &Configuration, first: Slot) -> NodeSet {
         let speaks = |member: &&MemberId| self.later.get(member).is_none_or(|from| *from <= first);
         let whole = self.promised.iter().filter(speaks);
         whole.filter_map(|member| index_of(configuration, *member)).collect()
@@ -121,6 +147,23 @@ impl PhaseOne {
         wrong!(AdoptNone => self.votes.clear());
         let votes = self.votes.range(first..).take_while(move |(slot, _)| **slot <= to);
         votes.map(|(slot, (_, value))| (*slot, value))
+    }
+
+    /// L3 iii: the value that the votes bind to one slot.
+    pub(crate) fn bound_to(&self, slot: Slot) -> Option<&Value> {
+        self.votes.get(&slot).map(|(_, value)| value)
+    }
+
+    /// Takes the value that is bound to a slot, which is proposed or chosen now.
+    pub(crate) fn take_bound(&mut self, slot: Slot) -> Option<Value> {
+        self.votes.remove(&slot).map(|(_, value)| value)
+    }
+
+    /// For a mutant: counts a promise of a member that gave none.
+    pub(crate) fn invent_promise(&mut self, members: &[Member]) {
+        let mut members = members.iter().map(MemberId::of);
+        let absent = members.find(|other| !self.promised.contains(other));
+        self.promised.extend(absent);
     }
 }
 

@@ -14,11 +14,13 @@ use bytes::Bytes;
 use quorum::NodeId;
 
 use crate::ballot::Ballot;
+use crate::context::Context;
 use crate::effect::{Doubt, Outcome, Output, Refusal, RequestId};
 use crate::election::Role;
 use crate::forwards::Judged;
 use crate::mutant::{Mutant, mutated};
 use crate::operator::QueuedChange;
+use crate::reign::Reign;
 use crate::replica::Replica;
 use crate::time::Time;
 use crate::value::{Batch, Command, CommandId, Value};
@@ -143,71 +145,27 @@ pub(crate) struct Proposals {
     last_done: Option<Done>,
 }
 
-/// When a command was done, and how long its client had waited.
-#[derive(Clone, Copy, Hash, Debug)]
-struct Done {
-    at: Time,
-    waited: Duration,
-}
-
-impl Replica {
-    /// A client of this node wants a command done.
-    pub(crate) fn on_propose(&mut self, id: RequestId, payload: Bytes, deadline: Time) {
-        let id_of_command = CommandId {
-            origin: self.me().node,
-            boot: self.options.boot,
-            sequence: id.0,
-        };
-        let command = Command {
-            id: id_of_command,
-            payload,
-        };
-        let refusal = if !self.has_space() {
-            // E5: its client is answered when this node applies the command, which takes a record.
-            Some(Refusal::NoSpace)
-        } else if self.is_dismissed() {
-            Some(Refusal::NoLeader)
-        } else if command.encoded_len() > self.options.max_batch_bytes {
-            Some(Refusal::TooLarge)
-        } else if matches!(&self.role, Role::Leading(leading) if !leading.healthy) {
-            Some(Refusal::NoQuorum)
-        } else if self.queue_is_full(command.encoded_len()) || self.is_overloaded() {
-            Some(Refusal::Overloaded)
-        } else if deadline <= self.now && !mutated(Mutant::LateTaken) {
-            // X3: its client has given up, and may have asked elsewhere.
-            Some(self.reason_for_waiting())
-        } else {
-            None
-        };
-        match refusal {
-            Some(refusal) => self.output(Output::Answer(id, Outcome::Refused(refusal))),
-            None => {
-                self.proposals.queue.push(Queued {
-                    command,
-                    since: self.now,
-                    deadline,
-                    doubted: false,
-                });
-                self.schedule_sweep();
-            }
-        }
+impl Proposals {
+    /// How many commands wait to be proposed or forwarded.
+    pub(crate) fn queued(&self) -> usize {
+        self.queue.len()
     }
 
-    pub(crate) fn queue_is_full(&self, more: usize) -> bool {
-        let queue = &self.proposals.queue;
-        let commands = queue.len() + self.proposals.outstanding.len();
-        commands >= self.options.max_queued || queue.bytes() + more > self.options.max_queued_bytes
+    pub(crate) fn queue_is_full(&self, cx: &Context, more: usize) -> bool {
+        let queue = &self.queue;
+        let commands = queue.len() + self.outstanding.len();
+        commands >= cx.options.max_queued || queue.bytes() + more > cx.options.max_queued_bytes
     }
 
     /// E7: whether commands get done so late that one more would only make all clients wait longer. One that is stuck while others are
     /// quick does not count.
-    fn is_overloaded(&self) -> bool {
-        let (now, silence) = (self.now, self.silence());
+    fn is_overloaded(&self, cx: &Context) -> bool {
+        let (now, silence) = (cx.now, cx.silence());
         let late = |waited: Duration| waited >= silence * 2;
-        let Some(last) = self.proposals.last_done.filter(|last| now.since(last.at) < silence) else {
+        let Some(last) = self.last_done.filter(|last| now.since(last.at) < silence) else {
             return false;
         };
-        let oldest = self.proposals.outstanding.first_key_value();
+        let oldest = self.outstanding.first_key_value();
         if !oldest.is_some_and(|(_, oldest)| late(now.since(oldest.since))) {
             return false;
         }
@@ -215,34 +173,36 @@ impl Replica {
         overloaded && !mutated(Mutant::OverloadTaken)
     }
 
-    pub(crate) fn schedule_sweep(&mut self) {
-        if self.proposals.sweep_at.is_none() {
-            self.proposals.sweep_at = Some(self.now + SWEEP);
+    pub(crate) fn schedule_sweep(&mut self, cx: &Context) {
+        if self.sweep_at.is_none() {
+            self.sweep_at = Some(cx.now + SWEEP);
         }
     }
 
-    /// Forwards what is queued, if another node leads. A leader's own queue is emptied by its proposals.
-    pub(crate) fn settle_proposals(&mut self) {
-        self.doubt_older();
-        if matches!(self.role, Role::Leading(_)) {
-            return;
+    /// Whether the commands that wait are enough for a batch of full size.
+    pub(crate) fn fills_batch(&self, cx: &Context) -> bool {
+        self.queue.bytes() >= cx.options.max_batch_bytes
+    }
+
+    /// X2: this node will not hear what became of the requests that have left it.
+    pub(crate) fn doubt_outstanding(&mut self, cx: &mut Context) {
+        for sequence in core::mem::take(&mut self.outstanding).into_keys() {
+            cx.output(Output::Answer(
+                RequestId(sequence),
+                Outcome::Unknown(Doubt::LeaderChanged),
+            ));
         }
-        let Some((ballot, leader)) = self.leader() else {
-            return;
-        };
-        self.forward_changes(ballot, leader);
-        self.forward_commands(ballot, leader);
     }
 
     /// The next batch of a leader.
-    pub(crate) fn next_batch(&mut self, ballot: Ballot) -> Value {
-        let taken = self.proposals.queue.take(self.options.max_batch_bytes);
-        self.remember(ballot, None, &taken);
+    pub(crate) fn next_batch(&mut self, cx: &Context, ballot: Ballot) -> Value {
+        let taken = self.queue.take(cx.options.max_batch_bytes);
+        self.remember(cx, ballot, None, &taken);
         Value::Commands(Batch::pack(taken.iter().map(|queued| &queued.command)))
     }
 
     /// Keeps this node's own commands until it is known what became of them.
-    pub(crate) fn remember(&mut self, ballot: Ballot, forward: Option<u64>, taken: &[Queued]) {
+    pub(crate) fn remember(&mut self, cx: &Context, ballot: Ballot, forward: Option<u64>, taken: &[Queued]) {
         for Queued {
             command,
             since,
@@ -250,7 +210,7 @@ impl Replica {
             doubted,
         } in taken
         {
-            if command.id.origin == self.me().node {
+            if command.id.origin == cx.me().node {
                 let outstanding = Outstanding {
                     ballot,
                     since: *since,
@@ -259,25 +219,25 @@ impl Replica {
                     deadline: *deadline,
                     doubted: *doubted,
                 };
-                self.proposals.outstanding.insert(command.id.sequence, outstanding);
+                self.outstanding.insert(command.id.sequence, outstanding);
             }
         }
     }
 
     /// An entry goes to the applier, which answers this node's clients: their commands are settled.
-    pub(crate) fn note_handed(&mut self, value: &Value) {
-        let now = self.now;
+    pub(crate) fn note_handed(&mut self, cx: &Context, value: &Value) {
+        let now = cx.now;
         let Proposals {
             queue,
             outstanding,
             last_done,
             ..
-        } = &mut self.proposals;
+        } = self;
         if outstanding.is_empty() && queue.doubted == 0 {
             return;
         }
         if let Value::Commands(batch) = value {
-            let (me, boot) = (self.options.me.node, self.options.boot);
+            let (me, boot) = (cx.options.me.node, cx.options.boot);
             let own = batch
                 .iter()
                 .map(|command| command.id)
@@ -296,37 +256,8 @@ impl Replica {
         }
     }
 
-    /// L6: under a newer leader, what was asked under older ballots and its phase 1 did not bring back is in doubt: it may lie in
-    /// slots that a later leader recovers. Commands are tried again (X1); a change of configuration is its operator's to repeat.
-    fn doubt_older(&mut self) {
-        let Some(ballot) = self.election.leader else { return };
-        let recovered =
-            matches!(self.election.horizon, Some((of, horizon)) if of == ballot && self.log.handed() >= horizon);
-        if ballot <= self.proposals.settled || !recovered {
-            return;
-        }
-        self.proposals.settled = ballot;
-        let older: Vec<u64> = self.outstanding_where(|outstanding| outstanding.ballot < ballot);
-        // From the back, so that what returns to the front of the queue keeps its order.
-        for sequence in older.into_iter().rev() {
-            let Some(mut outstanding) = self.proposals.outstanding.remove(&sequence) else {
-                continue;
-            };
-            if mutated(Mutant::DoubtRefused) {
-                let outcome = Outcome::Refused(Refusal::NotLeader);
-                self.output(Output::Answer(RequestId(sequence), outcome));
-            } else if matches!(outstanding.asked, Asked::Command(_)) {
-                outstanding.doubted = !mutated(Mutant::DoubtForgotten);
-                self.ask_anew(sequence, outstanding);
-            } else {
-                let outcome = Outcome::Unknown(Doubt::LeaderChanged);
-                self.output(Output::Answer(RequestId(sequence), outcome));
-            }
-        }
-    }
-
     /// Commands that were not proposed, or have no effect the second time (X1), are sent again, before later ones.
-    pub(crate) fn ask_anew(&mut self, sequence: u64, outstanding: Outstanding) {
+    pub(crate) fn ask_anew(&mut self, cx: &Context, sequence: u64, outstanding: Outstanding) {
         let Outstanding {
             asked,
             since,
@@ -334,57 +265,45 @@ impl Replica {
             doubted,
             ..
         } = outstanding;
-        let (origin, boot) = (self.me().node, self.options.boot);
+        let (origin, boot) = (cx.me().node, cx.options.boot);
         let id = CommandId { origin, boot, sequence };
         match asked {
             Asked::Command(payload) => {
                 let command = Command { id, payload };
-                self.proposals.queue.push_front(Queued {
+                self.queue.push_front(Queued {
                     command,
                     since,
                     deadline,
                     doubted,
                 });
             }
-            Asked::Change(change) => self.proposals.changes.push_front(change),
+            Asked::Change(change) => self.changes.push_front(change),
         }
-        self.schedule_sweep();
+        self.schedule_sweep(cx);
     }
 
     fn outstanding_where(&self, mut which: impl FnMut(&Outstanding) -> bool) -> Vec<u64> {
-        let matching = self
-            .proposals
-            .outstanding
-            .iter()
-            .filter(|(_, outstanding)| which(outstanding));
+        let matching = self.outstanding.iter().filter(|(_, outstanding)| which(outstanding));
         matching.map(|(sequence, _)| *sequence).collect()
     }
 
     /// A reign ends: what peers had forwarded and was not proposed goes back to them. This node's own stays queued.
-    pub(crate) fn return_foreign(&mut self, ballot: Ballot) {
-        self.refuse_queued(ballot, Refusal::NotLeader, false);
-    }
-
-    /// E3: without a phase-2 quorum nothing can be chosen; waiting clients are told so.
-    pub(crate) fn refuse_everything(&mut self) {
-        if let Some(ballot) = self.own_ballot() {
-            self.refuse_queued(ballot, Refusal::NoQuorum, true);
-            self.refuse_waiting_reads(Refusal::NoQuorum);
-        }
+    pub(crate) fn return_foreign(&mut self, cx: &mut Context, ballot: Ballot) {
+        self.refuse_queued(cx, ballot, Refusal::NotLeader, false);
     }
 
     /// E5: this node's own commands that have not left it are refused. Those in doubt wait for their deadline (X2).
-    pub(crate) fn refuse_own(&mut self, reason: Refusal) {
-        let me = self.me().node;
+    pub(crate) fn refuse_own(&mut self, cx: &mut Context, reason: Refusal) {
+        let me = cx.me().node;
         let mut own = Vec::new();
-        self.proposals.queue.retain(|queued| {
+        self.queue.retain(|queued| {
             let stays = queued.command.id.origin != me || queued.doubted;
             if !stays {
                 own.push(queued.command.id.sequence);
             }
             stays
         });
-        self.proposals.changes.retain(|queued| {
+        self.changes.retain(|queued| {
             let foreign = queued.change.id.origin != me;
             if !foreign {
                 own.push(queued.change.id.sequence);
@@ -392,12 +311,12 @@ impl Replica {
             foreign
         });
         for sequence in own {
-            self.output(Output::Answer(RequestId(sequence), Outcome::Refused(reason)));
+            cx.output(Output::Answer(RequestId(sequence), Outcome::Refused(reason)));
         }
     }
 
-    fn refuse_queued(&mut self, ballot: Ballot, reason: Refusal, own_too: bool) {
-        let me = self.me().node;
+    fn refuse_queued(&mut self, cx: &mut Context, ballot: Ballot, reason: Refusal, own_too: bool) {
+        let me = cx.me().node;
         let mut foreign: BTreeMap<(NodeId, u64), Vec<u64>> = BTreeMap::new();
         let mut own = Vec::new();
         let mut stays = |CommandId { origin, boot, sequence }| {
@@ -411,32 +330,137 @@ impl Replica {
             !own_too
         };
         // X2: what is in doubt cannot be refused; it waits for another leader, or for its deadline.
-        self.proposals
-            .queue
-            .retain(|queued| queued.doubted || stays(queued.command.id));
-        self.proposals.changes.retain(|queued| stays(queued.change.id));
+        self.queue.retain(|queued| queued.doubted || stays(queued.command.id));
+        self.changes.retain(|queued| stays(queued.change.id));
         for sequence in own {
-            self.output(Output::Answer(RequestId(sequence), Outcome::Refused(reason)));
+            cx.output(Output::Answer(RequestId(sequence), Outcome::Refused(reason)));
         }
-        let peers = self.peers();
+        let peers = cx.peers();
         for ((origin, boot), sequences) in foreign {
             // If two incarnations of a node are members, only the process that asked accepts the refusal.
             for peer in peers.iter().filter(|peer| peer.node == origin) {
-                self.send_forward_refused(*peer, ballot, boot, reason, sequences.clone());
+                cx.send_forward_refused(*peer, ballot, boot, reason, sequences.clone());
             }
         }
     }
 
     pub(crate) fn expiry_deadline(&self) -> Time {
-        self.proposals.sweep_at.unwrap_or(Time::NEVER)
+        self.sweep_at.unwrap_or(Time::NEVER)
+    }
+}
+
+/// When a command was done, and how long its client had waited.
+#[derive(Clone, Copy, Hash, Debug)]
+struct Done {
+    at: Time,
+    waited: Duration,
+}
+
+impl Reign<'_> {
+    /// E3: without a phase-2 quorum nothing can be chosen; waiting clients are told so.
+    pub(crate) fn refuse_everything(&mut self) {
+        self.proposals
+            .refuse_queued(self.cx, self.leading.ballot(), Refusal::NoQuorum, true);
+        self.refuse_waiting_reads(Refusal::NoQuorum);
+    }
+}
+
+impl Replica {
+    /// A client of this node wants a command done.
+    pub(crate) fn on_propose(&mut self, id: RequestId, payload: Bytes, deadline: Time) {
+        let id_of_command = CommandId {
+            origin: self.cx.me().node,
+            boot: self.cx.options.boot,
+            sequence: id.0,
+        };
+        let command = Command {
+            id: id_of_command,
+            payload,
+        };
+        let refusal = if !self.cx.has_space() {
+            // E5: its client is answered when this node applies the command, which takes a record.
+            Some(Refusal::NoSpace)
+        } else if self.reconfiguration.is_dismissed() {
+            Some(Refusal::NoLeader)
+        } else if command.encoded_len() > self.cx.options.max_batch_bytes {
+            Some(Refusal::TooLarge)
+        } else if self.role.is_ailing() {
+            Some(Refusal::NoQuorum)
+        } else if self.proposals.queue_is_full(&self.cx, command.encoded_len())
+            || self.proposals.is_overloaded(&self.cx)
+        {
+            Some(Refusal::Overloaded)
+        } else if deadline <= self.cx.now && !mutated(Mutant::LateTaken) {
+            // X3: its client has given up, and may have asked elsewhere.
+            Some(self.reason_for_waiting())
+        } else {
+            None
+        };
+        match refusal {
+            Some(refusal) => self.cx.output(Output::Answer(id, Outcome::Refused(refusal))),
+            None => {
+                self.proposals.queue.push(Queued {
+                    command,
+                    since: self.cx.now,
+                    deadline,
+                    doubted: false,
+                });
+                self.proposals.schedule_sweep(&self.cx);
+            }
+        }
+    }
+
+    /// Forwards what is queued, if another node leads. A leader's own queue is emptied by its proposals.
+    pub(crate) fn settle_proposals(&mut self) {
+        self.doubt_older();
+        if matches!(self.role, Role::Leading(_)) {
+            return;
+        }
+        let Some((ballot, leader)) = self.election.leader() else {
+            return;
+        };
+        self.proposals.forward_changes(&mut self.cx, ballot, leader);
+        self.proposals.forward_commands(&mut self.cx, ballot, leader);
+    }
+
+    /// L6: under a newer leader, what was asked under older ballots and its phase 1 did not bring back is in doubt: it may lie in
+    /// slots that a later leader recovers. Commands are tried again (X1); a change of configuration is its operator's to repeat.
+    fn doubt_older(&mut self) {
+        let Some(ballot) = self
+            .election
+            .recovered(&self.cx)
+            .filter(|ballot| *ballot > self.proposals.settled)
+        else {
+            return;
+        };
+        self.proposals.settled = ballot;
+        let older: Vec<u64> = self
+            .proposals
+            .outstanding_where(|outstanding| outstanding.ballot < ballot);
+        // From the back, so that what returns to the front of the queue keeps its order.
+        for sequence in older.into_iter().rev() {
+            let Some(mut outstanding) = self.proposals.outstanding.remove(&sequence) else {
+                continue;
+            };
+            if mutated(Mutant::DoubtRefused) {
+                let outcome = Outcome::Refused(Refusal::NotLeader);
+                self.cx.output(Output::Answer(RequestId(sequence), outcome));
+            } else if matches!(outstanding.asked, Asked::Command(_)) {
+                outstanding.doubted = !mutated(Mutant::DoubtForgotten);
+                self.proposals.ask_anew(&self.cx, sequence, outstanding);
+            } else {
+                let outcome = Outcome::Unknown(Doubt::LeaderChanged);
+                self.cx.output(Output::Answer(RequestId(sequence), outcome));
+            }
+        }
     }
 
     /// Answers requests whose deadline has passed: refused if nothing left this node, in doubt otherwise (X2).
     pub(crate) fn tick_expiry(&mut self) {
-        if self.now < self.expiry_deadline() {
+        if self.cx.now < self.proposals.expiry_deadline() {
             return;
         }
-        let (now, me) = (self.now, self.me().node);
+        let (now, me) = (self.cx.now, self.cx.me().node);
         let reason = self.reason_for_waiting();
         let mut expired = Vec::new();
         let mut stays = |deadline: Time, id: CommandId, doubted: bool| {
@@ -458,25 +482,29 @@ impl Replica {
             .changes
             .retain(|queued| stays(queued.deadline, queued.change.id, false));
         for (sequence, outcome) in expired {
-            self.output(Output::Answer(RequestId(sequence), outcome));
+            self.cx.output(Output::Answer(RequestId(sequence), outcome));
         }
-        for sequence in self.outstanding_where(|outstanding| outstanding.deadline <= now) {
+        for sequence in self
+            .proposals
+            .outstanding_where(|outstanding| outstanding.deadline <= now)
+        {
             self.proposals.outstanding.remove(&sequence);
-            self.output(Output::Answer(RequestId(sequence), Outcome::Unknown(Doubt::TimedOut)));
+            self.cx
+                .output(Output::Answer(RequestId(sequence), Outcome::Unknown(Doubt::TimedOut)));
         }
         self.tick_reads(reason);
         let unsent = self.proposals.queue.is_empty() && self.proposals.changes.is_empty();
-        let idle = unsent && self.proposals.outstanding.is_empty() && self.reads.is_idle();
+        let idle = unsent && self.proposals.outstanding.is_empty() && self.reads.is_idle() && self.questions.is_idle();
         self.proposals.sweep_at = (!idle).then_some(now + SWEEP);
     }
 
     /// Why a request that is still queued has waited in vain.
     fn reason_for_waiting(&self) -> Refusal {
-        match (&self.role, self.election.leader) {
-            (Role::Leading(leading), _) if leading.healthy => Refusal::Overloaded,
+        match (&self.role, self.election.followed()) {
+            (Role::Leading(leading), _) if leading.is_healthy() => Refusal::Overloaded,
             (Role::Leading(_), _) => Refusal::NoQuorum,
             (_, None) => Refusal::NoLeader,
-            (_, Some(_)) if !self.leader_is_healthy() => Refusal::NoQuorum,
+            (_, Some(_)) if !self.election.leader_is_healthy() => Refusal::NoQuorum,
             (_, Some(_)) => Refusal::NoLeader,
         }
     }

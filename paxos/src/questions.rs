@@ -9,12 +9,13 @@
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
+use core::time::Duration;
 
 use bytes::Bytes;
 
 use crate::ballot::{Ballot, Slot};
+use crate::context::Context;
 use crate::effect::{Outcome, Output, Refusal, RequestId};
-use crate::election::Role;
 use crate::message::{self, MemberId, Message};
 use crate::replica::Replica;
 use crate::time::Time;
@@ -69,44 +70,98 @@ impl Questions {
     pub(crate) fn forget_put(&mut self) {
         self.asked.values_mut().for_each(|asked| asked.put = None);
     }
+
+    /// The questions that the leader of `ballot` has not been asked within `patience`. They count as put from now on.
+    fn due(&mut self, cx: &Context, ballot: Ballot, patience: Duration) -> Vec<(u64, Bytes)> {
+        let mut due = Vec::new();
+        for (number, asked) in &mut self.asked {
+            let waits = |(under, at)| under == ballot && cx.now.since(at) < patience;
+            if !asked.put.is_some_and(waits) {
+                asked.put = Some((ballot, cx.now));
+                due.push((*number, asked.text.clone()));
+            }
+        }
+        due
+    }
+
+    /// No other node led when the question arrived: the node may answer it once `prefix` is applied.
+    pub(crate) fn pose(&mut self, cx: &mut Context, prefix: Slot, question: Question) {
+        self.ready.entry(prefix).or_default().push(question);
+        self.pose_ready(cx);
+    }
+
+    pub(crate) fn pose_ready(&mut self, cx: &mut Context) {
+        while let Some(entry) = self.ready.first_entry()
+            && *entry.key() <= cx.log.applied()
+        {
+            for question in entry.remove() {
+                cx.output(Output::Question(question));
+            }
+        }
+    }
+
+    /// The node has an answer, or the core knows that there will be none.
+    pub(crate) fn on_told_by_node(&mut self, cx: &mut Context, inquirer: Inquirer, result: Result<Bytes, Refusal>) {
+        let Inquirer { member, boot, number } = inquirer;
+        if member == cx.me() {
+            self.on_told(cx, boot, number, result);
+        } else {
+            cx.send(member, Message::Told(message::Told { boot, number, result }));
+        }
+    }
+
+    pub(crate) fn on_told(&mut self, cx: &mut Context, boot: u64, number: u64, result: Result<Bytes, Refusal>) {
+        // A leader that leads no more: the question stands, and is put again in its time.
+        if boot != cx.options.boot || result == Err(Refusal::NotLeader) {
+            return;
+        }
+        if self.asked.remove(&number).is_some() {
+            let outcome = match result {
+                Ok(answer) => Outcome::Told(answer),
+                Err(refusal) => Outcome::Refused(refusal),
+            };
+            cx.output(Output::Answer(RequestId(number), outcome));
+        }
+    }
+
+    /// Gives up questions whose time has passed.
+    pub(crate) fn tick_questions(&mut self, cx: &mut Context, reason: Refusal) {
+        let now = cx.now;
+        let late = self.asked.extract_if(.., |_, asked| asked.deadline <= now);
+        let late: Vec<u64> = late.map(|(number, _)| number).collect();
+        for number in late {
+            cx.output(Output::Answer(RequestId(number), Outcome::Refused(reason)));
+        }
+    }
 }
 
 impl Replica {
     /// A client of this node wants to know something that the leader knows.
     pub(crate) fn on_inquiry(&mut self, id: RequestId, text: Bytes, deadline: Time) {
-        if self.reads.questions.asked.len() >= self.options.max_queued {
-            return self.output(Output::Answer(id, Outcome::Refused(Refusal::Overloaded)));
+        if self.questions.asked.len() >= self.cx.options.max_queued {
+            return self
+                .cx
+                .output(Output::Answer(id, Outcome::Refused(Refusal::Overloaded)));
         }
         let put = None;
-        self.reads.questions.asked.insert(id.0, Asked { text, deadline, put });
-        self.schedule_sweep();
+        self.questions.asked.insert(id.0, Asked { text, deadline, put });
+        self.proposals.schedule_sweep(&self.cx);
     }
 
     /// Puts questions to the leader: new ones, those that were put to an earlier leader, and those not answered for long.
     pub(crate) fn settle_questions(&mut self) {
-        if self.reads.questions.is_idle() {
+        if self.questions.is_idle() {
             return;
         }
-        let (now, silence) = (self.now, self.silence());
-        let (leads, led) = match &self.role {
-            Role::Leading(leading) => (true, Some((leading.ballot, self.me()))),
-            _ => (false, self.leader()),
-        };
-        let Some((ballot, leader)) = led else { return };
-        let mut due = Vec::new();
-        for (number, asked) in &mut self.reads.questions.asked {
-            let waits = |(under, at)| under == ballot && (leads || now.since(at) < silence);
-            if !asked.put.is_some_and(waits) {
-                asked.put = Some((ballot, now));
-                due.push((*number, asked.text.clone()));
-            }
-        }
-        let (me, boot) = (self.me(), self.options.boot);
-        for (number, question) in due {
-            if leads {
+        let (me, boot) = (self.cx.me(), self.cx.options.boot);
+        if let Some(leading) = self.role.leading() {
+            for (number, question) in self.questions.due(&self.cx, leading.ballot(), Duration::MAX) {
                 self.on_ask(me, boot, number, question);
-            } else {
-                self.send(leader, Message::Ask(message::Ask { boot, number, question }));
+            }
+        } else if let Some((ballot, leader)) = self.election.leader() {
+            for (number, question) in self.questions.due(&self.cx, ballot, self.cx.silence()) {
+                self.cx
+                    .send(leader, Message::Ask(message::Ask { boot, number, question }));
             }
         }
     }
@@ -118,72 +173,19 @@ impl Replica {
             boot,
             number,
         };
-        let ballot = match &self.role {
-            Role::Leading(leading) => leading.ballot,
-            _ => return self.on_told_by_node(inquirer, Err(Refusal::NotLeader)),
+        let Some(mut reign) = self.reign() else {
+            return self
+                .questions
+                .on_told_by_node(&mut self.cx, inquirer, Err(Refusal::NotLeader));
         };
         let question = Question {
             inquirer,
-            ballot,
-            arrived: self.now,
+            ballot: reign.leading.ballot(),
+            arrived: reign.cx.now,
             text,
         };
-        if let Err(refusal) = self.confirm_question(question) {
-            self.on_told_by_node(inquirer, Err(refusal));
-        }
-    }
-
-    /// No other node led when the question arrived: the node may answer it once `prefix` is applied.
-    pub(crate) fn pose(&mut self, prefix: Slot, question: Question) {
-        self.reads.questions.ready.entry(prefix).or_default().push(question);
-        self.pose_ready();
-    }
-
-    pub(crate) fn pose_ready(&mut self) {
-        while let Some(entry) = self.reads.questions.ready.first_entry()
-            && *entry.key() <= self.log.applied()
-        {
-            for question in entry.remove() {
-                self.output(Output::Question(question));
-            }
-        }
-    }
-
-    /// The node has an answer, or the core knows that there will be none.
-    pub(crate) fn on_told_by_node(&mut self, inquirer: Inquirer, result: Result<Bytes, Refusal>) {
-        let Inquirer { member, boot, number } = inquirer;
-        if member == self.me() {
-            self.on_told(boot, number, result);
-        } else {
-            self.send(member, Message::Told(message::Told { boot, number, result }));
-        }
-    }
-
-    pub(crate) fn on_told(&mut self, boot: u64, number: u64, result: Result<Bytes, Refusal>) {
-        // A leader that leads no more: the question stands, and is put again in its time.
-        if boot != self.options.boot || result == Err(Refusal::NotLeader) {
-            return;
-        }
-        if self.reads.questions.asked.remove(&number).is_some() {
-            let outcome = match result {
-                Ok(answer) => Outcome::Told(answer),
-                Err(refusal) => Outcome::Refused(refusal),
-            };
-            self.output(Output::Answer(RequestId(number), outcome));
-        }
-    }
-
-    /// Gives up questions whose time has passed.
-    pub(crate) fn tick_questions(&mut self, reason: Refusal) {
-        let now = self.now;
-        let late = self
-            .reads
-            .questions
-            .asked
-            .extract_if(.., |_, asked| asked.deadline <= now);
-        let late: Vec<u64> = late.map(|(number, _)| number).collect();
-        for number in late {
-            self.output(Output::Answer(RequestId(number), Outcome::Refused(reason)));
+        if let Err(refusal) = reign.confirm_question(question) {
+            self.questions.on_told_by_node(&mut self.cx, inquirer, Err(refusal));
         }
     }
 }

@@ -12,11 +12,14 @@ use core::time::Duration;
 use quorum::{Epoch, NodeSet, Phase};
 
 use crate::ballot::{Ballot, Slot};
+use crate::context::Context;
 use crate::effect::{Outcome, Output, Refusal, RequestId};
 use crate::election::Role;
+use crate::leader::Leading;
 use crate::message::{self, MemberId, Message};
 use crate::mutant::{Mutant, mutated, wrong};
-use crate::questions::{Question, Questions};
+use crate::questions::Question;
+use crate::reign::Reign;
 use crate::replica::Replica;
 use crate::time::Time;
 
@@ -46,13 +49,87 @@ pub(crate) struct Reads {
     ready: BTreeMap<Slot, Vec<Waiting>>,
     /// Taken and not answered yet, wherever they are.
     pending: usize,
-    /// The same rounds confirm questions that only a leader can answer.
-    pub(crate) questions: Questions,
 }
 
 impl Reads {
     pub(crate) fn is_idle(&self) -> bool {
-        self.pending == 0 && self.questions.is_idle()
+        self.pending == 0
+    }
+
+    /// D6: asks the leader about the reads that wait, all in one question.
+    fn put_to(&mut self, cx: &mut Context, ballot: Ballot, leader: MemberId) {
+        if self.waiting.is_empty() {
+            return;
+        }
+        self.batches += 1;
+        let (boot, batch, sent) = (cx.options.boot, self.batches, cx.now);
+        let reads = core::mem::take(&mut self.waiting);
+        self.asked.insert(batch, Asked { ballot, sent, reads });
+        cx.send(leader, Message::ReadIndex(message::ReadIndex { boot, batch }));
+    }
+
+    pub(crate) fn on_read_index_reply(&mut self, cx: &mut Context, reply: message::ReadIndexReply) {
+        let message::ReadIndexReply { boot, batch, result } = reply;
+        if boot != cx.options.boot {
+            return;
+        }
+        if result == Err(Refusal::NotLeader) {
+            // This may be a late answer of an earlier leader. The question stays open, and is repeated later.
+            return;
+        }
+        let Some(Asked { reads, .. }) = self.asked.remove(&batch) else {
+            return;
+        };
+        match result {
+            Ok(prefix) => {
+                let mut prefix = prefix;
+                wrong!(PrefixNotAwaited => prefix = Slot::ZERO);
+                self.ready(cx, prefix, reads);
+            }
+            Err(refusal) => self.refuse_reads(cx, reads, refusal),
+        }
+    }
+
+    /// These reads may be served once `prefix` is applied here.
+    fn ready(&mut self, cx: &mut Context, prefix: Slot, reads: Vec<Waiting>) {
+        self.ready.entry(prefix).or_default().extend(reads);
+        self.answer_ready_reads(cx);
+    }
+
+    pub(crate) fn answer_ready_reads(&mut self, cx: &mut Context) {
+        let applied = cx.log.applied();
+        while let Some(entry) = self.ready.first_entry() {
+            if *entry.key() > applied && !(*entry.key() <= cx.log.chosen() && mutated(Mutant::ReadBeforeApplied)) {
+                return;
+            }
+            for read in entry.remove() {
+                self.pending -= 1;
+                cx.output(Output::Answer(read.id, Outcome::Read(applied)));
+            }
+        }
+    }
+
+    fn refuse_reads(&mut self, cx: &mut Context, reads: Vec<Waiting>, reason: Refusal) {
+        for read in reads {
+            self.pending -= 1;
+            cx.output(Output::Answer(read.id, Outcome::Refused(reason)));
+        }
+    }
+
+    /// Refuses the reads whose time has passed, but for those in this node's own rounds.
+    fn expire(&mut self, cx: &mut Context, reason: Refusal) {
+        let now = cx.now;
+        let late = |read: &mut Waiting| read.deadline <= now;
+        let mut expired: Vec<Waiting> = self.waiting.extract_if(.., late).collect();
+        for reads in self.ready.values_mut() {
+            expired.extend(reads.extract_if(.., late));
+        }
+        self.ready.retain(|_, reads| !reads.is_empty());
+        for asked in self.asked.values_mut() {
+            expired.extend(asked.reads.extract_if(.., late));
+        }
+        self.asked.retain(|_, asked| !asked.reads.is_empty());
+        self.refuse_reads(cx, expired, reason);
     }
 }
 
@@ -103,83 +180,87 @@ impl Rounds {
             _ => Time::ZERO,
         }
     }
-}
 
-impl Replica {
-    /// A client of this node wants to read.
-    pub(crate) fn on_read(&mut self, id: RequestId, deadline: Time) {
-        if self.reads.pending >= self.options.max_queued {
-            self.output(Output::Answer(id, Outcome::Refused(Refusal::Overloaded)));
-            return;
-        }
-        self.reads.pending += 1;
-        self.reads.waiting.push(Waiting { id, deadline });
-        self.schedule_sweep();
-    }
-
-    /// Puts waiting reads to the leader: to this node's next round, or to the node that leads.
-    pub(crate) fn settle_reads(&mut self) {
-        self.settle_questions();
-        if !self.reads.waiting.is_empty() {
-            let prefix = self.leased_prefix();
-            if let Role::Leading(leading) = &mut self.role {
-                let own = core::mem::take(&mut self.reads.waiting);
-                if mutated(Mutant::ReadUnconfirmed) {
-                    self.ready(self.log.chosen(), own);
-                } else if let Some(prefix) = prefix {
-                    self.ready(prefix, own);
-                } else if leading.healthy {
-                    leading.rounds.waiting.push(Asker::Own(own));
-                } else {
-                    self.refuse_reads(own, Refusal::NoQuorum);
-                }
-            } else if let Some((ballot, leader)) = self.leader() {
-                self.reads.batches += 1;
-                let (boot, batch) = (self.options.boot, self.reads.batches);
-                let reads = core::mem::take(&mut self.reads.waiting);
-                self.reads.asked.insert(
-                    batch,
-                    Asked {
-                        ballot,
-                        sent: self.now,
-                        reads,
-                    },
-                );
-                self.send(leader, Message::ReadIndex(message::ReadIndex { boot, batch }));
+    /// Takes out this node's own reads whose time has passed.
+    fn take_expired(&mut self, now: Time) -> Vec<Waiting> {
+        let mut expired = Vec::new();
+        let open = self.open.iter_mut().flat_map(|round| &mut round.askers);
+        for asker in open.chain(&mut self.waiting) {
+            if let Asker::Own(reads) = asker {
+                expired.extend(reads.extract_if(.., |read| read.deadline <= now));
             }
         }
-        self.open_round();
+        expired
+    }
+}
+
+impl Context {
+    fn answer_peer(&mut self, peer: MemberId, boot: u64, batch: u64, result: Result<Slot, Refusal>) {
+        self.send(
+            peer,
+            Message::ReadIndexReply(message::ReadIndexReply { boot, batch, result }),
+        );
+    }
+}
+
+impl Leading {
+    /// D1, D2, D5: under a lease, what a read that has arrived must see.
+    fn leased_prefix(&self, cx: &Context) -> Option<Slot> {
+        let holds = self.knows_horizon() && self.is_leased(cx, cx.now);
+        holds.then(|| cx.log.chosen().max(self.visible()))
     }
 
-    /// D1, D2, D5: under a lease, what a read that has arrived must see.
-    fn leased_prefix(&self) -> Option<Slot> {
-        let Role::Leading(leading) = &self.role else {
-            return None;
-        };
-        let holds = self.knows_horizon() && self.holds_lease(self.now);
-        holds.then(|| self.log.chosen().max(leading.visible()))
+    /// Has a peer's reads, or a question, wait for the next round.
+    fn await_round(&mut self, cx: &Context, asker: Asker) -> Result<(), Refusal> {
+        if !self.is_healthy() {
+            return Err(Refusal::NoQuorum);
+        }
+        if self.rounds.waiting.len() >= cx.options.max_queued {
+            return Err(Refusal::Overloaded);
+        }
+        self.rounds.waiting.push(asker);
+        Ok(())
+    }
+}
+
+impl Reign<'_> {
+    /// The leader's own reads: served under its lease, or confirmed by its next round.
+    fn take_reads(&mut self) {
+        if self.reads.waiting.is_empty() {
+            return;
+        }
+        let prefix = self.leading.leased_prefix(self.cx);
+        let own = core::mem::take(&mut self.reads.waiting);
+        if mutated(Mutant::ReadUnconfirmed) {
+            self.reads.ready(self.cx, self.cx.log.chosen(), own);
+        } else if let Some(prefix) = prefix {
+            self.reads.ready(self.cx, prefix, own);
+        } else if self.leading.is_healthy() {
+            self.leading.rounds.waiting.push(Asker::Own(own));
+        } else {
+            self.reads.refuse_reads(self.cx, own, Refusal::NoQuorum);
+        }
     }
 
     /// D1: begins a round for the reads that have arrived, so that its confirmations are later than they are.
     fn open_round(&mut self) {
-        if !self.knows_horizon() && !mutated(Mutant::HorizonIgnored) {
+        if !self.leading.knows_horizon() && !mutated(Mutant::HorizonIgnored) {
             return;
         }
-        let (now, interval, chosen) = (self.now, self.options.batch_interval, self.log.chosen());
-        let epoch = self.configurations.of(chosen.next()).epoch();
-        let Role::Leading(leading) = &mut self.role else { return };
-        if leading.rounds.waiting.is_empty() || now < leading.rounds.deadline(interval) {
+        let (now, interval, chosen) = (self.cx.now, self.cx.options.batch_interval, self.cx.log.chosen());
+        let epoch = self.cx.configurations.of(chosen.next()).epoch();
+        if self.leading.rounds.waiting.is_empty() || now < self.leading.rounds.deadline(interval) {
             return;
         }
-        let askers = core::mem::take(&mut leading.rounds.waiting);
+        let askers = core::mem::take(&mut self.leading.rounds.waiting);
         // D2: nothing is read before what phase 1 brought back, and what others may know as chosen (C5), is chosen and applied.
-        let mut prefix = chosen.max(leading.visible());
+        let mut prefix = chosen.max(self.leading.visible());
         wrong!(HorizonIgnored => prefix = chosen);
-        leading.rounds.last = Some(now);
-        let mut number = leading.round + 1;
-        let early = leading.round > 0 && mutated(Mutant::RoundBeforeRead);
-        wrong!(RoundBeforeRead if early => number = leading.round);
-        leading.rounds.open.push_back(Round {
+        self.leading.rounds.last = Some(now);
+        let mut number = self.leading.beat.round() + 1;
+        let early = self.leading.beat.round() > 0 && mutated(Mutant::RoundBeforeRead);
+        wrong!(RoundBeforeRead if early => number = self.leading.beat.round());
+        self.leading.rounds.open.push_back(Round {
             number,
             prefix,
             epoch,
@@ -194,20 +275,21 @@ impl Replica {
 
     /// D1: a round is confirmed when a phase-2 quorum of every governing configuration has answered it or a later one.
     pub(crate) fn confirm_rounds(&mut self) {
-        let me = self.me();
-        let Role::Leading(leading) = &self.role else { return };
-        let Some(oldest) = leading.rounds.open.front() else {
+        let me = self.cx.me();
+        let Some(oldest) = self.leading.rounds.open.front() else {
             return;
         };
         let mut confirmed = oldest.number - 1;
-        for round in &leading.rounds.open {
+        for round in &self.leading.rounds.open {
             let answered = self
+                .cx
                 .configurations
-                .all_have_quorum(self.log.chosen(), Phase::Two, |configuration| {
-                    let answered = leading
+                .all_have_quorum(self.cx.log.chosen(), Phase::Two, |configuration| {
+                    let answered = self
+                        .leading
                         .followers
                         .iter()
-                        .filter(|(_, follower)| follower.round >= round.number);
+                        .filter(|(_, follower)| follower.has_answered(round.number));
                     let members =
                         crate::replica::members(configuration, answered.map(|(member, _)| *member).chain([me]));
                     let voters = configuration.members().len();
@@ -219,19 +301,25 @@ impl Replica {
             }
             confirmed = round.number;
         }
-        let epoch = self.configurations.of(self.log.chosen().next()).epoch();
-        let Role::Leading(leading) = &mut self.role else { return };
-        let done = leading.rounds.open.partition_point(|round| round.number <= confirmed);
-        let mut done: Vec<Round> = leading.rounds.open.drain(..done).collect();
+        let epoch = self.cx.configurations.of(self.cx.log.chosen().next()).epoch();
+        let done = self
+            .leading
+            .rounds
+            .open
+            .partition_point(|round| round.number <= confirmed);
+        let mut done: Vec<Round> = self.leading.rounds.open.drain(..done).collect();
         // R1: members that are not asked any more may have elected another leader. Another round asks those that count now.
         let overtaken = done.extract_if(.., |round| round.epoch < epoch && !mutated(Mutant::RoundOutlived));
-        leading.rounds.waiting.extend(overtaken.flat_map(|round| round.askers));
+        self.leading
+            .rounds
+            .waiting
+            .extend(overtaken.flat_map(|round| round.askers));
         for Round { prefix, askers, .. } in done {
             for asker in askers {
                 match asker {
-                    Asker::Own(reads) => self.ready(prefix, reads),
-                    Asker::Peer { peer, boot, batch } => self.answer_peer(peer, boot, batch, Ok(prefix)),
-                    Asker::Question(question) => self.pose(prefix, question),
+                    Asker::Own(reads) => self.reads.ready(self.cx, prefix, reads),
+                    Asker::Peer { peer, boot, batch } => self.cx.answer_peer(peer, boot, batch, Ok(prefix)),
+                    Asker::Question(question) => self.questions.pose(self.cx, prefix, question),
                 }
             }
         }
@@ -239,95 +327,60 @@ impl Replica {
 
     /// K2: has a question confirmed by the next round, or by a lease. The answer need not be newer than that.
     pub(crate) fn confirm_question(&mut self, question: Question) -> Result<(), Refusal> {
-        if let Some(prefix) = self.leased_prefix() {
-            self.pose(prefix, question);
+        if let Some(prefix) = self.leading.leased_prefix(self.cx) {
+            self.questions.pose(self.cx, prefix, question);
             return Ok(());
         }
-        wrong!(AnswerUnconfirmed => { self.pose(self.log.chosen(), question); return Ok(()) });
-        match &mut self.role {
-            Role::Leading(leading) if !leading.healthy => Err(Refusal::NoQuorum),
-            Role::Leading(leading) if leading.rounds.waiting.len() >= self.options.max_queued => {
-                Err(Refusal::Overloaded)
+        wrong!(AnswerUnconfirmed => { self.questions.pose(self.cx, self.cx.log.chosen(), question); return Ok(()) });
+        self.leading.await_round(self.cx, Asker::Question(question))
+    }
+
+    /// E3: the leader's own clients, and those of its peers, are told that nothing can be confirmed.
+    pub(crate) fn refuse_waiting_reads(&mut self, reason: Refusal) {
+        let rounds = core::mem::take(&mut self.leading.rounds);
+        for asker in rounds.into_askers() {
+            match asker {
+                Asker::Own(reads) => self.reads.refuse_reads(self.cx, reads, reason),
+                Asker::Peer { peer, boot, batch } => self.cx.answer_peer(peer, boot, batch, Err(reason)),
+                Asker::Question(question) => self.questions.on_told_by_node(self.cx, question.inquirer, Err(reason)),
             }
-            Role::Leading(leading) => {
-                leading.rounds.waiting.push(Asker::Question(question));
-                Ok(())
-            }
-            _ => Err(Refusal::NotLeader),
+        }
+    }
+}
+
+impl Replica {
+    /// A client of this node wants to read.
+    pub(crate) fn on_read(&mut self, id: RequestId, deadline: Time) {
+        if self.reads.pending >= self.cx.options.max_queued {
+            self.cx
+                .output(Output::Answer(id, Outcome::Refused(Refusal::Overloaded)));
+            return;
+        }
+        self.reads.pending += 1;
+        self.reads.waiting.push(Waiting { id, deadline });
+        self.proposals.schedule_sweep(&self.cx);
+    }
+
+    /// Puts waiting reads to the leader: to this node's next round, or to the node that leads.
+    pub(crate) fn settle_reads(&mut self) {
+        self.settle_questions();
+        if let Some(mut reign) = self.reign() {
+            reign.take_reads();
+            reign.open_round();
+        } else if let Some((ballot, leader)) = self.election.leader() {
+            self.reads.put_to(&mut self.cx, ballot, leader);
         }
     }
 
     /// D6: another node asks on behalf of its clients.
-    pub(crate) fn on_read_index(&mut self, from: MemberId, boot: u64, batch: u64) {
-        if let Some(prefix) = self.leased_prefix() {
-            let result = Ok(prefix);
-            return self.send(
-                from,
-                Message::ReadIndexReply(message::ReadIndexReply { boot, batch, result }),
-            );
-        }
-        let refusal = match &mut self.role {
-            Role::Leading(leading) if leading.healthy && leading.rounds.waiting.len() < self.options.max_queued => {
-                leading.rounds.waiting.push(Asker::Peer {
-                    peer: from,
-                    boot,
-                    batch,
-                });
-                return;
-            }
-            Role::Leading(leading) if leading.healthy => Refusal::Overloaded,
-            Role::Leading(_) => Refusal::NoQuorum,
-            _ => Refusal::NotLeader,
+    pub(crate) fn on_read_index(&mut self, peer: MemberId, boot: u64, batch: u64) {
+        let Some(leading) = self.role.leading_mut() else {
+            return self.cx.answer_peer(peer, boot, batch, Err(Refusal::NotLeader));
         };
-        self.send(
-            from,
-            Message::ReadIndexReply(message::ReadIndexReply {
-                boot,
-                batch,
-                result: Err(refusal),
-            }),
-        );
-    }
-
-    pub(crate) fn on_read_index_reply(&mut self, reply: message::ReadIndexReply) {
-        let message::ReadIndexReply { boot, batch, result } = reply;
-        if boot != self.options.boot {
-            return;
-        }
-        if result == Err(Refusal::NotLeader) {
-            // This may be a late answer of an earlier leader. The question stays open, and is repeated later.
-            return;
-        }
-        let Some(Asked { reads, .. }) = self.reads.asked.remove(&batch) else {
-            return;
-        };
-        match result {
-            Ok(prefix) => {
-                let mut prefix = prefix;
-                wrong!(PrefixNotAwaited => prefix = Slot::ZERO);
-                self.ready(prefix, reads);
-            }
-            Err(refusal) => self.refuse_reads(reads, refusal),
-        }
-    }
-
-    /// These reads may be served once `prefix` is applied here.
-    fn ready(&mut self, prefix: Slot, reads: Vec<Waiting>) {
-        self.reads.ready.entry(prefix).or_default().extend(reads);
-        self.answer_ready_reads();
-    }
-
-    pub(crate) fn answer_ready_reads(&mut self) {
-        self.pose_ready();
-        let applied = self.log.applied();
-        while let Some(entry) = self.reads.ready.first_entry() {
-            if *entry.key() > applied && !(*entry.key() <= self.log.chosen() && mutated(Mutant::ReadBeforeApplied)) {
-                return;
-            }
-            for read in entry.remove() {
-                self.reads.pending -= 1;
-                self.output(Output::Answer(read.id, Outcome::Read(applied)));
-            }
+        if let Some(prefix) = leading.leased_prefix(&self.cx) {
+            self.cx.answer_peer(peer, boot, batch, Ok(prefix));
+        } else if let Err(refusal) = leading.await_round(&self.cx, Asker::Peer { peer, boot, batch }) {
+            self.cx.answer_peer(peer, boot, batch, Err(refusal));
         }
     }
 
@@ -336,95 +389,56 @@ impl Replica {
         for asker in rounds.into_askers() {
             match asker {
                 Asker::Own(reads) => self.reads.waiting.extend(reads),
-                Asker::Peer { peer, boot, batch } => self.answer_peer(peer, boot, batch, Err(Refusal::NotLeader)),
-                Asker::Question(question) => self.on_told_by_node(question.inquirer, Err(Refusal::NotLeader)),
+                Asker::Peer { peer, boot, batch } => self.cx.answer_peer(peer, boot, batch, Err(Refusal::NotLeader)),
+                Asker::Question(question) => {
+                    self.questions
+                        .on_told_by_node(&mut self.cx, question.inquirer, Err(Refusal::NotLeader))
+                }
             }
         }
-        self.schedule_sweep();
-    }
-
-    /// E3: the leader's own clients, and those of its peers, are told that nothing can be confirmed.
-    pub(crate) fn refuse_waiting_reads(&mut self, reason: Refusal) {
-        let Role::Leading(leading) = &mut self.role else { return };
-        let rounds = core::mem::take(&mut leading.rounds);
-        for asker in rounds.into_askers() {
-            match asker {
-                Asker::Own(reads) => self.refuse_reads(reads, reason),
-                Asker::Peer { peer, boot, batch } => self.answer_peer(peer, boot, batch, Err(reason)),
-                Asker::Question(question) => self.on_told_by_node(question.inquirer, Err(reason)),
-            }
-        }
-    }
-
-    fn answer_peer(&mut self, peer: MemberId, boot: u64, batch: u64, result: Result<Slot, Refusal>) {
-        self.send(
-            peer,
-            Message::ReadIndexReply(message::ReadIndexReply { boot, batch, result }),
-        );
-    }
-
-    fn refuse_reads(&mut self, reads: Vec<Waiting>, reason: Refusal) {
-        for read in reads {
-            self.reads.pending -= 1;
-            self.output(Output::Answer(read.id, Outcome::Refused(reason)));
-        }
+        self.proposals.schedule_sweep(&self.cx);
     }
 
     /// Gives up reads whose time has passed, and asks again what the leader did not answer or another leads now.
     pub(crate) fn tick_reads(&mut self, reason: Refusal) {
-        let (now, silence, leader) = (self.now, self.silence(), self.election.leader);
-        let late = |read: &mut Waiting| read.deadline <= now;
-        let mut expired: Vec<Waiting> = self.reads.waiting.extract_if(.., late).collect();
-        for reads in self.reads.ready.values_mut() {
-            expired.extend(reads.extract_if(.., late));
+        self.reads.expire(&mut self.cx, reason);
+        self.questions.tick_questions(&mut self.cx, reason);
+        self.ask_again(self.cx.silence());
+        if let Some(leading) = self.role.leading_mut() {
+            let expired = leading.rounds.take_expired(self.cx.now);
+            self.reads.refuse_reads(&mut self.cx, expired, reason);
         }
-        self.reads.ready.retain(|_, reads| !reads.is_empty());
-        for asked in self.reads.asked.values_mut() {
-            expired.extend(asked.reads.extract_if(.., late));
-        }
-        self.reads.asked.retain(|_, asked| !asked.reads.is_empty());
-        self.refuse_reads(expired, reason);
-        self.tick_questions(reason);
-        self.ask_again(now, silence, leader);
-        let Role::Leading(leading) = &mut self.role else { return };
-        let mut expired = Vec::new();
-        let open = leading.rounds.open.iter_mut().flat_map(|round| &mut round.askers);
-        for asker in open.chain(&mut leading.rounds.waiting) {
-            if let Asker::Own(reads) = asker {
-                expired.extend(reads.extract_if(.., late));
-            }
-        }
-        self.refuse_reads(expired, reason);
     }
 
     /// N1: puts to the leader again whatever it has not answered.
     pub(crate) fn repeat_reads(&mut self) {
-        self.reads.questions.forget_put();
-        self.ask_again(self.now, Duration::ZERO, self.election.leader);
+        self.questions.forget_put();
+        self.ask_again(Duration::ZERO);
     }
 
     /// Asks again what was not answered for long, or was put to a node that leads no more. The question keeps its
     /// number: an answer that comes late is as good, because its round began after the reads had arrived.
-    fn ask_again(&mut self, now: Time, patience: Duration, followed: Option<Ballot>) {
+    fn ask_again(&mut self, patience: Duration) {
         if matches!(self.role, Role::Leading(_)) {
             for (_, asked) in core::mem::take(&mut self.reads.asked) {
                 self.reads.waiting.extend(asked.reads);
             }
             return;
         }
-        let Some((ballot, leader)) = self.leader() else {
+        let Some((ballot, leader)) = self.election.leader() else {
             return;
         };
-        let boot = self.options.boot;
+        let (now, boot) = (self.cx.now, self.cx.options.boot);
         let mut again = Vec::new();
         for (batch, asked) in &mut self.reads.asked {
-            if Some(asked.ballot) != followed || now.since(asked.sent) >= patience {
+            if asked.ballot != ballot || now.since(asked.sent) >= patience {
                 (asked.ballot, asked.sent) = (ballot, now);
                 again.push(*batch);
             }
         }
         for batch in again {
-            self.send(leader, Message::ReadIndex(message::ReadIndex { boot, batch }));
+            self.cx
+                .send(leader, Message::ReadIndex(message::ReadIndex { boot, batch }));
         }
     }
 }

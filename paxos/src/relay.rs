@@ -11,10 +11,11 @@ use core::time::Duration;
 
 use quorum::{Epoch, NodeSet, Phase, QuorumSystem};
 
-use crate::ballot::{Ballot, Slot};
+use crate::ballot::Slot;
 use crate::configurations::index_of;
-use crate::election::Role;
+use crate::context::Context;
 use crate::event::Event;
+use crate::leader::Leading;
 use crate::message::{self, MemberId, Message};
 use crate::mutant::{Mutant, mutated, wrong};
 use crate::replica::Replica;
@@ -30,7 +31,7 @@ pub(crate) struct Sharing {
     /// N7: until then it shares no copy.
     apart_until: Time,
     /// The highest slot in which it has voted.
-    pub(crate) voted: Slot,
+    voted: Slot,
     /// Since when its relay is ahead of it, and the highest slot in which it had voted then.
     behind: Option<(Slot, Time)>,
 }
@@ -42,6 +43,11 @@ impl Sharing {
             voted: Slot::ZERO,
             behind: None,
         }
+    }
+
+    /// It has voted in `slot`.
+    pub(crate) fn note_vote(&mut self, slot: Slot) {
+        self.voted = self.voted.max(slot);
     }
 }
 
@@ -96,27 +102,7 @@ impl message::Relay {
     }
 }
 
-impl Replica {
-    /// N6: the members to which this leader sends directly, each with the members to which it forwards.
-    pub(crate) fn routes(&self) -> Vec<(MemberId, Vec<MemberId>)> {
-        let own = self.region(self.me());
-        let shares = |member: MemberId| {
-            let region = self.region(member);
-            let able = self.paths.relays(member.node) && region.is_some() && region != own && self.hears(member);
-            let apart = self.follower(member).map(|follower| follower.sharing.apart_until);
-            able && (apart.is_some_and(|until| until <= self.now) || mutated(Mutant::RelayTrusted))
-        };
-        let Role::Leading(leading) = &self.role else {
-            return Vec::new();
-        };
-        let (mut far, mut peers) = (leading.onward.to.clone(), self.peers());
-        far.retain(|member| peers.contains(member));
-        peers.retain(|member| !far.contains(member));
-        let through = leading.onward.through.and_then(|relay| self.region(relay));
-        let near = peers.into_iter().map(|peer| (peer, self.region(peer)));
-        self.grouped(near.chain(far.into_iter().map(|peer| (peer, through))), shares)
-    }
-
+impl Context {
     /// The first member of each region, with the members to which it forwards: all that share copies and are served through that region.
     fn grouped<'a>(
         &self,
@@ -138,31 +124,47 @@ impl Replica {
         let known = self.configurations.newest().member(member.node);
         known.map(|member| member.region.as_str())
     }
+}
+
+impl Leading {
+    /// N6: the members to which this leader sends directly, each with the members to which it forwards.
+    pub(crate) fn routes(&self, cx: &Context) -> Vec<(MemberId, Vec<MemberId>)> {
+        let own = cx.region(cx.me());
+        let shares = |member: MemberId| {
+            let region = cx.region(member);
+            let able = cx.paths.relays(member.node) && region.is_some() && region != own && self.hears(cx, member);
+            let apart = self.follower(member).map(|follower| follower.sharing.apart_until);
+            able && (apart.is_some_and(|until| until <= cx.now) || mutated(Mutant::RelayTrusted))
+        };
+        let (mut far, mut peers) = (self.onward.to.clone(), cx.peers());
+        far.retain(|member| peers.contains(member));
+        peers.retain(|member| !far.contains(member));
+        let through = self.onward.through.and_then(|relay| cx.region(relay));
+        let near = peers.into_iter().map(|peer| (peer, cx.region(peer)));
+        cx.grouped(near.chain(far.into_iter().map(|peer| (peer, through))), shares)
+    }
 
     /// N8: finds the members whose votes nothing waits for, because nearer ones are a phase-2 quorum with this leader. Once found, they
     /// stay that as long as it is nearly true: after a change of route, new values wait for those on the old one.
-    fn plan_onward(&mut self) {
-        let Role::Leading(leading) = &mut self.role else {
-            return;
-        };
+    fn plan_onward(&mut self, cx: &Context) {
         // The region that sends the leader most values should not also relay them. Two thresholds keep the plan from flapping.
-        let part = if leading.onward.to.is_empty() { 4 } else { 2 };
-        let source = leading.onward.sources.relay_exceeds(part);
-        leading.onward.sources.all /= 2;
-        leading.onward.sources.relay /= 2;
-        let Role::Leading(leading) = &self.role else { return };
-        let newest = self.configurations.newest();
-        let Onward { epoch, through, to, .. } = &leading.onward;
-        let way = |member: &MemberId| self.round_trip(member.node);
-        let still = |relay: &MemberId| self.hears(*relay) && to.iter().all(|far| way(far) * FARTHER >= way(relay) * 2);
+        let part = if self.onward.to.is_empty() { 4 } else { 2 };
+        let source = self.onward.sources.relay_exceeds(part);
+        self.onward.sources.all /= 2;
+        self.onward.sources.relay /= 2;
+        let newest = cx.configurations.newest();
+        let Onward { epoch, through, to, .. } = &self.onward;
+        let way = |member: &MemberId| cx.round_trip(member.node);
+        let still =
+            |relay: &MemberId| self.hears(cx, *relay) && to.iter().all(|far| way(far) * FARTHER >= way(relay) * 2);
         if !to.is_empty() && !source && *epoch == Some(newest.epoch()) && through.as_ref().is_some_and(still) {
             return;
         }
-        let mut near = self.peers();
-        near.retain(|peer| self.hears(*peer));
+        let mut near = cx.peers();
+        near.retain(|peer| self.hears(cx, *peer));
         near.sort_by_key(way);
         let mut voters = NodeSet::EMPTY;
-        voters.extend(index_of(newest, self.me()));
+        voters.extend(index_of(newest, cx.me()));
         let last = near.iter().position(|peer| {
             voters.extend(index_of(newest, *peer));
             newest.is_quorum(Phase::Two, voters) || mutated(Mutant::VotesDetoured)
@@ -172,32 +174,29 @@ impl Replica {
             epoch: Some(newest.epoch()),
             through: near.last().copied(),
             to: Vec::new(),
-            sources: leading.onward.sources,
+            sources: self.onward.sources,
         };
         if let Some(relay) = onward
             .through
-            .filter(|relay| self.region(*relay) != self.region(self.me()) && !source)
+            .filter(|relay| cx.region(*relay) != cx.region(cx.me()) && !source)
         {
-            near.push(self.me());
-            let apart = |peer: &MemberId| near.iter().all(|member| self.region(*member) != self.region(*peer));
-            onward.to = self.peers();
+            near.push(cx.me());
+            let apart = |peer: &MemberId| near.iter().all(|member| cx.region(*member) != cx.region(*peer));
+            onward.to = cx.peers();
             onward
                 .to
                 .retain(|peer| apart(peer) && way(peer) * 2 >= way(&relay) * FARTHER);
         }
-        if let Role::Leading(leading) = &mut self.role {
-            leading.onward = onward;
-        }
+        self.onward = onward;
     }
 
     /// N8: where the bytes of a new proposal come from.
-    pub(crate) fn note_sources(&mut self, value: &Value, far_origins: &[MemberId]) {
-        let Role::Leading(leading) = &self.role else { return };
-        let through = leading.onward.through.and_then(|relay| self.region(relay));
+    pub(crate) fn note_sources(&mut self, cx: &Context, value: &Value, far_origins: &[MemberId]) {
+        let through = self.onward.through.and_then(|relay| cx.region(relay));
         let near = |node| {
             far_origins
                 .iter()
-                .any(|member| member.node == node && self.region(*member) == through)
+                .any(|member| member.node == node && cx.region(*member) == through)
         };
         let returned = match value {
             Value::Commands(batch) if !far_origins.is_empty() => {
@@ -206,36 +205,34 @@ impl Replica {
             }
             _ => 0,
         };
-        if let Role::Leading(leading) = &mut self.role {
-            leading.onward.sources.all += value.size();
-            leading.onward.sources.relay += returned;
-        }
+        self.onward.sources.all += value.size();
+        self.onward.sources.relay += returned;
     }
 
     /// Says to all members what this leader proposes, if anything, and what is chosen.
     pub(crate) fn announce(
-        &mut self,
-        ballot: Ballot,
-        chosen: Slot,
+        &self,
+        cx: &mut Context,
         proposal: Option<&(Slot, Value)>,
         witnesses: &[MemberId],
         origins: &[MemberId],
     ) {
+        let (ballot, chosen) = (self.ballot(), cx.log.chosen());
         let checksum = proposal
             .filter(|_| !origins.is_empty())
             .map(|(_, value)| value.checksum());
-        let mut routes = self.routes();
+        let mut routes = self.routes(cx);
         wrong!(Thrifty if proposal.is_some() => {
-            let few = self.thrifty(self.peers());
+            let few = cx.thrifty(cx.peers());
             routes.retain(|(peer, _)| few.contains(peer))
         });
         for (peer, others) in routes {
-            let informed = !witnesses.is_empty() && self.paths.relays(peer.node);
+            let informed = !witnesses.is_empty() && cx.paths.relays(peer.node);
             let named = checksum.filter(|_| origins.contains(&peer));
             let plain = others.is_empty() && !informed && named.is_none();
             let relay = message::Relay {
-                from: self.me(),
-                epoch: self.configurations.newest().epoch(),
+                from: cx.me(),
+                epoch: cx.configurations.newest().epoch(),
                 to: others,
                 ballot,
                 chosen,
@@ -248,57 +245,30 @@ impl Replica {
             } else {
                 Message::Relay(relay)
             };
-            self.send(peer, message);
-        }
-    }
-
-    /// A leader speaks to this node and to others, perhaps through another node.
-    pub(crate) fn on_relay(&mut self, mut relay: message::Relay) {
-        let (from, epoch, ballot) = (relay.from, relay.epoch, relay.ballot);
-        // A8, with the leader as the sender: its message came through another node.
-        let known = self.configurations.knows(from) || epoch > self.configurations.newest().epoch();
-        if !known || epoch < self.configurations.oldest().epoch() || ballot.leader != from.node {
-            return self.event(Event::Misaddressed(from));
-        }
-        if let (Some(checksum), Some((_, value))) = (relay.named.take(), &mut relay.proposal) {
-            match self.completed(value, checksum) {
-                Some(whole) => *value = whole,
-                None => return,
-            }
-        }
-        let others = core::mem::take(&mut relay.to);
-        let elsewhere = |member| self.region(member).is_some() && self.region(member) != self.region(self.me());
-        let others = others.into_iter().map(|member| (member, self.region(member)));
-        for (head, to) in self.grouped(others, elsewhere) {
-            self.send(head, Message::Relay(message::Relay { to, ..relay.clone() }));
-        }
-        let witnesses = core::mem::take(&mut relay.witnesses);
-        match relay.into_said() {
-            Message::Accept(accept) => self.on_accept(from, accept, &witnesses),
-            said => self.on_message(from, said),
+            cx.send(peer, message);
         }
     }
 
     /// N7, with each beat of a leader: sends directly to members that their relay does not reach, and to all whose relay does not answer.
-    pub(crate) fn check_relays(&mut self) {
-        self.plan_onward();
-        let (now, patience) = (self.now, self.patience());
-        for (head, others) in self.routes() {
+    pub(crate) fn check_relays(&mut self, cx: &mut Context) {
+        self.plan_onward(cx);
+        let (now, patience) = (cx.now, cx.patience());
+        for (head, others) in self.routes(cx) {
             let Some(relay) = self.follower(head).copied().filter(|_| !others.is_empty()) else {
                 continue;
             };
-            if now.since(relay.heard) >= patience + self.options.heartbeat_interval && self.awaits_votes(patience) {
-                self.set_apart(head, head);
-                others.into_iter().for_each(|member| self.repeat_to(member));
+            if relay.silent_for(now) >= patience + cx.options.heartbeat_interval && self.awaits_votes(cx, patience) {
+                self.set_apart(cx, head, head);
+                others.into_iter().for_each(|member| self.repeat_to(cx, member));
                 continue;
             }
             // If the slots are chosen without a member's vote, that may only be late: there is time to wait for it.
             let awaited = self.first_unchosen().is_some_and(|slot| slot <= relay.sharing.voted);
-            let patience = if awaited { patience } else { self.silence() };
+            let patience = if awaited { patience } else { cx.silence() };
             for member in others {
                 // N8: nothing waits for the votes of those far behind.
-                let far = matches!(&self.role, Role::Leading(leading) if leading.onward.to.contains(&member));
-                let patience = if far { self.silence() * 4 } else { patience };
+                let far = self.onward.to.contains(&member);
+                let patience = if far { cx.silence() * 4 } else { patience };
                 let Some(follower) = self.follower_mut(member) else {
                     continue;
                 };
@@ -309,8 +279,8 @@ impl Replica {
                 };
                 follower.sharing.behind = (voted < relay.sharing.voted).then_some((voted, since));
                 if follower.sharing.behind.is_some() && now.since(since) >= patience {
-                    self.set_apart(member, head);
-                    self.repeat_to(member);
+                    self.set_apart(cx, member, head);
+                    self.repeat_to(cx, member);
                 }
             }
         }
@@ -318,27 +288,52 @@ impl Replica {
 
     /// The first slot that waits for votes.
     fn first_unchosen(&self) -> Option<Slot> {
-        let Role::Leading(leading) = &self.role else {
-            return None;
-        };
-        leading.unchosen().next().map(|(slot, _)| slot)
+        self.unchosen().next().map(|(slot, _)| slot)
     }
 
     /// Whether something that was proposed that long ago is not chosen.
-    fn awaits_votes(&self, span: Duration) -> bool {
-        let Role::Leading(leading) = &self.role else {
-            return false;
-        };
-        let oldest = leading.unchosen().next();
-        oldest.is_some_and(|(_, proposal)| self.now.since(proposal.proposed) >= span)
+    fn awaits_votes(&self, cx: &Context, span: Duration) -> bool {
+        let oldest = self.unchosen().next();
+        oldest.is_some_and(|(_, proposed)| cx.now.since(proposed) >= span)
     }
 
-    fn set_apart(&mut self, member: MemberId, relay: MemberId) {
-        let now = self.now;
-        self.event(Event::RelayBypassed { member, relay });
+    fn set_apart(&mut self, cx: &mut Context, member: MemberId, relay: MemberId) {
+        let now = cx.now;
+        cx.event(Event::RelayBypassed { member, relay });
         if let Some(follower) = self.follower_mut(member) {
             follower.sharing.apart_until = now + APART;
             follower.sharing.behind = None;
+        }
+    }
+}
+
+impl Replica {
+    /// A leader speaks to this node and to others, perhaps through another node.
+    pub(crate) fn on_relay(&mut self, mut relay: message::Relay) {
+        let (from, epoch, ballot) = (relay.from, relay.epoch, relay.ballot);
+        // A8, with the leader as the sender: its message came through another node.
+        let known = self.cx.configurations.knows(from) || epoch > self.cx.configurations.newest().epoch();
+        if !known || epoch < self.cx.configurations.oldest().epoch() || ballot.leader != from.node {
+            return self.cx.event(Event::Misaddressed(from));
+        }
+        if let (Some(checksum), Some((_, value))) = (relay.named.take(), &mut relay.proposal) {
+            match self.proposals.completed(&self.cx, value, checksum) {
+                Some(whole) => *value = whole,
+                None => return,
+            }
+        }
+        let others = core::mem::take(&mut relay.to);
+        let elsewhere =
+            |member| self.cx.region(member).is_some() && self.cx.region(member) != self.cx.region(self.cx.me());
+        let others = others.into_iter().map(|member| (member, self.cx.region(member)));
+        for (head, to) in self.cx.grouped(others, elsewhere) {
+            self.cx
+                .send(head, Message::Relay(message::Relay { to, ..relay.clone() }));
+        }
+        let witnesses = core::mem::take(&mut relay.witnesses);
+        match relay.into_said() {
+            Message::Accept(accept) => self.on_accept(from, accept, &witnesses),
+            said => self.on_message(from, said),
         }
     }
 }

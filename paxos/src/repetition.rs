@@ -10,8 +10,8 @@
 use alloc::vec::Vec;
 
 use crate::ballot::Slot;
-use crate::configurations::index_of;
-use crate::election::Role;
+use crate::context::Context;
+use crate::leader::Leading;
 use crate::message::{self, MemberId, Message};
 use crate::mutant::{Mutant, mutated, wrong};
 use crate::replica::Replica;
@@ -45,49 +45,12 @@ impl Voting {
     }
 }
 
-impl Replica {
-    /// N1: what this node and `peer` have sent each other may be lost. What has no answer is sent again, in the old order and under
-    /// the old numbers.
-    pub(crate) fn on_broken(&mut self, peer: quorum::NodeId) {
-        wrong!(BreakIgnored => return);
-        self.paths.broken = self.now;
-        let members = self.peers();
-        for member in members.into_iter().filter(|member| member.node == peer) {
-            self.repeat_to(member);
-            self.repeat_prepare(member);
-        }
-        // N6: what went through that node to others may be lost as well.
-        let through = self.routes().into_iter().filter(|(head, _)| head.node == peer);
-        for (_, others) in through.collect::<Vec<_>>() {
-            others.into_iter().for_each(|member| self.repeat_to(member));
-        }
-        self.ask_newcomers();
-        if self.leader().is_some_and(|(_, leader)| leader.node == peer) {
-            self.repeat_forwards();
-            self.repeat_reads();
-        }
-        self.repeat_fetch(peer);
-        self.repeat_pieces(peer);
-    }
-
-    /// The slots that are not chosen and that `peer`, a member of their configuration, has not answered, with the times at which they were
-    /// proposed.
-    fn unanswered(&self, peer: MemberId) -> Vec<(Slot, Time)> {
-        let Role::Leading(leading) = &self.role else {
-            return Vec::new();
-        };
-        let missing = leading.unchosen().filter(|(slot, proposal)| {
-            let index = index_of(self.configurations.of(*slot), peer);
-            index.is_some_and(|index| !proposal.acks.contains(index))
-        });
-        missing.map(|(slot, proposal)| (slot, proposal.proposed)).collect()
-    }
-
+impl Leading {
     /// With each beat of a leader: sends again what members have passed over.
-    pub(crate) fn remind_members(&mut self) {
-        let (now, patience, silence) = (self.now, self.patience(), self.silence());
-        for member in self.peers() {
-            let unanswered = self.unanswered(member);
+    pub(crate) fn remind_members(&mut self, cx: &mut Context) {
+        let (now, patience, silence) = (cx.now, cx.patience(), cx.silence());
+        for member in cx.peers() {
+            let unanswered = self.unanswered(cx, member);
             let (Some((first, proposed)), Some((last, _))) = (unanswered.first(), unanswered.last()) else {
                 continue;
             };
@@ -102,42 +65,48 @@ impl Replica {
             if passed_over && now.since(voting.repeated) >= patience {
                 let before = unanswered.iter().map(|(slot, _)| *slot);
                 let before = before.take_while(|slot| *slot < voting.answered).collect();
-                self.repeat_accepts(member, before);
+                self.repeat_accepts(cx, member, before);
             } else if silent {
                 let gap = unanswered.windows(2).take_while(|pair| pair[0].0.next() == pair[1].0);
                 let mut ends = alloc::vec![*first, first.plus(gap.count() as u64), *last];
                 ends.dedup();
-                self.repeat_accepts(member, ends);
+                self.repeat_accepts(cx, member, ends);
             }
         }
     }
 
     /// Sends a member directly all that it has not answered.
-    pub(crate) fn repeat_to(&mut self, member: MemberId) {
-        let unanswered = self.unanswered(member).into_iter().map(|(slot, _)| slot).collect();
-        self.repeat_accepts(member, unanswered);
+    pub(crate) fn repeat_to(&mut self, cx: &mut Context, member: MemberId) {
+        let unanswered = self.unanswered(cx, member).into_iter().map(|(slot, _)| slot).collect();
+        self.repeat_accepts(cx, member, unanswered);
+    }
+
+    /// N6: what went through `peer` to others may be lost as well.
+    fn repeat_through(&mut self, cx: &mut Context, peer: quorum::NodeId) {
+        for (_, others) in self.routes(cx).into_iter().filter(|(head, _)| head.node == peer) {
+            others.into_iter().for_each(|member| self.repeat_to(cx, member));
+        }
     }
 
     /// L4: the same values.
-    fn repeat_accepts(&mut self, to: MemberId, slots: Vec<Slot>) {
-        let now = self.now;
+    fn repeat_accepts(&mut self, cx: &mut Context, to: MemberId, slots: Vec<Slot>) {
+        let now = cx.now;
         if let Some(follower) = self.follower_mut(to) {
             follower.voting = Voting::new(now);
         }
         for slot in slots {
-            self.send_accept(to, slot);
+            self.send_accept(cx, to, slot);
         }
     }
 
     /// Sends what this leader has proposed in a slot.
-    pub(crate) fn send_accept(&mut self, to: MemberId, slot: Slot) {
-        let Role::Leading(leading) = &self.role else { return };
-        let ballot = leading.ballot;
-        let value = self.log.value(slot).expect("a proposal in flight is in the log");
+    fn send_accept(&self, cx: &mut Context, to: MemberId, slot: Slot) {
+        let ballot = self.ballot();
+        let value = cx.log.value(slot).expect("a proposal in flight is in the log");
         let mut value = value.clone();
         wrong!(TwoValues => value = crate::value::Value::Noop);
-        let chosen = self.log.chosen();
-        self.send(
+        let chosen = cx.log.chosen();
+        cx.send(
             to,
             Message::Accept(message::Accept {
                 ballot,
@@ -146,5 +115,31 @@ impl Replica {
                 chosen,
             }),
         );
+    }
+}
+
+impl Replica {
+    /// N1: what this node and `peer` have sent each other may be lost. What has no answer is sent again, in the old order and under
+    /// the old numbers.
+    pub(crate) fn on_broken(&mut self, peer: quorum::NodeId) {
+        wrong!(BreakIgnored => return);
+        self.cx.paths.note_break(self.cx.now);
+        let members = self.cx.peers();
+        for member in members.into_iter().filter(|member| member.node == peer) {
+            if let Some(leading) = self.role.leading_mut() {
+                leading.repeat_to(&mut self.cx, member);
+            }
+            self.repeat_prepare(member);
+        }
+        if let Some(leading) = self.role.leading_mut() {
+            leading.repeat_through(&mut self.cx, peer);
+        }
+        self.ask_newcomers();
+        if self.election.leader().is_some_and(|(_, leader)| leader.node == peer) {
+            self.repeat_forwards();
+            self.repeat_reads();
+        }
+        self.repeat_fetch(peer);
+        self.snapshots.repeat_pieces(&mut self.cx, peer);
     }
 }

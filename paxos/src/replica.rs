@@ -1,20 +1,22 @@
-//! One node's protocol: the routing of inputs, and the queue of outputs.
+//! One node's protocol: its parts, and the routing of inputs.
 //!
-//! Each message is handled in the file of its rule; this file only routes, keeps the clock, and decides when
+//! Each message is handled in the file of its rule; this file only routes, composes writes, and decides when
 //! [`Replica::settle`] turns the results of a batch of steps into messages.
 
-use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
 use quorum::{Configuration, NodeSet, QuorumSystem};
 
-use crate::ballot::{Ballot, Slot};
+use crate::acceptor::Acceptor;
+use crate::ballot::Ballot;
 use crate::catch_up::CatchUp;
 use crate::configurations::{Configurations, index_of};
-use crate::effect::{Input, Outcome, Output, Record, Refusal, Write, WriteId};
+use crate::context::Context;
+use crate::effect::{Input, Outcome, Output, Record, Refusal, WriteId};
 use crate::election::{Election, Role};
 use crate::event::Event;
 use crate::extent::{Extent, Extents};
+use crate::hand_over::Succession;
 use crate::harm::and_one_of;
 use crate::learner::Learner;
 use crate::lease::Leases;
@@ -22,13 +24,11 @@ use crate::log::Log;
 use crate::message::{self, Envelope, MemberId, Message};
 use crate::mutant::{Mutant, mutated, wrong};
 use crate::options::{Options, Recovered};
-use crate::paths::Paths;
 use crate::proposals::Proposals;
+use crate::questions::Questions;
 use crate::reads::Reads;
 use crate::reconfiguration::Reconfiguration;
-use crate::rng::Rng;
 use crate::snapshot::Snapshots;
-use crate::space::Space;
 use crate::time::Time;
 use crate::trimming::Trimming;
 use crate::witness::Witness;
@@ -50,29 +50,18 @@ pub enum Wake {
     Expiry,
 }
 
-/// Heartbeats after which all members are expected to have opened a new log.
-const OPENING: u32 = 4;
-
 /// One node of the protocol: acceptor, learner and, at times, leader.
 ///
 /// It performs nothing. Feed it with [`step`](Replica::step), then do what [`next_output`](Replica::next_output) says
 /// until it says nothing more, and come back at [`deadline`](Replica::deadline).
 #[derive(Clone, Debug)]
 pub struct Replica {
-    pub(crate) options: Options,
-    pub(crate) configurations: Configurations,
-    pub(crate) reconfiguration: Reconfiguration,
-    pub(crate) rng: Rng,
-    pub(crate) now: Time,
-    /// The acceptor's promise. What was told to others of it is durable; this may run ahead of the disk.
-    pub(crate) promised: Ballot,
-    /// The page of a promise that was last reported, and the write that it leaves with (L9).
-    pub(crate) reporting: Option<((MemberId, Ballot, Slot), WriteId)>,
-    /// The highest ballot seen anywhere: the next candidacy goes above it.
-    pub(crate) highest: Ballot,
-    pub(crate) log: Log,
+    pub(crate) cx: Context,
     pub(crate) role: Role,
+    pub(crate) acceptor: Acceptor,
     pub(crate) election: Election,
+    pub(crate) succession: Succession,
+    pub(crate) reconfiguration: Reconfiguration,
     pub(crate) extents: Extents,
     pub(crate) leases: Leases,
     pub(crate) learner: Learner,
@@ -80,14 +69,9 @@ pub struct Replica {
     pub(crate) catch_up: CatchUp,
     pub(crate) snapshots: Snapshots,
     pub(crate) trimming: Trimming,
-    pub(crate) space: Space,
     pub(crate) proposals: Proposals,
     pub(crate) reads: Reads,
-    pub(crate) paths: Paths,
-    pub(crate) last_write: WriteId,
-    pub(crate) persisted: WriteId,
-    pub(crate) outputs: VecDeque<Output>,
-    pub(crate) unsettled: bool,
+    pub(crate) questions: Questions,
 }
 
 impl Replica {
@@ -119,16 +103,11 @@ impl Replica {
             chosen: recovered.recorded,
         };
         let mut replica = Replica {
-            configurations,
-            reconfiguration: Reconfiguration::new(recorded, oldest, recovered.chosen),
-            rng: Rng::new(seed),
-            now,
-            promised,
-            reporting: None,
-            highest: promised,
-            log,
             role: Role::Follower,
-            election: Election::default(),
+            acceptor: Acceptor::new(promised),
+            election: Election::new(promised),
+            succession: Succession::default(),
+            reconfiguration: Reconfiguration::new(recorded, oldest, recovered.chosen),
             extents: Extents::new(extent, recovered.heard),
             leases: Leases::new(options.lease, now),
             learner: Learner::default(),
@@ -136,28 +115,22 @@ impl Replica {
             catch_up: CatchUp::default(),
             snapshots: Snapshots::default(),
             trimming,
-            space: Space::default(),
             proposals: Proposals::default(),
             reads: Reads::default(),
-            paths: Paths::new(now),
-            last_write: WriteId(0),
-            persisted: WriteId(0),
-            outputs: VecDeque::new(),
-            unsettled: true,
-            options,
+            questions: Questions::default(),
+            cx: Context::new(options, log, configurations, seed, now),
         };
         replica.restore_chosen(recovered.chosen, recovered.recorded);
-        replica.await_leader();
-        if replica.options.founds && replica.promised == Ballot::default() {
-            replica.election.timeout_at = now + replica.options.heartbeat_interval * OPENING;
+        replica.election.await_leader(&mut replica.cx);
+        if replica.cx.options.founds && promised == Ballot::default() {
+            replica.election.await_founders(&replica.cx);
         }
         replica
     }
 
     /// Takes one input. Never fails and never blocks; what follows from it comes out of [`Replica::next_output`].
     pub fn step(&mut self, now: Time, input: Input) {
-        self.now = self.now.max(now);
-        self.unsettled = true;
+        self.cx.begin_step(now);
         match input {
             Input::Receive(envelope) => self.on_envelope(envelope),
             Input::Propose { id, payload, deadline } => self.on_propose(id, payload, deadline),
@@ -167,12 +140,12 @@ impl Replica {
                 waivers,
                 deadline,
             } => self.on_reconfigure(id, configuration, waivers, deadline),
-            Input::Read { id, .. } | Input::Ask { id, .. } if self.is_dismissed() => {
-                self.output(Output::Answer(id, Outcome::Refused(Refusal::NoLeader)));
+            Input::Read { id, .. } | Input::Ask { id, .. } if self.reconfiguration.is_dismissed() => {
+                self.cx.output(Output::Answer(id, Outcome::Refused(Refusal::NoLeader)));
             }
             Input::Read { id, deadline } => self.on_read(id, deadline),
             Input::Ask { id, question, deadline } => self.on_inquiry(id, question, deadline),
-            Input::Told { inquirer, answer } => self.on_told_by_node(inquirer, Ok(answer)),
+            Input::Told { inquirer, answer } => self.questions.on_told_by_node(&mut self.cx, inquirer, Ok(answer)),
             Input::Persisted(write) => self.on_persisted(write),
             Input::Applied(slot) => self.on_applied(slot),
             Input::Flushed(slot) => self.on_flushed(slot),
@@ -184,16 +157,18 @@ impl Replica {
                 last,
                 payload,
             } => self.on_snapshot_read(peer, snapshot, number, last, payload),
-            Input::SnapshotGone { peer, snapshot } => {
-                self.send(peer, Message::SnapshotGone(message::SnapshotGone { snapshot }))
+            Input::SnapshotGone { peer, snapshot } => self
+                .cx
+                .send(peer, Message::SnapshotGone(message::SnapshotGone { snapshot })),
+            Input::SnapshotStaged { snapshot, number } => {
+                self.snapshots.on_snapshot_staged(&mut self.cx, snapshot, number)
             }
-            Input::SnapshotStaged { snapshot, number } => self.on_snapshot_staged(snapshot, number),
             Input::SnapshotRefused { snapshot } => self.on_snapshot_refused(snapshot),
             Input::Space(level) => self.on_space(level),
-            Input::Path { node, path } => self.paths.measured(node, path),
+            Input::Path { node, path } => self.cx.paths.measured(node, path),
             Input::Broken { node } => self.on_broken(node),
             Input::HandOver { id, to } => self.on_wish(id, to),
-            Input::Reluctance(reluctance) => self.options.reluctance = reluctance,
+            Input::Reluctance(reluctance) => self.cx.options.reluctance = reluctance,
             Input::Tick => self.on_tick(),
         }
     }
@@ -203,11 +178,10 @@ impl Replica {
     /// Commands and reads that arrived since the last `None` are batched together here, so it pays to take many
     /// inputs before draining.
     pub fn next_output(&mut self) -> Option<Output> {
-        if self.outputs.is_empty() && self.unsettled {
-            self.unsettled = false;
+        if self.cx.begin_settling() {
             self.settle();
         }
-        self.outputs.pop_front()
+        self.cx.next_output()
     }
 
     /// When to call [`step`](Replica::step) with [`Input::Tick`] if nothing else happens before, and why.
@@ -217,8 +191,13 @@ impl Replica {
             (self.election_deadline(), Wake::Election),
             (self.leader_deadline(), Wake::Leader),
             (self.batch_deadline(), Wake::Batch),
-            (self.catch_up_deadline().min(self.snapshot_deadline()), Wake::CatchUp),
-            (self.expiry_deadline(), Wake::Expiry),
+            (
+                self.catch_up
+                    .catch_up_deadline(&self.cx)
+                    .min(self.snapshots.snapshot_deadline(&self.cx)),
+                Wake::CatchUp,
+            ),
+            (self.proposals.expiry_deadline(), Wake::Expiry),
         ];
         let earliest = candidates
             .into_iter()
@@ -259,21 +238,21 @@ impl Replica {
             message,
         } = envelope;
         let votes = matches!(message, Message::Prepare(_) | Message::Accept(_));
-        let stale = votes && epoch < self.configurations.oldest().epoch();
+        let stale = votes && epoch < self.cx.configurations.oldest().epoch();
         // A sender that names a configuration which is not known here yet may be a member of it.
-        let newer = epoch > self.configurations.newest().epoch();
+        let newer = epoch > self.cx.configurations.newest().epoch();
         let usurped = message.reign().is_some_and(|ballot| ballot.leader != from.node);
-        let here = self.options.me;
+        let here = self.cx.options.me;
         let meant = to == here || (to.node == here.node && mutated(Mutant::EarlierLivesCounted));
-        let meant = cluster == self.options.cluster && meant;
-        let known = self.configurations.knows(from) || newer;
+        let meant = cluster == self.cx.options.cluster && meant;
+        let known = self.cx.configurations.knows(from) || newer;
         if let Message::Retired(message::Retired { epoch }) = message
             && meant
         {
             return self.on_retired(epoch);
         }
         if !known || !meant || stale || usurped {
-            self.event(Event::Misaddressed(from));
+            self.cx.event(Event::Misaddressed(from));
             if meant && !known {
                 self.answer_stranger(from, epoch);
             }
@@ -288,7 +267,7 @@ impl Replica {
             Message::Canvass(canvass) => self.on_canvass(from, canvass),
             Message::CanvassReply(reply) => self.on_canvass_reply(from, reply),
             Message::Prepare(prepare) => {
-                self.on_remembered(from, prepare.remembered);
+                self.extents.on_remembered(&mut self.cx, from, prepare.remembered);
                 self.on_prepare(from, prepare.ballot, prepare.from, prepare.release);
             }
             Message::Promise(promise) => self.on_promise(from, promise),
@@ -305,9 +284,11 @@ impl Replica {
             Message::ForwardRefused(refused) => self.on_forward_refused(refused),
             Message::ForwardChange(forward) => self.on_forward_change(from, forward),
             Message::ReadIndex(question) => self.on_read_index(from, question.boot, question.batch),
-            Message::ReadIndexReply(reply) => self.on_read_index_reply(reply),
+            Message::ReadIndexReply(reply) => self.reads.on_read_index_reply(&mut self.cx, reply),
             Message::Ask(ask) => self.on_ask(from, ask.boot, ask.number, ask.question),
-            Message::Told(told) => self.on_told(told.boot, told.number, told.result),
+            Message::Told(told) => self
+                .questions
+                .on_told(&mut self.cx, told.boot, told.number, told.result),
             Message::Fetch(fetch) => self.on_fetch(from, fetch.from, fetch.to),
             Message::Chosen(chosen) => self.on_chosen(from, chosen),
             Message::Trimmed(gone) => self.on_trimmed(from, gone.trimmed),
@@ -319,91 +300,33 @@ impl Replica {
     }
 
     fn on_persisted(&mut self, write: WriteId) {
-        assert!(
-            write <= self.last_write,
-            "write {} is reported durable but only {} were made",
-            write.0,
-            self.last_write.0
-        );
-        self.persisted = self.persisted.max(write);
-        self.note_persisted(write);
-        self.note_grown(write);
+        self.cx.note_persisted(write);
+        self.extents.note_grown(write);
         self.feed_applier();
-    }
-
-    pub(crate) fn me(&self) -> MemberId {
-        self.options.me
-    }
-
-    /// The other members of all configurations that are not retired; for a newcomer, the members that it was told of.
-    pub(crate) fn peers(&self) -> Vec<MemberId> {
-        let mut peers = match self.newcomers_guide() {
-            Some(guide) => guide.members().iter().map(MemberId::of).collect(),
-            None => self.configurations.member_ids(),
-        };
-        let me = self.me();
-        peers.retain(|member| *member != me);
-        peers
-    }
-
-    pub(crate) fn envelope(&self, to: MemberId, message: Message) -> Envelope {
-        Envelope {
-            cluster: self.options.cluster,
-            from: self.me(),
-            to,
-            epoch: self.configurations.newest().epoch(),
-            message,
-        }
-    }
-
-    pub(crate) fn output(&mut self, output: Output) {
-        self.outputs.push_back(output);
-    }
-
-    pub(crate) fn event(&mut self, event: Event) {
-        self.output(Output::Event(event));
-    }
-
-    /// Sends a message that does not depend on unfinished writes.
-    pub(crate) fn send(&mut self, to: MemberId, message: Message) {
-        let envelope = self.envelope(to, message);
-        self.output(Output::Send(envelope));
-    }
-
-    /// The number that the next [`Replica::write`] will have.
-    pub(crate) fn next_write(&self) -> WriteId {
-        WriteId(self.last_write.0 + 1)
     }
 
     /// A3: makes `records` durable, and only then releases `then`.
     pub(crate) fn write(&mut self, mut records: Vec<Record>, mut then: Vec<Envelope>) {
         if crate::MUTABLE {
             let early = then.extract_if(.., |envelope| self.leaves_early(&records, envelope));
-            let early = early.map(Output::Send).collect::<Vec<_>>();
-            self.outputs.extend(early);
-        }
-        self.last_write = self.next_write();
-        self.note_write(self.last_write);
-        if !records.is_empty() {
-            if self.is_trusted() {
-                // A10: the extent of an old copy must not grow before a peer has judged it, for the next start is judged by it.
-                records.extend(self.learner.chosen_record(self.log.chosen()));
+            for envelope in early.collect::<Vec<_>>() {
+                self.cx.output(Output::Send(envelope));
             }
-            records.extend(self.heard_record());
-            self.note_growth(self.last_write, &records);
         }
-        let write = Write {
-            id: self.last_write,
-            records,
-            then,
-        };
-        self.note_unwritten(&write);
-        self.output(Output::Write(write));
+        if !records.is_empty() {
+            if self.extents.is_trusted(&self.cx) {
+                // A10: the extent of an old copy must not grow before a peer has judged it, for the next start is judged by it.
+                records.extend(self.learner.chosen_record(self.cx.log.chosen()));
+            }
+            records.extend(self.extents.heard_record(&self.cx));
+            self.extents.note_growth(self.cx.next_write(), &records);
+        }
+        self.cx.push_write(records, then);
     }
 
     /// Messages that a mutant does not keep back until their records are durable.
     fn leaves_early(&self, records: &[Record], envelope: &Envelope) -> bool {
-        let own = envelope.to == self.me();
+        let own = envelope.to == self.cx.me();
         match &envelope.message {
             _ if records.is_empty() && mutated(Mutant::AnswerOvertakes) => true,
             Message::Promise(_) => mutated(Mutant::PromiseBeforeWrite),
@@ -416,7 +339,7 @@ impl Replica {
 
     /// A3: an answer that changes nothing still waits for the writes that it may rest on.
     pub(crate) fn answer(&mut self, to: MemberId, message: Message) {
-        let envelope = self.envelope(to, message);
+        let envelope = self.cx.envelope(to, message);
         self.write(Vec::new(), alloc::vec![envelope]);
     }
 }

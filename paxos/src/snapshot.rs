@@ -16,6 +16,7 @@ use bytes::Bytes;
 use quorum::NodeId;
 
 use crate::ballot::Slot;
+use crate::context::Context;
 use crate::effect::Output;
 use crate::event::{Abandoned, Event};
 use crate::message::{self, MemberId, Message, SnapshotId};
@@ -73,108 +74,43 @@ impl Snapshots {
         let transfer = self.transfer.as_ref()?;
         Some((transfer.snapshot?, transfer.staged))
     }
-}
-
-impl Transfer {
-    fn is_complete(&self) -> bool {
-        self.length == Some(self.staged)
-    }
-
-    /// Whether the peer has something to send; else this node's own disk is waited for.
-    fn awaits_peer(&self) -> bool {
-        self.length.is_none() && self.received < self.asked
-    }
-}
-
-impl Replica {
-    /// Whether the state machine lacks slots that are gone from this node's own journal: it was lost, and the journal was not.
-    /// Such a node votes and learns as before, but has nothing to apply entries to, and does not stand for election.
-    pub(crate) fn lacks_state(&self) -> bool {
-        self.log.applied() < self.log.trimmed()
-    }
-
-    /// The oldest snapshot that is of any use to this node.
-    fn least_useful(&self) -> Slot {
-        if self.lacks_state() {
-            self.log.trimmed()
-        } else {
-            self.log.chosen().next()
-        }
-    }
 
     pub(crate) fn awaits_snapshot(&self) -> bool {
-        self.snapshots.transfer.is_some()
+        self.transfer.is_some()
     }
 
-    /// Notices that the state was lost, and that a snapshot is no longer needed.
-    pub(crate) fn settle_snapshot(&mut self) {
-        let overtaken = self.snapshots.transfer.as_ref().is_some_and(|transfer| {
-            let known = transfer.snapshot.map(|snapshot| snapshot.slot);
-            !transfer.is_complete() && known.is_some_and(|slot| slot < self.least_useful())
-        });
-        if overtaken {
-            self.abandon_snapshot(Abandoned::Overtaken);
-        }
-        if self.lacks_state() && !self.awaits_snapshot() && self.snapshots.retry_at.is_none() {
-            self.snapshots.retry_at = Some(self.now);
-        }
-    }
-
-    pub(crate) fn snapshot_deadline(&self) -> Time {
-        if !self.has_space() {
+    pub(crate) fn snapshot_deadline(&self, cx: &Context) -> Time {
+        if !cx.has_space() {
             return Time::NEVER;
         }
-        match &self.snapshots.transfer {
+        match &self.transfer {
             Some(transfer) if transfer.is_complete() => Time::NEVER,
             Some(transfer) => transfer.due,
-            None => self.snapshots.retry_at.unwrap_or(Time::NEVER),
+            None => self.retry_at.unwrap_or(Time::NEVER),
         }
-    }
-
-    pub(crate) fn tick_snapshot(&mut self) {
-        if self.now < self.snapshot_deadline() {
-            return;
-        }
-        self.snapshots.retry_at = None;
-        let Some(transfer) = &mut self.snapshots.transfer else {
-            let peers = self.sources();
-            return self.ask_for_snapshot(&peers);
-        };
-        if transfer.awaits_peer() {
-            transfer.attempts += 1;
-            if transfer.attempts >= ATTEMPTS {
-                return self.abandon_snapshot(Abandoned::Silent);
-            }
-            // On a slow link the pieces are still on their way, and asking again would only add to them. What was lost with a connection is
-            // asked for at once (N1). So the node asks again once, before it gives up.
-            if transfer.attempts + 1 == ATTEMPTS {
-                transfer.asked = transfer.received;
-            }
-        }
-        self.ask_for_pieces();
     }
 
     /// N1: pieces that this peer was asked for may have been lost.
-    pub(crate) fn repeat_pieces(&mut self, peer: NodeId) {
-        if let Some(transfer) = &mut self.snapshots.transfer
+    pub(crate) fn repeat_pieces(&mut self, cx: &mut Context, peer: NodeId) {
+        if let Some(transfer) = &mut self.transfer
             && transfer.peer.node == peer
             && transfer.awaits_peer()
         {
             transfer.asked = transfer.received;
-            self.ask_for_pieces();
+            self.ask_for_pieces(cx);
         }
     }
 
     /// C3: asks the nearest of `peers` that was not tried for a snapshot.
-    pub(crate) fn ask_for_snapshot(&mut self, peers: &[MemberId]) {
-        let untried = |peer: &&MemberId| !self.snapshots.tried.contains(&peer.node);
+    pub(crate) fn ask_for_snapshot(&mut self, cx: &mut Context, peers: &[MemberId]) {
+        let untried = |peer: &&MemberId| !self.tried.contains(&peer.node);
         let nearest =
-            |peers: &mut dyn Iterator<Item = &MemberId>| peers.min_by_key(|peer| self.round_trip(peer.node)).copied();
+            |peers: &mut dyn Iterator<Item = &MemberId>| peers.min_by_key(|peer| cx.round_trip(peer.node)).copied();
         let peer = nearest(&mut peers.iter().filter(untried)).or_else(|| nearest(&mut peers.iter()));
         let Some(peer) = peer.filter(|_| !mutated(Mutant::NoSnapshot)) else {
             return;
         };
-        self.snapshots.transfer = Some(Transfer {
+        self.transfer = Some(Transfer {
             peer,
             snapshot: None,
             asked: 0,
@@ -183,15 +119,15 @@ impl Replica {
             staged: 0,
             length: None,
             attempts: 0,
-            due: self.now,
+            due: cx.now,
         });
-        self.ask_for_pieces();
+        self.ask_for_pieces(cx);
     }
 
     /// Asks for what the window has room for.
-    fn ask_for_pieces(&mut self) {
-        let (now, patience, least) = (self.now, self.snapshot_patience(), self.least_useful());
-        let Some(transfer) = &mut self.snapshots.transfer else {
+    fn ask_for_pieces(&mut self, cx: &mut Context) {
+        let (now, patience, least) = (cx.now, cx.snapshot_patience(), cx.least_useful());
+        let Some(transfer) = &mut self.transfer else {
             return;
         };
         transfer.due = now + patience * (1 << transfer.attempts.min(ATTEMPTS));
@@ -209,12 +145,116 @@ impl Replica {
         });
         transfer.asked = to;
         let peer = transfer.peer;
-        self.send(peer, question);
+        cx.send(peer, question);
+    }
+
+    /// Gives the state machine what is here without a gap.
+    fn stage_pieces(&mut self, cx: &mut Context, snapshot: SnapshotId) {
+        while let Some(transfer) = &mut self.transfer {
+            let number = transfer.received;
+            let Some((last, payload)) = transfer.early.remove(&number) else {
+                return;
+            };
+            transfer.received += 1;
+            if last {
+                transfer.length = Some(transfer.received);
+                transfer.early.clear();
+            }
+            cx.output(Output::StageSnapshot {
+                snapshot,
+                number,
+                last,
+                payload,
+            });
+        }
+    }
+
+    /// The state machine has taken a piece. The last one makes the snapshot whole, verified and durable.
+    pub(crate) fn on_snapshot_staged(&mut self, cx: &mut Context, snapshot: SnapshotId, number: u64) {
+        let Some(transfer) = &mut self.transfer else {
+            return;
+        };
+        if transfer.snapshot != Some(snapshot) || number != transfer.staged || number >= transfer.received {
+            return;
+        }
+        transfer.staged += 1;
+        if transfer.is_complete() {
+            cx.output(Output::InstallSnapshot { slot: snapshot.slot });
+        } else {
+            self.ask_for_pieces(cx);
+        }
+    }
+}
+
+impl Transfer {
+    fn is_complete(&self) -> bool {
+        self.length == Some(self.staged)
+    }
+
+    /// Whether the peer has something to send; else this node's own disk is waited for.
+    fn awaits_peer(&self) -> bool {
+        self.length.is_none() && self.received < self.asked
+    }
+}
+
+impl Context {
+    /// Whether the state machine lacks slots that are gone from this node's own journal: it was lost, and the journal was not.
+    /// Such a node votes and learns as before, but has nothing to apply entries to, and does not stand for election.
+    pub(crate) fn lacks_state(&self) -> bool {
+        self.log.applied() < self.log.trimmed()
+    }
+
+    /// The oldest snapshot that is of any use to this node.
+    fn least_useful(&self) -> Slot {
+        if self.lacks_state() {
+            self.log.trimmed()
+        } else {
+            self.log.chosen().next()
+        }
     }
 
     /// Pieces are large, and wait on a slow link behind each other and behind everything that is more urgent.
     fn snapshot_patience(&self) -> Duration {
         self.silence() * 2
+    }
+}
+
+impl Replica {
+    /// Notices that the state was lost, and that a snapshot is no longer needed.
+    pub(crate) fn settle_snapshot(&mut self) {
+        let overtaken = self.snapshots.transfer.as_ref().is_some_and(|transfer| {
+            let known = transfer.snapshot.map(|snapshot| snapshot.slot);
+            !transfer.is_complete() && known.is_some_and(|slot| slot < self.cx.least_useful())
+        });
+        if overtaken {
+            self.abandon_snapshot(Abandoned::Overtaken);
+        }
+        if self.cx.lacks_state() && !self.snapshots.awaits_snapshot() && self.snapshots.retry_at.is_none() {
+            self.snapshots.retry_at = Some(self.cx.now);
+        }
+    }
+
+    pub(crate) fn tick_snapshot(&mut self) {
+        if self.cx.now < self.snapshots.snapshot_deadline(&self.cx) {
+            return;
+        }
+        self.snapshots.retry_at = None;
+        let Some(transfer) = &mut self.snapshots.transfer else {
+            let peers = self.sources();
+            return self.snapshots.ask_for_snapshot(&mut self.cx, &peers);
+        };
+        if transfer.awaits_peer() {
+            transfer.attempts += 1;
+            if transfer.attempts >= ATTEMPTS {
+                return self.abandon_snapshot(Abandoned::Silent);
+            }
+            // On a slow link the pieces are still on their way, and asking again would only add to them. What was lost with a connection is
+            // asked for at once (N1). So the node asks again once, before it gives up.
+            if transfer.attempts + 1 == ATTEMPTS {
+                transfer.asked = transfer.received;
+            }
+        }
+        self.snapshots.ask_for_pieces(&mut self.cx);
     }
 
     /// A peer is behind every log. It gets nothing from a node that is too far behind itself.
@@ -225,11 +265,12 @@ impl Replica {
             from,
             count,
         } = ask;
-        if snapshot.is_none() && (self.log.applied() < least || self.lacks_state()) {
-            self.send(peer, Message::SnapshotGone(message::SnapshotGone { snapshot }));
+        if snapshot.is_none() && (self.cx.log.applied() < least || self.cx.lacks_state()) {
+            self.cx
+                .send(peer, Message::SnapshotGone(message::SnapshotGone { snapshot }));
             return;
         }
-        self.output(Output::ReadSnapshot {
+        self.cx.output(Output::ReadSnapshot {
             peer,
             snapshot,
             from: if snapshot.is_some() { from } else { 0 },
@@ -246,14 +287,14 @@ impl Replica {
         last: bool,
         payload: Bytes,
     ) {
-        self.note_reader(peer, snapshot, payload.len());
+        self.trimming.note_reader(&self.cx, peer, snapshot, payload.len());
         let piece = Message::SnapshotPiece(message::SnapshotPiece {
             snapshot,
             number,
             last,
             payload,
         });
-        self.send(peer, piece);
+        self.cx.send(peer, piece);
     }
 
     pub(crate) fn on_snapshot_piece(&mut self, from: MemberId, piece: message::SnapshotPiece) {
@@ -263,14 +304,14 @@ impl Replica {
             last,
             payload,
         } = piece;
-        let (now, patience, least) = (self.now, self.snapshot_patience(), self.least_useful());
+        let (now, patience, least) = (self.cx.now, self.cx.snapshot_patience(), self.cx.least_useful());
         let Some(transfer) = &mut self.snapshots.transfer else {
             return;
         };
         // Of another attempt, or repeated. Which snapshot it is, only the first piece says: another may be of an earlier one.
         let known = transfer.snapshot.map_or(number == 0, |known| known == snapshot);
         let wanted = (transfer.received..transfer.asked).contains(&number) && transfer.length.is_none();
-        if transfer.peer != from || !known || !wanted || self.space.is_exhausted() {
+        if transfer.peer != from || !known || !wanted || self.cx.space.is_exhausted() {
             return;
         }
         let first = transfer.snapshot.is_none();
@@ -282,49 +323,12 @@ impl Replica {
         transfer.attempts = 0;
         transfer.due = now + patience;
         if first {
-            self.event(Event::SnapshotBegun {
+            self.cx.event(Event::SnapshotBegun {
                 peer: from.node,
                 snapshot,
             });
         }
-        self.stage_pieces(snapshot);
-    }
-
-    /// Gives the state machine what is here without a gap.
-    fn stage_pieces(&mut self, snapshot: SnapshotId) {
-        while let Some(transfer) = &mut self.snapshots.transfer {
-            let number = transfer.received;
-            let Some((last, payload)) = transfer.early.remove(&number) else {
-                return;
-            };
-            transfer.received += 1;
-            if last {
-                transfer.length = Some(transfer.received);
-                transfer.early.clear();
-            }
-            self.output(Output::StageSnapshot {
-                snapshot,
-                number,
-                last,
-                payload,
-            });
-        }
-    }
-
-    /// The state machine has taken a piece. The last one makes the snapshot whole, verified and durable.
-    pub(crate) fn on_snapshot_staged(&mut self, snapshot: SnapshotId, number: u64) {
-        let Some(transfer) = &mut self.snapshots.transfer else {
-            return;
-        };
-        if transfer.snapshot != Some(snapshot) || number != transfer.staged || number >= transfer.received {
-            return;
-        }
-        transfer.staged += 1;
-        if transfer.is_complete() {
-            self.output(Output::InstallSnapshot { slot: snapshot.slot });
-        } else {
-            self.ask_for_pieces();
-        }
+        self.snapshots.stage_pieces(&mut self.cx, snapshot);
     }
 
     pub(crate) fn on_snapshot_refused(&mut self, snapshot: SnapshotId) {
@@ -359,23 +363,23 @@ impl Replica {
             return;
         };
         let peer = transfer.peer.node;
-        self.event(Event::SnapshotAbandoned { peer, reason });
+        self.cx.event(Event::SnapshotAbandoned { peer, reason });
         self.snapshots.tried.push(peer);
         let untried = |peer: MemberId| !self.snapshots.tried.contains(&peer.node);
         let mut pause = Duration::ZERO;
         if !self.sources().into_iter().any(untried) {
             self.snapshots.tried.clear();
-            pause = self.silence();
+            pause = self.cx.silence();
         }
         if reason == Abandoned::NoRoom {
-            pause = self.silence() * ROOM_PAUSE;
+            pause = self.cx.silence() * ROOM_PAUSE;
         }
-        let at = self.now + pause;
-        if self.lacks_state() {
+        let at = self.cx.now + pause;
+        if self.cx.lacks_state() {
             self.snapshots.retry_at = Some(at);
         } else {
             // Some peer's log may have come in reach meanwhile.
-            self.restart_catch_up(at);
+            self.catch_up.restart_catch_up(at);
         }
     }
 }

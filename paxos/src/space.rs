@@ -7,7 +7,7 @@
 
 use core::time::Duration;
 
-use crate::backlog::Backlog;
+use crate::context::Context;
 use crate::effect::{DiskSpace, Refusal, WriteId};
 use crate::election::Role;
 use crate::event::Event;
@@ -24,16 +24,28 @@ pub(crate) struct Space {
     level: DiskSpace,
     /// A write that is not durable yet, and when it was made, or was next in turn.
     oldest: Option<(WriteId, Time)>,
-    pub(crate) backlog: Backlog,
 }
 
 impl Space {
     pub(crate) fn is_exhausted(&self) -> bool {
         self.level == DiskSpace::Exhausted
     }
+
+    /// A write is made.
+    pub(crate) fn note_write(&mut self, id: WriteId, now: Time) {
+        self.oldest.get_or_insert((id, now));
+    }
+
+    /// Every write up to `id` is durable. Of those after it, up to `last`, it is only known that they were made before now.
+    pub(crate) fn note_persisted(&mut self, id: WriteId, last: WriteId, now: Time) {
+        if self.oldest.is_some_and(|(oldest, _)| oldest <= id) {
+            let next = WriteId(id.0 + 1);
+            self.oldest = (next <= last).then_some((next, now));
+        }
+    }
 }
 
-impl Replica {
+impl Context {
     /// Whether records can be written.
     pub(crate) fn has_space(&self) -> bool {
         !self.space.is_exhausted() || mutated(Mutant::SpaceIgnored)
@@ -45,7 +57,7 @@ impl Replica {
     }
 
     /// How long the oldest write that is not durable has taken.
-    pub(crate) fn write_age(&self) -> Duration {
+    fn write_age(&self) -> Duration {
         self.space
             .oldest
             .map_or(Duration::ZERO, |(_, since)| self.now.since(since))
@@ -55,51 +67,42 @@ impl Replica {
     pub(crate) fn is_stalled(&self) -> bool {
         self.write_age() > self.silence() * STALL_TIMEOUTS
     }
+}
 
+impl Replica {
     /// The driver says how much room there is.
     pub(crate) fn on_space(&mut self, level: DiskSpace) {
-        let before = self.space.is_exhausted();
-        self.space.level = level;
+        let before = self.cx.space.is_exhausted();
+        self.cx.space.level = level;
         if level != DiskSpace::Ample {
             // C4, at once: the room is needed.
-            self.trim();
+            self.trimming.trim(&mut self.cx, &self.reconfiguration);
         }
-        if before == self.space.is_exhausted() {
+        if before == self.cx.space.is_exhausted() {
             return;
         }
         if before {
-            self.event(Event::SpaceRegained);
-            self.await_leader();
+            self.cx.event(Event::SpaceRegained);
+            self.election.await_leader(&mut self.cx);
         } else {
-            self.event(Event::SpaceExhausted);
-            if self.has_space() {
+            self.cx.event(Event::SpaceExhausted);
+            if self.cx.has_space() {
                 return;
             }
-            self.refuse_own(Refusal::NoSpace);
+            self.proposals.refuse_own(&mut self.cx, Refusal::NoSpace);
             self.make_room();
             self.hand_in();
         }
     }
 
-    /// A write is made.
-    pub(crate) fn note_write(&mut self, id: WriteId) {
-        self.space.oldest.get_or_insert((id, self.now));
-    }
-
-    /// Every write up to this one is durable. Of the next one it is only known that it was made before now.
-    pub(crate) fn note_persisted(&mut self, id: WriteId) {
-        self.space.backlog.finish(id);
-        if self.space.oldest.is_some_and(|(oldest, _)| oldest <= id) {
-            let next = WriteId(id.0 + 1);
-            self.space.oldest = (next <= self.last_write).then_some((next, self.now));
-        }
-    }
-
     /// E5: a leader whose disk stalls gives way, if another can be elected without it.
     pub(crate) fn check_stall(&mut self) {
-        if self.is_stalled() && self.best_successor(u32::MAX).is_some() {
-            self.event(Event::Stalled {
-                since: self.write_age(),
+        if let Some(leading) = self.role.leading()
+            && self.cx.is_stalled()
+            && leading.best_successor(&self.cx, u32::MAX).is_some()
+        {
+            self.cx.event(Event::Stalled {
+                since: self.cx.write_age(),
             });
             self.hand_in();
         }
@@ -107,9 +110,8 @@ impl Replica {
 
     /// Leads and stands no more. The followers of a leader are told not to wait for it (E3).
     pub(crate) fn hand_in(&mut self) {
-        if let Role::Leading(leading) = &mut self.role {
-            leading.healthy = false;
-            self.send_heartbeats();
+        if let Some(mut reign) = self.reign() {
+            reign.resign();
         }
         if !matches!(self.role, Role::Follower) {
             self.give_way();

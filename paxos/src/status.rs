@@ -101,6 +101,7 @@ impl Replica {
     /// How things are. Cheap, but not free: meant for some times a second.
     #[must_use]
     pub fn status(&self) -> Status {
+        let leading = self.role.leading();
         Status {
             standing: match &self.role {
                 Role::Follower => Standing::Follower,
@@ -108,39 +109,41 @@ impl Replica {
                 Role::Preparing(_) => Standing::Preparing,
                 Role::Leading(_) => Standing::Leading,
             },
-            leader: self.election.leader,
-            healthy: self.leader_is_healthy(),
-            promised: self.promised,
-            chosen: self.log.chosen(),
-            known: self.log.known(),
-            applied: self.log.applied(),
-            flushed: self.log.flushed(),
-            trimmed: self.log.trimmed(),
-            last: self.log.last(),
-            queued: self.proposals.queue.len(),
-            log_bytes: self.log.bytes(),
+            leader: self.election.followed(),
+            healthy: self.election.leader_is_healthy(),
+            promised: self.acceptor.promised(),
+            chosen: self.cx.log.chosen(),
+            known: self.cx.log.known(),
+            applied: self.cx.log.applied(),
+            flushed: self.cx.log.flushed(),
+            trimmed: self.cx.log.trimmed(),
+            last: self.cx.log.last(),
+            queued: self.proposals.queued(),
+            log_bytes: self.cx.log.bytes(),
             journal_bytes: self.trimming.bytes(),
             snapshot: self.snapshots.progress(),
-            lease: self.lease_left(),
-            stale: self.staleness(self.now),
+            lease: leading.and_then(|leading| leading.lease_left(&self.cx)),
+            stale: self.staleness(self.cx.now),
             handing_over: self.handing_over_to(),
-            configurations: self.configurations.clone(),
-            opened: match &self.role {
-                Role::Leading(leading) => Some(leading.opened),
-                _ => None,
-            },
-            members: self.progress_of_members(),
+            configurations: self.cx.configurations.clone(),
+            opened: leading.map(|leading| leading.opening.epoch()),
+            members: leading.map_or_else(Vec::new, |leading| leading.progress_of_members(&self.cx, &self.extents)),
             may_stop: self.reconfiguration.may_stop(),
-            reluctance: self.options.reluctance,
-            trusted: self.is_trusted(),
-            stalled: self.is_stalled(),
-            remembered: self.all_remembered().into_iter().map(|(member, _)| member).collect(),
+            reluctance: self.cx.options.reluctance,
+            trusted: self.extents.is_trusted(&self.cx),
+            stalled: self.cx.is_stalled(),
+            remembered: self
+                .extents
+                .all_remembered(&self.cx)
+                .into_iter()
+                .map(|(member, _)| member)
+                .collect(),
         }
     }
 
     /// The newest configuration that this node knows.
     #[must_use]
     pub fn configuration(&self) -> &Configuration {
-        self.configurations.newest()
+        self.cx.configurations.newest()
     }
 }

@@ -14,11 +14,12 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use crate::ballot::Slot;
+use crate::context::Context;
 use crate::effect::Output;
 use crate::event::{Event, LetGo};
 use crate::message::{MemberId, SnapshotId};
 use crate::mutant::wrong;
-use crate::replica::Replica;
+use crate::reconfiguration::Reconfiguration;
 use crate::time::Time;
 
 /// Most stretches that are told apart; beyond that neighbours are merged.
@@ -181,6 +182,104 @@ impl Trimming {
             self.stretches.pop_front();
         }
     }
+
+    /// An entry is handed over: from now on it is a matter of time that the journal may forget it.
+    pub(crate) fn note_length(&mut self, cx: &Context, slot: Slot, bytes: usize) {
+        let step = cx.options.trim_step.max(1);
+        let most = cx.options.trim_bytes / FINER;
+        self.add(slot, bytes as u64, step, most);
+    }
+
+    /// C4: the leader says which prefix every member has durably applied.
+    pub(crate) fn note_everywhere(&mut self, cx: &mut Context, reconfiguration: &Reconfiguration, slot: Slot) {
+        self.everywhere = self.everywhere.max(slot);
+        self.trim(cx, reconfiguration);
+    }
+
+    /// C4: a peer reads so many bytes of a snapshot from this node; it will need the slots above.
+    pub(crate) fn note_reader(&mut self, cx: &Context, peer: MemberId, snapshot: SnapshotId, bytes: usize) {
+        if snapshot.slot < cx.log.trimmed() || !cx.has_ample_space() {
+            return;
+        }
+        let (now, least) = (cx.now, cx.silence() * HELD_TIMEOUTS);
+        let readers = &mut self.readers;
+        // Of another snapshot it reads no more.
+        readers.retain(|reader| reader.peer != peer || reader.snapshot == snapshot);
+        let at = readers
+            .iter()
+            .position(|reader| reader.peer == peer)
+            .unwrap_or_else(|| {
+                readers.push(Reader::new(peer, snapshot, now));
+                readers.len() - 1
+            });
+        readers[at].bytes = readers[at].bytes.saturating_add(bytes as u64);
+        readers[at].renew(now, least);
+    }
+
+    /// C4: a peer fetches slots from `from` on: it has those below. Whether it is sent all there are.
+    pub(crate) fn note_fetch(&mut self, cx: &Context, peer: MemberId, from: Slot, all: bool) {
+        let (now, silence) = (cx.now, cx.silence());
+        if let Some(reader) = self.readers.iter_mut().find(|reader| reader.peer == peer) {
+            reader.slot = reader.slot.max(Slot(from.0.saturating_sub(1)));
+            reader.caught_up = all;
+            if all {
+                reader.until = now + silence * LEVEL_TIMEOUTS;
+            } else {
+                reader.renew(now, silence * HELD_TIMEOUTS);
+            }
+        }
+    }
+
+    /// C4: keeps nothing for readers that are silent, or cost more log than another copy, or if the disk
+    /// is short of room.
+    fn let_readers_go(&mut self, cx: &mut Context) {
+        let (now, max_bytes, ample) = (cx.now, cx.options.max_log_bytes, cx.has_ample_space());
+        let mut at = 0;
+        while let Some(reader) = self.readers.get(at) {
+            let why = if ample {
+                self.let_go(reader, now, max_bytes)
+            } else {
+                Some(LetGo::NoRoom)
+            };
+            let Some(reason) = why else {
+                at += 1;
+                continue;
+            };
+            let reader = self.readers.swap_remove(at);
+            if !reader.caught_up {
+                let peer = reader.peer.node;
+                cx.event(Event::ReaderLetGo { peer, reason });
+            }
+        }
+    }
+
+    /// C4: how far the limits want the log to be trimmed.
+    fn surplus(&mut self, cx: &mut Context) -> Slot {
+        self.let_readers_go(cx);
+        let surplus = self.beyond(cx.options.max_log_slots, cx.options.max_log_bytes);
+        let held = self.readers.iter().map(|reader| reader.slot).min();
+        held.map_or(surplus, |held| surplus.min(held))
+    }
+
+    /// C4: forgets slots that this node's state machine holds durably, if no member will ask for them or the log exceeds its limits.
+    pub(crate) fn trim(&mut self, cx: &mut Context, reconfiguration: &Reconfiguration) {
+        let spare = cx.spare();
+        let mut shared = spare.min(self.everywhere);
+        wrong!(TrimmedAlone => shared = cx.log.flushed());
+        let (slots, bytes) = (cx.options.keep_slots, cx.options.keep_bytes);
+        let shared = self.before(shared, slots, bytes);
+        let to = shared.max(self.surplus(cx).min(spare));
+        let trimmed = cx.log.trimmed();
+        if to <= trimmed || reconfiguration.awaits_record(cx) {
+            return;
+        }
+        let freed = self.bytes_to(to);
+        if to.0 >= trimmed.0 + cx.options.trim_step || freed > cx.options.trim_bytes {
+            cx.log.raise_trimmed(to);
+            self.forget(to);
+            cx.output(Output::Trim(to));
+        }
+    }
 }
 
 impl Reader {
@@ -212,111 +311,11 @@ impl Stretch {
     }
 }
 
-impl Replica {
-    /// An entry is handed over: from now on it is a matter of time that the journal may forget it.
-    pub(crate) fn note_length(&mut self, slot: Slot, bytes: usize) {
-        let step = self.options.trim_step.max(1);
-        let most = self.options.trim_bytes / FINER;
-        self.trimming.add(slot, bytes as u64, step, most);
-    }
-
-    /// C4: the leader says which prefix every member has durably applied.
-    pub(crate) fn note_everywhere(&mut self, slot: Slot) {
-        self.trimming.everywhere = self.trimming.everywhere.max(slot);
-        self.trim();
-    }
-
-    /// C4: a peer reads so many bytes of a snapshot from this node; it will need the slots above.
-    pub(crate) fn note_reader(&mut self, peer: MemberId, snapshot: SnapshotId, bytes: usize) {
-        if snapshot.slot < self.log.trimmed() || !self.has_ample_space() {
-            return;
-        }
-        let (now, least) = (self.now, self.silence() * HELD_TIMEOUTS);
-        let readers = &mut self.trimming.readers;
-        // Of another snapshot it reads no more.
-        readers.retain(|reader| reader.peer != peer || reader.snapshot == snapshot);
-        let at = readers
-            .iter()
-            .position(|reader| reader.peer == peer)
-            .unwrap_or_else(|| {
-                readers.push(Reader::new(peer, snapshot, now));
-                readers.len() - 1
-            });
-        readers[at].bytes = readers[at].bytes.saturating_add(bytes as u64);
-        readers[at].renew(now, least);
-    }
-
-    /// C4: a peer fetches slots from `from` on: it has those below. Whether it is sent all there are.
-    pub(crate) fn note_fetch(&mut self, peer: MemberId, from: Slot, all: bool) {
-        let (now, silence) = (self.now, self.silence());
-        if let Some(reader) = self.trimming.readers.iter_mut().find(|reader| reader.peer == peer) {
-            reader.slot = reader.slot.max(Slot(from.0.saturating_sub(1)));
-            reader.caught_up = all;
-            if all {
-                reader.until = now + silence * LEVEL_TIMEOUTS;
-            } else {
-                reader.renew(now, silence * HELD_TIMEOUTS);
-            }
-        }
-    }
-
-    /// C4: keeps nothing for readers that are silent, or cost more log than another copy, or if the disk
-    /// is short of room.
-    pub(crate) fn let_readers_go(&mut self) {
-        let (now, max_bytes, ample) = (self.now, self.options.max_log_bytes, self.has_ample_space());
-        let mut at = 0;
-        while let Some(reader) = self.trimming.readers.get(at) {
-            let why = if ample {
-                self.trimming.let_go(reader, now, max_bytes)
-            } else {
-                Some(LetGo::NoRoom)
-            };
-            let Some(reason) = why else {
-                at += 1;
-                continue;
-            };
-            let reader = self.trimming.readers.swap_remove(at);
-            if !reader.caught_up {
-                let peer = reader.peer.node;
-                self.event(Event::ReaderLetGo { peer, reason });
-            }
-        }
-    }
-
+impl Context {
     /// C4: what this node could do without in its journal: its state machine holds it durably.
     pub(crate) fn spare(&self) -> Slot {
         wrong!(TrimmedUnflushed => return self.log.applied());
         self.log.flushed()
-    }
-
-    /// C4: how far the limits want the log to be trimmed.
-    fn surplus(&mut self) -> Slot {
-        self.let_readers_go();
-        let surplus = self
-            .trimming
-            .beyond(self.options.max_log_slots, self.options.max_log_bytes);
-        let held = self.trimming.readers.iter().map(|reader| reader.slot).min();
-        held.map_or(surplus, |held| surplus.min(held))
-    }
-
-    /// C4: forgets slots that this node's state machine holds durably, if no member will ask for them or the log exceeds its limits.
-    pub(crate) fn trim(&mut self) {
-        let spare = self.spare();
-        let mut shared = spare.min(self.trimming.everywhere);
-        wrong!(TrimmedAlone => shared = self.log.flushed());
-        let (slots, bytes) = (self.options.keep_slots, self.options.keep_bytes);
-        let shared = self.trimming.before(shared, slots, bytes);
-        let to = shared.max(self.surplus().min(spare));
-        let trimmed = self.log.trimmed();
-        if to <= trimmed || self.awaits_record() {
-            return;
-        }
-        let freed = self.trimming.bytes_to(to);
-        if to.0 >= trimmed.0 + self.options.trim_step || freed > self.options.trim_bytes {
-            self.log.raise_trimmed(to);
-            self.trimming.forget(to);
-            self.output(Output::Trim(to));
-        }
     }
 }
 

@@ -11,9 +11,9 @@ use quorum::{NodeSet, Phase, QuorumSystem};
 
 use crate::ballot::{Ballot, Slot};
 use crate::configurations::index_of;
+use crate::context::Context;
 use crate::message::MemberId;
 use crate::mutant::{Mutant, mutated};
-use crate::replica::Replica;
 use crate::value::Value;
 
 /// It pays to tell a client's node of each vote if the way there and back takes longer than so many batches wait to fill.
@@ -26,7 +26,7 @@ pub(crate) struct Witness {
     votes: BTreeMap<Slot, (Ballot, NodeSet)>,
 }
 
-impl Replica {
+impl Context {
     /// C5: the members that hear of votes for a value besides the leader: the far ones whose clients wait for it. Under leases there are none: this
     /// leader answers reads by itself then, and must be the first to know what is chosen (D5).
     pub(crate) fn witnesses(&self, far_origins: &[MemberId]) -> Vec<MemberId> {
@@ -53,37 +53,40 @@ impl Replica {
         members.retain(|peer| origins.binary_search(&peer.node).is_ok());
         members
     }
+}
 
-    /// C5: a member has voted under another leader than this node.
-    pub(crate) fn hear_vote(&mut self, from: MemberId, ballot: Ballot, slot: Slot) {
+impl Witness {
+    /// C5: a member has voted under another leader than this node. Returns whether the vote counts.
+    pub(crate) fn hear_vote(&mut self, cx: &Context, from: MemberId, ballot: Ballot, slot: Slot) -> bool {
         // R1: of these slots the configuration is known.
-        let known = self.log.chosen() < slot && slot <= self.log.chosen().plus(self.configurations.alpha());
-        let Some(index) = index_of(self.configurations.of(slot), from).filter(|_| known) else {
-            return;
+        let known = cx.log.chosen() < slot && slot <= cx.log.chosen().plus(cx.configurations.alpha());
+        let Some(index) = index_of(cx.configurations.of(slot), from).filter(|_| known) else {
+            return false;
         };
-        let heard = self.witness.votes.entry(slot).or_default();
+        let heard = self.votes.entry(slot).or_default();
         if ballot > heard.0 && !mutated(Mutant::VotesMixed) {
             *heard = (ballot, NodeSet::EMPTY);
         }
-        if ballot == heard.0 || mutated(Mutant::VotesMixed) {
+        let counts = ballot == heard.0 || mutated(Mutant::VotesMixed);
+        if counts {
             heard.0 = ballot;
             heard.1.insert(index);
-            self.advance();
         }
+        counts
     }
 
     /// C5: whether a phase-2 quorum was heard to vote in this slot and ballot. R6: the voters of a slot whose configuration is retired are
     /// unknown, because this node may hear of the retirement before it has learned that slot.
-    pub(crate) fn is_witnessed(&self, slot: Slot, ballot: Ballot) -> bool {
-        let heard = self.witness.votes.get(&slot).filter(|(of, _)| *of == ballot);
-        let heard = heard.filter(|_| self.configurations.reach(slot) || mutated(Mutant::RetiredCounted));
-        heard.is_some_and(|(_, voters)| self.configurations.of(slot).is_quorum(Phase::Two, *voters))
+    pub(crate) fn is_witnessed(&self, cx: &Context, slot: Slot, ballot: Ballot) -> bool {
+        let heard = self.votes.get(&slot).filter(|(of, _)| *of == ballot);
+        let heard = heard.filter(|_| cx.configurations.reach(slot) || mutated(Mutant::RetiredCounted));
+        heard.is_some_and(|(_, voters)| cx.configurations.of(slot).is_quorum(Phase::Two, *voters))
     }
 
     /// The chosen prefix has grown.
-    pub(crate) fn forget_witnessed(&mut self) {
-        if !self.witness.votes.is_empty() {
-            self.witness.votes = self.witness.votes.split_off(&self.log.chosen().next());
+    pub(crate) fn forget_witnessed(&mut self, cx: &Context) {
+        if !self.votes.is_empty() {
+            self.votes = self.votes.split_off(&cx.log.chosen().next());
         }
     }
 }
