@@ -57,7 +57,8 @@ pub(crate) fn applied(request: &Request, told: &Applied) -> Option<Reply> {
         | Told::Auth
         | Told::Alarm { .. }
         | Told::Keyspace(_)
-        | Told::Copy(_) => return None,
+        | Told::Copy(_)
+        | Told::Objection(_) => return None,
     })
 }
 
