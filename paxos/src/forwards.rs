@@ -5,6 +5,7 @@
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
+use core::time::Duration;
 
 use quorum::NodeId;
 
@@ -14,16 +15,37 @@ use crate::effect::{Doubt, Outcome, Output, Refusal, RequestId};
 use crate::election::Role;
 use crate::message::{self, MemberId, Message};
 use crate::mutant::{Mutant, mutated, wrong};
-use crate::proposals::{Asked, FORWARDED_PATIENCE, Proposals, Queued};
+use crate::outstanding::Request;
+use crate::proposals::Proposals;
+use crate::queue::Queued;
 use crate::replica::Replica;
-use crate::value::{Command, CommandId};
+use crate::value::Command;
 
 /// Most numbers that may still come after a higher one. What is older is taken for judged.
 const MOST_MISSED: u64 = 1024;
 
+/// How long a command that a peer forwarded may wait in the leader's queue.
+pub(crate) const FORWARDED_PATIENCE: Duration = Duration::from_secs(5);
+
+/// The numbers of the messages that this process has forwarded, and of those that it has judged.
+#[derive(Clone, Hash, Debug, Default)]
+pub(crate) struct Forwards {
+    sent: u64,
+    /// What each process has forwarded to this one.
+    judged: BTreeMap<(NodeId, u64), Judged>,
+}
+
+impl Forwards {
+    /// The number for a new message to the leader.
+    pub(crate) fn next_number(&mut self) -> u64 {
+        self.sent += 1;
+        self.sent
+    }
+}
+
 /// The numbers of one process that were judged here.
 #[derive(Clone, Hash, Debug, Default)]
-pub(crate) struct Judged {
+struct Judged {
     highest: u64,
     /// N4: lower numbers that were not judged. Their connection may have ended, and later numbers may have arrived over the next one.
     missed: BTreeSet<u64>,
@@ -89,10 +111,9 @@ impl Proposals {
     pub(crate) fn forward_commands(&mut self, cx: &mut Context, ballot: Ballot, leader: MemberId) {
         while !self.queue.is_empty() {
             let taken = self.queue.take(cx.options.max_batch_bytes);
-            self.forwards += 1;
-            let number = self.forwards;
-            self.remember(cx, ballot, Some(number), &taken);
-            let commands = taken.into_iter().map(|queued| queued.command).collect();
+            let number = self.forwards.next_number();
+            self.outstanding.keep_commands(cx, ballot, Some(number), &taken);
+            let commands = taken.into_iter().map(Queued::into_command).collect();
             cx.send_forward(leader, ballot, number, commands);
         }
     }
@@ -104,26 +125,12 @@ impl Replica {
         let Some((ballot, leader)) = self.election.leader() else {
             return;
         };
-        let (origin, boot) = (self.cx.me().node, self.cx.options.boot);
         let mut commands: BTreeMap<u64, Vec<Command>> = BTreeMap::new();
         let mut changes = BTreeMap::new();
-        for (sequence, outstanding) in &self.proposals.outstanding {
-            let Some(number) = outstanding.forward.filter(|_| outstanding.ballot == ballot) else {
-                continue;
-            };
-            match &outstanding.asked {
-                Asked::Command(payload) => {
-                    let (id, payload) = (
-                        CommandId {
-                            origin,
-                            boot,
-                            sequence: *sequence,
-                        },
-                        payload.clone(),
-                    );
-                    commands.entry(number).or_default().push(Command { id, payload });
-                }
-                Asked::Change(queued) => {
+        for (number, request) in self.proposals.outstanding.forwarded(ballot) {
+            match request {
+                Request::Command(queued) => commands.entry(number).or_default().push(queued.command().clone()),
+                Request::Change(queued) => {
                     changes.insert(number, queued.clone());
                 }
             }
@@ -143,7 +150,7 @@ impl Replica {
             // An earlier process of this node led then. It may have taken this, so refusing it would not be certain.
             return false;
         }
-        let judged = self.proposals.judged.entry((origin, boot)).or_default();
+        let judged = self.proposals.forwards.judged.entry((origin, boot)).or_default();
         // Repeated: accepting the commands could execute them twice, and a refusal could be wrong. Their origin waits,
         // and then reports the outcome as unknown.
         judged.note(number) || mutated(Mutant::ForwardTakenTwice) || mutated(Mutant::RepeatRefused)
@@ -177,7 +184,7 @@ impl Replica {
         {
             return;
         }
-        let judged = self.proposals.judged.get(&(from.node, boot));
+        let judged = self.proposals.forwards.judged.get(&(from.node, boot));
         let repeated = judged.is_some_and(|judged| judged.contains(number));
         if !self.judges(from.node, boot, ballot, number) {
             return;
@@ -194,12 +201,7 @@ impl Replica {
         }
         let deadline = self.cx.now + FORWARDED_PATIENCE;
         for command in commands {
-            self.proposals.queue.push(Queued {
-                command,
-                since: self.cx.now,
-                deadline,
-                doubted: false,
-            });
+            self.proposals.queue.push(Queued::new(command, self.cx.now, deadline));
         }
         self.proposals.schedule_sweep(&self.cx);
     }
@@ -220,20 +222,12 @@ impl Replica {
         }
         // From the back, so that what returns to the front of the queue keeps its order.
         for sequence in sequences.iter().rev() {
-            let forwarded = self
-                .proposals
-                .outstanding
-                .get(sequence)
-                .is_some_and(|outstanding| outstanding.ballot == ballot);
-            if !forwarded {
-                continue;
-            }
-            let Some(outstanding) = self.proposals.outstanding.remove(sequence) else {
+            let Some(request) = self.proposals.outstanding.take_back(*sequence, ballot) else {
                 continue;
             };
             if reason == Refusal::NotLeader {
-                self.proposals.ask_anew(&self.cx, *sequence, outstanding);
-            } else if outstanding.doubted {
+                self.proposals.ask_anew(&self.cx, request);
+            } else if request.is_doubted() {
                 let outcome = Outcome::Unknown(Doubt::LeaderChanged);
                 self.cx.output(Output::Answer(RequestId(*sequence), outcome));
             } else {

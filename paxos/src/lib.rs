@@ -44,6 +44,7 @@
 //! | `admission` | which identities a change may take in (R9) |
 //! | `retirement` | the end of an old configuration, and of a leader or member that the new one leaves out (R6, R8) |
 //! | `proposals` | commands from client to log, tried again when in doubt, and their outcomes (L6, X1–X3) |
+//! | `queue`, `outstanding` | a request before and after it leaves for the log (X2, E7) |
 //! | `forwards` | commands between the node that took them and the leader (X2, N4) |
 //!
 //! A part keeps its fields private to its file, and gets the `Context` as an argument. A method belongs to the narrowest type that has all it
@@ -93,10 +94,12 @@ pub mod mutant;
 mod names;
 mod operator;
 mod options;
+mod outstanding;
 mod paths;
 mod phase_one;
 mod proposals;
 mod questions;
+mod queue;
 mod reads;
 mod reconfiguration;
 mod reign;

@@ -11,7 +11,7 @@ use quorum::NodeId;
 
 use crate::context::Context;
 use crate::mutant::{Mutant, mutated};
-use crate::proposals::{Asked, Proposals};
+use crate::proposals::Proposals;
 use crate::value::{Batch, Command, CommandId, Value};
 
 impl Value {
@@ -59,11 +59,9 @@ impl Proposals {
     /// N9: a value whose commands of this node came without their payloads, as it was proposed.
     pub(crate) fn completed(&self, cx: &Context, value: &Value, checksum: u64) -> Option<Value> {
         let forwarded = |id: &CommandId| {
-            let outstanding = self.outstanding.get(&id.sequence);
-            match outstanding.filter(|_| id.boot == cx.options.boot)?.asked {
-                Asked::Command(ref payload) => Some(payload.clone()),
-                Asked::Change(_) => None,
-            }
+            self.outstanding
+                .payload(id.sequence)
+                .filter(|_| id.boot == cx.options.boot)
         };
         let guess = mutated(Mutant::PayloadsGuessed);
         let whole = value.with_payloads(cx.me().node, |id| forwarded(id).or(guess.then(Bytes::new)))?;

@@ -9,8 +9,9 @@ use crate::ballot::Ballot;
 use crate::change::{Change, Waivers};
 use crate::context::Context;
 use crate::effect::{Outcome, Output, Refusal, RequestId};
+use crate::forwards::FORWARDED_PATIENCE;
 use crate::message::{self, MemberId, Message};
-use crate::proposals::{Asked, FORWARDED_PATIENCE, Outstanding, Proposals};
+use crate::proposals::Proposals;
 use crate::replica::Replica;
 use crate::time::Time;
 use crate::value::CommandId;
@@ -21,9 +22,19 @@ const MAX_CHANGES: usize = 8;
 /// A change that waits to be proposed or forwarded.
 #[derive(Clone, Debug)]
 pub(crate) struct QueuedChange {
-    pub(crate) change: Change,
-    pub(crate) waivers: Waivers,
-    pub(crate) deadline: Time,
+    change: Change,
+    waivers: Waivers,
+    deadline: Time,
+}
+
+impl QueuedChange {
+    pub(crate) fn id(&self) -> CommandId {
+        self.change.id
+    }
+
+    pub(crate) fn deadline(&self) -> Time {
+        self.deadline
+    }
 }
 
 impl core::hash::Hash for QueuedChange {
@@ -55,9 +66,8 @@ impl Proposals {
             if queued.change.id.origin != cx.me().node {
                 continue;
             }
-            self.forwards += 1;
-            let number = self.forwards;
-            self.remember_change(cx, ballot, Some(number), &queued);
+            let number = self.forwards.next_number();
+            self.outstanding.keep_change(cx, ballot, Some(number), &queued);
             cx.send_change(leader, ballot, number, queued);
         }
     }
@@ -65,28 +75,13 @@ impl Proposals {
     /// The oldest change that waits at this leader, which is now answered or proposed.
     pub(crate) fn next_queued_change(&mut self, cx: &Context, ballot: Ballot) -> Option<(Change, Waivers)> {
         let queued = self.changes.pop_front()?;
-        self.remember_change(cx, ballot, None, &queued);
+        self.outstanding.keep_change(cx, ballot, None, &queued);
         Some((queued.change, queued.waivers))
-    }
-
-    fn remember_change(&mut self, cx: &Context, ballot: Ballot, forward: Option<u64>, queued: &QueuedChange) {
-        if queued.change.id.origin == cx.me().node {
-            let outstanding = Outstanding {
-                ballot,
-                since: cx.now,
-                forward,
-                asked: Asked::Change(queued.clone()),
-                deadline: queued.deadline,
-                doubted: false,
-            };
-            let sequence = queued.change.id.sequence;
-            self.outstanding.insert(sequence, outstanding);
-        }
     }
 
     /// It is settled what became of a request of this process: true if its client still waits.
     pub(crate) fn forget_outstanding(&mut self, sequence: u64) -> bool {
-        self.outstanding.remove(&sequence).is_some()
+        self.outstanding.forget(sequence)
     }
 
     /// This leader does certainly not propose that change.
@@ -124,11 +119,7 @@ impl Replica {
         if let Some(refusal) = refusal {
             return self.cx.output(Output::Answer(id, Outcome::Refused(refusal)));
         }
-        let id = CommandId {
-            origin: self.cx.me().node,
-            boot: self.cx.options.boot,
-            sequence: id.0,
-        };
+        let id = self.cx.command_id(id.0);
         self.proposals.changes.push_back(QueuedChange {
             change: Change { id, configuration },
             waivers,

@@ -17,9 +17,11 @@ use crate::ballot::Ballot;
 use crate::context::Context;
 use crate::effect::{Doubt, Outcome, Output, Refusal, RequestId};
 use crate::election::Role;
-use crate::forwards::Judged;
+use crate::forwards::Forwards;
 use crate::mutant::{Mutant, mutated};
 use crate::operator::QueuedChange;
+use crate::outstanding::{Outstanding, Request, Sent};
+use crate::queue::{Queue, Queued};
 use crate::reign::Reign;
 use crate::replica::Replica;
 use crate::time::Time;
@@ -28,121 +30,28 @@ use crate::value::{Batch, Command, CommandId, Value};
 /// How often deadlines are looked at while anything waits.
 const SWEEP: Duration = Duration::from_millis(50);
 
-/// How long a command that a peer forwarded may wait in the leader's queue.
-pub(crate) const FORWARDED_PATIENCE: Duration = Duration::from_secs(5);
-
-/// A command that waits to be proposed or forwarded.
-#[derive(Clone, Hash, Debug)]
-pub(crate) struct Queued {
-    pub(crate) command: Command,
-    /// When it came to this node.
-    pub(crate) since: Time,
-    pub(crate) deadline: Time,
-    /// X2: an earlier leader may have proposed it.
-    pub(crate) doubted: bool,
-}
-
-/// Commands in order of arrival, with their size.
-#[derive(Clone, Hash, Debug, Default)]
-pub(crate) struct Queue {
-    commands: VecDeque<Queued>,
-    bytes: usize,
-    /// How many of them may be proposed already.
-    doubted: usize,
-}
-
-impl Queue {
-    pub(crate) fn is_empty(&self) -> bool {
-        self.commands.is_empty()
-    }
-
-    pub(crate) fn len(&self) -> usize {
-        self.commands.len()
-    }
-
-    pub(crate) fn bytes(&self) -> usize {
-        self.bytes
-    }
-
-    pub(crate) fn push(&mut self, queued: Queued) {
-        self.bytes += queued.command.encoded_len();
-        self.commands.push_back(queued);
-    }
-
-    fn push_front(&mut self, queued: Queued) {
-        self.bytes += queued.command.encoded_len();
-        self.doubted += usize::from(queued.doubted);
-        self.commands.push_front(queued);
-    }
-
-    /// Takes commands from the front, at least one, at most `max_bytes` if more than one.
-    pub(crate) fn take(&mut self, max_bytes: usize) -> Vec<Queued> {
-        let mut taken = Vec::new();
-        let mut bytes = 0;
-        while let Some(next) = self.commands.front() {
-            bytes += next.command.encoded_len();
-            if bytes > max_bytes && !taken.is_empty() {
-                break;
-            }
-            self.bytes -= next.command.encoded_len();
-            self.doubted -= usize::from(next.doubted);
-            taken.extend(self.commands.pop_front());
-        }
-        taken
-    }
-
-    fn retain(&mut self, mut keep: impl FnMut(&Queued) -> bool) {
-        let (bytes, doubted) = (&mut self.bytes, &mut self.doubted);
-        self.commands.retain(|queued| {
-            let stays = keep(queued);
-            if !stays {
-                *bytes -= queued.command.encoded_len();
-                *doubted -= usize::from(queued.doubted);
-            }
-            stays
-        });
-    }
-}
-
-/// A request of this node that was proposed or forwarded, and of which nothing was heard yet.
-#[derive(Clone, Hash, Debug)]
-pub(crate) struct Outstanding {
-    pub(crate) ballot: Ballot,
-    /// When its client asked.
-    pub(crate) since: Time,
-    /// The number of the message that took it to the leader; none if this node proposed it.
-    pub(crate) forward: Option<u64>,
-    pub(crate) asked: Asked,
-    pub(crate) deadline: Time,
-    /// X2: a leader before this ballot's may have proposed it.
-    pub(crate) doubted: bool,
-}
-
-/// A request, kept for a repetition.
-#[derive(Clone, Hash, Debug)]
-pub(crate) enum Asked {
-    /// A command with this payload.
-    Command(Bytes),
-    /// A change of configuration.
-    Change(QueuedChange),
-}
-
 /// The commands that this node is responsible for.
 #[derive(Clone, Hash, Debug, Default)]
 pub(crate) struct Proposals {
     pub(crate) queue: Queue,
     /// Changes of configuration that wait to be proposed or forwarded.
     pub(crate) changes: VecDeque<QueuedChange>,
-    pub(crate) outstanding: BTreeMap<u64, Outstanding>,
-    /// Counts what this process forwards.
-    pub(crate) forwards: u64,
-    /// What each process has forwarded to this one.
-    pub(crate) judged: BTreeMap<(NodeId, u64), Judged>,
+    pub(crate) outstanding: Outstanding,
+    pub(crate) forwards: Forwards,
     /// Every outstanding request of a lower ballot has been asked again or given up.
     settled: Ballot,
     sweep_at: Option<Time>,
-    /// E7: the last command of this node that was done.
-    last_done: Option<Done>,
+}
+
+impl Context {
+    /// The name of a request that this process has taken.
+    pub(crate) fn command_id(&self, sequence: u64) -> CommandId {
+        CommandId {
+            origin: self.me().node,
+            boot: self.options.boot,
+            sequence,
+        }
+    }
 }
 
 impl Proposals {
@@ -155,22 +64,6 @@ impl Proposals {
         let queue = &self.queue;
         let commands = queue.len() + self.outstanding.len();
         commands >= cx.options.max_queued || queue.bytes() + more > cx.options.max_queued_bytes
-    }
-
-    /// E7: whether commands get done so late that one more would only make all clients wait longer. One that is stuck while others are
-    /// quick does not count.
-    fn is_overloaded(&self, cx: &Context) -> bool {
-        let (now, silence) = (cx.now, cx.silence());
-        let late = |waited: Duration| waited >= silence * 2;
-        let Some(last) = self.last_done.filter(|last| now.since(last.at) < silence) else {
-            return false;
-        };
-        let oldest = self.outstanding.first_key_value();
-        if !oldest.is_some_and(|(_, oldest)| late(now.since(oldest.since))) {
-            return false;
-        }
-        let overloaded = late(last.waited) || mutated(Mutant::StuckCounted);
-        overloaded && !mutated(Mutant::OverloadTaken)
     }
 
     pub(crate) fn schedule_sweep(&mut self, cx: &Context) {
@@ -186,105 +79,45 @@ impl Proposals {
 
     /// X2: this node will not hear what became of the requests that have left it.
     pub(crate) fn doubt_outstanding(&mut self, cx: &mut Context) {
-        for sequence in core::mem::take(&mut self.outstanding).into_keys() {
-            cx.output(Output::Answer(
-                RequestId(sequence),
-                Outcome::Unknown(Doubt::LeaderChanged),
-            ));
+        self.give_up(cx, Doubt::LeaderChanged, |_| true);
+    }
+
+    /// X2: the outcome of these outstanding requests is unknown.
+    fn give_up(&mut self, cx: &mut Context, doubt: Doubt, which: impl FnMut(&Sent) -> bool) {
+        for (sequence, _) in self.outstanding.take_where(which) {
+            cx.output(Output::Answer(RequestId(sequence), Outcome::Unknown(doubt)));
         }
     }
 
     /// The next batch of a leader.
     pub(crate) fn next_batch(&mut self, cx: &Context, ballot: Ballot) -> Value {
         let taken = self.queue.take(cx.options.max_batch_bytes);
-        self.remember(cx, ballot, None, &taken);
-        Value::Commands(Batch::pack(taken.iter().map(|queued| &queued.command)))
-    }
-
-    /// Keeps this node's own commands until it is known what became of them.
-    pub(crate) fn remember(&mut self, cx: &Context, ballot: Ballot, forward: Option<u64>, taken: &[Queued]) {
-        for Queued {
-            command,
-            since,
-            deadline,
-            doubted,
-        } in taken
-        {
-            if command.id.origin == cx.me().node {
-                let outstanding = Outstanding {
-                    ballot,
-                    since: *since,
-                    forward,
-                    asked: Asked::Command(command.payload.clone()),
-                    deadline: *deadline,
-                    doubted: *doubted,
-                };
-                self.outstanding.insert(command.id.sequence, outstanding);
-            }
-        }
+        self.outstanding.keep_commands(cx, ballot, None, &taken);
+        Value::Commands(Batch::pack(taken.iter().map(Queued::command)))
     }
 
     /// An entry goes to the applier, which answers this node's clients: their commands are settled.
     pub(crate) fn note_handed(&mut self, cx: &Context, value: &Value) {
-        let now = cx.now;
-        let Proposals {
-            queue,
-            outstanding,
-            last_done,
-            ..
-        } = self;
-        if outstanding.is_empty() && queue.doubted == 0 {
+        let Value::Commands(batch) = value else { return };
+        if self.outstanding.is_empty() && !self.queue.has_doubted() {
             return;
         }
-        if let Value::Commands(batch) = value {
-            let (me, boot) = (cx.options.me.node, cx.options.boot);
-            let own = batch
-                .iter()
-                .map(|command| command.id)
-                .filter(|id| id.origin == me && id.boot == boot);
-            for id in own {
-                let done = outstanding.remove(&id.sequence);
-                if let Some(done) = &done {
-                    let waited = now.since(done.since);
-                    *last_done = Some(Done { at: now, waited });
-                }
-                if done.is_none() && queue.doubted > 0 {
-                    // It was about to be tried again, and is done.
-                    queue.retain(|queued| queued.command.id != id);
-                }
+        let ids = batch.iter().map(|command| command.id);
+        for id in ids.filter(|id| *id == cx.command_id(id.sequence)) {
+            if !self.outstanding.note_done(id.sequence, cx.now) && self.queue.has_doubted() {
+                // It was about to be tried again, and is done.
+                self.queue.retain(|queued| queued.id() != id);
             }
         }
     }
 
-    /// Commands that were not proposed, or have no effect the second time (X1), are sent again, before later ones.
-    pub(crate) fn ask_anew(&mut self, cx: &Context, sequence: u64, outstanding: Outstanding) {
-        let Outstanding {
-            asked,
-            since,
-            deadline,
-            doubted,
-            ..
-        } = outstanding;
-        let (origin, boot) = (cx.me().node, cx.options.boot);
-        let id = CommandId { origin, boot, sequence };
-        match asked {
-            Asked::Command(payload) => {
-                let command = Command { id, payload };
-                self.queue.push_front(Queued {
-                    command,
-                    since,
-                    deadline,
-                    doubted,
-                });
-            }
-            Asked::Change(change) => self.changes.push_front(change),
+    /// Requests that were not proposed, or have no effect the second time (X1), are sent again, before later ones.
+    pub(crate) fn ask_anew(&mut self, cx: &Context, request: Request) {
+        match request {
+            Request::Command(queued) => self.queue.push_front(queued),
+            Request::Change(queued) => self.changes.push_front(queued),
         }
         self.schedule_sweep(cx);
-    }
-
-    fn outstanding_where(&self, mut which: impl FnMut(&Outstanding) -> bool) -> Vec<u64> {
-        let matching = self.outstanding.iter().filter(|(_, outstanding)| which(outstanding));
-        matching.map(|(sequence, _)| *sequence).collect()
     }
 
     /// A reign ends: what peers had forwarded and was not proposed goes back to them. This node's own stays queued.
@@ -297,16 +130,16 @@ impl Proposals {
         let me = cx.me().node;
         let mut own = Vec::new();
         self.queue.retain(|queued| {
-            let stays = queued.command.id.origin != me || queued.doubted;
+            let stays = queued.id().origin != me || queued.is_doubted();
             if !stays {
-                own.push(queued.command.id.sequence);
+                own.push(queued.id().sequence);
             }
             stays
         });
         self.changes.retain(|queued| {
-            let foreign = queued.change.id.origin != me;
+            let foreign = queued.id().origin != me;
             if !foreign {
-                own.push(queued.change.id.sequence);
+                own.push(queued.id().sequence);
             }
             foreign
         });
@@ -330,8 +163,8 @@ impl Proposals {
             !own_too
         };
         // X2: what is in doubt cannot be refused; it waits for another leader, or for its deadline.
-        self.queue.retain(|queued| queued.doubted || stays(queued.command.id));
-        self.changes.retain(|queued| stays(queued.change.id));
+        self.queue.retain(|queued| queued.is_doubted() || stays(queued.id()));
+        self.changes.retain(|queued| stays(queued.id()));
         for sequence in own {
             cx.output(Output::Answer(RequestId(sequence), Outcome::Refused(reason)));
         }
@@ -349,13 +182,6 @@ impl Proposals {
     }
 }
 
-/// When a command was done, and how long its client had waited.
-#[derive(Clone, Copy, Hash, Debug)]
-struct Done {
-    at: Time,
-    waited: Duration,
-}
-
 impl Reign<'_> {
     /// E3: without a phase-2 quorum nothing can be chosen; waiting clients are told so.
     pub(crate) fn refuse_everything(&mut self) {
@@ -368,13 +194,8 @@ impl Reign<'_> {
 impl Replica {
     /// A client of this node wants a command done.
     pub(crate) fn on_propose(&mut self, id: RequestId, payload: Bytes, deadline: Time) {
-        let id_of_command = CommandId {
-            origin: self.cx.me().node,
-            boot: self.cx.options.boot,
-            sequence: id.0,
-        };
         let command = Command {
-            id: id_of_command,
+            id: self.cx.command_id(id.0),
             payload,
         };
         let refusal = if !self.cx.has_space() {
@@ -387,7 +208,7 @@ impl Replica {
         } else if self.role.is_ailing() {
             Some(Refusal::NoQuorum)
         } else if self.proposals.queue_is_full(&self.cx, command.encoded_len())
-            || self.proposals.is_overloaded(&self.cx)
+            || self.proposals.outstanding.is_overloaded(&self.cx)
         {
             Some(Refusal::Overloaded)
         } else if deadline <= self.cx.now && !mutated(Mutant::LateTaken) {
@@ -399,12 +220,7 @@ impl Replica {
         match refusal {
             Some(refusal) => self.cx.output(Output::Answer(id, Outcome::Refused(refusal))),
             None => {
-                self.proposals.queue.push(Queued {
-                    command,
-                    since: self.cx.now,
-                    deadline,
-                    doubted: false,
-                });
+                self.proposals.queue.push(Queued::new(command, self.cx.now, deadline));
                 self.proposals.schedule_sweep(&self.cx);
             }
         }
@@ -434,20 +250,14 @@ impl Replica {
             return;
         };
         self.proposals.settled = ballot;
-        let older: Vec<u64> = self
-            .proposals
-            .outstanding_where(|outstanding| outstanding.ballot < ballot);
+        let older = self.proposals.outstanding.take_where(|sent| sent.ballot() < ballot);
         // From the back, so that what returns to the front of the queue keeps its order.
-        for sequence in older.into_iter().rev() {
-            let Some(mut outstanding) = self.proposals.outstanding.remove(&sequence) else {
-                continue;
-            };
+        for (sequence, sent) in older.into_iter().rev() {
             if mutated(Mutant::DoubtRefused) {
                 let outcome = Outcome::Refused(Refusal::NotLeader);
                 self.cx.output(Output::Answer(RequestId(sequence), outcome));
-            } else if matches!(outstanding.asked, Asked::Command(_)) {
-                outstanding.doubted = !mutated(Mutant::DoubtForgotten);
-                self.proposals.ask_anew(&self.cx, sequence, outstanding);
+            } else if let Request::Command(queued) = sent.into_request() {
+                self.proposals.ask_anew(&self.cx, Request::Command(queued.in_doubt()));
             } else {
                 let outcome = Outcome::Unknown(Doubt::LeaderChanged);
                 self.cx.output(Output::Answer(RequestId(sequence), outcome));
@@ -477,21 +287,15 @@ impl Replica {
         };
         self.proposals
             .queue
-            .retain(|queued| stays(queued.deadline, queued.command.id, queued.doubted));
+            .retain(|queued| stays(queued.deadline(), queued.id(), queued.is_doubted()));
         self.proposals
             .changes
-            .retain(|queued| stays(queued.deadline, queued.change.id, false));
+            .retain(|queued| stays(queued.deadline(), queued.id(), false));
         for (sequence, outcome) in expired {
             self.cx.output(Output::Answer(RequestId(sequence), outcome));
         }
-        for sequence in self
-            .proposals
-            .outstanding_where(|outstanding| outstanding.deadline <= now)
-        {
-            self.proposals.outstanding.remove(&sequence);
-            self.cx
-                .output(Output::Answer(RequestId(sequence), Outcome::Unknown(Doubt::TimedOut)));
-        }
+        self.proposals
+            .give_up(&mut self.cx, Doubt::TimedOut, |sent| sent.deadline() <= now);
         self.tick_reads(reason);
         let unsent = self.proposals.queue.is_empty() && self.proposals.changes.is_empty();
         let idle = unsent && self.proposals.outstanding.is_empty() && self.reads.is_idle() && self.questions.is_idle();

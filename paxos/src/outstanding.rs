@@ -1,0 +1,164 @@
+//! This node's requests that were proposed or forwarded, and of which nothing was heard yet (rules X2, E7).
+
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use bytes::Bytes;
+
+use crate::ballot::Ballot;
+use crate::context::Context;
+use crate::mutant::{Mutant, mutated};
+use crate::operator::QueuedChange;
+use crate::queue::Queued;
+use crate::time::Time;
+
+/// A request as it was queued, kept for a repetition.
+#[derive(Clone, Hash, Debug)]
+pub(crate) enum Request {
+    Command(Queued),
+    Change(QueuedChange),
+}
+
+impl Request {
+    /// X2: whether a leader before the last one that got it may have proposed it.
+    pub(crate) fn is_doubted(&self) -> bool {
+        matches!(self, Request::Command(queued) if queued.is_doubted())
+    }
+}
+
+/// A request that has left its queue.
+#[derive(Clone, Hash, Debug)]
+pub(crate) struct Sent {
+    request: Request,
+    ballot: Ballot,
+    /// The number of the message that took it to the leader; none if this node proposed it.
+    forward: Option<u64>,
+    /// When its client asked; for a change, when it left the queue.
+    since: Time,
+}
+
+impl Sent {
+    /// The ballot of the leader that got it.
+    pub(crate) fn ballot(&self) -> Ballot {
+        self.ballot
+    }
+
+    pub(crate) fn deadline(&self) -> Time {
+        match &self.request {
+            Request::Command(queued) => queued.deadline(),
+            Request::Change(queued) => queued.deadline(),
+        }
+    }
+
+    pub(crate) fn into_request(self) -> Request {
+        self.request
+    }
+}
+
+/// When a command was done, and how long its client had waited.
+#[derive(Clone, Copy, Hash, Debug)]
+struct Done {
+    at: Time,
+    waited: Duration,
+}
+
+/// The requests whose outcome this node awaits, by their sequence numbers.
+#[derive(Clone, Hash, Debug, Default)]
+pub(crate) struct Outstanding {
+    sent: BTreeMap<u64, Sent>,
+    /// E7: the last command of this node that was done.
+    last_done: Option<Done>,
+}
+
+impl Outstanding {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.sent.is_empty()
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.sent.len()
+    }
+
+    /// Keeps this node's own commands until it is known what became of them.
+    pub(crate) fn keep_commands(&mut self, cx: &Context, ballot: Ballot, forward: Option<u64>, taken: &[Queued]) {
+        for queued in taken.iter().filter(|queued| queued.id().origin == cx.me().node) {
+            let sent = Sent {
+                request: Request::Command(queued.clone()),
+                ballot,
+                forward,
+                since: queued.since(),
+            };
+            self.sent.insert(queued.id().sequence, sent);
+        }
+    }
+
+    /// Keeps a change, if it is this node's own, until it is known what became of it.
+    pub(crate) fn keep_change(&mut self, cx: &Context, ballot: Ballot, forward: Option<u64>, queued: &QueuedChange) {
+        if queued.id().origin == cx.me().node {
+            let sent = Sent {
+                request: Request::Change(queued.clone()),
+                ballot,
+                forward,
+                since: cx.now,
+            };
+            self.sent.insert(queued.id().sequence, sent);
+        }
+    }
+
+    /// A command is done. Returns whether it was outstanding.
+    pub(crate) fn note_done(&mut self, sequence: u64, now: Time) -> bool {
+        let Some(sent) = self.sent.remove(&sequence) else {
+            return false;
+        };
+        let waited = now.since(sent.since);
+        self.last_done = Some(Done { at: now, waited });
+        true
+    }
+
+    /// It is settled what became of a request. Returns whether its client still waits.
+    pub(crate) fn forget(&mut self, sequence: u64) -> bool {
+        self.sent.remove(&sequence).is_some()
+    }
+
+    /// Takes a request back from the leader of `ballot`, unless it has gone to another since.
+    pub(crate) fn take_back(&mut self, sequence: u64, ballot: Ballot) -> Option<Request> {
+        self.sent.get(&sequence).filter(|sent| sent.ballot == ballot)?;
+        self.sent.remove(&sequence).map(Sent::into_request)
+    }
+
+    /// Takes these requests out, in the order of their sequence numbers.
+    pub(crate) fn take_where(&mut self, mut which: impl FnMut(&Sent) -> bool) -> Vec<(u64, Sent)> {
+        self.sent.extract_if(.., |_, sent| which(sent)).collect()
+    }
+
+    /// N1: the requests that were forwarded under `ballot`, each with the number of its message.
+    pub(crate) fn forwarded(&self, ballot: Ballot) -> impl Iterator<Item = (u64, &Request)> {
+        let under = self.sent.values().filter(move |sent| sent.ballot == ballot);
+        under.filter_map(|sent| Some((sent.forward?, &sent.request)))
+    }
+
+    /// N9: the payload of a command.
+    pub(crate) fn payload(&self, sequence: u64) -> Option<Bytes> {
+        match &self.sent.get(&sequence)?.request {
+            Request::Command(queued) => Some(queued.command().payload.clone()),
+            Request::Change(_) => None,
+        }
+    }
+
+    /// E7: whether commands get done so late that one more would only make all clients wait longer. One that is stuck while others are
+    /// quick does not count.
+    pub(crate) fn is_overloaded(&self, cx: &Context) -> bool {
+        let (now, silence) = (cx.now, cx.silence());
+        let late = |waited: Duration| waited >= silence * 2;
+        let Some(last) = self.last_done.filter(|last| now.since(last.at) < silence) else {
+            return false;
+        };
+        let oldest = self.sent.first_key_value();
+        if !oldest.is_some_and(|(_, oldest)| late(now.since(oldest.since))) {
+            return false;
+        }
+        let overloaded = late(last.waited) || mutated(Mutant::StuckCounted);
+        overloaded && !mutated(Mutant::OverloadTaken)
+    }
+}
