@@ -21,7 +21,7 @@ pub(super) fn of(metadata: &MetadataMap, default: Duration) -> Duration {
     own(metadata).map_or(default, |limit| limit.min(default))
 }
 
-/// The same from the client's limit alone, if it has one.
+/// The time for the work from the client's limit alone, if it has one.
 pub(super) fn own(metadata: &MetadataMap) -> Option<Duration> {
     let limit = metadata
         .get("grpc-timeout")

@@ -43,7 +43,7 @@ use reads::short_reads::ShortReads;
 pub use reads::store::{AppliedState, Unread};
 pub use services::auth::CertificateName;
 pub use services::backup_page::backup_page;
-pub use services::cluster::Further;
+pub use services::client_url::Further;
 pub use services::watch;
 
 use engine::leases::Leases;

@@ -45,7 +45,7 @@ pub fn read(path: &Path, piece: &mut dyn FnMut(&[u8]) -> Result<(), SnapshotErro
     scan(path, piece, &mut |_, _| Ok(())).map(|(facts, _)| facts)
 }
 
-/// The same; shows every row, too. After an error, discard all rows.
+/// Reads and checks a file; shows each piece and every row. After an error, discard all rows.
 ///
 /// # Errors
 /// A sentence.

@@ -30,7 +30,7 @@ pub async fn save(endpoint: &str, path: &Path, progress: &mut dyn FnMut(u64, u64
     keep(part, file)
 }
 
-/// The same for a file that `fetch` passes on in parts.
+/// Saves a file that `fetch` passes on in parts.
 ///
 /// # Errors
 /// A sentence, or that of `fetch`.

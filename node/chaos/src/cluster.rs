@@ -121,7 +121,7 @@ impl Cluster {
         self.statuses_at("/v1/status").await
     }
 
-    /// The same about the clients' log.
+    /// What all reachable nodes say about the clients' log.
     pub(crate) async fn client_statuses(&self) -> Vec<NodeStatus> {
         if self.plan.in_keyspace {
             self.statuses_in(KEYSPACE).await
@@ -130,7 +130,7 @@ impl Cluster {
         }
     }
 
-    /// The same about another keyspace than `default`.
+    /// What all reachable nodes say about another keyspace than `default`.
     pub(crate) async fn statuses_in(&self, keyspace: &str) -> Vec<NodeStatus> {
         self.statuses_at(&format!("/keyspaces/{keyspace}/v1/status")).await
     }

@@ -71,7 +71,7 @@ impl Present {
         reader.interrupt();
     }
 
-    /// The same, and no other comes.
+    /// Announces that the state will be closed, and that no other comes.
     pub fn end(&self) {
         self.write().ended = true;
         self.leave();

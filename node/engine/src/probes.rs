@@ -93,19 +93,6 @@ pub fn live_checks(status: &NodeStatus) -> Vec<Check> {
 
 /// The checks of readiness, in addition to those of liveness.
 pub fn ready_checks(status: &NodeStatus, ready_lag: u64) -> Vec<Check> {
-    let recovered = if status.recovered {
-        Ok(())
-    } else {
-        Err("the disk is being read".to_owned())
-    };
-    let lag = status.lag();
-    let caught_up = match &status.catching_up {
-        Some(copy) => Err(format!("catching up: snapshot {} %", copy.percent)),
-        None if lag <= ready_lag => Ok(()),
-        None => Err(format!(
-            "{lag} chosen slots are not applied yet; {ready_lag} are tolerated"
-        )),
-    };
     let disk = status.disk;
     let space = if disk.enough {
         Ok(())
@@ -132,13 +119,37 @@ pub fn ready_checks(status: &NodeStatus, ready_lag: u64) -> Vec<Check> {
         Ok(())
     };
     vec![
-        ("recovered", recovered),
-        ("caught_up", caught_up),
+        ("recovered", recovered(status)),
+        ("caught_up", caught_up(status, ready_lag)),
         ("space", space),
         ("staying", staying),
         ("member", member),
         ("open", open),
     ]
+}
+
+/// Whether a log has read its disk and is nearly up to date: the checks of readiness that a start passes by itself.
+pub fn has_started(status: &NodeStatus, ready_lag: u64) -> bool {
+    recovered(status).is_ok() && caught_up(status, ready_lag).is_ok()
+}
+
+fn recovered(status: &NodeStatus) -> Result<(), String> {
+    if status.recovered {
+        Ok(())
+    } else {
+        Err("the disk is being read".to_owned())
+    }
+}
+
+fn caught_up(status: &NodeStatus, ready_lag: u64) -> Result<(), String> {
+    let lag = status.lag();
+    match &status.catching_up {
+        Some(copy) => Err(format!("catching up: snapshot {} %", copy.percent)),
+        None if lag <= ready_lag => Ok(()),
+        None => Err(format!(
+            "{lag} chosen slots are not applied yet; {ready_lag} are tolerated"
+        )),
+    }
 }
 
 #[cfg(test)]

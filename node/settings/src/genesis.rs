@@ -127,7 +127,7 @@ pub fn check(values: &Map<String, Value>) -> Result<Configuration, Vec<Fault>> {
     check_as(values, tidy)
 }
 
-/// The same, with every text unchanged but the addresses: nodes need not agree on those.
+/// Checks a configuration with every text unchanged but the addresses: nodes need not agree on those.
 fn check_literally(values: &Map<String, Value>) -> Result<Configuration, Vec<Fault>> {
     check_as(values, |member| {
         member.address = host_and_port(&member.address).to_owned();

@@ -217,7 +217,7 @@ impl Keys {
         Some(copies::readable(named, self.copies.as_deref()))
     }
 
-    /// The same for an optional one.
+    /// A readable path for an optional file.
     pub(super) fn optional_file(&mut self, key: &'static str) -> Option<PathBuf> {
         let named = self.optional_path(key)?;
         Some(copies::readable(named, self.copies.as_deref()))

@@ -264,7 +264,7 @@ impl Settings {
         self.reluctance_in(self.member().map_or("", |member| &member.region), home)
     }
 
-    /// The same for this node in `region`, which may be another than when it became a member.
+    /// The reluctance of this node in `region`, which may be another than when it became a member.
     #[must_use]
     pub fn reluctance_in(&self, region: &str, home: &str) -> u32 {
         if home.is_empty() {

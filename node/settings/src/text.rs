@@ -11,7 +11,7 @@ pub fn read(path: &Path) -> Result<String, String> {
     decoded(bytes)
 }
 
-/// The same for a table, which spreadsheets also save in UTF-16 with a byte order mark.
+/// Reads a table, which spreadsheets also save in UTF-16 with a byte order mark.
 ///
 /// # Errors
 /// The fault, as the rest of a sentence about the file.

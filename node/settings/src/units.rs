@@ -94,7 +94,7 @@ pub(super) fn bytes(text: &str) -> Result<usize, String> {
     parse_bytes(text).map_err(|reason| format!("is wrong: {reason}"))
 }
 
-/// The same for keys where 0 is allowed.
+/// A number of bytes, for keys where 0 is allowed.
 pub(super) fn bytes_or_none(text: &str) -> Result<usize, String> {
     if text.trim() == "0" { Ok(0) } else { bytes(text) }
 }

@@ -6,15 +6,13 @@ use std::path::Path;
 use archive::Decoder;
 use proto::etcdserverpb::auth_client::AuthClient;
 use proto::etcdserverpb::maintenance_client::MaintenanceClient;
-use proto::etcdserverpb::{
-    AuthEnableRequest, AuthRoleAddRequest, AuthUserAddRequest, AuthUserGrantRoleRequest, AuthenticateRequest,
-    SnapshotRequest,
-};
+use proto::etcdserverpb::{AuthenticateRequest, SnapshotRequest};
 use ring::hmac;
 use tonic::transport::Channel;
 use tonic::{Code, Request};
 
 use crate::backup::{facts, keys, synod, told};
+use crate::etcd_semantics::switched_on::switch_on;
 use crate::support::{Cluster, Member, PATIENCE, put};
 use crate::watches::script::Watcher;
 
@@ -134,28 +132,6 @@ async fn nodes_that_were_restored_differently_never_serve_together() {
     assert_eq!(new.agreement().await[0].1, b"2");
 }
 
-/// Switches users on; root's token.
-async fn switch_on(member: &Member) -> String {
-    let mut auth = AuthClient::new(channel(member).await);
-    let root = || "root".to_owned();
-    let user = AuthUserAddRequest {
-        name: root(),
-        password: "secret".to_owned(),
-        ..AuthUserAddRequest::default()
-    };
-    auth.user_add(user).await.expect("a user");
-    auth.role_add(AuthRoleAddRequest { name: root() })
-        .await
-        .expect("a role");
-    let grant = AuthUserGrantRoleRequest {
-        user: root(),
-        role: root(),
-    };
-    auth.user_grant_role(grant).await.expect("granted");
-    auth.auth_enable(AuthEnableRequest {}).await.expect("switched on");
-    log_in(member).await
-}
-
 async fn channel(member: &Member) -> Channel {
     let endpoint = Channel::from_shared(member.endpoint()).expect("a URL");
     endpoint.connect().await.expect("it listens")
@@ -206,7 +182,7 @@ fn forged(token: &str, secret: &[u8]) -> String {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_token_can_be_signed_with_what_a_backup_holds() {
     let old = Cluster::start(1, "majority").await;
-    let token = switch_on(&old.members[0]).await;
+    let token = switch_on(channel(&old.members[0]).await).await;
     assert_eq!(put_as(&old.members[0], &token).await, Ok(()));
     let file = old.folder.path().join("backup.snap");
     // While users are switched on, only root saves.

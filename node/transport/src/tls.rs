@@ -50,7 +50,7 @@ impl Credentials {
         )
     }
 
-    /// The same from the contents of the files, each with its name for errors.
+    /// Credentials from the contents of the files, each with its name for errors.
     pub fn read(ca: (&Path, &[u8]), certificate: (&Path, &[u8]), key: (&Path, &[u8])) -> Result<Self, TransportError> {
         Ok(Self {
             authorities: certificates("CA certificate", ca.0, ca.1)?,

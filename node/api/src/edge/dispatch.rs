@@ -22,7 +22,7 @@ use super::intake::Intake;
 use crate::Api;
 use crate::reads::answer;
 use crate::services::auth::Guard;
-use crate::services::cluster::Called;
+use crate::services::client_url::Called;
 use crate::services::holding::Held;
 use crate::services::open_stream::{needs_leader, says_it_needs_leader};
 

@@ -241,7 +241,7 @@ enum Turned {
     Handshake(io::Error),
     /// TLS at a port without.
     Encrypted,
-    /// The reverse.
+    /// No TLS at a port with TLS.
     Plain,
 }
 

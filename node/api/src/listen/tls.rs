@@ -144,14 +144,14 @@ impl Tls {
         })
     }
 
-    /// The same for a port at which clients name keyspaces as hosts of this domain.
+    /// This TLS for a port at which clients name keyspaces as hosts of this domain.
     #[must_use]
     pub fn with_domain(self, domain: Option<&str>) -> Tls {
         let meaning = Meaning::Domain(domain.map(str::to_owned));
         Tls { meaning, ..self }
     }
 
-    /// The same for a port at which all clients mean this keyspace.
+    /// This TLS for a port at which all clients mean this keyspace.
     #[must_use]
     pub fn of_keyspace(&self, name: &str) -> Tls {
         let meaning = Meaning::Keyspace(name.to_owned());

@@ -167,7 +167,7 @@ fn slice(tag: u32, value: &[u8], to: &mut BytesMut) {
     }
 }
 
-/// The same for a number.
+/// A field with a number, which is left out if it is 0.
 fn number(tag: u32, value: i64, to: &mut BytesMut) {
     if value != 0 {
         encode_key(tag, WireType::Varint, to);

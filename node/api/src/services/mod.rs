@@ -5,7 +5,7 @@
 //! | [`kv`], [`lease`], [`watch`] | keys, their leases and their changes; begin with the first |
 //! | [`lock`], [`election`] | locks and elections, both on a [`lock_queue`] |
 //! | [`auth`] | users, roles and logins, and the check of every call |
-//! | [`cluster`], [`maintenance`] | members, status, alarms and hashes |
+//! | [`cluster`], [`client_url`], [`maintenance`] | members and their URLs; status, alarms and hashes |
 //! | [`backup`], [`mod@backup_page`] | the state as a file of etcd, and of Synod |
 //! | [`health`], [`health_page`] | health for gRPC and for HTTP |
 //! | [`convert`], [`quota`], [`proposal`] | a write: converted, admitted and proposed |
@@ -14,6 +14,7 @@
 pub(crate) mod auth;
 pub(crate) mod backup;
 pub(crate) mod backup_page;
+pub(crate) mod client_url;
 pub(crate) mod cluster;
 pub(crate) mod convert;
 pub(crate) mod election;

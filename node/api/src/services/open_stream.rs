@@ -17,7 +17,7 @@ pub(crate) fn needs_leader(metadata: &MetadataMap) -> bool {
     metadata.get(HAS_LEADER).is_some_and(|value| value == "true")
 }
 
-/// The same for a call that is not decoded yet.
+/// Whether the headers of a call that is not decoded yet require a leader.
 pub(crate) fn says_it_needs_leader(headers: &HeaderMap) -> bool {
     headers.get(HAS_LEADER).is_some_and(|value| value == "true")
 }

@@ -71,7 +71,7 @@ impl Api {
         self.read_reply::<P>(self.inner.metrics.proposal(operation, forwarded, proposed).await)
     }
 
-    /// The same for what is no operation of `KV`, and is not counted as one.
+    /// Checks and proposes a command that is no operation of `KV`, and is not counted as one.
     pub(crate) async fn propose_plain<P: Proposal>(
         &self,
         proposal: P,

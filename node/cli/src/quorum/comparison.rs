@@ -30,7 +30,7 @@ impl Comparison<'_> {
         self.table_of([&now, &after])
     }
 
-    /// The same with other titles.
+    /// The comparison as text, with these titles.
     pub(crate) fn table_of(&self, titles: [&str; 2]) -> String {
         let mut text = String::new();
         // Writing to a string does not fail.

@@ -103,7 +103,7 @@ fn lookalikes(configuration: &Configuration) -> Vec<String> {
     found
 }
 
-/// The same as JSON.
+/// The description of a configuration, as JSON.
 pub(super) fn to_json(configuration: &Configuration) -> Value {
     let phases = [("phase1", Phase::One), ("phase2", Phase::Two)].map(|(key, phase)| {
         let tolerances = Domain::ALL.map(|domain| {

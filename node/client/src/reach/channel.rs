@@ -27,7 +27,7 @@ pub async fn channel(endpoint: &str, timeout: Duration) -> Result<Caller, String
     Ok(InterceptedService::new(channel, AddToken))
 }
 
-/// The same without a login.
+/// A channel to the port for clients, without a login.
 pub(super) async fn connect(endpoint: &str, timeout: Duration) -> Result<Channel, String> {
     let endpoint: Endpoint = endpoint.parse()?;
     let named = |reason: String| format!("{endpoint}: {reason}");

@@ -24,7 +24,7 @@ impl Endpoint {
         here && self.encrypted.is_none()
     }
 
-    /// The same with the address instead of the name, if it is a loopback address: a node that accepts changes only from its own machine
+    /// This endpoint with the address instead of the name, if it is a loopback address: a node that accepts changes only from its own machine
     /// refuses names, because a web page can make any name resolve to it.
     #[must_use]
     pub fn by_address(&self) -> Endpoint {

@@ -36,7 +36,7 @@ pub const PLAIN: &str =
 pub trait Stream: io::Read + io::Write {}
 impl<S: io::Read + io::Write> Stream for S {}
 
-/// The same without blocking.
+/// A connection that is read and written without blocking.
 pub trait AsyncStream: tokio::io::AsyncRead + tokio::io::AsyncWrite + Send + Unpin {}
 impl<S: tokio::io::AsyncRead + tokio::io::AsyncWrite + Send + Unpin> AsyncStream for S {}
 

@@ -77,7 +77,7 @@ impl Live {
         Live::of(nodes, silent)
     }
 
-    /// The same, and then all members of the cluster that are found.
+    /// Reads all endpoints, and then all members of the cluster that are found.
     pub fn ask_all(whom: &Endpoints) -> Result<Live, String> {
         let mut live = Live::ask(whom)?;
         live.look_around(whom.timeout);

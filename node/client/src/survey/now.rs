@@ -215,7 +215,7 @@ impl Now {
         }
     }
 
-    /// The same in a few words.
+    /// The tolerance of both phases, in a few words.
     pub fn survives(&self) -> String {
         match self.least() {
             None => "too many to tell".to_owned(),

@@ -13,7 +13,7 @@ use super::live::Endpoints;
 #[derive(Clone, Debug)]
 pub struct OneLog(Endpoints);
 
-/// The same as operators write them.
+/// The endpoints and the keyspace, as operators write them.
 #[derive(Debug, Args)]
 struct Written {
     #[command(flatten)]

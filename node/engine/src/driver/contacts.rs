@@ -60,7 +60,7 @@ fn all(logs: &[(ClusterId, Vec<PeerAddress>)]) -> Vec<PeerAddress> {
 /// The peers of one log.
 pub struct Contacts {
     log: ClusterId,
-    /// This node there.
+    /// This node as a member of that log.
     me: MemberId,
     /// Where to dial nodes instead of at their members' addresses.
     dial: BTreeMap<NodeId, String>,

@@ -16,7 +16,7 @@ use crate::requests::{self, Requests};
 
 /// Interval of checks for expired leases.
 const ROUND: Duration = Duration::from_millis(200);
-/// The same while there is no lease.
+/// Interval of checks while there is no lease.
 const IDLE: Duration = Duration::from_secs(1);
 
 /// The lessor is called more often than that: a longer gap means that the process was paused.

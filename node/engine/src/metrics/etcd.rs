@@ -146,7 +146,7 @@ names! {
         "Time from a client's request to its answer, at the server.";
 }
 
-/// The same under etcd's names.
+/// The node's own metrics under etcd's names.
 #[must_use]
 pub fn renamed(own: &[MetricFamily]) -> Vec<MetricFamily> {
     let find = |name: &str| own.iter().find(|family| family.name() == name);

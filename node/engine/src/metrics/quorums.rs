@@ -26,9 +26,9 @@ const PHASES: [(Phase, &str); 2] = [(Phase::One, "1"), (Phase::Two, "2")];
 pub struct Slack {
     /// `None` if there are too many ways to count.
     pub node: Option<i64>,
-    /// The same for zones.
+    /// Further zones that may fail; `None` if there are too many ways to count.
     pub zone: Option<i64>,
-    /// The same for regions.
+    /// Further regions that may fail; `None` if there are too many ways to count.
     pub region: Option<i64>,
 }
 

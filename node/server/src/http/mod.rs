@@ -205,7 +205,7 @@ async fn metrics(State(pages): State<Arc<Pages>>, headers: HeaderMap) -> Respons
     aside(move || exposition(&pages.with_others(gathered(&pages, true)), open)).await
 }
 
-/// The same, with etcd's names added.
+/// The page of metrics, with etcd's names added.
 async fn metrics_with_etcds(State(pages): State<Arc<Pages>>, headers: HeaderMap) -> Response {
     let open = wants_openmetrics(&headers);
     let all = move || {

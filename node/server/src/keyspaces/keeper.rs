@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use base::clock::since_1970;
 use engine::allowance::OPENED_AT_ONCE;
+use engine::probes::has_started;
 use paxos::MemberId;
 use settings::Settings;
 use settings::keyspace::Record;
@@ -170,10 +171,7 @@ impl Keeper {
     fn await_the_rest(&self) {
         let (directory, tolerated) = (&self.shared.directory, self.shared.settings.limits.ready_lag);
         directory.awaited().retain(|name| match directory.find(name) {
-            Some(Ok(open)) => {
-                let status = open.requests.status();
-                !status.recovered || status.catching_up.is_some() || status.lag() > tolerated
-            }
+            Some(Ok(open)) => !has_started(&open.requests.status(), tolerated),
             Some(Err(reason)) => reason == Unserved::Opening,
             None => false,
         });

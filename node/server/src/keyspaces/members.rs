@@ -23,7 +23,7 @@ pub(super) struct Follower {
     pub(super) requests: Requests,
     /// The keyspace `default`, whose members are those of the cluster.
     pub(super) default: Handles,
-    /// This node there.
+    /// This node as a member of `default`.
     pub(super) disk: MemberId,
     pub(super) patience: Duration,
 }

@@ -8,8 +8,7 @@ use proto::etcdserverpb::auth_client::AuthClient;
 use proto::etcdserverpb::kv_client::KvClient;
 use proto::etcdserverpb::lease_client::LeaseClient;
 use proto::etcdserverpb::{
-    AuthEnableRequest, AuthRoleAddRequest, AuthUserAddRequest, AuthUserGrantRoleRequest, AuthenticateRequest,
-    CompactionRequest, DeleteRangeRequest, LeaseGrantRequest, PutRequest, RangeRequest,
+    AuthenticateRequest, CompactionRequest, DeleteRangeRequest, LeaseGrantRequest, PutRequest, RangeRequest,
 };
 use proto::mvccpb::KeyValue;
 use server::http::copy::Proposed;
@@ -21,6 +20,7 @@ use tonic::{Request, Status};
 
 use super::{shown, soon};
 use crate::backup::{self, facts, told};
+use crate::etcd_semantics::switched_on::switch_on;
 use crate::support::operator::{done, synod};
 use crate::support::{Cluster, Member, put};
 
@@ -255,22 +255,6 @@ async fn clients_see_nothing_of_a_restore_until_all_is_there() {
 }
 
 /// Switches users on, with one user.
-async fn lock(channel: Channel) {
-    let mut auth = AuthClient::new(channel);
-    let root = || "root".to_owned();
-    let user = AuthUserAddRequest {
-        name: root(),
-        password: "secret".to_owned(),
-        ..AuthUserAddRequest::default()
-    };
-    auth.user_add(user).await.expect("added");
-    auth.role_add(AuthRoleAddRequest { name: root() }).await.expect("added");
-    let (user, role) = (root(), root());
-    let granted = auth.user_grant_role(AuthUserGrantRoleRequest { user, role }).await;
-    granted.expect("granted");
-    auth.auth_enable(AuthEnableRequest {}).await.expect("switched on");
-}
-
 async fn keys_for_root(channel: Channel) -> Vec<KeyValue> {
     let (name, password) = ("root".to_owned(), "secret".to_owned());
     let login = AuthClient::new(channel.clone())
@@ -287,7 +271,7 @@ async fn keys_for_root(channel: Channel) -> Vec<KeyValue> {
 async fn a_program_on_the_machine_of_a_node_does_not_read_past_users() {
     let cluster = start(1, "").await;
     done(&cluster, &words("snapshot save open.snap --keyspace default")).await;
-    lock(channel(&cluster.members[0], "default")).await;
+    switch_on(channel(&cluster.members[0], "default")).await;
     refused(&cluster, "snapshot save locked.snap --keyspace default", "has users").await;
 }
 
@@ -334,7 +318,7 @@ async fn an_operator_saves_all_keyspaces_and_restores_backups_of_every_origin() 
         KvClient::new(locked.clone()).put(request).await.expect("written");
     }
     let brief = run("snapshot save brief.snap --keyspace locked").await;
-    lock(locked).await;
+    switch_on(locked).await;
 
     let saved = run("snapshot save --all-keyspaces --into . --keep 1").await;
     let names = [0, 1, 2].map(|index| saved[index]["keyspace"].as_str());

@@ -171,7 +171,7 @@ fn ours(order: Order) -> TransportConfig {
     transport_config(Duration::from_secs(60), Congestion::Rate, order)
 }
 
-/// The same with QUIC's own rules for loss, which notice it soonest.
+/// A configuration with QUIC's own rules for loss, which notice it soonest.
 fn hasty() -> TransportConfig {
     let (mut config, mut acks) = (ours(Order::Kept), AckFrequencyConfig::default());
     acks.ack_eliciting_threshold(VarInt::from_u32(UNACKNOWLEDGED));

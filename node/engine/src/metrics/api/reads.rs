@@ -57,7 +57,7 @@ impl ReadMetrics {
 }
 
 impl LongRead {
-    /// It has one.
+    /// The read has got a thread.
     pub fn begin(&mut self) {
         self.metrics.waiting.dec();
         self.metrics.running.inc();

@@ -43,7 +43,7 @@ pub struct Catalogue {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum KeyspaceRequest {
-    /// That there is one.
+    /// Creates a keyspace.
     Create {
         /// Its name.
         name: String,
@@ -55,14 +55,14 @@ pub enum KeyspaceRequest {
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         for_restore: bool,
     },
-    /// That it is led from another region.
+    /// Moves the home of a keyspace to another region.
     Move {
         /// Its name.
         name: String,
         /// The region.
         home: String,
     },
-    /// That it is gone: at once for clients, and for good a day later.
+    /// Deletes a keyspace: at once for clients, and for good a day later.
     Delete {
         /// Its name.
         name: String,
@@ -70,12 +70,12 @@ pub enum KeyspaceRequest {
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         accept: Vec<Risk>,
     },
-    /// That a deleted one is there again.
+    /// Brings a deleted keyspace back.
     Undelete {
         /// Its name.
         name: String,
     },
-    /// That a deleted one is erased now, and its name is free.
+    /// Erases a deleted keyspace now, and frees its name.
     Purge {
         /// Its name.
         name: String,
