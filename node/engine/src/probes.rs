@@ -1,4 +1,4 @@
-//! The checks and answers of `/livez` and `/readyz`, at the port for operators ([`http`](server::http)) and at the port for clients.
+//! The checks and answers of `/livez` and `/readyz`, at the port for operators and at the port for clients.
 //!
 //! * `/livez`: the driver runs. It never depends on peers, because a restart does not repair a network.
 //! * `/readyz`: this node has read its disk, is nearly up to date, and has opened its keyspaces ([`Awaited`]). The port for clients adds etcd's checks, which need a quorum.

@@ -1,7 +1,7 @@
 //! Members that answer and do not vote.
 //!
 //! A connection shows that a process runs, not that it votes. Each node decides this for itself ([`Abstention::own`]) and tells its peers in the
-//! [roll call](engine::driver). Every judgement of health counts [`NodeStatus::votes`].
+//! roll call of the driver. Every judgement of health counts [`NodeStatus::votes`].
 
 use std::fmt;
 

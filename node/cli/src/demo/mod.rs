@@ -1,6 +1,6 @@
 //! `synod demo`: a geo-distributed cluster on one machine, and the latency of its quorum system.
 //!
-//! Real node processes communicate over QUIC through a [relay](relay) that delays every datagram by half the
+//! Real node processes communicate over QUIC through a [relay] that delays every datagram by half the
 //! round trip between their regions. Clients beside a node of each region then write and read, and their latency is
 //! printed beside the prediction from quorum system and round trips. With another system than majority the same nodes
 //! run under majority first, for comparison.

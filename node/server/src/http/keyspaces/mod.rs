@@ -1,6 +1,6 @@
 //! Keyspaces, for operators.
 //!
-//! * `GET /v1/keyspaces`: which there are, and how each is ([`KeyspaceStatus`])
+//! * `GET /v1/keyspaces`: which there are, and how each is ([`KeyspaceStatus`](status::KeyspaceStatus))
 //! * `POST /v1/keyspaces`: a [`KeyspaceRequest`]; twice is once. `home` creates and moves, `deletion` deletes, undeletes and purges
 //! * `refused`: why not, and the next step
 
