@@ -22,6 +22,7 @@
 
 extern crate alloc;
 
+mod absence;
 mod change;
 mod clause;
 mod clause_text;
@@ -48,6 +49,7 @@ mod steps;
 mod system;
 pub mod validity;
 
+pub use absence::Shortage;
 pub use change::{Fate, Obstacle};
 pub use clause::{Area, Clause, Count};
 pub use configuration::Configuration;

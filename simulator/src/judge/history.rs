@@ -37,6 +37,7 @@ pub(crate) fn operation(request: &Request) -> Option<(Bytes, Op)> {
             | Command::Guarded(_)
             | Command::Alarm(_)
             | Command::Keyspace(_)
+            | Command::Leave(_)
             | Command::Copy(_) => None,
         },
     }

@@ -68,7 +68,7 @@ must notice the mutant, usually long before there is harm: the last column names
 ";
 
 /// The subject of each letter of the rules, in the order of the protocol.
-const FAMILIES: [(char, &str); 13] = [
+const FAMILIES: [(char, &str); 14] = [
     ('A', "acceptors"),
     ('L', "leaders"),
     ('C', "learning"),
@@ -81,6 +81,7 @@ const FAMILIES: [(char, &str); 13] = [
     ('R', "changes of members"),
     ('S', "keyspaces"),
     ('B', "restores"),
+    ('V', "leave of absence"),
     ('X', "answers to clients"),
 ];
 
@@ -295,6 +296,7 @@ fn broken(property: Property) -> &'static str {
         Property::ClientLease => "Broken: a client's lease lasts for the promised time.",
         Property::Stale => "Broken: a state is not older than its node says.",
         Property::Followed => "Broken: a removed member stays removed.",
+        Property::Liveness => "Broken: progress.",
         _ => "Broken.",
     }
 }

@@ -67,6 +67,7 @@ impl Alarms {
             | Command::Auth(_)
             | Command::Guarded(_)
             | Command::Keyspace(_)
+            | Command::Leave(_)
             | Command::Alarm(_) => false,
         };
         if writes && self.has(Alarm::Corrupt) {

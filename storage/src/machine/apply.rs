@@ -7,6 +7,7 @@ use paxos::{CommandId, Configurations, Entry, Slot, Value};
 use quorum::{Configuration, NodeId};
 use thiserror::Error;
 
+use super::absence::Absent;
 use super::alarms::Raised;
 use super::auth::Users;
 use super::census::Change;
@@ -51,6 +52,7 @@ pub struct Machine<T: Tables> {
     pub(super) known: Known,
     pub(super) leases: Leases,
     pub(super) copying: Copying,
+    pub(super) absent: Absent,
     broken: Option<ApplyError>,
 }
 
@@ -91,7 +93,10 @@ impl<T: Tables> Machine<T> {
         shared.show_keyspaces(&known.keyspaces);
         let copying = Copying::load(&shared.tables)?;
         shared.show_copied(copying.copied.as_ref());
+        let absent = Absent::load(&shared.tables)?;
+        shared.show_leaves(&absent.leaves);
         Ok(Machine {
+            absent,
             copying,
             governance: Governance::load(&shared.tables)?,
             sessions: Sessions::load(&shared.tables)?,
@@ -289,6 +294,7 @@ impl<T: Tables> Machine<T> {
         self.raised.drain_into(&mut batch);
         self.known.drain_into(&mut batch);
         self.copying.drain_into(&mut batch);
+        self.absent.drain_into(&mut batch);
         batch.put(keys::META, &self.encode(progress));
         reached(Step::TableWrite);
         self.shared.tables.write(batch)?;
@@ -301,6 +307,7 @@ impl<T: Tables> Machine<T> {
         self.shared.show_users(self.users.auth());
         self.shared.show_alarms(&self.raised.alarms);
         self.shared.show_keyspaces(&self.known.keyspaces);
+        self.shared.show_leaves(&self.absent.leaves);
         self.shared.publish(progress, bytes);
         // After the revision: a client that is let in must not see the store empty.
         self.shared.show_copied(self.copying.copied.as_ref());
@@ -310,7 +317,7 @@ impl<T: Tables> Machine<T> {
 
     /// The row with the progress, in the oldest layout that has everything in this state.
     fn encode(&self, progress: Progress) -> [u8; LEN] {
-        if self.copying.copied.is_some() || self.known.reads_everywhere() {
+        if self.copying.copied.is_some() || self.known.reads_everywhere() || self.absent.ever() {
             progress.encode_with_copy()
         } else if self.known.ever() {
             progress.encode_with_keyspaces()

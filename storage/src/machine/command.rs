@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use super::absence::LeaveChange;
 use super::alarms::AlarmChange;
 use super::auth::AuthChange;
 use super::copying::CopyChange;
@@ -40,6 +41,8 @@ pub enum Command {
     Keyspace(KeyspaceChange),
     /// Makes this store the copy of another one. Since format 5.
     Copy(CopyChange),
+    /// Changes the list of nodes that may stop. Since format 5.
+    Leave(LeaveChange),
 }
 
 /// Sets one key; creates it or replaces its value, and detaches it from an earlier lease.
@@ -267,6 +270,7 @@ impl Command {
             | Command::LeaseTerm(_)
             | Command::Keyspace(_)
             | Command::Copy(_)
+            | Command::Leave(_)
             | Command::Guarded(_) => false,
         }
     }
@@ -282,6 +286,7 @@ impl Command {
             | Command::LeaseGrant(_)
             | Command::LeaseRevoke(_)
             | Command::LeaseTerm(_)
+            | Command::Leave(_)
             | Command::Alarm(_) => OVERHEAD,
             Command::LeaseExpire(expire) => OVERHEAD * (1 + expire.leases.len()),
             Command::Auth(change) => OVERHEAD + change.size(),

@@ -5,6 +5,7 @@
 
 use std::borrow::Cow;
 
+use super::absence::is_leaves;
 use super::auth::{Seal, sealed};
 use super::copying::is_finished_copy;
 use super::keyspaces::is_keyspaces;
@@ -29,7 +30,7 @@ impl Founding {
     /// [`TablesError`] if the row is invalid, or the state is an unfinished copy.
     pub fn row<'v>(&self, table_key: &[u8], value: &'v [u8]) -> Result<Option<Cow<'v, [u8]>>, TablesError> {
         // The new cluster takes its members from its settings, and starts without other keyspaces.
-        let strange = [is_governance, is_session, is_lease_term, is_keyspaces];
+        let strange = [is_governance, is_session, is_lease_term, is_keyspaces, is_leaves];
         if strange.iter().any(|is_strange| is_strange(table_key)) || is_finished_copy(table_key, value)? {
             return Ok(None);
         }

@@ -148,6 +148,9 @@ fn row(table_key: &[u8], value: &[u8], newest: i64, key: &mut Vec<u8>) -> Result
     if !keyspaces::is_sound(table_key, value) {
         return Err("does not hold keyspaces".to_owned());
     }
+    if table_key == keys::LEAVES && super::absence::decode(value).is_none() {
+        return Err("does not hold leaves".to_owned());
+    }
     if table_key == keys::COPY && copying::decode(value).is_err() {
         return Err("does not hold the progress of a copy".to_owned());
     }

@@ -32,6 +32,8 @@ pub(super) const ALARMS: &[u8] = b"g";
 pub(super) const KEYSPACES: &[u8] = b"n";
 /// The progress of a copy; no row if this store is none.
 pub(super) const COPY: &[u8] = b"o";
+/// The nodes on leave; no row as long as there was none.
+pub(super) const LEAVES: &[u8] = b"p";
 /// The progress of this node's sweeper, a local row.
 pub(super) const SWEPT: &[u8] = b"i/swept";
 

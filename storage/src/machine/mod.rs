@@ -33,8 +33,9 @@
 //!
 //! An empty store can become the copy of a backup or of a live etcd, through its log (`copying`).
 //!
-//! `keyspaces` lists the other keyspaces, each of which has its own state machine.
+//! `keyspaces` lists the other keyspaces, each of which has its own state machine, and `absence` the nodes that may stop.
 
+mod absence;
 mod alarms;
 mod apply;
 pub mod auth;
@@ -76,6 +77,7 @@ mod view;
 pub mod watch;
 mod write;
 
+pub use absence::{Hearing, Indispensable, Leave, LeaveChange, LeaveKind, Leaves};
 pub use alarms::{Alarm, AlarmChange, Alarms};
 pub use apply::{ApplyError, HEAD_CACHE_BYTES, Machine};
 pub use command::{

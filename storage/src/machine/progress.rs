@@ -5,6 +5,7 @@ use std::sync::{Arc, RwLock};
 
 use paxos::Slot;
 
+use super::absence::Leaves;
 use super::alarms::Alarms;
 use super::auth::Auth;
 use super::census::Census;
@@ -186,6 +187,7 @@ pub(super) struct Shared<T> {
     alarms: RwLock<Arc<Alarms>>,
     keyspaces: RwLock<Arc<Keyspaces>>,
     copied: RwLock<Option<Arc<Copied>>>,
+    leaves: RwLock<Arc<Leaves>>,
     flushed: RwLock<Slot>,
     /// Approximate size of writes to the tables since the last flush.
     unflushed: AtomicU64,
@@ -214,6 +216,7 @@ impl<T: Tables> Shared<T> {
             alarms: RwLock::default(),
             keyspaces: RwLock::default(),
             copied: RwLock::default(),
+            leaves: RwLock::default(),
             flushed: RwLock::new(progress.applied),
             unflushed: AtomicU64::new(0),
             swept: AtomicI64::new(NEVER),
@@ -282,6 +285,18 @@ impl<T: Tables> Shared<T> {
     pub(super) fn show_copied(&self, copied: Option<&Arc<Copied>>) {
         if self.copied().as_ref() != copied {
             *self.copied.write().expect("no thread panics while it holds the lock") = copied.cloned();
+        }
+    }
+
+    /// The nodes on leave.
+    pub(super) fn leaves(&self) -> Arc<Leaves> {
+        Arc::clone(&self.leaves.read().expect("no thread panics while it holds the lock"))
+    }
+
+    /// Publishes the nodes on leave.
+    pub(super) fn show_leaves(&self, leaves: &Arc<Leaves>) {
+        if !Arc::ptr_eq(&self.leaves(), leaves) {
+            *self.leaves.write().expect("no thread panics while it holds the lock") = Arc::clone(leaves);
         }
     }
 

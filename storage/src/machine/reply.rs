@@ -88,6 +88,11 @@ pub enum Reply {
     Copy(Box<Copied>),
     /// To a step of a mirror that had no effect: why.
     Objection(Objection),
+    /// To a change of leaves.
+    Leave {
+        /// Whether it has taken effect.
+        changed: bool,
+    },
 }
 
 /// The answer to a put.

@@ -90,6 +90,14 @@ paxos::mutants! {
     LiftedFirst = "lifted-first", "B11";
     /// A command removes every fence of its mirror.
     FenceShared = "fence-shared", "B11";
+    /// Nodes on leave count as there, as long as the leader hears them.
+    LeavesIgnored = "leaves-ignored", "V2";
+    /// Only the log of `default` is asked for leave.
+    KeyspacesUnasked = "keyspaces-unasked", "V3";
+    /// A leave takes effect under another list than the one that was judged.
+    VersionIgnored = "version-ignored", "V4";
+    /// A node that has not stopped yet ends its leave.
+    BackBeforeGone = "back-before-gone", "V5";
 }
 
 pub(in crate::machine) use mutated as slips;

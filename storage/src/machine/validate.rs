@@ -43,7 +43,7 @@ pub fn validate(command: &Command, limits: Limits) -> Result<(), KvError> {
         Command::LeaseGrant(_) | Command::LeaseRevoke(_) | Command::LeaseExpire(_) | Command::LeaseTerm(_) => {}
         // So can users and roles; and a command is checked before it is guarded.
         Command::Auth(_) | Command::Guarded(_) => {}
-        Command::Alarm(_) | Command::Keyspace(_) | Command::Copy(_) => {}
+        Command::Alarm(_) | Command::Keyspace(_) | Command::Copy(_) | Command::Leave(_) => {}
     }
     if command.size() > limits.max_request_bytes {
         Err(KvError::TooLarge)

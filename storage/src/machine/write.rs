@@ -113,6 +113,7 @@ impl<'m, 't, T: Tables> Write<'m, 't, T> {
             Command::Alarm(change) => return Ok(Ok(self.machine.change_alarm(change))),
             Command::Keyspace(change) => return Ok(self.machine.change_keyspaces(change)),
             Command::Copy(change) => return self.machine.copy(change, self.finder),
+            Command::Leave(change) => return Ok(Ok(self.machine.change_leaves(change))),
             Command::Guarded(_) => unreachable!("a guarded command guards none"),
         };
         if self.changed {

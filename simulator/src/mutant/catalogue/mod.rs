@@ -1,6 +1,7 @@
 //! Every mutant with its change, its consequence, and the expected verdict, in the order in which one learns
 //! the protocol: first the two phases, then durability, then a log of many slots, reads and clients.
 
+mod absence;
 mod changes;
 mod clients;
 mod copies;
@@ -85,6 +86,7 @@ pub const CATALOGUE: &[Chapter] = &[
     keyspaces::KEYSPACES,
     copies::COPIES,
     copies::MIRRORS,
+    absence::ABSENCE,
 ];
 
 /// All entries, in the order of the chapters.

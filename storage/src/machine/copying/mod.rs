@@ -88,7 +88,10 @@ impl Copying {
 
     /// B5: why a command may not be done.
     pub(super) fn objection(&self, command: &Command) -> Option<KvError> {
-        let passes = matches!(command, Command::Copy(_) | Command::Keyspace(_) | Command::LeaseTerm(_));
+        let passes = matches!(
+            command,
+            Command::Copy(_) | Command::Keyspace(_) | Command::LeaseTerm(_) | Command::Leave(_)
+        );
         ((self.is_closed() || self.opening) && !passes && !slips(Slip::CopyWritten)).then_some(KvError::Restoring)
     }
 

@@ -13,7 +13,7 @@ mod catalogue;
 mod following;
 mod place;
 #[cfg(test)]
-mod testing;
+pub(super) mod testing;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -2,7 +2,7 @@
 
 use quorum::{Configuration, Epoch, Incarnation, Member, NodeId, Proposal, Role};
 
-pub(super) fn member(node: u64) -> Member {
+pub(in crate::machine) fn member(node: u64) -> Member {
     Member {
         node: NodeId(node),
         incarnation: Incarnation(1),
@@ -15,7 +15,7 @@ pub(super) fn member(node: u64) -> Member {
     }
 }
 
-pub(super) fn configuration(system: &str, members: Vec<Member>) -> Configuration {
+pub(in crate::machine) fn configuration(system: &str, members: Vec<Member>) -> Configuration {
     let proposal = Proposal {
         epoch: Epoch(1),
         alpha: 16,

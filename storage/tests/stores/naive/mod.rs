@@ -183,7 +183,12 @@ impl Naive {
                 self.term = self.term.max((*round, *leader));
                 Reply::LeaseTerm
             }
-            Command::Auth(_) | Command::Guarded(_) | Command::Alarm(_) | Command::Keyspace(_) | Command::Copy(_) => {
+            Command::Auth(_)
+            | Command::Guarded(_)
+            | Command::Alarm(_)
+            | Command::Keyspace(_)
+            | Command::Copy(_)
+            | Command::Leave(_) => {
                 unreachable!("there are no users or alarms here")
             }
         };
