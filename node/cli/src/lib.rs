@@ -7,6 +7,7 @@
 #[macro_use]
 extern crate base;
 
+mod absence;
 mod bootstrap;
 pub mod certs;
 mod complaint;
@@ -47,7 +48,8 @@ Examples:
   synod member list
   synod keyspace create orders --home eu-west-1
   synod move-leader --to 3
-  synod drain
+  synod absence
+  synod drain --leave 5m
   synod disk check /var/lib/synod
   synod bench put --endpoints 127.0.0.1:2379 --clients 64
 
@@ -67,6 +69,7 @@ enum Command {
     Member(member::Arguments),
     Keyspace(keyspace::Arguments),
     MoveLeader(move_leader::Arguments),
+    Absence(absence::Arguments),
     Drain(drain::Arguments),
     Disk(disk::Arguments),
     Certs(certs::Args),
@@ -96,6 +99,7 @@ fn execute(command: Command) -> ExitCode {
         Command::Member(arguments) => member::run(&arguments),
         Command::Keyspace(arguments) => keyspace::run(&arguments),
         Command::MoveLeader(arguments) => move_leader::run(&arguments),
+        Command::Absence(arguments) => absence::run(&arguments),
         Command::Drain(arguments) => drain::run(&arguments),
         Command::Disk(arguments) => disk::run(&arguments),
         Command::Certs(arguments) => match certs::run(arguments) {
@@ -123,6 +127,7 @@ impl Command {
             | Command::Member(_)
             | Command::Keyspace(_)
             | Command::MoveLeader(_)
+            | Command::Absence(_)
             | Command::Drain(_)
             | Command::Disk(_)
             | Command::Completions(_) => true,

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use paxos::Slot;
 use storage::machine::auth::Auth;
-use storage::machine::{Alarms, Keyspaces, Reader, Revision, Stretch, Wanted};
+use storage::machine::{Alarms, Keyspaces, Leaves, Reader, Revision, Stretch, Wanted};
 use storage::tables::{RocksTables, TablesError};
 
 /// The interval at which waiting requests check for the next state.
@@ -148,6 +148,12 @@ impl Present {
     #[must_use]
     pub fn keyspaces(&self) -> Option<Arc<Keyspaces>> {
         self.read().reader.as_ref().map(Reader::keyspaces)
+    }
+
+    /// The list of leaves; `None` while there is no state.
+    #[must_use]
+    pub fn leaves(&self) -> Option<Arc<Leaves>> {
+        self.read().reader.as_ref().map(Reader::leaves)
     }
 
     /// Whether the state includes everything that was read before, and is not empty if slots up to `known` are known to be chosen.

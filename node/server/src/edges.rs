@@ -15,6 +15,7 @@ use tokio::sync::watch;
 use tracing::error;
 use transport::Transport;
 
+use crate::absence::{self, Absence};
 use crate::group::Handles;
 use crate::http::{self, Catalogue, Console, Directory, Open, Others, Pages};
 use crate::keyspaces::Lookup;
@@ -55,6 +56,7 @@ pub(super) struct Edges {
     pub(super) transport: Transport,
     pub(super) renewals: RenewalMetrics,
     pub(super) keyspaces: Directory,
+    pub(super) absence: Arc<Absence>,
 }
 
 impl Edges {
@@ -121,7 +123,8 @@ impl Edges {
             }
             empty.send_replace(true);
         });
-        let pages = tokio::spawn(http::serve(pages, catalogue, operators, stopping.clone()));
+        let leaves = absence::pages::router(self.absence, &pages);
+        let pages = tokio::spawn(http::serve(pages, catalogue, leaves, operators, stopping.clone()));
         async move {
             if let Err(panic) = clients.await {
                 error!(%panic, "the client API ended");

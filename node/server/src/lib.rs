@@ -7,6 +7,7 @@
 //! This module has the parts that exist once for each node. Each log has a [`Group`], which also installs
 //! peers' snapshots (C3); a [`Keeper`] runs the other keyspaces than `default`.
 
+pub mod absence;
 mod edges;
 pub mod group;
 pub mod http;
@@ -23,7 +24,7 @@ use base::failure::during;
 use engine::builds::Builds;
 use engine::drain::{Drain, HAND_OVER, Terms};
 use engine::driver::Neighbours;
-use engine::metrics::RenewalMetrics;
+use engine::metrics::{AbsenceMetrics, RenewalMetrics};
 use paxos::MemberId;
 use prometheus::Registry;
 use settings::Settings;
@@ -32,6 +33,7 @@ use tracing::{info, warn};
 use transport::wire::Versions;
 use transport::{Credentials, Identity, Transport, TransportSettings};
 
+use crate::absence::{Absence, Logs};
 use crate::group::options::draw;
 use crate::group::{Group, NodeParts, Switch, disk};
 use crate::http::Directory;
@@ -95,6 +97,7 @@ async fn serve(settings: Arc<Settings>, start: Start, wish: stop::StopSignal) ->
     let transport = open_transport(&settings, me, start.speaks, switch.clone(), &registry).await?;
     let (stop, stopping) = watch::channel(false);
     let (drain, signs) = Drain::new();
+    let on_leave = watch::Sender::default();
     let node = NodeParts {
         clock,
         transport: transport.clone(),
@@ -102,6 +105,7 @@ async fn serve(settings: Arc<Settings>, start: Start, wish: stop::StopSignal) ->
         builds: Builds::kept_in(&settings.data_dir),
         switch,
         draining: signs.begun.clone(),
+        on_leave: on_leave.subscribe(),
         shut: signs.shut.clone(),
         stopping: stopping.clone(),
     };
@@ -122,11 +126,20 @@ async fn serve(settings: Arc<Settings>, start: Start, wish: stop::StopSignal) ->
         renewals.clone(),
         stopping.clone(),
     ));
+    let logs = Logs {
+        me: me.node,
+        default: group.handles.requests.clone(),
+        present: group.handles.present.clone(),
+        directory: Directory::default(),
+    };
+    let absence = Arc::new(Absence::new(logs.clone(), on_leave, AbsenceMetrics::new(&registry)));
+    tokio::spawn(absence.clone().keep());
     let edges = Edges {
         drain: drain.clone(),
         transport: transport.clone(),
         renewals,
-        keyspaces: Directory::default(),
+        keyspaces: logs.directory,
+        absence,
     };
     let (halt, halting) = watch::channel(false);
     let others = tokio::spawn(keeper(&settings, me, roster, node, &group, edges.clone()).run(halting));

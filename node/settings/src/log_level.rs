@@ -26,7 +26,7 @@ const PLACES: [(&str, &str, &str); 7] = [
         "builds drain driver guard leases metrics present requests scrub snapshots",
     ),
     ("", "archive::", "recover"),
-    ("", "server::", "group http keyspaces"),
+    ("", "server::", "absence group http keyspaces self_join"),
     ("api::", "api::edge::", "serve"),
     ("api::", "api::services::", "cluster"),
     ("api::", "api::reads::", "readers"),

@@ -9,7 +9,7 @@ mod summary;
 use std::collections::BTreeMap;
 use std::time::Instant;
 
-use quorum::Proposal;
+use quorum::{Configuration, Proposal};
 use serde::{Deserialize, Serialize};
 
 pub use abstention::{Abstention, members_that, short_of_votes};
@@ -208,6 +208,9 @@ pub struct MemberStatus {
     /// Whether this node has ever heard of a process of this incarnation. Nodes of older versions do not report it.
     #[serde(default)]
     pub started: Option<bool>,
+    /// Whether it has leave of absence, and so may stop at any moment.
+    #[serde(default)]
+    pub on_leave: bool,
     /// Smoothed round trip in milliseconds, if measured.
     pub round_trip_ms: Option<f64>,
     /// Only at the leader: the member's chosen prefix.
@@ -309,6 +312,21 @@ impl NodeStatus {
     #[must_use]
     pub fn newest(&self) -> Option<&ConfigurationStatus> {
         self.configurations.last()
+    }
+
+    /// The configurations that are not retired, checked.
+    #[must_use]
+    pub fn governing(&self) -> Vec<Configuration> {
+        let proposals = self.configurations.iter().map(|known| known.configuration.clone());
+        proposals
+            .filter_map(|proposal| Configuration::new(proposal).ok())
+            .collect()
+    }
+
+    /// Whether this member has leave of absence.
+    #[must_use]
+    pub fn is_on_leave(&self, node: u64) -> bool {
+        self.member(node).is_some_and(|member| member.on_leave)
     }
 
     /// Whether a change of configuration is in progress: chosen, with the previous one not retired yet.

@@ -98,10 +98,25 @@ pub fn post(
     operator: &Operator,
     timeout: Duration,
 ) -> Result<(u16, String), String> {
+    request("POST", endpoint, path, json, operator, timeout)
+}
+
+/// The same with any method.
+///
+/// # Errors
+/// As [`post`].
+pub fn request(
+    method: &str,
+    endpoint: &str,
+    path: &str,
+    json: &str,
+    operator: &Operator,
+    timeout: Duration,
+) -> Result<(u16, String), String> {
     let (endpoint, path) = page_of(endpoint, path)?;
     let (length, headers) = (json.len(), operator.headers(&endpoint)?);
     let request = format!(
-        "POST {path} HTTP/1.1\r\n{headers}Content-Type: application/json\r\n\
+        "{method} {path} HTTP/1.1\r\n{headers}Content-Type: application/json\r\n\
          Content-Length: {length}\r\nConnection: close\r\n\r\n{json}"
     );
     ask(&endpoint, &request, operator.shown.as_ref(), timeout)

@@ -21,6 +21,8 @@ pub struct Now {
     /// Members that did not answer this command, but are connected to the others: their HTTP ports have other addresses, or
     /// they have just failed.
     unheard: Vec<NodeId>,
+    /// Members that may stop at any moment, or have stopped with leave.
+    pub on_leave: Vec<NodeId>,
     /// The problem that keeps the cluster from writing, if there is one.
     pub no_writes: Option<&'static str>,
 }
@@ -47,10 +49,9 @@ impl Now {
         abstaining.retain(|node, _| !down.contains(node));
         let unheard = unheard.filter(|node| !down.contains(node) && !abstaining.contains_key(node));
         let unheard = unheard.collect();
-        let known = view.into_iter().flat_map(|view| &view.configurations);
-        let mut configurations: Vec<Configuration> = known
-            .filter_map(|known| Configuration::new(known.configuration.clone()).ok())
-            .collect();
+        let on_leave = members.iter().map(|member| member.node);
+        let on_leave = on_leave.filter(|node| view.is_some_and(|view| view.is_on_leave(node.0))).collect();
+        let mut configurations = view.map(NodeStatus::governing).unwrap_or_default();
         if configurations.is_empty() {
             configurations.push(live.newest().clone());
         }
@@ -60,6 +61,7 @@ impl Now {
             down,
             abstaining,
             unheard,
+            on_leave,
             no_writes: None,
         };
         now.no_writes = now.obstacle(live);
@@ -189,6 +191,7 @@ impl Now {
         if away.is_empty() {
             away.push("no node is down".to_owned());
         }
+        away.extend(self.named("on leave:", |node| self.on_leave.contains(&node)));
         format!("{writes}; {elections}; {}; {}", self.spare(), away.join("; "))
     }
 

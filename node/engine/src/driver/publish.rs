@@ -1,12 +1,12 @@
 //! Publishes the status of the core to the rest of the node.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use base::clock::Clock;
 use paxos::{MemberId, MemberProgress, Replica, Standing};
-use quorum::{Configuration, Member, Phase, QuorumSystem as _};
+use quorum::{Configuration, Member, NodeId, Phase, QuorumSystem as _};
 use settings::Settings;
 use status::{
     Abstention, CORRUPT, ConfigurationStatus, MemberStatus, NO_SPACE, NodeStatus, Queues, Role, Space, short_of_votes,
@@ -45,6 +45,8 @@ pub struct Publisher {
     pub space: watch::Receiver<Space>,
     /// Whether the node is drained.
     pub draining: watch::Receiver<bool>,
+    /// The nodes on leave.
+    pub on_leave: watch::Receiver<BTreeSet<NodeId>>,
     /// The builds of the peers.
     pub builds: Builds,
     /// Knows the first home region of the log.
@@ -147,6 +149,7 @@ impl Publisher {
                 voter: configuration.universe().contains(index),
                 connected: self.is_connected(member, transport),
                 started: Some(status.remembered.contains(&MemberId::of(member)) || contacts.has_attended(member)),
+                on_leave: self.on_leave.borrow().contains(&member.node),
                 round_trip_ms: round_trip.map(|time| time.as_secs_f64() * 1000.0),
                 chosen: progress.map(|progress| progress.chosen.0),
                 kept: progress.map(|progress| progress.kept.0),

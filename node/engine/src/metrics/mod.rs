@@ -22,6 +22,7 @@
 //! * [`WatchMetrics`]: watches and their events
 //! * [`SnapshotMetrics`]: snapshots sent and received
 
+mod absence;
 mod api;
 mod canary;
 mod commits;
@@ -42,6 +43,7 @@ mod sweeps;
 mod watches;
 mod writes;
 
+pub use absence::AbsenceMetrics;
 pub use api::{ApiMetrics, Code, Consistency, OpenStream, Operation};
 pub use canary::CanaryMetrics;
 pub use commits::{Commits, LastCommit};

@@ -4,8 +4,9 @@
 //! next failure of a node would stop the cluster. Therefore, as in etcd, a learner must have caught up before it votes, and a new node
 //! may become a voter at once only while all voters vote. Only the leader knows this, so nodes ask it.
 //!
-//! The core also counts every member that answers, so no change may depend on one that abstains.
+//! The core also counts every member that answers, so no change may depend on one that abstains, or is on leave (V6).
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -55,30 +56,37 @@ impl Requests {
         let behind = self.ask_how_far(&asked, deadline.min(PATIENCE)).await;
         for (index, (node, behind)) in asked.into_iter().zip(behind).enumerate() {
             let most = if index < promoted.len() { next.alpha() } else { u64::MAX };
-            if behind.is_none_or(|behind| behind > most) {
+            if behind.is_none_or(|behind| behind > most) || status.is_on_leave(node.0) {
                 return Err(Failure::Unready(node));
             }
         }
         Ok(())
     }
 
+    /// Those of these members whose votes the leader would get; `None` if no leader answers.
+    pub async fn ask_who_votes(&self, members: &[NodeId], patience: Duration) -> Option<BTreeSet<NodeId>> {
+        let told = members.iter().zip(self.ask_leader(members, patience).await?);
+        Some(told.filter_map(|(node, behind)| behind.map(|_| *node)).collect())
+    }
+
     /// For each of these members, the number of slots that it is behind; `None` if it would not vote.
     async fn ask_how_far(&self, members: &[NodeId], patience: Duration) -> Vec<Option<u64>> {
-        let numbers: Vec<u64> = members.iter().map(|node| node.0).collect();
-        let question = serde_json::to_vec(&numbers).expect("numbers are JSON");
-        let answer = self.ask([MEMBERS, &question].concat().into(), patience).await;
-        let told = answer
-            .ok()
-            .and_then(|answer| serde_json::from_slice::<Vec<_>>(&answer).ok());
-        told.filter(|told| told.len() == members.len()).unwrap_or_else(|| {
+        self.ask_leader(members, patience).await.unwrap_or_else(|| {
             // Without an answer, this node's own connections are used.
             let status = self.status();
-            numbers.iter().map(|node| status.votes(*node).then_some(0)).collect()
+            members.iter().map(|node| status.votes(node.0).then_some(0)).collect()
         })
+    }
+
+    async fn ask_leader(&self, members: &[NodeId], patience: Duration) -> Option<Vec<Option<u64>>> {
+        let question = serde_json::to_vec(members).expect("numbers are JSON");
+        let answer = self.ask([MEMBERS, &question].concat().into(), patience).await.ok()?;
+        let told: Vec<_> = serde_json::from_slice(&answer).ok()?;
+        (told.len() == members.len()).then_some(told)
     }
 }
 
-/// A member that abstains, if `next` could not commit without such members, or not elect although `present` can.
+/// A member that abstains or is on leave, if `next` could not commit without such members, or not elect although `present` can.
 fn needed_abstainer(status: &NodeStatus, present: &Proposal, next: &Configuration) -> Option<NodeId> {
     let stays = |member: &Member| {
         present
@@ -86,12 +94,16 @@ fn needed_abstainer(status: &NodeStatus, present: &Proposal, next: &Configuratio
             .iter()
             .any(|known| MemberId::of(known) == MemberId::of(member))
     };
-    let abstains = |member: &Member| stays(member) && status.abstention(member.node.0).is_some();
+    let abstains = |member: &Member| {
+        stays(member) && (status.abstention(member.node.0).is_some() || status.is_on_leave(member.node.0))
+    };
     let mut voters = next.members().iter().filter(|member| member.role.votes());
     let abstainer = voters.find(|member| abstains(member))?;
     let answers = |member: &Member| stays(member) && (status.votes(member.node.0) || abstains(member));
     let elects = |present: Configuration| {
-        let voting = members_that(&present, |member| status.votes(member.node.0));
+        let voting = members_that(&present, |member| {
+            status.votes(member.node.0) && !status.is_on_leave(member.node.0)
+        });
         present.is_quorum(Phase::One, voting)
     };
     // As in the core, a new disk counts for elections: it may start only after the change.
@@ -220,12 +232,16 @@ mod tests {
         ] {
             let mut status = leader(before, &[Some(100); 3]);
             assert!(change(status.clone(), after, Waivers::NONE).await.is_ok());
+            let mut on_leave = status.clone();
+            on_leave.members[2].on_leave = true;
             status.abstaining.insert(3, Abstention::DiskFull);
-            let answer = change(status, after, Waivers::NONE).await;
-            assert!(
-                if is_done { answer.is_ok() } else { answer == refused },
-                "{after:?}: {answer:?}"
-            );
+            for status in [status, on_leave] {
+                let answer = change(status, after, Waivers::NONE).await;
+                assert!(
+                    if is_done { answer.is_ok() } else { answer == refused },
+                    "{after:?}: {answer:?}"
+                );
+            }
         }
     }
 

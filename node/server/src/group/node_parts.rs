@@ -1,8 +1,11 @@
 //! The parts that all logs of a node share.
 
+use std::collections::BTreeSet;
+
 use base::clock::Clock;
 use engine::builds::Builds;
 use engine::driver::Neighbours;
+use quorum::NodeId;
 use tokio::sync::watch;
 use transport::Transport;
 
@@ -23,6 +26,8 @@ pub struct NodeParts {
     pub switch: Switch,
     /// Whether the node is drained.
     pub draining: watch::Receiver<bool>,
+    /// The nodes on leave.
+    pub on_leave: watch::Receiver<BTreeSet<NodeId>>,
     /// Turns true when clients are to go.
     pub shut: watch::Receiver<bool>,
     /// Turns true when the node is about to stop.

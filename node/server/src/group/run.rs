@@ -138,6 +138,7 @@ impl Run {
                 scrub: log.scrub.clone(),
                 space: log.space.clone(),
                 draining: node.draining.clone(),
+                on_leave: node.on_leave.clone(),
                 builds: node.builds.clone(),
                 settings: settings.clone(),
             },

@@ -8,6 +8,7 @@
 //! * `POST /v1/reconfigure`: changes the configuration ([`reconfigure`]).
 //! * `/v1/backup`: a backup of the log; `/v1/copy`: restores one ([`copy`]).
 //! * `POST /v1/drain`: drains this node ([`drain`]).
+//! * `/v1/absence`: the nodes that may stop ([`absence`](crate::absence::pages)).
 //! * `/v1/keyspaces`: other keyspaces than `default` ([`keyspaces`]).
 //! * `/keyspaces/NAME/…`: the pages of one keyspace (`visit`).
 //!
@@ -95,11 +96,11 @@ pub struct Pages {
     pub others: Option<Others>,
 }
 
-/// Serves the pages until `stop` turns true.
-pub async fn serve(pages: Arc<Pages>, keyspaces: Catalogue, port: Port, stop: watch::Receiver<bool>) {
+/// Serves these pages, and `more` of the node, until `stop` turns true.
+pub async fn serve(pages: Arc<Pages>, keyspaces: Catalogue, more: Router, port: Port, stop: watch::Receiver<bool>) {
     let directory = keyspaces.directory.clone();
     let own = router(pages.clone()).merge(keyspaces::router(pages.clone(), keyspaces));
-    let router = visit::router(own, directory, port.names.clone());
+    let router = visit::router(own.merge(more), directory, port.names.clone());
     let (clients, stopping) = (pages.listen.clients, stop.clone());
     let serve = move |guest: Guest| {
         let (router, stop) = (router.clone(), listen::stopped(stopping.clone()));
@@ -140,10 +141,13 @@ pub fn for_clients(pages: Arc<Pages>) -> Router {
         .fallback(async move || (StatusCode::NOT_FOUND, elsewhere.clone()))
 }
 
+/// Admits only operators to these routes.
+pub(crate) fn for_operators<S: Clone + Send + Sync + 'static>(routes: Router<S>, pages: &Arc<Pages>) -> Router<S> {
+    routes.route_layer(middleware::from_fn_with_state(pages.clone(), operators::admit))
+}
+
 fn router(pages: Arc<Pages>) -> Router {
-    let drain = Router::new()
-        .route("/v1/drain", post(drain::drain))
-        .route_layer(middleware::from_fn_with_state(pages.clone(), operators::admit));
+    let drain = for_operators(Router::new().route("/v1/drain", post(drain::drain)), &pages);
     let of_the_node = drain.merge(console::router(&pages)).with_state(pages.clone());
     of_a_log(pages).merge(of_the_node)
 }
@@ -369,7 +373,7 @@ mod tests {
             directory: Directory::default(),
             present: Arc::default(),
         };
-        let server = tokio::spawn(serve(pages, catalogue, listener.into(), stopped));
+        let server = tokio::spawn(serve(pages, catalogue, Router::new(), listener.into(), stopped));
         for (path, code, part) in [
             ("/livez", "200", "ok"),
             ("/readyz?verbose", "200", "[+]caught_up ok"),

@@ -19,6 +19,14 @@ pub struct Hearing {
     pub heard: Option<BTreeSet<NodeId>>,
 }
 
+impl Hearing {
+    /// Whether the leader has answered, and would get the vote of this node.
+    #[must_use]
+    pub fn hears(&self, node: NodeId) -> bool {
+        self.heard.as_ref().is_some_and(|heard| heard.contains(&node))
+    }
+}
+
 /// Why a node may not go now.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Indispensable {

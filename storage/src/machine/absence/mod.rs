@@ -60,6 +60,21 @@ pub enum LeaveKind {
     Forced,
 }
 
+impl LeaveKind {
+    /// All kinds.
+    pub const ALL: [LeaveKind; 3] = [LeaveKind::Granted, LeaveKind::Taken, LeaveKind::Forced];
+
+    /// Its name in JSON, metrics and tables.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            LeaveKind::Granted => "granted",
+            LeaveKind::Taken => "taken",
+            LeaveKind::Forced => "forced",
+        }
+    }
+}
+
 /// Changes the list of leaves.
 ///
 /// The order of the variants is part of the encoding.

@@ -263,8 +263,7 @@ impl World {
                 asker.life = Life::Going;
             }
         }
-        let is_heard = |hearing: &Hearing| hearing.heard.as_ref().is_some_and(|heard| heard.contains(&node));
-        if !is_judged || !request.hearings.iter().all(is_heard) {
+        if !is_judged || !request.hearings.iter().all(|hearing| hearing.hears(node)) {
             return Ok(());
         }
         // The absence of a node that works does not add up with deaths that came before it asked.

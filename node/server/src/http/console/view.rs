@@ -54,6 +54,7 @@ struct Seen {
     up: bool,
     /// Why it does not vote, although it is up.
     abstains: Option<String>,
+    on_leave: bool,
     page: Option<OwnStatus>,
 }
 
@@ -154,6 +155,7 @@ impl Scene {
             part: member.role,
             up: !now.down.contains(&member.node),
             abstains: now.abstention(member.node).map(|reason| reason.to_string()),
+            on_leave: now.on_leave.contains(&member.node),
             page: self
                 .pages
                 .iter()

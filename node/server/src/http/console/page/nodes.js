@@ -6,7 +6,8 @@ import { absence, count, rate, size, span, votes } from "./words.js";
 /** The state of a node in a few words. */
 function notes(member) {
   const { page } = member;
-  if (!votes(member)) return ["bad", absence(member)];
+  if (!votes(member)) return ["bad", absence(member) + (member.on_leave ? ", on leave" : "")];
+  if (member.on_leave && !page?.draining) return ["warn", "on leave: may stop"];
   if (!page) return ["", "works; its page cannot be read from here"];
   if (page.catching_up) return ["warn", `catching up, ${page.catching_up.percent} %`];
   if (page.draining) return ["warn", "about to stop"];
@@ -39,7 +40,8 @@ function row(view, member) {
 
 const HEADS = ["node", "state", "does", "requests", "data", "disk free", "up for", "version"];
 const COMMANDS = [
-  ["Before a node is stopped, on its machine", "synod drain"],
+  ["Before a node is stopped, on its machine", "synod drain --leave 5m"],
+  ["To list the nodes that may be away", "synod absence"],
   ["To let another node lead", "synod move-leader"],
   ["To list the members, and to see how to change them", "synod member list"],
 ];

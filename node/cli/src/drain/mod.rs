@@ -3,12 +3,15 @@
 //! It mostly runs on the node's own machine, in the node's own environment: as the last command of a systemd unit, or before Kubernetes
 //! stops a pod. There it takes the address, the operators' token and a certificate from the node's settings.
 
+mod leave;
+mod unrecorded;
+
 use std::fs::File;
 use std::io::ErrorKind;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use clap::Args;
 use client::reach::{ClientCertificate, Trust};
@@ -16,8 +19,10 @@ use client::survey::get::{Operator, post};
 use engine::drain::Drained;
 use server::http::drain::DrainRequest;
 use settings::{Layers, Settings, parse_duration};
+use storage::machine::LeaveKind;
 
 use super::environment::environment;
+use leave::Departure;
 
 /// The default address of a node.
 const USUAL: &str = "127.0.0.1:7480";
@@ -29,11 +34,13 @@ const GRACE: Duration = Duration::from_secs(5);
 ///
 /// The node hands over leadership, reports itself as not ready, continues to serve for a while, and then disconnects its clients when
 /// their requests are done. It votes until it is stopped; only a restart admits clients again.
+///
+/// With --leave it first waits until the quorums of every keyspace can spare it. So all nodes may be told to restart at once.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
   synod drain
-  synod drain --settings /etc/synod/synod.toml
+  synod drain --settings /etc/synod/synod.toml --leave 5m
   synod drain --endpoint 10.1.0.1:7480 --linger 10s --timeout 1m && systemctl stop synod
 
 Exit codes: 0 the node has no client and another node leads; 1 not within the time, or the node did not answer.")]
@@ -47,9 +54,12 @@ pub(super) struct Arguments {
     /// Time to continue serving while load balancers and clients notice that the node is not ready
     #[arg(long, value_parser = parse_duration, default_value = "5s")]
     linger: Duration,
-    /// Maximum time for the whole drain
+    /// Maximum time for the drain, without the wait for leave
     #[arg(long, value_parser = parse_duration, default_value = "20s")]
     timeout: Duration,
+    /// Asks for leave of absence first, and waits so long for it; then the node goes anyway, with a warning
+    #[arg(long, value_name = "TIME", value_parser = parse_duration)]
+    leave: Option<Duration>,
     #[command(flatten)]
     operator: Operator,
     #[command(flatten)]
@@ -58,7 +68,7 @@ pub(super) struct Arguments {
 
 pub(super) fn run(arguments: &Arguments) -> ExitCode {
     arguments.trust.rule();
-    match drain(arguments) {
+    match depart(arguments) {
         Ok(said) => {
             println!("{said}");
             ExitCode::SUCCESS
@@ -70,7 +80,24 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
     }
 }
 
-fn drain(arguments: &Arguments) -> Result<&'static str, String> {
+fn depart(arguments: &Arguments) -> Result<&'static str, String> {
+    let settings = arguments.settings.as_deref().and_then(of_node);
+    let (endpoint, operator) = whom(arguments, settings.as_ref());
+    let departure = arguments.leave.map(|longest| Departure {
+        endpoint: &endpoint,
+        operator: &operator,
+        latest: Instant::now() + longest,
+    });
+    let on_leave = departure.filter(|departure| departure.wait_for(LeaveKind::Granted));
+    let drained = drain(arguments, &endpoint, &operator);
+    if let Some(departure) = on_leave {
+        // V5: others may have died meanwhile.
+        departure.wait_for(LeaveKind::Taken);
+    }
+    drained
+}
+
+fn drain(arguments: &Arguments, endpoint: &str, operator: &Operator) -> Result<&'static str, String> {
     let millis = |span: Duration| u64::try_from(span.as_millis()).unwrap_or(u64::MAX);
     let wish = DrainRequest {
         linger_ms: millis(arguments.linger),
@@ -78,9 +105,7 @@ fn drain(arguments: &Arguments) -> Result<&'static str, String> {
     };
     let json = serde_json::to_string(&wish).map_err(|error| error.to_string())?;
     let patience = arguments.timeout + GRACE;
-    let settings = arguments.settings.as_deref().and_then(of_node);
-    let (endpoint, operator) = whom(arguments, settings.as_ref());
-    let (code, body) = post(&endpoint, "/v1/drain", &json, &operator, patience)?;
+    let (code, body) = post(endpoint, "/v1/drain", &json, operator, patience)?;
     if code != 200 {
         return Err(format!("{endpoint}: HTTP status {code}: {}", body.trim()));
     }

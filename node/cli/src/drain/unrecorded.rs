@@ -1,0 +1,60 @@
+//! The wait for leave while a member is of a build that knows no leaves.
+//!
+//! Nothing can be recorded then, so the command itself judges (V2, V3): by whom the leaders hear, and by which nodes are ready. Where it
+//! cannot read the pages of a leader, the node's own connections stand in.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use client::survey::get::{fetch, get};
+use client::survey::live::Live;
+use quorum::NodeId;
+use settings::keyspace::DEFAULT;
+use status::{KeyspaceStatus, NodeStatus};
+use storage::machine::{Hearing, LeaveKind, Leaves};
+
+use super::leave::{Departure, Verdict};
+
+/// Timeout for the pages of other nodes.
+const PATIENCE: Duration = Duration::from_secs(1);
+
+/// `own` is the status of the node in `default`.
+pub(super) fn judge(departure: &Departure<'_>, own: NodeStatus, kind: LeaveKind) -> Result<Verdict, String> {
+    let me = own.node;
+    let mut live = Live::of(vec![(departure.endpoint.to_owned(), own)], Vec::new())?;
+    live.look_around(PATIENCE);
+    let is_away = |(endpoint, other): &&(String, NodeStatus)| {
+        // Of nodes that have begun to drain at the same moment, the one with the lowest number goes first.
+        let gives_way = kind == LeaveKind::Taken && other.draining && other.node > me;
+        !gives_way && !matches!(fetch(endpoint, "/readyz", PATIENCE), Ok((200, _)))
+    };
+    let away: BTreeSet<u64> = live.nodes[1..].iter().filter(is_away).map(|(_, other)| other.node).collect();
+
+    let listed = departure.page("/v1/keyspaces")?;
+    let listed: Vec<KeyspaceStatus> = listed.and_then(|page| serde_json::from_str(&page).ok()).unwrap_or_default();
+    let served = listed.iter().filter(|row| row.name != DEFAULT && row.deleted.is_none() && row.unserved.is_none());
+    let mut hearings = Vec::new();
+    for log in [DEFAULT].into_iter().chain(served.map(|row| row.name.as_str())) {
+        let pages = if log == DEFAULT { String::new() } else { format!("/keyspaces/{log}") };
+        let own = departure.status(&pages)?;
+        let view = leaders_view(&live, &own, &pages).unwrap_or(own);
+        let members = view.members.iter().map(|member| member.node);
+        let heard = members.filter(|node| view.votes(*node) && !away.contains(node));
+        hearings.push(Hearing {
+            log: log.to_owned(),
+            configurations: view.governing(),
+            heard: view.commits().then(|| heard.map(NodeId).collect()),
+        });
+    }
+    Ok(match Leaves::default().judge(NodeId(me), &hearings) {
+        Ok(()) => Verdict::Go,
+        Err(reason) => Verdict::Wait(reason.to_string()),
+    })
+}
+
+/// The status of the leader that a node follows in the log with these `pages`.
+fn leaders_view(live: &Live, own: &NodeStatus, pages: &str) -> Option<NodeStatus> {
+    let mut others = live.nodes[1..].iter();
+    let (endpoint, _) = others.find(|(_, other)| Some(other.node) == own.leader)?;
+    serde_json::from_str(&get(endpoint, &format!("{pages}/v1/status"), PATIENCE).ok()?).ok()
+}

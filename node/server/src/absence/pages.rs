@@ -1,0 +1,141 @@
+//! `/v1/absence`, at the port for operators.
+//!
+//! * `GET`: the leaves ([`OnLeave`]), for every client
+//! * `POST`: asks for one ([`LeaveRequest`])
+//! * `DELETE /v1/absence/NAME`: ends one
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::extract::{Path, State};
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use axum::routing::{delete, get, post};
+use axum::{Json, Router};
+use quorum::NodeId;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use status::MemberStatus;
+use storage::machine::{LeaveKind, Leaves};
+use tokio::time::timeout;
+
+use super::{Absence, Refused};
+use crate::http::{Pages, for_operators};
+
+/// The path of these pages.
+pub const PATH: &str = "/v1/absence";
+
+/// A node answers within this time.
+pub const ANSWERED_WITHIN: Duration = Duration::from_secs(20);
+
+/// The longest leave in seconds. A forgotten one must not hold upgrades back for ever.
+const LONGEST: u64 = 24 * 3600;
+
+/// A request for leave.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct LeaveRequest {
+    /// The name or number of the node that is to stop.
+    pub node: String,
+    /// How long it may be away.
+    pub seconds: u64,
+    /// Whether it gets leave although a log needs it.
+    #[serde(default)]
+    pub anyway: bool,
+    /// Whether it stops without asking again.
+    #[serde(default)]
+    pub taken: bool,
+}
+
+/// A leave.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct OnLeave {
+    /// The name of its node.
+    pub node: String,
+    /// Its remaining time.
+    pub seconds_left: u64,
+    /// How firm it is.
+    pub kind: LeaveKind,
+}
+
+pub(crate) fn router(absence: Arc<Absence>, pages: &Arc<Pages>) -> Router {
+    let changes = Router::new()
+        .route(PATH, post(ask))
+        .route(&format!("{PATH}/{{node}}"), delete(end));
+    for_operators(changes, pages).route(PATH, get(list)).with_state(absence)
+}
+
+/// Without a quorum it is the list that this node knows.
+async fn list(State(absence): State<Arc<Absence>>) -> Json<Value> {
+    let current = timeout(Duration::from_secs(1), absence.current()).await;
+    let leaves = current.ok().and_then(Result::ok).or_else(|| absence.known());
+    let leaves = leaves.unwrap_or_default();
+    let status = absence.logs.default.status();
+    let shown = status.members.iter().filter_map(|member| absence.show(&leaves, member));
+    Json(json!({ "leaves": Vec::from_iter(shown) }))
+}
+
+async fn ask(State(absence): State<Arc<Absence>>, Json(request): Json<LeaveRequest>) -> Result<Json<OnLeave>, Refused> {
+    let seconds = request.seconds;
+    if !(1..=LONGEST).contains(&seconds) {
+        return Err(Refused::Invalid(format!(
+            "a leave lasts from 1 to {LONGEST} seconds, not {seconds}. Ask again to renew it"
+        )));
+    }
+    let kind = match (request.anyway, request.taken) {
+        (true, _) => LeaveKind::Forced,
+        (false, true) => LeaveKind::Taken,
+        (false, false) => LeaveKind::Granted,
+    };
+    let member = absence.member(&request.node)?;
+    let granted = timeout(ANSWERED_WITHIN, absence.grant(NodeId(member.node), seconds, kind)).await;
+    granted.map_err(|_elapsed| Refused::NotNow("the leaders have not answered in time".to_owned()))??;
+    let shown = absence.known().and_then(|leaves| absence.show(&leaves, &member));
+    let shown = shown.ok_or_else(|| Refused::NotNow("its leave has been ended at once".to_owned()))?;
+    Ok(Json(shown))
+}
+
+async fn end(State(absence): State<Arc<Absence>>, Path(node): Path<String>) -> Result<Json<Value>, Refused> {
+    let node = NodeId(absence.member(&node)?.node);
+    let end = absence.current().await?.end(node);
+    absence.end(end, "an operator ends it").await?;
+    Ok(Json(json!({ "outcome": "done" })))
+}
+
+impl Absence {
+    /// The member with this name or number.
+    fn member(&self, word: &str) -> Result<MemberStatus, Refused> {
+        let status = self.logs.default.status();
+        if status.members.is_empty() {
+            return Err(Refused::NotNow("this node is starting, and knows no members yet".to_owned()));
+        }
+        let is_meant = |member: &&MemberStatus| member.name == word || word.parse() == Ok(member.node);
+        status.members.iter().find(is_meant).cloned().ok_or_else(|| {
+            let names: Vec<&str> = status.members.iter().map(|member| member.name.as_str()).collect();
+            Refused::Unknown(format!("{word} is no member; the members are {}", names.join(", ")))
+        })
+    }
+
+    fn show(&self, leaves: &Leaves, member: &MemberStatus) -> Option<OnLeave> {
+        let node = NodeId(member.node);
+        let leave = leaves.nodes.get(&node)?;
+        Some(OnLeave {
+            node: member.name.clone(),
+            seconds_left: self.left(node, leave).as_secs_f64().round() as u64,
+            kind: leave.kind,
+        })
+    }
+}
+
+impl IntoResponse for Refused {
+    fn into_response(self) -> Response {
+        let (code, again, reason) = match self {
+            Refused::Invalid(reason) => (StatusCode::BAD_REQUEST, false, reason),
+            Refused::Unknown(reason) => (StatusCode::NOT_FOUND, false, reason),
+            Refused::Unrecordable(reason) => (StatusCode::NOT_IMPLEMENTED, true, reason),
+            Refused::NotNow(reason) => (StatusCode::CONFLICT, true, reason),
+        };
+        let answer = json!({ "outcome": "refused", "reason": reason, "again": again });
+        (code, Json(answer)).into_response()
+    }
+}
