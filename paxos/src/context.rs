@@ -4,6 +4,8 @@ use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 use core::hash::{Hash, Hasher};
 
+use quorum::NodeId;
+
 use crate::backlog::Backlog;
 use crate::configurations::Configurations;
 use crate::effect::{Output, Record, Write, WriteId};
@@ -27,6 +29,8 @@ pub(crate) struct Context {
     pub(crate) paths: Paths,
     pub(crate) space: Space,
     pub(crate) backlog: Backlog,
+    /// V6: the nodes that may stop at any moment.
+    pub(crate) on_leave: Vec<NodeId>,
     last_write: WriteId,
     persisted: WriteId,
     outputs: VecDeque<Output>,
@@ -45,6 +49,7 @@ impl Context {
             paths: Paths::new(now),
             space: Space::default(),
             backlog: Backlog::default(),
+            on_leave: Vec::new(),
             last_write: WriteId(0),
             persisted: WriteId(0),
             outputs: VecDeque::new(),
@@ -151,6 +156,7 @@ impl Context {
             // Nothing stalls while the clock stands still, and the disk has room.
             space: _,
             backlog: _,
+            on_leave,
             last_write,
             persisted,
             outputs,
@@ -160,7 +166,7 @@ impl Context {
             outputs.is_empty() && !unsettled,
             "a replica that has something to say is compared"
         );
-        (options.me, options.boot, configurations, paths).hash(into);
+        (options.me, options.boot, configurations, paths, on_leave).hash(into);
         log.fingerprint(*persisted, into);
         (last_write.0 - persisted.0).hash(into);
     }

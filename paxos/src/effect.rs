@@ -161,6 +161,8 @@ pub enum Input {
     },
     /// From now on this node waits so much longer than others before it stands: 0 stands first.
     Reluctance(u32),
+    /// From now on these nodes are on leave: they may stop at any moment (V6).
+    OnLeave(Vec<NodeId>),
     /// Time passed: the deadline was reached.
     Tick,
 }

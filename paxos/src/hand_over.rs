@@ -149,6 +149,8 @@ struct Preferred {
 /// A member that could lead; the best is the least.
 #[derive(Copy, Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct Successor {
+    /// V6: it may stop at any moment.
+    on_leave: bool,
     reluctance: u32,
     /// It lacks more than a window.
     far: bool,
@@ -217,6 +219,7 @@ impl Leading {
             let near = follower.is_near(cx);
             let member = self.may_succeed(cx, member.node).ok()?;
             Some(Successor {
+                on_leave: cx.on_leave.contains(&member.node),
                 reluctance,
                 far: !near,
                 round_trip: cx.round_trip(member.node),
@@ -392,7 +395,9 @@ impl Reign<'_> {
             return;
         }
         let candidates = self.leading.successors(self.cx, self.cx.options.reluctance);
-        let near = candidates.iter().filter(|candidate| !candidate.far);
+        let near = candidates
+            .iter()
+            .filter(|candidate| !candidate.far && !candidate.on_leave);
         let (fit, best) = (!candidates.is_empty(), near.min().map(|candidate| candidate.member));
         let now = self.cx.now;
         let preferred = &mut self.leading.handing.preferred;

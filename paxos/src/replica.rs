@@ -169,6 +169,7 @@ impl Replica {
             Input::Broken { node } => self.on_broken(node),
             Input::HandOver { id, to } => self.on_wish(id, to),
             Input::Reluctance(reluctance) => self.cx.options.reluctance = reluctance,
+            Input::OnLeave(nodes) => self.cx.on_leave = nodes,
             Input::Tick => self.on_tick(),
         }
     }

@@ -123,14 +123,25 @@ fn ask(about: &About, time: Duration, anyway: bool) -> Result<String, String> {
 }
 
 fn end(about: &About) -> Result<String, String> {
-    call(&about.whom, &about.operator, "DELETE", &format!("{PATH}/{}", about.node), "")?;
+    call(
+        &about.whom,
+        &about.operator,
+        "DELETE",
+        &format!("{PATH}/{}", about.node),
+        "",
+    )?;
     Ok(format!("{} is not on leave", about.node))
 }
 
 /// Asks the nodes one after the other, until one says yes, or no for good. Another node may reach more leaders.
 fn call(whom: &Endpoints, operator: &Operator, method: &str, path: &str, json: &str) -> Result<Value, String> {
     whom.trust.rule();
-    let patience = whom.timeout + if method == "GET" { Duration::ZERO } else { ANSWERED_WITHIN };
+    let patience = whom.timeout
+        + if method == "GET" {
+            Duration::ZERO
+        } else {
+            ANSWERED_WITHIN
+        };
     let (mut refusal, mut silences) = (None, Vec::new());
     for endpoint in whom.endpoints.iter().map(|endpoint| parted(endpoint).0) {
         let (code, body) = match request(method, endpoint, path, json, operator, patience) {

@@ -101,7 +101,9 @@ impl NodeStatus {
         let name = &member.name;
         match self.abstention(node) {
             Some(reason) => format!("{name} does not vote: {reason}. {}", reason.remedy()),
-            None if member.on_leave => format!("{name} is on leave. Wait until it is back, or: synod absence end {name}"),
+            None if member.on_leave => {
+                format!("{name} is on leave. Wait until it is back, or: synod absence end {name}")
+            }
             None if member.connected => format!("{name} is catching up; `synod member list` shows how far it is"),
             None if member.started == Some(false) => {
                 format!(

@@ -57,6 +57,8 @@ pub(crate) fn applied(request: &Request, told: &Applied) -> Option<Reply> {
         | Told::LeaseTerm
         | Told::Auth
         | Told::Alarm { .. }
+        | Told::Leave { .. }
+        | Told::Objection(_)
         | Told::Keyspace(_)
         | Told::Copy(_)
         | Told::Objection(_) => return None,

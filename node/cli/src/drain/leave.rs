@@ -23,8 +23,9 @@ const SILENCES: u32 = 3;
 pub(super) struct Departure<'a> {
     pub(super) endpoint: &'a str,
     pub(super) operator: &'a Operator,
-    /// When it goes without leave.
-    pub(super) latest: Instant,
+    pub(super) begun: Instant,
+    /// After this time it goes without leave.
+    pub(super) longest: Duration,
 }
 
 /// The answer to a request for leave.
@@ -40,8 +41,10 @@ impl Departure<'_> {
         loop {
             match self.ask(kind) {
                 Ok(Verdict::Go) => return true,
-                Ok(Verdict::Wait(reason)) if Instant::now() >= self.latest => {
-                    eprintln!("synod drain: WARNING: the time to wait is over, and the node goes without leave: {reason}");
+                Ok(Verdict::Wait(reason)) if self.begun.elapsed() >= self.longest => {
+                    eprintln!(
+                        "synod drain: WARNING: the time to wait is over, and the node goes without leave: {reason}"
+                    );
                     // So that no other node counts on it. Without a quorum this fails, too.
                     let _ = self.ask(LeaveKind::Forced);
                     return false;
@@ -74,7 +77,14 @@ impl Departure<'_> {
             taken: kind == LeaveKind::Taken,
         };
         let json = serde_json::to_string(&asked).map_err(|error| error.to_string())?;
-        let (code, body) = request("POST", self.endpoint, PATH, &json, self.operator, ANSWERED_WITHIN + GRACE)?;
+        let (code, body) = request(
+            "POST",
+            self.endpoint,
+            PATH,
+            &json,
+            self.operator,
+            ANSWERED_WITHIN + GRACE,
+        )?;
         let answer: Value = serde_json::from_str(&body).unwrap_or_default();
         match (code, answer["reason"].as_str()) {
             // A node that is no member needs no leave.

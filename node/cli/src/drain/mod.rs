@@ -86,7 +86,8 @@ fn depart(arguments: &Arguments) -> Result<&'static str, String> {
     let departure = arguments.leave.map(|longest| Departure {
         endpoint: &endpoint,
         operator: &operator,
-        latest: Instant::now() + longest,
+        begun: Instant::now(),
+        longest,
     });
     let on_leave = departure.filter(|departure| departure.wait_for(LeaveKind::Granted));
     let drained = drain(arguments, &endpoint, &operator);

@@ -28,14 +28,26 @@ pub(super) fn judge(departure: &Departure<'_>, own: NodeStatus, kind: LeaveKind)
         let gives_way = kind == LeaveKind::Taken && other.draining && other.node > me;
         !gives_way && !matches!(fetch(endpoint, "/readyz", PATIENCE), Ok((200, _)))
     };
-    let away: BTreeSet<u64> = live.nodes[1..].iter().filter(is_away).map(|(_, other)| other.node).collect();
+    let away: BTreeSet<u64> = live.nodes[1..]
+        .iter()
+        .filter(is_away)
+        .map(|(_, other)| other.node)
+        .collect();
 
     let listed = departure.page("/v1/keyspaces")?;
-    let listed: Vec<KeyspaceStatus> = listed.and_then(|page| serde_json::from_str(&page).ok()).unwrap_or_default();
-    let served = listed.iter().filter(|row| row.name != DEFAULT && row.deleted.is_none() && row.unserved.is_none());
+    let listed: Vec<KeyspaceStatus> = listed
+        .and_then(|page| serde_json::from_str(&page).ok())
+        .unwrap_or_default();
+    let served = listed
+        .iter()
+        .filter(|row| row.name != DEFAULT && row.deleted.is_none() && row.unserved.is_none());
     let mut hearings = Vec::new();
     for log in [DEFAULT].into_iter().chain(served.map(|row| row.name.as_str())) {
-        let pages = if log == DEFAULT { String::new() } else { format!("/keyspaces/{log}") };
+        let pages = if log == DEFAULT {
+            String::new()
+        } else {
+            format!("/keyspaces/{log}")
+        };
         let own = departure.status(&pages)?;
         let view = leaders_view(&live, &own, &pages).unwrap_or(own);
         let members = view.members.iter().map(|member| member.node);

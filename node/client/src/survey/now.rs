@@ -50,7 +50,9 @@ impl Now {
         let unheard = unheard.filter(|node| !down.contains(node) && !abstaining.contains_key(node));
         let unheard = unheard.collect();
         let on_leave = members.iter().map(|member| member.node);
-        let on_leave = on_leave.filter(|node| view.is_some_and(|view| view.is_on_leave(node.0))).collect();
+        let on_leave = on_leave
+            .filter(|node| view.is_some_and(|view| view.is_on_leave(node.0)))
+            .collect();
         let mut configurations = view.map(NodeStatus::governing).unwrap_or_default();
         if configurations.is_empty() {
             configurations.push(live.newest().clone());

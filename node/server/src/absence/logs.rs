@@ -46,7 +46,10 @@ impl Logs {
     /// Whether this node has caught up in every log of which it is a member, and each leader would get its vote.
     pub(crate) async fn is_level(&self) -> bool {
         self.hear_all().await.iter().all(|hearing| {
-            let is_member = hearing.configurations.iter().any(|known| known.member(self.me).is_some());
+            let is_member = hearing
+                .configurations
+                .iter()
+                .any(|known| known.member(self.me).is_some());
             !is_member || hearing.hears(self.me)
         })
     }

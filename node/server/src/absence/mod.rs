@@ -102,7 +102,9 @@ impl Absence {
             }
             if self.propose(leaves.grant(node, seconds, kind)).await? {
                 match kind {
-                    LeaveKind::Forced => warn!(%node, seconds, "a node gets leave, whether the cluster can spare it or not"),
+                    LeaveKind::Forced => {
+                        warn!(%node, seconds, "a node gets leave, whether the cluster can spare it or not")
+                    }
                     _ => info!(%node, seconds, ?kind, "a node gets leave"),
                 }
                 return Ok(());

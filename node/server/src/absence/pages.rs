@@ -107,7 +107,9 @@ impl Absence {
     fn member(&self, word: &str) -> Result<MemberStatus, Refused> {
         let status = self.logs.default.status();
         if status.members.is_empty() {
-            return Err(Refused::NotNow("this node is starting, and knows no members yet".to_owned()));
+            return Err(Refused::NotNow(
+                "this node is starting, and knows no members yet".to_owned(),
+            ));
         }
         let is_meant = |member: &&MemberStatus| member.name == word || word.parse() == Ok(member.node);
         status.members.iter().find(is_meant).cloned().ok_or_else(|| {

@@ -1,5 +1,6 @@
 //! One run of a group: a core and its helpers, at work on one state.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -10,6 +11,7 @@ use engine::leases;
 use engine::requests::{Inbox, Waiters};
 use engine::snapshots::{Parts, Progress, Snapshots};
 use paxos::{DiskSpace, Input, Recovered, Replica};
+use quorum::NodeId;
 use status::NodeStatus;
 use storage::Store;
 use storage::journal::AppliedMark;
@@ -270,6 +272,7 @@ fn errands(log: &Log, reader: Reader<RocksTables>, core: mpsc::Sender<Input>) ->
     let patience = settings.timing.request_timeout;
     let mut errands = JoinSet::new();
     errands.spawn(tell_space_level(log.space_level.clone(), core.clone()));
+    errands.spawn(tell_leaves(node.on_leave.clone(), core.clone()));
     let moving = moving::run(settings.clone(), reader.clone(), requests.clone(), core);
     errands.spawn(moving.in_current_span());
     let compacting = compacting::run(
@@ -298,6 +301,16 @@ fn errands(log: &Log, reader: Reader<RocksTables>, core: mpsc::Sender<Input>) ->
     );
     errands.spawn(canary.in_current_span());
     errands
+}
+
+/// V6: tells the core which nodes are on leave.
+async fn tell_leaves(mut on_leave: watch::Receiver<BTreeSet<NodeId>>, core: mpsc::Sender<Input>) {
+    loop {
+        let nodes = on_leave.borrow_and_update().iter().copied().collect();
+        if core.send(Input::OnLeave(nodes)).await.is_err() || on_leave.changed().await.is_err() {
+            return;
+        }
+    }
 }
 
 /// Tells the core how much room the disk has, unless it is what the core takes for granted.
