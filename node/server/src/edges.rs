@@ -15,10 +15,11 @@ use tokio::sync::watch;
 use tracing::error;
 use transport::Transport;
 
-use crate::absence::{self, Absence};
+use crate::absence::{self, Absence, Logs};
 use crate::group::Handles;
-use crate::http::{self, Catalogue, Console, Directory, Open, Others, Pages};
+use crate::http::{self, Catalogue, Console, Open, Others, Pages};
 use crate::keyspaces::Lookup;
+use crate::self_join;
 
 /// The ports of a node, bound before it sends any message.
 pub(super) struct Ports {
@@ -55,7 +56,7 @@ pub(super) struct Edges {
     pub(super) drain: Drain,
     pub(super) transport: Transport,
     pub(super) renewals: RenewalMetrics,
-    pub(super) keyspaces: Directory,
+    pub(super) logs: Logs,
     pub(super) absence: Arc<Absence>,
 }
 
@@ -72,18 +73,19 @@ impl Edges {
     ) -> impl Future<Output = ()> + use<> {
         let (doors, bytes) = (Doors::new(&registry), ByteCounts::new(&registry));
         let (present, requests) = (handles.present.clone(), handles.requests.clone());
-        let names: Arc<dyn Names> = Arc::new(Lookup::new(settings, self.keyspaces.clone(), present, requests));
+        let names: Arc<dyn Names> = Arc::new(Lookup::new(settings, self.logs.directory.clone(), present, requests));
         self.follow_certificates(settings, &ports, &names, stopping);
         let catalogue = Catalogue {
-            directory: self.keyspaces.clone(),
+            directory: self.logs.directory.clone(),
             present: handles.present.clone(),
         };
         let others = Others {
-            directory: self.keyspaces.clone(),
+            directory: self.logs.directory.clone(),
             present: handles.present.clone(),
             node: settings.node,
             names: names.clone(),
         };
+        self_join::begin(settings, &self.logs, &others, &self.transport);
         let (api, pages) = self.offer(settings, handles, registry, Some(others));
         let clients = Port {
             listener: ports.clients,

@@ -14,6 +14,7 @@ pub mod http;
 pub mod keyspaces;
 mod options;
 mod renewal;
+mod self_join;
 mod stop;
 
 use std::sync::Arc;
@@ -63,7 +64,7 @@ pub struct Start {
 ///
 /// # Errors
 /// [`Failure`] if it cannot start, or if its disk fails.
-pub fn run(settings: Settings, start: Start) -> Result<(), Failure> {
+pub fn run(mut settings: Settings, start: Start) -> Result<(), Failure> {
     let wish = stop::listen(start.exit_with_stdin).map_err(during("cannot listen for signals"))?;
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(workers())
@@ -71,7 +72,10 @@ pub fn run(settings: Settings, start: Start) -> Result<(), Failure> {
         .thread_name("tokio")
         .build()
         .map_err(during("cannot start the runtime"))?;
-    let ended = runtime.block_on(serve(Arc::new(settings), start, wish));
+    let ended = runtime.block_on(async {
+        let bootstrap = self_join::applicant::enter(&mut settings, start.bootstrap).await?;
+        serve(Arc::new(settings), Start { bootstrap, ..start }, wish).await
+    });
     // Threads that a failed disk may block are not awaited (A5).
     runtime.shutdown_timeout(if ended.is_ok() { GOODBYE } else { Duration::ZERO });
     ended
@@ -138,7 +142,7 @@ async fn serve(settings: Arc<Settings>, start: Start, wish: stop::StopSignal) ->
         drain: drain.clone(),
         transport: transport.clone(),
         renewals,
-        keyspaces: logs.directory,
+        logs,
         absence,
     };
     let (halt, halting) = watch::channel(false);
@@ -192,7 +196,7 @@ fn keeper(
     default: &Group,
     edges: Edges,
 ) -> Keeper {
-    let directory = edges.keyspaces.clone();
+    let directory = edges.logs.directory.clone();
     let offer = move |settings: &Settings, handles, registry, stop: &watch::Receiver<bool>| {
         edges.open_keyspace(settings, handles, registry, stop)
     };

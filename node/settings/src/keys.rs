@@ -13,7 +13,7 @@ use super::fault::Fault;
 use super::spelling::{host_and_port, trimmed};
 
 /// Keys with a single text or number, which the environment or a flag may set, too.
-pub(super) const SCALARS: [&str; 64] = [
+pub(super) const SCALARS: [&str; 68] = [
     "cluster",
     "node",
     "data_dir",
@@ -41,6 +41,10 @@ pub(super) const SCALARS: [&str; 64] = [
     "http_tls.client_cert_auth",
     "http_tls.client_crl_file",
     "peers.congestion_control",
+    "self_join.role",
+    "self_join.zone",
+    "self_join.address",
+    "self_join.client_url",
     "timing.heartbeat_interval",
     "timing.election_timeout",
     "timing.request_timeout",

@@ -16,6 +16,7 @@
 //! * `founding`: the record in a founder's data folder
 //! * [`restored`]: the common epoch of the nodes of a restored cluster
 //! * [`join`]: the document for a node that joins a running cluster
+//! * `self_join`: admission without such a document
 //! * [`keyspace`]: the settings of a further keyspace
 //! * `copies`: files that the node may only read as copies
 //! * `remarks`: warnings about valid settings with unexpected effects
@@ -40,6 +41,7 @@ mod origins;
 pub mod private;
 mod remarks;
 pub mod restored;
+mod self_join;
 pub mod spelling;
 pub mod text;
 mod timing;
@@ -63,6 +65,7 @@ pub use founding::KEPT as FOUNDED;
 pub use layers::{Layers, is_setting};
 pub use limits::Limits;
 pub use origins::Origins;
+pub use self_join::SelfJoin;
 pub use timing::{TOKEN_LIFE, Timing};
 pub use tls::{Authority, Files};
 pub use units::{parse_bytes, parse_duration};
@@ -122,6 +125,8 @@ pub struct Settings {
     pub introduced: Option<Configuration>,
     /// The operator's join document, if it still exists.
     pub invitation: Option<PathBuf>,
+    /// Whether a node with an empty disk asks the others for an identity, and this one admits such nodes.
+    pub self_join: Option<SelfJoin>,
     /// Addresses of peers that replace those of the members, `host:port`.
     pub dial: BTreeMap<NodeId, String>,
     /// Intervals and timeouts.
@@ -278,7 +283,11 @@ impl Settings {
             .as_ref()
             .or(genesis.as_ref().map(|genesis| &genesis.configuration));
         let dial = genesis::read_dial(keys);
-        let node = genesis::this_node(keys, node, members);
+        let mut self_join = SelfJoin::read(keys);
+        let is_blank = join.is_none() && data_dir.as_ref().is_some_and(|dir| !dir.join("journal").exists());
+        let wish = self_join.as_mut().and_then(Option::as_mut).filter(|_| is_blank);
+        let newcomer = wish.and_then(|wish| wish.introduce(node.as_ref()?, certificates.as_ref()?, members?));
+        let node = newcomer.or_else(|| genesis::this_node(keys, node, members));
         if let (Some(join), Some(cluster), Some(node)) = (&join, &cluster, &node)
             && (&join.cluster, join.node) != (cluster, *node)
         {
@@ -312,6 +321,7 @@ impl Settings {
             keyspace: None,
             introduced,
             invitation,
+            self_join: self_join?,
             dial,
             timing: timing?,
             reluctance: u32::try_from(reluctance?).ok()?,

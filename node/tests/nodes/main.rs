@@ -8,6 +8,7 @@ mod faulty_disk;
 mod history;
 mod support;
 
+mod absence;
 mod archive;
 mod backup;
 mod bench;
@@ -39,6 +40,7 @@ mod restart;
 mod restarted;
 mod restored;
 mod rooms;
+mod self_join;
 mod takeover;
 mod transport;
 mod upgrade;

@@ -15,7 +15,7 @@ use tokio::{
 use tracing::{debug, info, warn};
 
 use super::{
-    Class, Inbound, Recipient,
+    Class, Inbound, Recipient, call,
     frames::Decoder,
     handle::Shared,
     link::peer_identity,
@@ -88,6 +88,10 @@ async fn admit(shared: &Arc<Shared>, incoming: quinn::Incoming) -> Option<(NodeI
             return None;
         }
     };
+    if call::is_call(&connection) {
+        tokio::spawn(call::answer(shared.clone(), connection));
+        return None;
+    }
     match welcome(shared, &connection).await {
         Ok(()) => Some((peer, connection)),
         Err(error) => {

@@ -11,11 +11,15 @@ use bytes::Bytes;
 use prometheus::Registry;
 use quinn::{ClientConfig, Connection, Endpoint};
 use quorum::NodeId;
-use tokio::{sync::watch, task::JoinHandle, time::timeout};
+use tokio::{
+    sync::{mpsc, watch},
+    task::JoinHandle,
+    time::timeout,
+};
 use tracing::info;
 
 use super::{
-    Class, Credentials, PeerAddress, Recipient, TransportError, TransportSettings, acceptor,
+    Call, Class, Credentials, PeerAddress, Recipient, TransportError, TransportSettings, acceptor,
     link::Link,
     metrics::Metrics,
     quic,
@@ -30,7 +34,7 @@ const GOODBYE: Duration = Duration::from_secs(2);
 /// A bound transport. Clones share one socket and one set of connections; it lives until [`Transport::shutdown`].
 #[derive(Clone, Debug)]
 pub struct Transport {
-    shared: Arc<Shared>,
+    pub(super) shared: Arc<Shared>,
 }
 
 /// The shared data of the handle and all tasks.
@@ -45,6 +49,8 @@ pub(super) struct Shared {
     pub(super) stopping: watch::Sender<bool>,
     /// Whether the peers are known; before that, peers and other nodes cannot be distinguished.
     pub(super) acquainted: watch::Sender<bool>,
+    /// The receiver of calls, if this node takes any.
+    pub(super) calls: watch::Sender<Option<mpsc::Sender<Call>>>,
     /// `None` after a shutdown: the socket closes with its last handle.
     endpoint: Mutex<Option<Endpoint>>,
     /// Written only when members change; read for every frame, for a few instructions.
@@ -89,6 +95,7 @@ impl Transport {
             repeats: Repeats::default(),
             stopping: watch::Sender::new(false),
             acquainted: watch::Sender::new(false),
+            calls: watch::Sender::new(None),
             links: RwLock::default(),
             accepted: Mutex::default(),
         });

@@ -35,7 +35,8 @@
 //! logged without flooding ([`refusal`]).
 //!
 //! A node of this cluster that is not among the peers is a **guest**: one of the two may have been down while the
-//! members changed. It gets answers at its source address, as long as it stays connected.
+//! members changed. It gets answers at its source address, as long as it stays connected. A node without any data may make a
+//! [`call()`].
 //!
 //! ## What is not here
 //!
@@ -45,6 +46,7 @@
 
 mod acceptor;
 mod backoff;
+mod call;
 mod congestion;
 mod error;
 pub mod frames;
@@ -69,6 +71,7 @@ use bytes::Bytes;
 use quorum::NodeId;
 use tokio::sync::mpsc;
 
+pub use call::{Call, call};
 pub use error::TransportError;
 pub use handle::Transport;
 pub use identity::Identity;

@@ -99,7 +99,7 @@ pub(super) fn endpoint(settings: &TransportSettings) -> Result<Endpoint, Transpo
 
 /// The certificates for dialling; [`for_path`] adds the rest.
 pub(super) fn client_config(credentials: &Credentials) -> Result<ClientConfig, TransportError> {
-    let crypto: QuicClientConfig = credentials.client()?;
+    let crypto: QuicClientConfig = credentials.client(super::tls::ALPN)?;
     Ok(ClientConfig::new(Arc::new(crypto)))
 }
 

@@ -16,7 +16,7 @@ use super::pem::{self, provider};
 use super::{Identity, TransportError};
 
 /// The application protocol of both ends; with another one the handshake fails.
-const ALPN: &[u8] = b"synod-peer";
+pub(super) const ALPN: &[u8] = b"synod-peer";
 
 /// A node's certificate chain and key, and the authority it trusts for its peers.
 #[derive(Debug)]
@@ -83,20 +83,20 @@ impl Credentials {
             .with_client_cert_verifier(verifier)
             .with_single_cert(self.chain.clone(), self.key.clone_key())
             .map_err(tls)?;
-        config.alpn_protocols = vec![ALPN.to_vec()];
+        config.alpn_protocols = vec![ALPN.to_vec(), super::call::ALPN.to_vec()];
         config.send_tls13_tickets = 0;
         QuicServerConfig::try_from(config).map_err(|error| TransportError::Tls(error.to_string()))
     }
 
     /// The configuration for dialling peers: their certificate must contain the dialled name.
-    pub(super) fn client(&self) -> Result<QuicClientConfig, TransportError> {
+    pub(super) fn client(&self, protocol: &[u8]) -> Result<QuicClientConfig, TransportError> {
         let mut config = rustls::ClientConfig::builder_with_provider(provider())
             .with_protocol_versions(&[&rustls::version::TLS13])
             .map_err(tls)?
             .with_root_certificates(self.roots()?)
             .with_client_auth_cert(self.chain.clone(), self.key.clone_key())
             .map_err(tls)?;
-        config.alpn_protocols = vec![ALPN.to_vec()];
+        config.alpn_protocols = vec![protocol.to_vec()];
         config.resumption = Resumption::disabled();
         QuicClientConfig::try_from(config).map_err(|error| TransportError::Tls(error.to_string()))
     }

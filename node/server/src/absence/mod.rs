@@ -141,6 +141,7 @@ impl Absence {
         let slot = self.logs.default.read_barrier(PATIENCE).await;
         let slot = slot.map_err(without_default)?;
         self.begun.get_or_init(|| slot);
+        self.publish();
         self.known()
             .ok_or_else(|| Refused::NotNow("this node is taking over a peer's state".to_owned()))
     }

@@ -16,6 +16,7 @@ use super::{Directory, Entry, Pages, Unserved, gathered, is_called};
 const COUNTING: Duration = Duration::from_millis(500);
 
 /// The other keyspaces of a node.
+#[derive(Clone)]
 pub struct Others {
     /// The keyspaces that run here.
     pub directory: Directory,
@@ -49,7 +50,7 @@ impl Others {
     }
 
     /// The reverse: the reason if one of these members of the cluster would get the host name of a keyspace.
-    pub(super) fn namesake(&self, members: &[Member]) -> Option<String> {
+    pub(crate) fn namesake(&self, members: &[Member]) -> Option<String> {
         let domain = self.names.domain()?;
         self.directory.all().keys().find_map(|name| {
             let host = format!("{name}.{domain}");

@@ -1,8 +1,9 @@
 //! An operator's commands.
 
 use std::process::{Command, Output};
+use std::time::{Duration, Instant};
 
-use super::Cluster;
+use super::{Cluster, PATIENCE};
 
 /// Runs `synod` with the endpoints of the cluster.
 pub(crate) async fn synod(cluster: &Cluster, arguments: &[&str]) -> Output {
@@ -76,4 +77,23 @@ pub(crate) async fn move_leader(cluster: &Cluster, to: u64) {
         &endpoints.join(","),
     ];
     done(cluster, &order).await;
+}
+
+/// Repeats a command until what it prints has these words; returns that.
+pub(crate) async fn until(cluster: &Cluster, arguments: &[&str], words: &str) -> String {
+    let begun = Instant::now();
+    loop {
+        let output = synod(cluster, arguments).await;
+        let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+        if text.contains(words) {
+            return text;
+        }
+        let line = arguments.join(" ");
+        assert!(
+            begun.elapsed() < PATIENCE,
+            "synod {line}: no {words:?} in {text}\n{}",
+            cluster.logs()
+        );
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
 }

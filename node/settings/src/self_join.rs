@@ -1,0 +1,114 @@
+//! `[self_join]`: a node with an empty disk asks the others for an identity, in the place of a join document.
+
+use quorum::{Configuration, Incarnation, Member, NodeId, Role};
+use transport::Credentials;
+
+use super::Certificates;
+use super::keys::Keys;
+use super::spelling::tidy;
+
+/// The settings of a node that asks for admission by itself, and admits others.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SelfJoin {
+    /// Whether a node that is no founder makes itself a voter, once it has caught up.
+    pub promotes: bool,
+    /// This node, if it has no data and is no founder. Its address is empty if it is not known.
+    pub newcomer: Option<Member>,
+    zone: String,
+    address: String,
+    client_url: String,
+}
+
+impl SelfJoin {
+    /// The inner `None`: it is switched off.
+    pub(super) fn read(keys: &mut Keys) -> Option<Option<SelfJoin>> {
+        let promotes = keys.or("self_join.role", None, |text| match text {
+            "none" => Ok(None),
+            "learner" => Ok(Some(false)),
+            "voter" => Ok(Some(true)),
+            _ => Err("is none of \"none\", \"learner\" and \"voter\"".to_owned()),
+        });
+        let [zone, address, client_url] = ["self_join.zone", "self_join.address", "self_join.client_url"]
+            .map(|key| keys.or(key, String::new(), |text| Ok(text.to_owned())));
+        let (zone, address, client_url) = (zone?, address?, client_url?);
+        Some(promotes?.map(|promotes| SelfJoin {
+            promotes,
+            newcomer: None,
+            zone,
+            address,
+            client_url,
+        }))
+    }
+
+    /// Takes this node for a newcomer, unless its name or the number in its certificate is a founder's. Returns that number.
+    pub(super) fn introduce(&mut self, name: &str, files: &Certificates, founders: &Configuration) -> Option<NodeId> {
+        if name.parse::<u64>().is_ok() || founders.members().iter().any(|founder| founder.name == name) {
+            return None;
+        }
+        let credentials = Credentials::load(&files.authority, &files.certificate, &files.key).ok()?;
+        let identity = credentials.identity().ok()?;
+        if founders.member(identity.node).is_some() {
+            return None;
+        }
+        let usual = founders.members().iter().find_map(|founder| like(founder, name));
+        let (address, client_url) = usual.unwrap_or_default();
+        let or = |set: &String, usual: String| if set.is_empty() { usual } else { set.clone() };
+        let mut member = Member {
+            node: identity.node,
+            incarnation: Incarnation(1),
+            name: name.to_owned(),
+            zone: or(&self.zone, identity.region.clone()),
+            region: identity.region,
+            address: or(&self.address, address),
+            client_url: or(&self.client_url, client_url),
+            role: Role::Learner,
+        };
+        tidy(&mut member);
+        self.newcomer = Some(member);
+        Some(identity.node)
+    }
+}
+
+/// Address and URL of the node `name`, if it and this founder are numbered as the pods of one StatefulSet are.
+fn like(founder: &Member, name: &str) -> Option<(String, String)> {
+    let ((stem, theirs), (own_stem, own)) = (founder.name.rsplit_once('-')?, name.rsplit_once('-')?);
+    let host = founder.address.split(['.', ':']).next()?;
+    let pod = format!("{}-{own}", host.strip_suffix(theirs)?.strip_suffix('-')?);
+    let renumbered = |text: &str| text.replacen(host, &pod, 1);
+    (stem == own_stem && own.parse::<u32>().is_ok())
+        .then(|| (renumbered(&founder.address), renumbered(&founder.client_url)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_new_pod_is_reached_like_the_first_of_its_region() {
+        let (service, own) = ("http://synod.synod.svc:2379", "http://synod-0.eu.example:2379");
+        for (name, address, url, found) in [
+            (
+                "eu-1-3",
+                "synod-0.eu.example:7400",
+                service,
+                Some(("synod-3.eu.example:7400", service)),
+            ),
+            (
+                "eu-1-12",
+                "synod-0:7400",
+                own,
+                Some(("synod-12:7400", "http://synod-12.eu.example:2379")),
+            ),
+            ("us-1-3", "synod-0.eu.example:7400", service, None),
+            ("eu-1-b", "synod-0.eu.example:7400", service, None),
+            ("eu-1-3", "10.0.0.1:7400", service, None),
+        ] {
+            let text = format!(
+                "node = 1\nname = \"eu-1-0\"\nregion = \"eu-1\"\naddress = \"{address}\"\nclient_url = \"{url}\""
+            );
+            let founder: Member = toml::from_str(&text).expect("a member");
+            let found = found.map(|(address, url)| (address.to_owned(), url.to_owned()));
+            assert_eq!(like(&founder, name), found, "{name} beside {address}");
+        }
+    }
+}

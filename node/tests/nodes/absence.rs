@@ -1,0 +1,150 @@
+//! Leave of absence with real nodes: five, of which `default` can spare two and the keyspace `orders` one.
+
+use std::process::{Command, Output};
+
+use tokio::task::JoinSet;
+
+use crate::support::operator::{done, move_leader, refused, synod, until};
+use crate::support::writer::Writers;
+use crate::support::{Cluster, Member};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nodes_stop_only_while_every_log_can_spare_them() {
+    let mut cluster = Cluster::prepare(5, "majority");
+    for member in &mut cluster.members[1..] {
+        member.arguments = ["--set=reluctance=1", "--set=hand_back=0"].map(str::to_owned).into();
+    }
+    cluster.members[4].arguments.push("--wire-versions=5-9".to_owned());
+    cluster.members.iter_mut().for_each(|member| member.start(true));
+    cluster.leader().await;
+    let create = ["keyspace", "create", "orders", "--home=region-2", "--system=counts 4/2"];
+    until(&cluster, &create, "is led from").await;
+
+    beside_an_older_build_the_command_judges(&mut cluster).await;
+    an_operator_asks_and_ends(&cluster).await;
+    all_are_told_at_once(&mut cluster).await;
+    a_dead_node_counts(&mut cluster).await;
+}
+
+/// `synod drain --leave`, as before a stop.
+fn drain(member: &Member, longest: &str) -> impl FnOnce() -> Output + use<> {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_synod"));
+    command.args(["drain", "--linger=0s", "--leave", longest, "--settings"]);
+    command.arg(member.settings());
+    move || command.output().expect("the binary runs")
+}
+
+fn complaints(output: &Output) -> String {
+    String::from_utf8_lossy(&output.stderr).into_owned()
+}
+
+async fn beside_an_older_build_the_command_judges(cluster: &mut Cluster) {
+    until(cluster, &["absence", "ask", "n1"], "n5 speaks wire version 9").await;
+    let said = complaints(&drain(&cluster.members[4], "1m")());
+    assert!(!said.contains("without leave"), "{said}");
+    cluster.members[4].stop();
+    let endpoint = format!("--endpoint=127.0.0.1:{}", cluster.members[3].http);
+    until(cluster, &["status", "--keyspace=orders", &endpoint], "down: n5").await;
+    let said = complaints(&drain(&cluster.members[3], "3s")());
+    assert!(
+        said.contains("without leave: orders has no quorum of phase 1 without it while n5"),
+        "{said}"
+    );
+    cluster.members[4].arguments.pop();
+    cluster.members[4].start(false);
+    cluster.members[3].stop();
+    cluster.members[3].start(false);
+}
+
+async fn an_operator_asks_and_ends(cluster: &Cluster) {
+    until(cluster, &["absence", "ask", "n1"], "n1 may be away for 10 min").await;
+    let said = refused(cluster, &["absence", "ask", "2"]).await;
+    assert!(
+        said.contains("default has no node to spare for phase 2 without it while n1 is away"),
+        "{said}"
+    );
+    until(cluster, &["status"], "on leave: n1").await;
+
+    // V6: the node that would be the first choice is passed over.
+    let leader = cluster.members[cluster.leader().await].node;
+    move_leader(cluster, if leader == 2 { 3 } else { 2 }).await;
+    let endpoint = format!("127.0.0.1:{}", cluster.members[1].clients);
+    let said = done(cluster, &["move-leader", "--endpoints", &endpoint]).await;
+    assert!(!said.contains("node 1 leads"), "{said}");
+
+    done(cluster, &["absence", "ask", "n2", "--anyway"]).await;
+    let listed: serde_json::Value = serde_json::from_str(&done(cluster, &["absence", "--json"]).await).expect("JSON");
+    let kinds = [0, 1].map(|at| listed["leaves"][at]["kind"].as_str());
+    assert_eq!(
+        kinds,
+        [Some("granted"), Some("forced")],
+        "n1 is level, and has not stopped"
+    );
+    // V5: a refusal takes a leave back.
+    let asked = cluster.members[0]
+        .post("/v1/absence", r#"{"node":"n1","seconds":600}"#)
+        .await;
+    assert!(
+        asked.as_ref().is_some_and(|said| said.contains("while n2 is away")),
+        "{asked:?}"
+    );
+    done(cluster, &["absence", "end", "n2"]).await;
+    assert_eq!(done(cluster, &["absence"]).await, "no node is on leave\n");
+
+    for (wrong, words) in [
+        (["n9", "--for=1m"], "n9 is no member"),
+        (["n1", "--for=2d"], "a leave lasts"),
+    ] {
+        let said = refused(cluster, &[&["absence", "ask"], &wrong[..]].concat()).await;
+        assert!(said.contains(words), "{said}");
+    }
+    until(cluster, &["absence", "ask", "n3", "--for=1s"], "may be away").await;
+    until(cluster, &["absence"], "no node is on leave").await;
+}
+
+async fn all_are_told_at_once(cluster: &mut Cluster) {
+    let writers = Writers::start(cluster, 2, 0);
+    let mut drains = JoinSet::new();
+    for (index, member) in cluster.members.iter().enumerate() {
+        let drain = drain(member, "5m");
+        drains.spawn_blocking(move || (index, drain()));
+    }
+    while let Some(drained) = drains.join_next().await {
+        let (index, output) = drained.expect("no panic");
+        assert!(!complaints(&output).contains("without leave"), "{output:?}");
+        cluster.members[index].stop();
+        writers.wait_for(cluster, 20).await;
+        let listed = done(cluster, &["absence"]).await;
+        let rows: Vec<&str> = listed.lines().filter(|line| line.contains(" min")).collect();
+        let own = format!("n{}", index + 1);
+        assert!(
+            matches!(rows[..], [row] if row.contains(&own) && row.contains("taken")),
+            "{listed}"
+        );
+        cluster.members[index].start(false);
+    }
+    until(cluster, &["absence"], "no node is on leave").await;
+    writers.stop_and_compare(cluster).await;
+}
+
+async fn a_dead_node_counts(cluster: &mut Cluster) {
+    cluster.members[4].stop();
+    // V3: `default` could spare it.
+    let needed = "orders has no quorum of phase 1 without it while n5 is away";
+    until(cluster, &["absence", "ask", "n1"], needed).await;
+    let said = complaints(&drain(&cluster.members[0], "1s")());
+    assert!(said.contains("WARNING") && said.contains(needed), "{said}");
+    let metrics = cluster.members[0].get("/metrics").await.expect("it runs");
+    assert!(metrics.contains("synod_leaves{kind=\"forced\"} 1"), "{metrics}");
+    done(cluster, &["absence", "end", "n1"]).await;
+    done(cluster, &["absence", "ask", "n5"]).await;
+
+    cluster.members[1..4].iter_mut().for_each(Member::kill);
+    let output = synod(cluster, &["absence", "ask", "n1", "--anyway"]).await;
+    assert!(
+        complaints(&output).contains("the list of leaves, does not answer"),
+        "{output:?}"
+    );
+    let output = drain(&cluster.members[1], "5m")();
+    assert!(complaints(&output).contains("continues without leave"), "{output:?}");
+}

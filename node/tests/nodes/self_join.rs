@@ -1,0 +1,88 @@
+//! Nodes that get their identity by themselves: after the loss of a disk, and as newcomers.
+
+use std::time::{Duration, Instant};
+
+use status::NodeStatus;
+
+use crate::support::operator::{certify, done, until};
+use crate::support::writer::Writers;
+use crate::support::{Cluster, PATIENCE};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_empty_disk_gets_a_new_identity_but_not_again_and_again() {
+    let mut cluster = Cluster::prepare_with(3, "majority", &[], "[self_join]\nrole = \"voter\"");
+    cluster.members.iter_mut().for_each(|member| member.start(true));
+    cluster.leader().await;
+    until(
+        &cluster,
+        &["keyspace", "create", "orders", "--home=region-1"],
+        "is led from",
+    )
+    .await;
+    let writers = Writers::start(&cluster, 1, 0);
+
+    // The second time it may even found, and must not.
+    for (life, may_found) in [(2, false), (3, true), (4, false)] {
+        lose_disk(&mut cluster, may_found);
+        votes_everywhere(&cluster, 3, life).await;
+    }
+    cluster.members[2].stop();
+    cluster.members[2].start(false);
+    votes_everywhere(&cluster, 3, 4).await;
+
+    a_newcomer_becomes_a_voter_once(&mut cluster).await;
+    writers.stop_and_compare(&cluster).await;
+
+    lose_disk(&mut cluster, false);
+    let (code, said) = cluster.members[2].ended().await;
+    assert!(
+        code == Some(1) && said.contains("3 new identities within a day"),
+        "{said}"
+    );
+    assert!(!cluster.members[2].data().exists(), "it has begun");
+}
+
+fn lose_disk(cluster: &mut Cluster, may_found: bool) {
+    let member = &mut cluster.members[2];
+    member.stop();
+    std::fs::remove_dir_all(member.data()).expect("it has run");
+    member.start(may_found);
+}
+
+/// Waits until a node has caught up in both logs as a voter, with at least this incarnation.
+async fn votes_everywhere(cluster: &Cluster, node: u64, life: u64) {
+    let begun = Instant::now();
+    for page in ["/v1/status", "/keyspaces/orders/v1/status"] {
+        loop {
+            let text = cluster.members[node as usize - 1].get(page).await.unwrap_or_default();
+            let status: NodeStatus = serde_json::from_str(&text).unwrap_or_default();
+            let is_voter = status.member(node).is_some_and(|me| me.voter && me.incarnation >= life);
+            if is_voter && status.votes(node) && status.commits() && !status.is_changing() {
+                break;
+            }
+            assert!(begun.elapsed() < PATIENCE, "{page}: {text}\n{}", cluster.logs());
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+    }
+}
+
+async fn a_newcomer_becomes_a_voter_once(cluster: &mut Cluster) {
+    certify(cluster, 4).await;
+    let address = cluster.newcomer(4);
+    let founders = std::fs::read_to_string(cluster.members[0].settings()).expect("they were written");
+    let newcomer = &mut cluster.members[3];
+    newcomer.configure(&founders[founders.find("[self_join]").expect("it is set")..]);
+    newcomer.arguments = ["--node=n4", "--set=cluster=test"].map(str::to_owned).into();
+    newcomer.start(false);
+    let (code, said) = newcomer.ended().await;
+    assert!(code == Some(1) && said.contains("set self_join.address"), "{said}");
+
+    newcomer.arguments.push(format!("--set=self_join.address={address}"));
+    newcomer.start(false);
+    votes_everywhere(cluster, 4, 5).await;
+    assert!(
+        !cluster.members[3].data().join("promotion").exists(),
+        "it would undo a demotion"
+    );
+    done(cluster, &["member", "list"]).await;
+}
