@@ -11,8 +11,7 @@ spec:
   updateStrategy:
     type: RollingUpdate
     rollingUpdate:
-      # Above all pods' numbers, so no pod restarts before the region has the component `turn`.
-      partition: 100
+      partition: 0
   # Never delete a disk with its pod: it holds promises that other nodes rely on.
   persistentVolumeClaimRetentionPolicy:
     whenDeleted: Retain
@@ -29,8 +28,8 @@ spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
       priorityClassName: synod-critical
-      # Draining takes 20 s at most, and stopping 10 s.
-      terminationGracePeriodSeconds: 45
+      # A pod waits for leave for 50 minutes at most. Draining then takes 20 s at most, and stopping 10 s.
+      terminationGracePeriodSeconds: 3600
       securityContext:
         runAsNonRoot: true
         runAsUser: 65532
@@ -93,10 +92,13 @@ spec:
                   name: synod-founding
                   key: bootstrap
                   optional: true
-            # For a pod that joins, or that lost its disk: its join document, as <region>-<n>.toml in the ConfigMap
-            # `synod-join`. Create it by hand, and delete it when the pod runs: the node keeps the document on its disk.
+            # For a pod that you admit by hand: its join document, as <region>-<n>.toml in the ConfigMap `synod-join`.
+            # Delete that when the pod runs: the node keeps the document on its disk.
             - name: SYNOD_JOIN
               value: /etc/synod/join
+            # A pod with an empty disk asks the others for a new identity. A new pod becomes a learner, and then a voter.
+            - name: SYNOD_SELF_JOIN_ROLE
+              value: voter
           ports:
             - name: peers
               containerPort: 7400
@@ -133,13 +135,14 @@ spec:
             failureThreshold: 2
           lifecycle:
             preStop:
-              # Hands over leadership, and sends clients to other nodes, before the node stops.
+              # Waits until the quorums of all regions can spare the node. Then hands over leadership, and sends clients to other nodes.
               exec:
                 command:
                   - /usr/bin/synod
                   - drain
                   - --linger=5s
                   - --timeout=20s
+                  - --leave=50m
           # No CPU limit: throttling causes slow syncs and lost elections.
           resources:
             requests:

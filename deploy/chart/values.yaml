@@ -18,7 +18,7 @@ domain: ""
 
 # The address ranges of the nodes of all regions, for the NetworkPolicy.
 peerRanges: []
-# Whether pods of this region may be evicted and upgraded now.
+# Only to adopt pods of earlier manifests, which do not ask for leave: whether this region had the component `turn`.
 turn: null
 # The node numbers of the pods that were added after the founding, in the order of the pods.
 joined: []

@@ -4,7 +4,6 @@
     policy/check.py --synod PATH            compare with rendered/, then apply every rule to every topology
     policy/check.py --synod PATH --mutants  make each error of mutants.py in the manifests: a rule must notice it
     policy/check.py --write                 write rendered/ anew (review the difference before you commit it)
-    policy/check.py --synod PATH --budgets  print which regions may have the turn at the same time
 """
 
 import argparse
@@ -51,7 +50,7 @@ def judge(clusters, synod):
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--synod", help="the program, which knows what quorum systems survive")
-    for flag in ("--mutants", "--write", "--budgets"):
+    for flag in ("--mutants", "--write"):
         parser.add_argument(flag, action="store_true")
     arguments = parser.parse_args()
     texts = {(t, r): manifests.render(t, r) for t in manifests.topologies() for r in manifests.regions(t)}
@@ -65,11 +64,6 @@ def main():
     if not arguments.synod:
         parser.error("--synod is needed")
     clusters = manifests.load_all(lambda topology, region: texts[topology, region])
-    if arguments.budgets:
-        for topology, regions in clusters.items():
-            for budgets in Quorums(arguments.synod, regions[0].settings_text).maximal():
-                print(f"{topology}: the turn may be at once in {', '.join(r for r, b in budgets.items() if b) or 'none'}")
-        return 0
     if arguments.mutants:
         return mutants.hunt(clusters, lambda broken: judge(broken, arguments.synod)[0])
     faults = list(compare(texts))

@@ -66,11 +66,6 @@ def variable(name, value):
     return mutate
 
 
-def give_turn(region):
-    region.one("PodDisruptionBudget", "synod")["spec"]["maxUnavailable"] = 1
-    region.statefulset["spec"]["updateStrategy"]["rollingUpdate"]["partition"] = 0
-
-
 SET = lambda *path: of("StatefulSet", "synod", put(*path))
 PDB = lambda *path: of("PodDisruptionBudget", "synod", put(*path))
 JOB = lambda *path: of("CronJob", "synod-backup", put("spec", *path))
@@ -87,15 +82,13 @@ MUTANTS = [
     ("pods_are_the_members", FIVE, last(of("ConfigMap", "synod-region", put("data", "region", "us-east-1")))),
     ("regions_agree", NESTED, last(patch_settings("[log]", "reluctance = 3\n[log]"))),
     ("regions_agree", NESTED, last(BOX("image", "registry.example.com/synod:0.2.0"))),
-    ("budgets_keep_quorums", NESTED, everywhere(PDB("spec", "maxUnavailable", 2))),
-    ("budgets_keep_quorums", GRID, last(PDB("spec", "maxUnavailable", 1))),
-    ("budgets_keep_quorums", FIVE, last(PDB("spec", "maxUnavailable", 1))),
-    ("budgets_keep_quorums", NESTED, everywhere(PDB("spec", "maxUnavailable", "50%"))),
-    ("budgets_keep_quorums", GRID, everywhere(PDB("spec", "maxUnavailable", 0))),
-    ("budgets_keep_quorums", NESTED, everywhere(patch_settings("zones 2x2/2x2", "counts 7/3"))),
-    ("budgets_keep_quorums", ONE, first(PDB("spec", "maxUnavailable", 2))),
-    ("rollouts_keep_quorums", GRID, everywhere(give_turn)),
-    ("rollouts_keep_quorums", GRID, first(PDB("spec", "maxUnavailable", 0))),
+    ("any_node_can_go", NESTED, everywhere(patch_settings("zones 2x2/2x2", "counts 9/1"))),
+    ("stops_ask_for_leave", NESTED, everywhere(PDB("spec", "maxUnavailable", 2))),
+    ("stops_ask_for_leave", NESTED, everywhere(PDB("spec", "maxUnavailable", "50%"))),
+    ("stops_ask_for_leave", GRID, last(PDB("spec", "maxUnavailable", 0))),
+    ("stops_ask_for_leave", FIVE, last(SET("spec", "updateStrategy", "rollingUpdate", "partition", 100))),
+    ("stops_ask_for_leave", GRID, last(lambda region: container(region)["lifecycle"]["preStop"]["exec"]["command"].pop())),
+    ("stops_ask_for_leave", ONE, first(BOX("lifecycle", "preStop", "exec", "command", 4, "--leave=1m"))),
     ("addresses_are_published", NESTED, first(drop("ServiceExport", "synod-peers"))),
     ("addresses_are_published", NESTED, first(of("ServiceExport", "synod-peers", put("apiVersion", "multicluster.x-k8s.io/v1alpha1")))),
     ("addresses_are_published", GRID, first(of("Service", "synod-0", drop_annotation("external-dns.kubernetes.io/hostname")))),
@@ -129,9 +122,9 @@ MUTANTS = [
     ("probes_differ", NESTED, first(BOX("livenessProbe", "httpGet", "path", "/readyz"))),
     ("probes_differ", NESTED, first(BOX("livenessProbe", "failureThreshold", 2))),
     ("probes_differ", NESTED, first(BOX("readinessProbe", "httpGet", "port", "clients"))),
-    ("grace_suffices", NESTED, first(POD("terminationGracePeriodSeconds", 30))),
+    ("grace_suffices", NESTED, first(POD("terminationGracePeriodSeconds", 45))),
     ("grace_suffices", NESTED, first(BOX("lifecycle", "preStop", {"sleep": {"seconds": 5}}))),
-    ("grace_suffices", GRID, first(BOX("lifecycle", "preStop", "exec", "command", 3, "--timeout=25s"))),
+    ("grace_suffices", GRID, first(BOX("lifecycle", "preStop", "exec", "command", 3, "--timeout=10m"))),
     ("grace_suffices", GRID, first(BOX("lifecycle", "preStop", "exec", "command", 2, "--linger=15s"))),
     ("certificates_fit", NESTED, first(of("Certificate", "synod-1", put("spec", "uris", ["spiffe://example/region/us-east-1/node/1"])))),
     ("certificates_fit", NESTED, first(of("Certificate", "synod-1", put("spec", "usages", ["server auth"])))),

@@ -13,6 +13,8 @@ GRACE_SPARE_SECONDS = 15
 BACKUP_HOURS = 26
 # MiB that a node writes in the background in a second at most, 128 for the journal and as many for the state (storage/src/background.rs).
 BACKGROUND_MIB = 256
+# How long a pod may take to start: the patience of its startup probe.
+RETURN_SECONDS = 600
 # A node reports itself dead (/livez) when its main loop has been silent for this time.
 WATCHDOG_SECONDS = 30
 
@@ -74,26 +76,28 @@ def regions_agree(regions, _quorums):
 
 
 @of_topology
-def budgets_keep_quorums(regions, quorums):
-    """With every budget of every region used up at once, both phases still have a quorum."""
-    budgets = {region.name: region.budget for region in regions}
-    if not all(isinstance(budget, int) for budget in budgets.values()):
-        yield f"budgets are numbers of pods, not {budgets}"
-    elif worst := quorums.worst(budgets):
-        yield f"budgets {budgets} let {worst[0]} be evicted at once, which ends {' and '.join(worst[1])}"
-    elif not any(budgets.values()):
-        yield "no region has the turn: no machine could ever be drained"
+def any_node_can_go(regions, quorums):
+    """A node always gets leave while no other is away, so writes and elections must work without any single one."""
+    for member in regions[0].settings["member"]:
+        if lost := quorums.lost(frozenset([member["name"]])):
+            yield f"every restart of {member['name']} ends {' and '.join(lost)}"
 
 
-@of_topology
-def rollouts_keep_quorums(regions, quorums):
-    """Rolling updates ignore disruption budgets: they restart one pod at a time in every region whose partition permits it."""
-    moving = {region.name: int(region.partition < region.replicas) for region in regions}
-    if worst := quorums.worst(moving):
-        yield f"rolling updates of {moving} stop {worst[0]} at once, which ends {' and '.join(worst[1])}"
-    for region in regions:
-        if bool(region.budget) != bool(moving[region.name]):
-            yield f"{region.name}: budget {region.budget} and partition {region.partition} disagree about the turn"
+def drain_seconds(region):
+    """The options of the command before a stop, each in seconds."""
+    options = (option.split("=") for option in region.container["lifecycle"]["preStop"].get("exec", {}).get("command", [])[2:])
+    return {name: float(value[:-1]) * {"s": 1, "m": 60}[value[-1]] for name, value in options}
+
+
+@of_region
+def stops_ask_for_leave(region):
+    """Evictions and rolling updates go on in every region, one pod at a time. Kubernetes knows no other region, so each pod asks for leave."""
+    if region.budget != 1:
+        yield f"the budget is {region.budget}: with 0 no machine can be drained, with more the region's clients may have no near node"
+    if region.partition:
+        yield f"the partition {region.partition} holds rolling updates back"
+    if drain_seconds(region).get("--leave", 0) < RETURN_SECONDS:
+        yield f"a pod does not wait for leave for the {RETURN_SECONDS} s that another one may take to come back"
 
 
 def dns_name(service):
@@ -157,7 +161,7 @@ def clients_are_told_where(region):
 
 @of_region
 def broken_pods_can_go(region):
-    """A pod that does not become ready may be evicted: with a budget of 0 nothing else would ever let its machine be drained."""
+    """A pod that does not become ready may be evicted: while the budget is used up, nothing else would let its machine be drained."""
     policy = region.one("PodDisruptionBudget", "synod")["spec"].get("unhealthyPodEvictionPolicy")
     if policy != "AlwaysAllow":
         yield f"pods that are not ready are evicted by {policy}"
@@ -237,15 +241,15 @@ def probes_differ(region):
 @of_region
 def grace_suffices(region):
     """A clean stop fits into the grace period, with time to spare."""
-    program, command, *options = region.container["lifecycle"]["preStop"].get("exec", {}).get("command", ["", ""])
+    program, command, *_ = region.container["lifecycle"]["preStop"].get("exec", {}).get("command", ["", ""])
     if (program, command) != ("/usr/bin/synod", "drain"):
         yield f"before it stops, a pod runs {program or 'nothing'} {command}: its clients are not sent elsewhere"
         return
-    told = {name: float(value.removesuffix("s")) for name, value in (option.split("=") for option in options)}
+    told = drain_seconds(region)
     linger, timeout = told["--linger"], told["--timeout"]
     if not 0 < linger <= timeout / 2:
         yield f"of {timeout:.0f} s for draining, {linger:.0f} s are for the news alone"
-    needed = timeout + STOP_SECONDS + GRACE_SPARE_SECONDS
+    needed = told.get("--leave", 0) + timeout + STOP_SECONDS + GRACE_SPARE_SECONDS
     grace = region.pod["terminationGracePeriodSeconds"]
     if grace < needed:
         yield f"the grace period is {grace} s; {needed:.0f} s are needed"

@@ -83,8 +83,7 @@ EFFECTS: list[tuple[Object, list[str], Object]] = [
         f"{NODE} env 3": {"name": "SYNOD_RELUCTANCE", "value": "3"},
         f"{NODE} imagePullPolicy": "Always", f"{NODE} args 0": "start", f"{POD} containers 1": SIDECAR,
     }),
-    (RANGES | {"topology": "grid-3x3/ap-northeast-1", "turn": True, "joined": [10], "certificates": "cert-manager"}, [], {
-        "PodDisruptionBudget/synod spec maxUnavailable": 1, "StatefulSet/synod spec updateStrategy rollingUpdate partition": 0,
+    (RANGES | {"topology": "grid-3x3/ap-northeast-1", "joined": [10], "certificates": "cert-manager"}, [], {
         "StatefulSet/synod spec replicas": 4, "Service/synod-3 spec selector statefulset.kubernetes.io/pod-name": "synod-3",
         "Certificate/synod-3 spec uris": ["spiffe://example/region/ap-northeast-1/node/10"],
         f"{POD} volumes 0 projected sources 4 secret items 1 path": "node-3.key",
@@ -146,7 +145,8 @@ def same_as_manifests(package: Path) -> Iterator[str]:
     """The packaged chart makes the manifests' objects, and the StatefulSets of the released ones."""
     released = tomllib.loads(Path(__file__).with_name("released.toml").read_text())
     for name, digest in released["digests"].items():
-        spec = at(template({"topology": name, "image": released["image"]}, chart=package), "StatefulSet/synod spec")
+        adopting = {"topology": name, "image": released["image"], "turn": name not in released["without_turn"]}
+        spec = at(template(adopting, chart=package), "StatefulSet/synod spec")
         if not hashlib.sha256(json.dumps(spec, sort_keys=True).encode()).hexdigest().startswith(digest):
             yield f"{name}: the adoption of a released installation would change its StatefulSet"
     cases = [(t, r, {"topology": f"{t}/{r}"}) for t in manifests.topologies() for r in manifests.regions(t)]

@@ -142,6 +142,10 @@ def main() -> int:
     if verb == "is-active":
         print("active" if service.main_pid() else "inactive")
         return 0 if service.main_pid() else 3
+    if verb == "kill":
+        if number := service.main_pid():
+            os.kill(number, signal.SIGTERM)
+        return 0
     if verb in ("stop", "restart"):
         service.stop()
     if verb in ("start", "restart") or (verb == "enable" and "--now" in sys.argv):

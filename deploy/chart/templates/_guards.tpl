@@ -15,7 +15,7 @@
   {{- with lookup "apps/v1" "StatefulSet" .Release.Namespace "synod" }}
     {{- if and $.Release.IsInstall (not (dig "metadata" "annotations" "meta.helm.sh/release-name" "" .)) }}
       {{- with include "synod.difference" (list "spec" .spec $.set.spec) }}
-        {{- fail (printf "adoption must not change the StatefulSet that runs: %s. Give values that match it, and upgrade afterwards" .) }}
+        {{- fail (printf "adoption must not change the StatefulSet that runs: %s. Give values that match it (for pods that do not ask for leave: turn=true or turn=false), and upgrade afterwards" .) }}
       {{- end }}
     {{- end }}
     {{- $claims := list (first .spec.volumeClaimTemplates).spec (first $.set.spec.volumeClaimTemplates).spec }}

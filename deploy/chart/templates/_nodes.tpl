@@ -26,7 +26,11 @@
     {{- end }}
   {{- end }}
 
+  {{- /* Pods as the manifests had them before nodes asked for leave. Only budget and partition keep their quorums. */}}
   {{- if kindIs "bool" .Values.turn }}
+    {{- $_ := set .pod "terminationGracePeriodSeconds" 45 }}
+    {{- $_ := set .container.lifecycle.preStop.exec "command" (without .container.lifecycle.preStop.exec.command "--leave=50m") }}
+    {{- include "synod.merge" (list .container (dict "env" (list (dict "name" "SYNOD_SELF_JOIN_ROLE" "$patch" "delete")))) }}
     {{- $_ := set (get .objects "PodDisruptionBudget/synod").spec "maxUnavailable" (ternary 1 0 .Values.turn) }}
     {{- $_ := set .set.spec.updateStrategy.rollingUpdate "partition" (ternary 0 100 .Values.turn) }}
   {{- end }}

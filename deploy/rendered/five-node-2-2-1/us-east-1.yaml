@@ -222,6 +222,8 @@ spec:
               optional: true
         - name: SYNOD_JOIN
           value: /etc/synod/join
+        - name: SYNOD_SELF_JOIN_ROLE
+          value: voter
         image: registry.example.com/synod:0.1.0
         imagePullPolicy: IfNotPresent
         lifecycle:
@@ -232,6 +234,7 @@ spec:
               - drain
               - --linger=5s
               - --timeout=20s
+              - --leave=50m
         livenessProbe:
           failureThreshold: 6
           httpGet:
@@ -305,7 +308,7 @@ spec:
         seccompProfile:
           type: RuntimeDefault
       serviceAccountName: synod
-      terminationGracePeriodSeconds: 45
+      terminationGracePeriodSeconds: 3600
       tolerations:
       - effect: NoSchedule
         key: synod.dev/dedicated

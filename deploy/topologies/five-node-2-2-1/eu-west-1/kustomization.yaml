@@ -8,7 +8,6 @@ components:
   - ../../../components/host-network
   - ../../../components/static-tls
   - ../../../components/storage-local
-  - ../../../components/turn
 patches:
   - target:
       kind: StatefulSet

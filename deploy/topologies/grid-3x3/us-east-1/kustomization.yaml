@@ -8,4 +8,3 @@ components:
   - ../../../components/lb-per-pod
   - ../../../components/static-tls
   - ../../../components/storage-aws
-  - ../../../components/turn

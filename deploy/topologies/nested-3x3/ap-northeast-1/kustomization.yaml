@@ -11,7 +11,6 @@ components:
   - ../../../components/storage-gcp
   - ../../../components/backup
   - ../../../components/monitoring
-  - ../../../components/turn
 patches:
   # The default class of Google Cloud makes disks that the machines of components/storage-gcp do not take.
   - target:

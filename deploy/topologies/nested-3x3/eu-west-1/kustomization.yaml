@@ -10,4 +10,3 @@ components:
   - ../../../components/cert-manager
   - ../../../components/storage-gcp
   - ../../../components/monitoring
-  - ../../../components/turn

@@ -7,4 +7,3 @@ components:
   - ../cluster
   - ../../../regions/local
   - ../../../components/static-tls
-  - ../../../components/turn
