@@ -58,7 +58,6 @@ pub(crate) fn applied(request: &Request, told: &Applied) -> Option<Reply> {
         | Told::Auth
         | Told::Alarm { .. }
         | Told::Leave { .. }
-        | Told::Objection(_)
         | Told::Keyspace(_)
         | Told::Copy(_)
         | Told::Objection(_) => return None,
