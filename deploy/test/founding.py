@@ -77,11 +77,19 @@ def trial(region: Region, pods: list[Pod], folder: Path) -> Iterator[str]:
 
     kill(last)
     last.lose_disk()
-    for end, code, words in ((passed, 1, "synod member replace"), (distant, 2, "name an earlier one")):
-        mark["bootstrap"] = end
-        last.start()
-        if last.wait() != code or words not in last.last_words():
-            yield f"on an empty disk, with the time {end}, {last.name} says: {last.last_words()}"
+    mark["bootstrap"] = distant
+    last.start()
+    if last.wait() != 2 or "name an earlier one" not in last.last_words():
+        yield f"on an empty disk, with the time {distant}, {last.name} says: {last.last_words()}"
+
+    # It does not found again, and is admitted as soon as the others have a quorum.
+    mark["bootstrap"] = passed
+    last.start()
+    wait_for(f"{last.name} waits for admission", lambda: "not admitted yet" in last.last_words())
+    pods[0].start()
+    wait_for(f"{last.name} has the write again", lambda: get_prefix([last.endpoint], "founded"))
+    if [member["incarnation"] for member in last.status()["members"]] != [1, 1, 2]:
+        yield f"with a new disk, {last.name} knows the members {last.status()['members']}"
 
 
 def kill(pod: Pod) -> None:

@@ -30,7 +30,7 @@ from machines import run
 
 ROOT = Path(__file__).resolve().parent.parent.parent
 # Each page goes on with the cluster that the last one has left.
-TASKS = ["backup", "restore", "operations", "restart", "node-down", "full-disk", "change-quorums", "join", "add-node", "replace-node", "remove-node", "certificates"]
+TASKS = ["backup", "restore", "operations", "absence", "restart", "node-down", "full-disk", "change-quorums", "join", "add-node", "replace-node", "remove-node", "certificates"]
 PAGES = ["deploy/README.md", *(f"docs/{task}.md" for task in TASKS)]
 DESK = "10.0.0.1"
 INSIDE = "SYNOD_HANDBOOK_INSIDE"

@@ -3,7 +3,7 @@
 
     live.py --synod PATH [--only TOPOLOGY]
 
-Founds the cluster, writes and reads through etcdctl, rolls every pod as the manifests allow, stops as many as the disruption budgets allow
+Founds the cluster, writes and reads through etcdctl, rolls the pods of all regions at once, stops as many as get leave
 while no alert may fire, shows that a larger set is fatal, and replaces a pod that lost its disk. pod.py lists the differences from a real
 cluster.
 """
@@ -25,7 +25,7 @@ import manifests
 import pod as pods_module
 from load import Load, etcdctl, get_prefix
 from pod import Pod, wait_for
-from quorums import Quorums, allowed
+from quorums import Quorums
 from watch import Watch
 
 
@@ -61,9 +61,9 @@ class Trial:
             raise AssertionError(f"{self.topology}: {sentence}")
 
     def stop(self, names, drained=True):
-        """Stops pods at once, and waits for all of them; `drained` if others can lead and take their clients meanwhile."""
+        """Stops pods at once, and waits for all of them; unless `drained`, without the command that waits for leave."""
         for name in names:
-            self.pods[name].terminate()
+            self.pods[name].terminate(drained)
         # Each is told to stop as soon as it is drained, without waiting for the others.
         wait_for(f"{names} are drained", lambda: all([self.pods[name].said_farewell() for name in names]))
         for name in names:
@@ -99,7 +99,9 @@ class Trial:
         """Starts all pods for the first time."""
         refused = next(iter(self.pods.values()))
         refused.start()
-        self.check(refused.wait() == 1, "a node without data started without the founding ConfigMap")
+        wait_for(f"{refused.name} asks for admission", lambda: "not admitted yet" in refused.last_words())
+        self.check(not refused.probe("startup"), "a node without data started without the founding ConfigMap")
+        self.stop([refused.name], drained=False)
         for pod in self.pods.values():
             pod.start(founding=True)
         for name, pod in self.pods.items():
@@ -121,25 +123,43 @@ class Trial:
             self.check(found == {f"trial/{number}": topology_value(self.topology, number)}, f"read {found}")
 
     def roll(self):
-        """Restarts every pod as rolling updates do: from the last one down, in all regions that have the turn at once;
-        then the turn is passed on, region by region."""
-        turn = [region for region in self.regions if region.partition < region.replicas]
-        rounds = []
-        for group in [turn, *([region] for region in self.regions if region not in turn)]:
-            for step in range(max(region.replicas for region in group)):
-                at_once = [r for r in group if r.replicas > step]
-                rounds.append([f"{r.name}-{r.replicas - 1 - step}" for r in at_once])
-        for names in rounds:
-            self.stop(names)
-            self.start(names)
-            # A rolling update continues when the pod is ready, and so do evictions.
-        return len(rounds)
+        """Restarts every pod as rolling updates do: in all regions at once, in each from the last pod down. Returns the most that were away."""
+        queues = [[self.pods[f"{region.name}-{index}"] for index in range(region.replicas)] for region in self.regions]
+        away, most = set(), 0
+        for queue in queues:
+            queue[-1].terminate()
+
+        def is_done():
+            nonlocal most
+            for queue in filter(None, queues):
+                pod = queue[-1]
+                if pod.name not in away and pod.said_farewell():
+                    away.add(pod.name)
+                    most = max(most, len(away))
+                    self.check(not self.quorums.lost(frozenset(away)), f"{sorted(away)} are away at once")
+                    self.check((pod.wait(), pod.drained) == (0, 0), f"{pod.name} did not stop in order: {pod.last_words()}")
+                    pod.start()
+                elif pod.name in away and pod.probe("readiness"):
+                    away.remove(queue.pop().name)
+                    if queue:
+                        queue[-1].terminate()
+            return not any(queues)
+
+        wait_for("the rolling updates end", is_done, 600)
+        return most
+
+    def has_leave(self, name):
+        """Asks for leave, as an operator does."""
+        line = [self.synod, "absence", "ask", name, "--endpoint", self.commands(name)]
+        return subprocess.run(line, capture_output=True, check=False, timeout=120).returncode == 0
 
     def hold_down(self):
-        """Stops the pods that the budgets allow, with the leader if possible, and writes meanwhile."""
+        """Stops the leader, and a pod of each other region if it gets leave, and writes meanwhile."""
         leader = self.leader()
-        choices = list(allowed(self.quorums.members, {region.name: region.budget for region in self.regions}))
-        names = sorted(next((choice for choice in choices if leader in choice), choices[0]))
+        wait_for("all leaves have ended", lambda: "no node" in self.operate("", "absence"))
+        wait_for(f"{leader} gets leave", lambda: self.has_leave(leader))
+        others = [f"{region.name}-0" for region in self.regions if region is not self.pods[leader].region]
+        names = sorted([leader, *filter(self.has_leave, others)])
         self.stop(names)
         done = wait_for("a write while pods are away", lambda: self.try_put("held-down", names))
         self.check(done, "no write while pods are away")
@@ -198,14 +218,11 @@ class Trial:
         return life
 
     def replace(self):
-        """A pod loses its disk: it must not start by itself, and takes part again only as a new incarnation."""
+        """A pod loses its disk: it takes part again only as a new incarnation, by a document or by itself."""
         name = list(self.pods)[-2]
         pod = self.pods[name]
         self.stop([name])
         pod.lose_disk()
-        pod.start()
-        self.check(pod.wait() == 1, f"{name} started without its disk")
-        self.check(f"synod member replace {pod.number}" in pod.last_words(), f"{name} does not say what to do: {pod.last_words()}")
         document = self.folder / f"{name}.toml"
         self.operate(name, "member", "replace", name, "--out", str(document), "--patience", "90s")
         life = self.begin_anew(name, document)
@@ -214,9 +231,14 @@ class Trial:
         self.stop([name])
         self.start([name])
         pod.tell({})
+        self.stop([name])
+        pod.lose_disk()
+        self.start([name])
+        life = wait_for(f"{name} has got an identity by itself", lambda: next((m["incarnation"] for m in pod.status().get("members", [])
+                                                                               if m["name"] == name and m["incarnation"] > life), None))
         # It votes: without these other pods, writes need its vote.
         down = self.spare(name)
-        self.stop(down)
+        self.stop(down, drained=False)
         wait_for(f"a write by {name} and others", lambda: self.try_put("replaced", down))
         self.start(down)
         return f"{name} lost its disk and is back in life {life}"
@@ -331,12 +353,12 @@ class Trial:
         self.clients()
         with Watch(list(self.pods.values()), self.folder) as watch, Load(self.endpoints) as load:
             began = time.monotonic()
-            rounds = self.roll()
+            most = self.roll()
             rolled = time.monotonic() - began
             held = self.hold_down()
             pending, fired = watch.alerts("pending"), watch.alerts("firing")
         self.check(pending, "the monitoring noticed nothing at all")
-        self.check(not fired, f"restarts as the budgets allow fire {fired}")
+        self.check(not fired, f"restarts with leave fire {fired}")
         self.check(not load.lost, f"writes were lost: {load.lost}")
         found = get_prefix(self.endpoints, "load/")
         self.check(found == load.written, f"{len(load.written)} writes were acknowledged, {len(found or {})} are there")
@@ -349,7 +371,7 @@ class Trial:
         print(
             f"{self.topology}: {len(self.pods)} pods in {len(self.regions)} regions, first leader {leader}; "
             f"{len(load.written)} writes acknowledged and found, {load.retried} tries repeated, slowest {load.slowest:.1f} s; "
-            f"{rounds} rounds of restarts in {rolled:.0f} s, held down {', '.join(held)}; no alert fired, {len(pending)} waited; "
+            f"all restarted in {rolled:.0f} s, up to {most} at once, held down {', '.join(held)}; no alert fired, {len(pending)} waited; "
             f"without {', '.join(fatal)} no write, as computed; {replaced}; {backed_up}"
             f"{self.checks} checks in {time.monotonic() - begin:.0f} s",
             flush=True,

@@ -191,9 +191,12 @@ class Pod:
         mounts = [mount["mountPath"] for mount in self.region.container["volumeMounts"]]
         return f"{self.root}{path}" if any(path == mount or path.startswith(mount + "/") for mount in mounts) else path
 
-    def terminate(self):
-        """Begins to stop the pod, as the kubelet does: first with the command of the manifests."""
+    def terminate(self, drained=True):
+        """Begins to stop the pod, as the kubelet does: first with the command of the manifests, unless there is no time for that."""
         if not self.process:
+            return
+        if not drained:
+            self.process.terminate()
             return
         program, *arguments = self.region.container["lifecycle"]["preStop"]["exec"]["command"]
         assert program == "/usr/bin/synod", program

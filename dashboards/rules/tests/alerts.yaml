@@ -862,6 +862,28 @@ tests:
         exp_samples:
           - value: 1
             labels: '{}'
+  - name: SynodLeaveRefused fires
+    interval: 1m
+    input_series:
+      - series: "synod_leave_wait_seconds{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\"}"
+        values: "0+60x60"
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="SynodLeaveRefused",alertstate="firing"}) > bool 0 or vector(0)'
+        eval_time: 17m
+        exp_samples:
+          - value: 1
+            labels: '{}'
+  - name: SynodLeaveRefused silent
+    interval: 1m
+    input_series:
+      - series: "synod_leave_wait_seconds{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\"}"
+        values: "0+60x10 0x50"
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="SynodLeaveRefused",alertstate="firing"}) > bool 0 or vector(0)'
+        eval_time: 17m
+        exp_samples:
+          - value: 0
+            labels: '{}'
   - name: SynodEpochSkew fires
     interval: 1m
     input_series:

@@ -163,6 +163,14 @@ spec:
           annotations:
             summary: "A change of the members or quorums of {{ with $labels.keyspace }}keyspace {{ . }} of {{ end }}{{ $labels.cluster }} is not finished."
             runbook_url: https://synod.example.com/runbooks/SynodReconfigurationStuck.md
+        - alert: SynodLeaveRefused
+          expr: "synod_leave_wait_seconds > 1200"
+          for: 1m
+          labels:
+            severity: warning
+          annotations:
+            summary: "A node of {{ $labels.cluster }} is to stop, and has been asking {{ $labels.node }} for leave for {{ $value | humanizeDuration }}."
+            runbook_url: https://synod.example.com/runbooks/SynodLeaveRefused.md
         - alert: SynodEpochSkew
           expr: "max by (cluster) (synod_config_epoch) > min by (cluster) (synod_config_epoch)"
           for: 10m

@@ -767,6 +767,15 @@ spec:
       for: 15m
       labels:
         severity: warning
+    - alert: SynodLeaveRefused
+      annotations:
+        runbook_url: https://synod.example.com/runbooks/SynodLeaveRefused.md
+        summary: A node of {{ $labels.cluster }} is to stop, and has been asking {{
+          $labels.node }} for leave for {{ $value | humanizeDuration }}.
+      expr: synod_leave_wait_seconds > 1200
+      for: 1m
+      labels:
+        severity: warning
     - alert: SynodEpochSkew
       annotations:
         runbook_url: https://synod.example.com/runbooks/SynodEpochSkew.md
