@@ -135,7 +135,7 @@ spec:
             failureThreshold: 2
           lifecycle:
             preStop:
-              # Waits until the quorums of all regions can spare the node. Then hands over leadership, and sends clients to other nodes.
+              # Waits until all quorums can spare the node. Then hands over leadership, and sends clients to other nodes.
               exec:
                 command:
                   - /usr/bin/synod
