@@ -34,6 +34,7 @@ use axum::Router;
 use storage::machine::{Limits, Revision};
 use tokio::sync::{Notify, Semaphore};
 
+pub use edge::callers::Callers;
 pub use edge::entrance::{Names, OnlyDefault};
 use edge::intake::Intake;
 pub use edge::serve::{Served, serve, serve_one};
@@ -104,6 +105,7 @@ struct Inner {
     /// Turns true when this node was removed: its state becomes stale, so all streams end.
     removed: tokio::sync::watch::Sender<bool>,
     passwords: Passwords,
+    callers: Callers,
     /// Permits for streamed snapshots; each uses a thread and keeps old files on disk.
     snapshots: Arc<Semaphore>,
     /// The permit for an etcd backup: one at a time, because each takes room on the disk.
@@ -163,6 +165,7 @@ impl Api {
                 leaderless: Notify::new(),
                 removed: tokio::sync::watch::Sender::new(false),
                 passwords: Passwords::default(),
+                callers: Callers::default(),
                 snapshots: Arc::new(Semaphore::new(SNAPSHOTS)),
                 backups: Arc::new(Semaphore::new(1)),
             }),

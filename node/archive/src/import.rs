@@ -1,6 +1,6 @@
 //! Converts an etcd backup to a snapshot.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
@@ -8,11 +8,11 @@ use engine::leases::shortest;
 use etcd_backup::{Backup, Change, Fault, Sorted, Sorter, messages};
 use paxos::{ClusterId, Slot};
 use quorum::Epoch;
-use storage::machine::auth::{Access, Keys, Role, User};
 use storage::machine::{Content, Leftovers, Progress, Revision, Version, progress_row};
 use storage::snapshot::{Composer, Header, LONGEST_PIECE, Origin, PIECE_BYTES, Piece};
 use storage::tables::TablesError;
 
+use super::accounts::Accounts;
 use super::convert::{MEMORY, Tell, raised};
 use super::shown;
 
@@ -169,25 +169,22 @@ impl Rows {
 
     /// Converts users and roles; returns whether there never were any.
     fn users(&mut self, backup: &Backup) -> Result<bool, Fault> {
-        let (enabled, revision) = backup.auth()?;
+        let Accounts {
+            enabled,
+            revision,
+            users,
+            roles,
+        } = Accounts::of(backup)?;
         if !enabled && revision <= 1 {
             return Ok(true);
         }
         self.put(&Content::Users { enabled, revision })?;
-        backup.roles(&mut |role| {
-            let permissions = role.permissions.into_iter().map(permission);
-            let permissions = permissions.collect::<Result<BTreeMap<_, _>, _>>()?;
-            self.put(&Content::Role(name(role.name)?, Role { permissions }))
-        })?;
-        backup.users(&mut |user| {
-            let user_name = name(user.name)?;
-            let user = User {
-                password: name(user.password)?,
-                since: 0,
-                roles: user.roles.into_iter().collect(),
-            };
-            self.put(&Content::User(user_name, user))
-        })?;
+        for (name, role) in roles {
+            self.put(&Content::Role(name, role))?;
+        }
+        for (name, user) in users {
+            self.put(&Content::User(name, user))?;
+        }
         Ok(false)
     }
 
@@ -258,30 +255,4 @@ impl Rows {
             }),
         })
     }
-}
-
-fn permission(right: messages::Permission) -> Result<(Keys, Access), Fault> {
-    let access = match right.access {
-        0 => Access::Read,
-        1 => Access::Write,
-        2 => Access::ReadWrite,
-        other => {
-            let what = format!("a role has a right of kind {other}");
-            return Err(Fault::Damaged { what });
-        }
-    };
-    let keys = Keys {
-        key: right.key.into(),
-        range_end: right.range_end.into(),
-    };
-    Ok((keys, access))
-}
-
-fn name(bytes: Vec<u8>) -> Result<String, Fault> {
-    String::from_utf8(bytes).map_err(|error| {
-        let bytes = error.as_bytes().escape_ascii();
-        Fault::Refused(format!(
-            "the user or role \"{bytes}\" has a name that is not text: rename it in etcd first"
-        ))
-    })
 }

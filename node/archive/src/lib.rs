@@ -10,6 +10,7 @@
 //! etcd backup ─▶ Import ─▶ FILE; FILE ─▶ Exporter ─▶ etcd backup (`convert`; `etcd_backup` knows their format)
 //! ```
 
+mod accounts;
 mod convert;
 mod decoder;
 mod encoder;
@@ -26,6 +27,7 @@ mod steps;
 #[cfg(test)]
 mod tests;
 
+pub use accounts::Accounts;
 pub use convert::{Conversion, Converted, Target, Tell, convert};
 pub use decoder::{Decoder, Fault};
 pub use encoder::Encoder;
@@ -57,7 +59,8 @@ pub fn seal(secret: &[u8]) -> [u8; 32] {
 }
 
 /// The beginning of a key, for a message.
-fn shown(key: &[u8]) -> String {
+#[must_use]
+pub fn shown(key: &[u8]) -> String {
     format!("\"{}\"", key[..key.len().min(200)].escape_ascii())
 }
 

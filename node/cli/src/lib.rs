@@ -13,6 +13,7 @@ pub mod certs;
 mod complaint;
 mod completions;
 mod convert;
+mod copy;
 pub mod demo;
 mod disk;
 mod drain;
@@ -26,6 +27,7 @@ mod recover;
 mod snapshot;
 mod start;
 mod status;
+mod take_over;
 
 use std::process::ExitCode;
 
@@ -47,6 +49,7 @@ Examples:
   synod quorum apply --system 'counts 4/2' --dry-run
   synod member list
   synod keyspace create orders --home eu-west-1
+  synod take-over 10.9.0.1:2379 --keyspace orders
   synod move-leader --to 3
   synod absence
   synod drain --leave 5m
@@ -68,6 +71,7 @@ enum Command {
     Quorum(quorum::Arguments),
     Member(member::Arguments),
     Keyspace(keyspace::Arguments),
+    TakeOver(Box<take_over::Arguments>),
     MoveLeader(move_leader::Arguments),
     Absence(absence::Arguments),
     Drain(drain::Arguments),
@@ -98,6 +102,7 @@ fn execute(command: Command) -> ExitCode {
         Command::Quorum(arguments) => quorum::run(&arguments),
         Command::Member(arguments) => member::run(&arguments),
         Command::Keyspace(arguments) => keyspace::run(&arguments),
+        Command::TakeOver(arguments) => take_over::run(&arguments),
         Command::MoveLeader(arguments) => move_leader::run(&arguments),
         Command::Absence(arguments) => absence::run(&arguments),
         Command::Drain(arguments) => drain::run(&arguments),
@@ -134,6 +139,7 @@ impl Command {
             Command::Start(_)
             | Command::Certs(_)
             | Command::Demo(_)
+            | Command::TakeOver(_)
             | Command::Snapshot(_)
             | Command::Recover(_)
             | Command::Bench(_)

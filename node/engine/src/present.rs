@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use paxos::Slot;
 use storage::machine::auth::Auth;
-use storage::machine::{Alarms, Keyspaces, Leaves, Reader, Revision, Stretch, Wanted};
+use storage::machine::{Alarms, Copied, Keyspaces, Leaves, Reader, Revision, Stretch, Wanted};
 use storage::tables::{RocksTables, TablesError};
 
 /// The interval at which waiting requests check for the next state.
@@ -142,6 +142,12 @@ impl Present {
             Some(reader) => reader.alarms(),
             None => Arc::clone(&now.alarms),
         }
+    }
+
+    /// The progress of the copy; `None` if this state is none, or there is no state.
+    #[must_use]
+    pub fn copied(&self) -> Option<Arc<Copied>> {
+        self.read().reader.as_ref().and_then(Reader::copied)
     }
 
     /// The list of keyspaces; `None` while there is no state.

@@ -13,7 +13,7 @@ pub use awaited::Awaited;
 use axum::extract::{Path, Query};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use status::{NodeStatus, RESTORING};
+use status::NodeStatus;
 
 /// A driver that has published nothing for this time counts as stuck.
 const STUCK_AFTER: Duration = Duration::from_secs(30);
@@ -113,11 +113,7 @@ pub fn ready_checks(status: &NodeStatus, ready_lag: u64) -> Vec<Check> {
         )),
         None => Ok(()),
     };
-    let open = if status.restoring {
-        Err(RESTORING.to_owned())
-    } else {
-        Ok(())
-    };
+    let open = status.why_closed().map_or(Ok(()), Err);
     vec![
         ("recovered", recovered(status)),
         ("caught_up", caught_up(status, ready_lag)),

@@ -240,6 +240,8 @@ impl Edges {
             operator_token: settings.operator_token.clone(),
             commits: handles.consensus.commits(),
             backup: api::backup_page(api.clone(), settings.operator_token.is_some()),
+            present: handles.present,
+            callers: api.callers(),
             largest_request: limits.max_request_bytes,
             console: Console::new(api::json_calls(api.clone()), settings.http_tls.is_some()),
             others,

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::NodeStatus;
+use super::{NodeStatus, TakeOver};
 
 /// A keyspace as a node sees it.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -28,9 +28,12 @@ pub struct KeyspaceStatus {
     pub deleted: Option<u64>,
     /// Why this node does not serve it.
     pub unserved: Option<String>,
-    /// Whether it refuses clients, because a restore has not ended.
+    /// Whether it refuses clients, because a restore or a take-over has not ended.
     #[serde(default)]
     pub restoring: bool,
+    /// While it follows a live etcd.
+    #[serde(default)]
+    pub take_over: Option<TakeOver>,
     /// Why the snapshot that this node needs of it does not advance.
     #[serde(default)]
     pub snapshot_trouble: Option<String>,
@@ -71,6 +74,7 @@ impl KeyspaceStatus {
             snapshot_trouble: status.snapshot_trouble.clone(),
             // A node that fetches its state does not know yet.
             restoring: status.restoring && status.catching_up.is_none(),
+            take_over: status.take_over.clone(),
             quorum_system: status.quorum_system.clone(),
             ..KeyspaceStatus::default()
         }

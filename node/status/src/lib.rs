@@ -5,6 +5,7 @@
 mod abstention;
 mod keyspace;
 mod summary;
+mod take_over;
 
 use std::collections::BTreeMap;
 use std::time::Instant;
@@ -15,15 +16,13 @@ use serde::{Deserialize, Serialize};
 pub use abstention::{Abstention, members_that, short_of_votes};
 pub use keyspace::KeyspaceStatus;
 pub use summary::{Quantiles, Summary};
+pub use take_over::TakeOver;
 
 /// The alarm under which clients add nothing: a store has reached `storage.quota_bytes`, or an operator has raised it.
 pub const NO_SPACE: &str = "NOSPACE";
 
 /// The alarm under which clients write nothing: members hold different data.
 pub const CORRUPT: &str = "CORRUPT";
-
-/// Why a keyspace serves no clients until a restore has ended.
-pub const RESTORING: &str = "this keyspace is being restored from a backup";
 
 /// A node's view of itself and its cluster at one moment.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -118,9 +117,12 @@ pub struct NodeStatus {
     /// Why the snapshot that this node needs does not advance.
     #[serde(default)]
     pub snapshot_trouble: Option<String>,
-    /// Whether clients are refused, because a backup is being restored into this keyspace.
+    /// Whether clients are refused, because a backup is being restored into this keyspace, or it follows a live etcd.
     #[serde(default)]
     pub restoring: bool,
+    /// While it follows a live etcd.
+    #[serde(default)]
+    pub take_over: Option<TakeOver>,
     /// At a leader: the remaining time of its lease for reads, in milliseconds.
     #[serde(default)]
     pub lease_ms: Option<u64>,
@@ -376,6 +378,15 @@ impl NodeStatus {
         self.alarms.iter().any(|raised| raised == alarm)
     }
 
+    /// Why this keyspace refuses clients, if it does.
+    #[must_use]
+    pub fn why_closed(&self) -> Option<String> {
+        self.restoring.then(|| match &self.take_over {
+            Some(take_over) => format!("this keyspace is not open: {take_over}"),
+            None => "this keyspace is being restored from a backup".to_owned(),
+        })
+    }
+
     /// The problems that keep the cluster, or this node, from serving writes, in etcd's style; none if it is healthy.
     #[must_use]
     pub fn errors(&self) -> Vec<String> {
@@ -384,9 +395,7 @@ impl NodeStatus {
             (Some(_), false) => vec!["etcdserver: no quorum".to_owned()],
             (Some(_), true) => Vec::new(),
         };
-        if self.restoring {
-            errors.push(RESTORING.to_owned());
-        }
+        errors.extend(self.why_closed());
         if !self.disk.enough {
             // etcd's format of an alarm, with the space at its end.
             errors.push(format!("memberID:{} alarm:NOSPACE ", self.node));

@@ -41,7 +41,7 @@ pub(crate) fn longest(limits: Limits) -> usize {
 /// Chooses the service by the first part of the path. Some comparisons cost less than a general router.
 #[derive(Clone)]
 pub(crate) struct Dispatch {
-    api: Api,
+    pub(super) api: Api,
     open: Services<Api>,
     /// The services while users are switched on.
     guarded: Services<Guard>,

@@ -11,6 +11,7 @@
 //! | [`intake`], [`compression`] | the memory of incoming requests; gzip for answers |
 //! | [`reflection`] | the API's description, for generic tools |
 
+pub(crate) mod callers;
 pub(crate) mod compression;
 pub(crate) mod connection;
 pub(crate) mod dispatch;

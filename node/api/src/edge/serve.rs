@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::convert::Infallible;
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -63,15 +63,18 @@ pub(crate) struct Reception {
     entrance: Arc<Entrance>,
     /// The keyspace of requests that name none.
     own: Arc<Served>,
+    client: IpAddr,
 }
 
 impl Reception {
     /// The keyspace of a request with these hosts.
     pub(crate) fn served<'h>(&self, hosts: impl Iterator<Item = &'h [u8]>) -> Result<Cow<'_, Arc<Served>>, Refusal> {
-        match self.entrance.other(hosts)? {
-            None => Ok(Cow::Borrowed(&self.own)),
-            Some(name) => self.entrance.served(&name).map(Cow::Owned),
-        }
+        let served = match self.entrance.other(hosts)? {
+            None => Cow::Borrowed(&self.own),
+            Some(name) => Cow::Owned(self.entrance.served(&name)?),
+        };
+        served.calls.api.note_caller(self.client);
+        Ok(served)
     }
 
     /// Answers a request for a page, for the gateway or for gRPC's own services.
@@ -114,7 +117,12 @@ enum Owner {
 
 impl Owner {
     /// The keyspaces that a connection with this handshake reaches.
-    async fn receive(&self, names: Arc<dyn Names>, handshake: Option<&Handshake>) -> Result<Reception, Refusal> {
+    async fn receive(
+        &self,
+        names: Arc<dyn Names>,
+        handshake: Option<&Handshake>,
+        client: IpAddr,
+    ) -> Result<Reception, Refusal> {
         let port = match self {
             Owner::Default(_) => None,
             Owner::Other(keyspace) => Some(keyspace.as_str()),
@@ -127,7 +135,7 @@ impl Owner {
                 entrance.served(name)?
             }
         };
-        Ok(Reception { entrance, own })
+        Ok(Reception { entrance, own, client })
     }
 }
 
@@ -142,7 +150,7 @@ async fn serve_each(port: Port, owner: Owner, stop: watch::Receiver<bool>) {
             let client = guest.reached.from;
             let received = tokio::select! {
                 biased;
-                received = owner.receive(names, guest.handshake.as_ref()) => received,
+                received = owner.receive(names, guest.handshake.as_ref(), client.ip()) => received,
                 () = listen::stopped(stopping.clone()) => return,
             };
             let reception = match received {

@@ -48,6 +48,10 @@ impl Api {
             self.barrier(self.inner.default_deadline).await?;
         }
         self.state_is_whole()?;
+        if let Some(take_over) = &self.status().take_over {
+            let reason = format!("this keyspace is not open, so save the old etcd instead: {take_over}");
+            return Err(Status::failed_precondition(reason));
+        }
         self.check_open().await?;
         self.stream_state(true)
     }

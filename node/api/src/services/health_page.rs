@@ -16,7 +16,6 @@ use engine::probes::{Asked, Awaited, Only, UrlQuery, live_checks, ready_checks};
 use http::StatusCode;
 use proto::etcdserverpb::AlarmType;
 use serde_json::json;
-use status::RESTORING;
 use storage::machine::Range;
 use tonic::Status;
 
@@ -141,7 +140,7 @@ fn fault(api: &Api, asked: &[(String, String)]) -> Option<String> {
     }
     let status = api.status();
     match status.leader {
-        _ if status.restoring => Some(RESTORING.to_owned()),
+        _ if status.restoring => status.why_closed(),
         _ if asks("serializable", "true") => None,
         None => Some("RAFT NO LEADER".to_owned()),
         Some(_) if !status.commits() => Some("etcdserver: no quorum".to_owned()),

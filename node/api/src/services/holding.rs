@@ -8,7 +8,9 @@
 //! a leader wait for one, and until there was one, streams and logins get an error after which clients try again.
 //!
 //! A keyspace that a backup is being restored into refuses its clients (B5), once this node has made sure that this has not just ended.
+//! One that follows a live etcd refuses them at once, and so that they try their next endpoint, which is that etcd.
 
+use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
 use status::NodeStatus;
@@ -17,14 +19,17 @@ use tokio::time::timeout;
 use tonic::Status;
 
 use super::watch::LOOK;
-use crate::Api;
 use crate::error::{of_kv, without_state};
 use crate::listen::stopped;
+use crate::{Api, Callers};
 
 const LOGIN: &str = "/etcdserverpb.Auth/Authenticate";
 
 /// The only call that is answered while a backup is being restored.
 const STATUS: &str = "/etcdserverpb.Maintenance/Status";
+
+/// The one error of a server after which etcd's Go client repeats even a write, at its next endpoint.
+const ELSEWHERE: &str = "there is no connection available";
 
 /// Timeout for learning whether such a restore has ended.
 const INQUIRY: Duration = Duration::from_secs(2);
@@ -54,7 +59,11 @@ impl Api {
             return None;
         }
         let (api, is_lasting) = (self.clone(), path == LOGIN || STREAMS.contains(&path));
+        let is_early = needs_open && status.take_over.is_some();
         Some(async move {
+            if is_early {
+                return Err(Status::unavailable(ELSEWHERE));
+            }
             let ready = async {
                 if lacks_leader {
                     let since = if is_lasting { api.last_led() } else { api.inner.begun };
@@ -94,8 +103,25 @@ impl Api {
         };
         // Without a quorum, this node's own state decides.
         let _ = timeout(INQUIRY, learn).await;
-        let is_open = !requests.status().restoring;
-        is_open.then_some(()).ok_or_else(|| of_kv(KvError::Restoring))
+        let status = requests.status();
+        match status.take_over {
+            Some(_) => Err(Status::unavailable(ELSEWHERE)),
+            None if status.restoring => Err(of_kv(KvError::Restoring)),
+            None => Ok(()),
+        }
+    }
+
+    /// Remembers a client, if this keyspace follows a live etcd.
+    pub(crate) fn note_caller(&self, client: IpAddr) {
+        if self.further.is_some() && self.status().take_over.is_some() {
+            self.inner.callers.note(client);
+        }
+    }
+
+    /// The clients that call while this keyspace follows a live etcd.
+    #[must_use]
+    pub fn callers(&self) -> Callers {
+        self.inner.callers.clone()
     }
 
     /// Remembers that there is a leader with a quorum now.

@@ -273,7 +273,7 @@ fn describe_command(command: &Command) -> String {
         Command::Auth(_) => "a change of users and roles".to_owned(),
         Command::Alarm(change) => format!("{} an alarm", if change.raise { "raise" } else { "lower" }),
         Command::Keyspace(_) => "a change of keyspaces".to_owned(),
-        Command::Copy(_) => "a step of a restore".to_owned(),
+        Command::Copy(_) => "a step of a restore or a take-over".to_owned(),
         Command::Leave(_) => "a change of leaves".to_owned(),
         Command::Guarded(guarded) => Command::decode(&guarded.payload)
             .map_or_else(|error| error.to_string(), |command| describe_command(&command)),

@@ -59,7 +59,7 @@ pub(crate) struct Wanted<'a> {
     pub(crate) system: Option<&'a str>,
     pub(crate) accept: &'a [Accepted],
     pub(crate) dry_run: bool,
-    /// A new keyspace refuses clients until a backup is restored into it.
+    /// A new keyspace refuses clients until a backup or a live etcd is copied into it.
     pub(crate) for_restore: bool,
 }
 

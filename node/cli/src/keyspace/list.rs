@@ -78,9 +78,10 @@ fn remark(shown: &KeyspaceStatus) -> String {
         (!shown.is_led()).then_some(told)
     });
     let changes = shown.following.iter().map(|left| format!("members change: {left}"));
-    let restoring = shown
-        .restoring
-        .then(|| "being restored; if that has stopped, repeat its command".to_owned());
+    let restoring = shown.restoring.then(|| match &shown.take_over {
+        Some(take_over) => take_over.to_string(),
+        None => "being restored; if that has stopped, repeat its command".to_owned(),
+    });
     fault
         .into_iter()
         .chain(restoring)

@@ -11,6 +11,7 @@ use clap::{Args, Subcommand};
 
 pub(super) use create::Wanted;
 pub(super) use following::{Following, Stuck};
+pub(super) use nodes::seen_by;
 
 use client::survey::get::Operator;
 use server::http::keyspaces::{KeyspaceRequest, Risk};
@@ -128,6 +129,16 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
 }
 
 impl Whom {
+    /// Deletes and purges a keyspace.
+    pub(super) fn erase(&self, name: &str) -> Result<(), String> {
+        let (name, accept) = (name.to_owned(), Vec::new());
+        self.nodes().ask(&KeyspaceRequest::Delete {
+            name: name.clone(),
+            accept,
+        })?;
+        self.nodes().ask(&KeyspaceRequest::Purge { name }).map(drop)
+    }
+
     fn nodes(&self) -> Nodes<'_> {
         Nodes::new(&self.nodes, &self.operator)
     }

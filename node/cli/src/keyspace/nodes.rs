@@ -107,7 +107,7 @@ impl<'a> Nodes<'a> {
 }
 
 /// All keyspaces, as a node sees them; one of an older build has none, not even `default`.
-pub(super) fn seen_by(endpoint: &str, timeout: Duration) -> Result<Vec<KeyspaceStatus>, String> {
+pub(crate) fn seen_by(endpoint: &str, timeout: Duration) -> Result<Vec<KeyspaceStatus>, String> {
     match fetch(parted(endpoint).0, "/v1/keyspaces", timeout)? {
         (200, text) => {
             serde_json::from_str(&text).map_err(|_| format!("{endpoint}: the answer is no list of keyspaces"))

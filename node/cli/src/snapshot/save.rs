@@ -176,7 +176,7 @@ impl Save {
         ))
     }
 
-    /// The keyspaces besides `default` that any of the nodes knows, and that are not deleted.
+    /// The keyspaces besides `default` that any of the nodes knows, but those that are deleted or follow a live etcd.
     fn others(&self) -> Result<BTreeSet<String>, String> {
         let (mut names, mut reasons, nodes) = (BTreeSet::new(), Vec::new(), self.nodes());
         for (node, _) in nodes.iter().map(|node| parted(node)) {
@@ -184,7 +184,12 @@ impl Save {
                 serde_json::from_str::<Vec<KeyspaceStatus>>(&text).map_err(|error| format!("{node}: {error}"))
             };
             match get(node, "/v1/keyspaces", SILENCE).and_then(read) {
-                Ok(all) => names.extend(all.into_iter().filter(|one| one.deleted.is_none()).map(|one| one.name)),
+                Ok(all) => {
+                    let all = all
+                        .into_iter()
+                        .filter(|one| one.deleted.is_none() && one.take_over.is_none());
+                    names.extend(all.map(|one| one.name));
+                }
                 Err(reason) => reasons.push(reason),
             }
         }

@@ -11,7 +11,13 @@ use tonic::codegen::{InterceptedService, Service};
 use tonic::transport::Channel;
 
 use super::login::{self, AddToken};
-use super::{AsyncStream, Endpoint, dial};
+use super::{AsyncStream, Endpoint, Trust, dial_with, trust};
+
+/// Bytes that a foreign server may send on one stream before they are read.
+const WINDOW: u32 = 8 << 20;
+
+/// The silence after which a foreign server is asked for a sign of life, and the timeout for it. etcd forbids less than 5 s.
+const PING: Duration = Duration::from_secs(10);
 
 /// Calls a node as this process's user, if it has one.
 pub type Caller = InterceptedService<Channel, AddToken>;
@@ -33,13 +39,28 @@ pub(super) async fn connect(endpoint: &str, timeout: Duration) -> Result<Channel
     let named = |reason: String| format!("{endpoint}: {reason}");
     let uri = format!("http://{endpoint}");
     let builder = Channel::from_shared(uri).map_err(|error| named(error.to_string()))?;
-    let dialler = Dialler(endpoint.clone(), timeout);
+    let dialler = Dialler(trust::given().clone(), endpoint.clone(), timeout);
     let connected = builder.connect_timeout(timeout).connect_with_connector(dialler).await;
     connected.map_err(|error| named(innermost(&error)))
 }
 
-/// The library's own text hides the reason.
-fn innermost(error: &dyn Error) -> String {
+/// A channel to a server with authorities of its own. It connects at each call that finds no connection. Must be called within the runtime.
+///
+/// # Errors
+/// A sentence: the endpoint is none, or the files of `trust` are of no use.
+pub fn foreign_channel(endpoint: &str, trust: &Trust, timeout: Duration) -> Result<Channel, String> {
+    let endpoint: Endpoint = endpoint.parse()?;
+    trust.towards(&endpoint, &[])?;
+    let builder = Channel::from_shared(format!("http://{endpoint}")).map_err(|error| format!("{endpoint}: {error}"))?;
+    let builder = builder
+        .initial_stream_window_size(WINDOW)
+        .initial_connection_window_size(4 * WINDOW);
+    let builder = builder.http2_keep_alive_interval(PING).keep_alive_timeout(PING);
+    Ok(builder.connect_with_connector_lazy(Dialler(trust.clone(), endpoint, timeout)))
+}
+
+/// The reason of an error, which the library's own text hides.
+pub fn innermost(error: &dyn Error) -> String {
     let mut error = error;
     while let Some(source) = error.source() {
         error = source;
@@ -47,7 +68,7 @@ fn innermost(error: &dyn Error) -> String {
     error.to_string()
 }
 
-struct Dialler(Endpoint, Duration);
+struct Dialler(Trust, Endpoint, Duration);
 
 impl Service<Uri> for Dialler {
     type Response = TokioIo<Box<dyn AsyncStream>>;
@@ -59,8 +80,7 @@ impl Service<Uri> for Dialler {
     }
 
     fn call(&mut self, _: Uri) -> Self::Future {
-        let Dialler(endpoint, timeout) = self;
-        let (endpoint, timeout) = (endpoint.clone(), *timeout);
-        Box::pin(async move { Ok(TokioIo::new(dial(&endpoint, timeout).await?)) })
+        let (trust, endpoint, timeout) = (self.0.clone(), self.1.clone(), self.2);
+        Box::pin(async move { Ok(TokioIo::new(dial_with(&trust, &endpoint, timeout).await?)) })
     }
 }

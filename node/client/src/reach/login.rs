@@ -45,9 +45,11 @@ impl std::fmt::Debug for Login {
 }
 
 /// A name and its password.
-struct Credentials {
-    name: String,
-    password: String,
+pub struct Credentials {
+    /// The name.
+    pub name: String,
+    /// The password.
+    pub password: String,
 }
 
 impl Login {
@@ -56,13 +58,21 @@ impl Login {
     /// # Errors
     /// A sentence: there is no password, and no terminal for a prompt.
     pub fn rule(&self) -> Result<(), String> {
-        let variable = |name| std::env::var(name).ok().filter(|value| !value.is_empty());
-        let user = self.user.clone().or_else(|| variable("ETCDCTL_USER"));
-        let password = self.password.clone().or_else(|| variable("ETCDCTL_PASSWORD"));
-        if let Some(given) = credentials(user, password, ask)? {
+        if let Some(given) = self.credentials()? {
             let _ = GIVEN.set(given);
         }
         Ok(())
+    }
+
+    /// The user of command line and environment, if there is one.
+    ///
+    /// # Errors
+    /// As [`rule`](Login::rule).
+    pub fn credentials(&self) -> Result<Option<Credentials>, String> {
+        let variable = |name| std::env::var(name).ok().filter(|value| !value.is_empty());
+        let user = self.user.clone().or_else(|| variable("ETCDCTL_USER"));
+        let password = self.password.clone().or_else(|| variable("ETCDCTL_PASSWORD"));
+        credentials(user, password, ask)
     }
 }
 
@@ -119,23 +129,33 @@ pub async fn at(endpoint: &str, timeout: Duration) -> Result<(), String> {
 
 /// Gets another token, if this process has a user.
 async fn renew(channel: &Channel, timeout: Duration) -> Result<(), String> {
-    let Some(Credentials { name, password }) = GIVEN.get() else {
+    let Some(given) = GIVEN.get() else {
         return Ok(());
     };
-    let mut request = Request::new(AuthenticateRequest {
-        name: name.clone(),
-        password: password.clone(),
-    });
-    request.set_timeout(timeout);
-    let token = match AuthClient::new(channel.clone()).authenticate(request).await {
-        Ok(answer) => answer.into_inner().token,
-        Err(status) if status.message() == NOT_ASKED => return Ok(()),
-        Err(status) => return Err(format!("{name} cannot log in: {}", status.message())),
-    };
-    let token =
-        HeaderValue::try_from(token).map_err(|_| "the node's answer to the login has no valid token".to_owned())?;
-    *TOKEN.write().unwrap_or_else(PoisonError::into_inner) = Some(token);
+    let token = given.log_in(channel, timeout).await;
+    let token = token.map_err(|status| format!("{} cannot log in: {}", given.name, status.message()))?;
+    *TOKEN.write().unwrap_or_else(PoisonError::into_inner) = token;
     Ok(())
+}
+
+impl Credentials {
+    /// A new token; `None` if users are switched off.
+    ///
+    /// # Errors
+    /// The server's.
+    pub async fn log_in(&self, channel: &Channel, timeout: Duration) -> Result<Option<HeaderValue>, Status> {
+        let (name, password) = (self.name.clone(), self.password.clone());
+        let mut request = Request::new(AuthenticateRequest { name, password });
+        request.set_timeout(timeout);
+        match AuthClient::new(channel.clone()).authenticate(request).await {
+            Ok(answer) => match HeaderValue::try_from(answer.into_inner().token) {
+                Ok(token) => Ok(Some(token)),
+                Err(_) => Err(Status::internal("the answer has no valid token")),
+            },
+            Err(status) if status.message() == NOT_ASKED => Ok(None),
+            Err(status) => Err(status),
+        }
+    }
 }
 
 /// Replaces a refused token. Of several simultaneous calls only the first logs in.

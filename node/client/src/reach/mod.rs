@@ -23,7 +23,7 @@ use rustls::{ClientConfig, ClientConnection, StreamOwned};
 use rustls_pki_types::ServerName;
 use tokio_rustls::TlsConnector;
 
-pub use channel::{Caller, channel};
+pub use channel::{Caller, channel, foreign_channel, innermost};
 pub use endpoint::Endpoint;
 pub use login::Login;
 pub use trust::{ClientCertificate, Trust};
@@ -45,7 +45,7 @@ impl<S: tokio::io::AsyncRead + tokio::io::AsyncWrite + Send + Unpin> AsyncStream
 /// # Errors
 /// A sentence without the endpoint: the reason why there is no answer, or no TLS.
 pub fn connect(endpoint: &Endpoint, timeout: Duration) -> Result<Box<dyn Stream>, String> {
-    open(endpoint, timeout, trust::configuration(endpoint, &[])?)
+    open(endpoint, timeout, trust::given().towards(endpoint, &[])?)
 }
 
 /// Connects over TLS to a node on this machine and accepts any certificate, because there is no network between.
@@ -94,12 +94,16 @@ fn open(endpoint: &Endpoint, timeout: Duration, tls: Option<Arc<ClientConfig>>) 
 /// # Errors
 /// As [`connect`].
 pub async fn dial(endpoint: &Endpoint, timeout: Duration) -> Result<Box<dyn AsyncStream>, String> {
+    dial_with(trust::given(), endpoint, timeout).await
+}
+
+async fn dial_with(trust: &Trust, endpoint: &Endpoint, timeout: Duration) -> Result<Box<dyn AsyncStream>, String> {
     let told = |error: &io::Error| explain(error, timeout);
     let dialling = async {
         let stream = tokio::net::TcpStream::connect((endpoint.host.as_str(), endpoint.port)).await;
         let stream = stream.map_err(|error| told(&error))?;
         stream.set_nodelay(true).map_err(|error| told(&error))?;
-        let Some(config) = trust::configuration(endpoint, &[b"h2"])? else {
+        let Some(config) = trust.towards(endpoint, &[b"h2"])? else {
             return Ok(Box::new(stream) as Box<dyn AsyncStream>);
         };
         let stream = TlsConnector::from(config).connect(name(endpoint)?, stream).await;

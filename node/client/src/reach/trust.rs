@@ -45,8 +45,14 @@ impl Trust {
         let _ = GIVEN.set(self.clone().or_environment());
     }
 
+    /// The same without the environment, whose variables are for another server.
+    pub fn rule_alone(&self) {
+        let _ = GIVEN.set(self.clone());
+    }
+
     /// Takes missing values from the environment; an empty variable counts as missing.
-    fn or_environment(self) -> Trust {
+    #[must_use]
+    pub fn or_environment(self) -> Trust {
         let file = |variable| {
             let path = std::env::var_os(variable).filter(|path| !path.is_empty());
             path.map(PathBuf::from)
@@ -60,6 +66,18 @@ impl Trust {
 
     fn is_given(&self) -> bool {
         self.cacert.is_some() || self.cert.is_some()
+    }
+
+    /// The TLS configuration for a server; `None`: without TLS.
+    pub(super) fn towards(
+        &self,
+        endpoint: &Endpoint,
+        protocols: &[&[u8]],
+    ) -> Result<Option<Arc<ClientConfig>>, String> {
+        let is_encrypted = endpoint.encrypted.unwrap_or(self.is_given());
+        is_encrypted
+            .then(|| self.configuration(protocols).map(Arc::new))
+            .transpose()
     }
 
     fn configuration(&self, protocols: &[&[u8]]) -> Result<ClientConfig, String> {
@@ -87,14 +105,9 @@ impl Trust {
     }
 }
 
-/// The TLS configuration for a node; `None`: without TLS.
-pub(super) fn configuration(endpoint: &Endpoint, protocols: &[&[u8]]) -> Result<Option<Arc<ClientConfig>>, String> {
-    let trust = GIVEN.get_or_init(|| Trust::default().or_environment());
-    if endpoint.encrypted.unwrap_or(trust.is_given()) {
-        trust.configuration(protocols).map(Arc::new).map(Some)
-    } else {
-        Ok(None)
-    }
+/// The values of this process.
+pub(super) fn given() -> &'static Trust {
+    GIVEN.get_or_init(|| Trust::default().or_environment())
 }
 
 /// A certificate to show, and its key.

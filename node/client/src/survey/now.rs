@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use quorum::resilience::Domain;
 use quorum::{Configuration, Member, NodeId, Phase};
 use serde_json::{Value, json};
-use status::{Abstention, CORRUPT, NO_SPACE, NodeStatus, members_that, short_of_votes};
+use status::{Abstention, CORRUPT, NO_SPACE, NodeStatus, TakeOver, members_that, short_of_votes};
 
 use super::live::Live;
 
@@ -25,6 +25,8 @@ pub struct Now {
     pub on_leave: Vec<NodeId>,
     /// The problem that keeps the cluster from writing, if there is one.
     pub no_writes: Option<&'static str>,
+    /// While the keyspace follows a live etcd, which serves its clients.
+    take_over: Option<TakeOver>,
 }
 
 impl Now {
@@ -65,6 +67,7 @@ impl Now {
             unheard,
             on_leave,
             no_writes: None,
+            take_over: live.nodes.iter().find_map(|(_, status)| status.take_over.clone()),
         };
         now.no_writes = now.obstacle(live);
         now
@@ -86,7 +89,7 @@ impl Now {
             }
             _ if self.is_short(phases, lasts) => Some("too few nodes vote"),
             None => Some("no leader"),
-            Some(status) if status.restoring => Some("a backup is being restored"),
+            Some(status) if status.restoring && status.take_over.is_none() => Some("a backup is being restored"),
             Some(status) => alarm(status),
         }
     }
@@ -157,7 +160,7 @@ impl Now {
 
     fn writes(&self) -> String {
         match self.no_writes {
-            None => "writes work".to_owned(),
+            None => (self.take_over.as_ref()).map_or_else(|| "writes work".to_owned(), TakeOver::to_string),
             Some(why) => format!("WRITES DO NOT WORK ({why})"),
         }
     }
@@ -243,7 +246,7 @@ impl Now {
             Value::Object(told.into_iter().collect())
         };
         json!({
-            "writes": self.no_writes.is_none(),
+            "writes": self.no_writes.is_none() && self.take_over.is_none(),
             "elections": self.can_elect(),
             "may_still_be_lost": { "phase1": slack(Phase::One), "phase2": slack(Phase::Two) },
             "down": self.down,

@@ -9,9 +9,10 @@ use paxos::{MemberId, MemberProgress, Replica, Standing};
 use quorum::{Configuration, Member, NodeId, Phase, QuorumSystem as _};
 use settings::Settings;
 use status::{
-    Abstention, CORRUPT, ConfigurationStatus, MemberStatus, NO_SPACE, NodeStatus, Queues, Role, Space, short_of_votes,
+    Abstention, CORRUPT, ConfigurationStatus, MemberStatus, NO_SPACE, NodeStatus, Queues, Role, Space, TakeOver,
+    short_of_votes,
 };
-use storage::machine::{Alarm, Alarms, Reader};
+use storage::machine::{Alarm, Alarms, Copied, Reader};
 use storage::tables::RocksTables;
 use tokio::sync::watch;
 use transport::Transport;
@@ -109,6 +110,7 @@ impl Publisher {
             catching_up: self.progress.now(),
             snapshot_trouble: self.progress.trouble(status.applied),
             restoring: self.reader.copied().map_or(self.fixed.restoring, |copied| !copied.open),
+            take_over: self.reader.copied().as_deref().and_then(take_over),
             lease_ms: status.lease.map(millis),
             stale_ms: status.stale.map(millis),
             handing_over: status.handing_over.map(|node| node.0),
@@ -223,4 +225,24 @@ fn names(alarms: &Alarms) -> Vec<String> {
 
 fn millis(span: Duration) -> u64 {
     u64::try_from(span.as_millis()).unwrap_or(u64::MAX)
+}
+
+/// The progress of a mirror that is not open.
+fn take_over(copied: &Copied) -> Option<TakeOver> {
+    let mirror = copied.mirror.as_ref().filter(|_| !copied.open)?;
+    Some(TakeOver {
+        source: mirror.origin.address.clone(),
+        trial: mirror.origin.trial,
+        abandoned: mirror.abandoned,
+        copied: mirror.unfilled.is_none(),
+        keys: mirror.keys,
+        behind: mirror
+            .sighting
+            .revision
+            .saturating_sub(copied.revision)
+            .max(0)
+            .cast_unsigned(),
+        seen: mirror.sighting.time,
+        equal: mirror.equal,
+    })
 }

@@ -3,7 +3,7 @@
 use prometheus::{IntGauge, IntGaugeVec, Registry};
 use status::{CORRUPT, NO_SPACE, NodeStatus, Role};
 
-use super::{gauge, gauges, names::NameGauges, registered};
+use super::{gauge, gauges, names::NameGauges, registered, take_over::TakeOverGauges};
 
 /// Gauges from [`NodeStatus`]. The transport has its own gauges for peers.
 pub struct NodeGauges {
@@ -29,6 +29,7 @@ pub struct NodeGauges {
     alarm: IntGaugeVec,
     raised: IntGaugeVec,
     names: NameGauges,
+    take_over: TakeOverGauges,
 }
 
 impl NodeGauges {
@@ -137,12 +138,14 @@ impl NodeGauges {
                 &["alarm"],
             ),
             names: NameGauges::new(registry),
+            take_over: TakeOverGauges::new(registry),
         }
     }
 
     /// Updates the gauges from the node's status.
     pub fn update(&self, status: &NodeStatus) {
         self.names.update(status);
+        self.take_over.update(status.take_over.as_ref());
         self.leader.set(i64::from(status.role == Role::Leader));
         self.leader_known.set(i64::from(status.leader.is_some()));
         self.ballot_round.set(signed(status.ballot_round));

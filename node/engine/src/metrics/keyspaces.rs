@@ -11,7 +11,7 @@ use super::sums::{added_up, family, gauge_of};
 pub const MOST: usize = 100;
 
 /// The families of each keyspace, and the labels over which their series are added up.
-const FAMILIES: [(&str, &[&str]); 25] = [
+const FAMILIES: [(&str, &[&str]); 28] = [
     ("synod_applied_index", &[]),
     ("synod_client_requests_total", &["op"]),
     ("synod_consensus_duration_seconds", &["op", "path"]),
@@ -37,6 +37,9 @@ const FAMILIES: [(&str, &[&str]); 25] = [
     ("synod_store_alarm", &[]),
     ("synod_store_quota_bytes", &[]),
     ("synod_store_size_bytes", &[]),
+    ("synod_take_over_behind_revisions", &[]),
+    ("synod_take_over_equal_timestamp_seconds", &[]),
+    ("synod_take_over_seen_timestamp_seconds", &[]),
 ];
 
 /// Adds keyspaces to the page of `default`, each with all of its own metrics, or nothing if this node is to serve it and does not.

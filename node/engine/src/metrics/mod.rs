@@ -40,6 +40,7 @@ mod scrub;
 mod snapshots;
 mod sums;
 mod sweeps;
+mod take_over;
 mod watches;
 mod writes;
 

@@ -1,8 +1,9 @@
-//! `/v1/copy`: restores a backup into this log, for `synod snapshot restore --keyspace`.
+//! `/v1/copy`: copies a backup or a live etcd into this log, for `synod snapshot restore --keyspace` and `synod take-over`.
 //!
 //! `GET` tells the [`Terms`]; `POST` proposes one step ([`Proposed`]) and answers how far the copy is ([`Reached`]). Every step may be
 //! repeated. A refusal is a sentence: with status 503 the step may succeed later or at another node, with 409 it will not.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use axum::Json;
@@ -14,7 +15,7 @@ use engine::builds;
 use engine::requests::Failure;
 use paxos::Refusal;
 use serde::{Deserialize, Serialize};
-use storage::machine::{Command, CopyChange, CopyStep, KvError, Reply};
+use storage::machine::{Command, Copied, CopyChange, CopyStep, KvError, MirrorStep, Objection, Reply};
 use tracing::info;
 use transport::frames::MAX_FRAME;
 use transport::wire::COPIES_SINCE;
@@ -32,6 +33,10 @@ pub(super) const LONGEST: usize = MAX_FRAME / 3 * 4;
 pub struct Terms {
     /// The limit of a key with its value.
     pub max_request_bytes: usize,
+    /// The progress of the copy at this node, if one has begun.
+    pub copied: Option<Copied>,
+    /// The clients that have called this node in the last minute, while the keyspace follows a live etcd.
+    pub callers: Vec<IpAddr>,
 }
 
 /// One step.
@@ -51,21 +56,18 @@ impl Proposed {
     }
 }
 
-/// The progress of the copy after a step.
-#[derive(Copy, Clone, Debug, Serialize, Deserialize)]
-pub struct Reached {
-    /// The number of versions that are copied.
-    pub versions: u64,
-    /// Whether clients are served.
-    pub open: bool,
-}
+/// The progress of the copy after a step, or why the step of a mirror had no effect.
+pub type Reached = Result<Copied, Objection>;
 
 type Refused = (StatusCode, String);
 
 pub(super) async fn terms(State(pages): State<Arc<Pages>>) -> Result<Json<Terms>, Refused> {
     check_builds(&pages)?;
-    let max_request_bytes = pages.largest_request;
-    Ok(Json(Terms { max_request_bytes }))
+    Ok(Json(Terms {
+        max_request_bytes: pages.largest_request,
+        copied: pages.present.copied().as_deref().cloned(),
+        callers: pages.callers.lately(),
+    }))
 }
 
 pub(super) async fn propose(
@@ -80,21 +82,36 @@ pub(super) async fn propose(
     check_builds(&pages)?;
     let answer = pages.requests.propose(payload, pages.request_timeout).await;
     let copied = match answer.map_err(of_failure)?.result.map_err(of_error)? {
-        Reply::Copy(copied) => copied,
+        Reply::Copy(copied) => *copied,
+        Reply::Objection(objection) => return Ok(Json(Err(objection))),
         other => unreachable!("{other:?} is no answer to a step of a copy"),
     };
-    if matches!(step, CopyStep::Begin { .. } | CopyStep::Open(_)) {
-        info!(
-            source,
-            copied.revision, copied.versions, copied.open, "an operator restores a backup"
-        );
+    if let Some(event) = event(&step) {
+        info!(source, copied.revision, copied.versions, copied.open, "{event}");
     }
-    let (versions, open) = (copied.versions, copied.open);
-    Ok(Json(Reached { versions, open }))
+    Ok(Json(Ok(copied)))
+}
+
+/// The log's line for a step that operators may look for.
+fn event(step: &CopyStep) -> Option<&'static str> {
+    match step {
+        CopyStep::Begin { .. } | CopyStep::Open(_) => Some("an operator restores a backup"),
+        CopyStep::Mirror(change) => match change.step {
+            MirrorStep::Claim(_) => Some("a command follows a live etcd"),
+            MirrorStep::Open { .. } => Some("the keyspace takes the place of a live etcd"),
+            MirrorStep::Abandon => Some("an operator gives up the take-over of a live etcd"),
+            _ => None,
+        },
+        _ => None,
+    }
 }
 
 fn check_builds(pages: &Pages) -> Result<(), Refused> {
-    let known = builds::check(&pages.requests.status(), COPIES_SINCE, "restores into a keyspace");
+    let known = builds::check(
+        &pages.requests.status(),
+        COPIES_SINCE,
+        "restores and take-overs into a keyspace",
+    );
     known.map_err(|reason| (StatusCode::SERVICE_UNAVAILABLE, reason))
 }
 
@@ -114,9 +131,10 @@ fn of_error(error: KvError) -> Refused {
         KvError::OtherCopy => format!(
             "the restore of another file, or with another --bump-revision, has begun in this keyspace, and repeating that command finishes it. {anew}"
         ),
-        KvError::NoSpace | KvError::Corrupt => {
-            format!("{error}: end the keyspace's alarm first, with `etcdctl alarm disarm`")
-        }
+        KvError::NoSpace => format!(
+            "{error}: the copy needs more room than storage.quota_bytes allows, or an operator has raised the alarm NOSPACE"
+        ),
+        KvError::Corrupt => format!("{error}: end the keyspace's alarm first, with `etcdctl alarm disarm`"),
         error => error.to_string(),
     };
     (StatusCode::CONFLICT, reason)

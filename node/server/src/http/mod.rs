@@ -88,6 +88,10 @@ pub struct Pages {
     pub commits: Commits,
     /// The page that sends a backup.
     pub backup: MethodRouter,
+    /// The log's state at this node.
+    pub present: Arc<engine::present::Present>,
+    /// The clients that call while the keyspace follows a live etcd.
+    pub callers: api::Callers,
     /// The limit of a client's request.
     pub largest_request: usize,
     /// The console.
@@ -357,6 +361,8 @@ mod tests {
             operator_token: None,
             commits: Commits::default(),
             backup: get(async || "keys"),
+            present: Arc::default(),
+            callers: api::Callers::default(),
             largest_request: 1 << 20,
             console: Console::new(Router::new().route("/v3/kv/range", post(async || "keys")), true),
             others: Some(Others {

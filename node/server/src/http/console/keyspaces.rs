@@ -23,6 +23,8 @@ pub(super) struct Keyspace {
     store_bytes: u64,
     /// What keeps clients from writing.
     no_writes: Option<&'static str>,
+    /// How far it is, while it follows a live etcd.
+    take_over: Option<String>,
     /// For each reason not to vote, the members that have it.
     abstentions: Vec<String>,
     /// As in the page's `now`; null if it is not known.
@@ -62,6 +64,7 @@ impl Keyspace {
             writes_per_second: pages.recent.summary().writes_per_second,
             store_bytes: status.store_bytes,
             no_writes: now.as_ref().map_or(Some("no leader"), |now| now.no_writes),
+            take_over: status.take_over.as_ref().map(ToString::to_string),
             abstentions: now.map(|now| now.abstentions()).unwrap_or_default(),
             may_still_be_lost: outlook.map_or(
                 Value::Null,

@@ -10,10 +10,10 @@ export function least({ phase1, phase2 }) {
 }
 
 /** Whether clients can write, in a few words. */
-function state({ unserved, no_writes, abstentions }) {
+function state({ unserved, no_writes, take_over, abstentions }) {
   if (unserved) return ["warn", unserved];
-  const text = [no_writes ? capital(no_writes) : "writes work", ...abstentions].join("; ");
-  return [no_writes ? "bad" : abstentions.length ? "warn" : "good", text];
+  const text = [no_writes ? capital(no_writes) : (take_over ?? "writes work"), ...abstentions].join("; ");
+  return [no_writes ? "bad" : abstentions.length || take_over ? "warn" : "good", text];
 }
 
 function survives(left) {

@@ -1,0 +1,84 @@
+//! The users and roles in an etcd backup. Only a backup has the hashes of the passwords.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use etcd_backup::{Backup, Fault, Sum, messages};
+use storage::machine::auth::{Access, Keys, Role, User};
+
+/// All users and roles, each with its name.
+#[derive(Clone, Debug, Default)]
+pub struct Accounts {
+    /// Whether users are switched on.
+    pub enabled: bool,
+    /// The number of their changes.
+    pub revision: u64,
+    /// The users.
+    pub users: Vec<(String, User)>,
+    /// The roles.
+    pub roles: Vec<(String, Role)>,
+}
+
+impl Accounts {
+    /// Reads them from a file.
+    ///
+    /// # Errors
+    /// A sentence.
+    pub fn read(path: &Path) -> Result<Accounts, String> {
+        let backup = Backup::open(path, Sum::Checked, &mut |_, _| {});
+        let accounts = backup.and_then(|backup| Accounts::of(&backup));
+        accounts.map_err(|fault| fault.to_string())
+    }
+
+    pub(super) fn of(backup: &Backup) -> Result<Accounts, Fault> {
+        let (enabled, revision) = backup.auth()?;
+        let (mut users, mut roles) = (Vec::new(), Vec::new());
+        backup.roles(&mut |role| {
+            let permissions = role.permissions.into_iter().map(permission);
+            let permissions = permissions.collect::<Result<BTreeMap<_, _>, _>>()?;
+            roles.push((name(role.name)?, Role { permissions }));
+            Ok(())
+        })?;
+        backup.users(&mut |user| {
+            let converted = User {
+                password: name(user.password)?,
+                since: 0,
+                roles: user.roles.into_iter().collect(),
+            };
+            users.push((name(user.name)?, converted));
+            Ok(())
+        })?;
+        Ok(Accounts {
+            enabled,
+            revision,
+            users,
+            roles,
+        })
+    }
+}
+
+fn permission(right: messages::Permission) -> Result<(Keys, Access), Fault> {
+    let access = match right.access {
+        0 => Access::Read,
+        1 => Access::Write,
+        2 => Access::ReadWrite,
+        other => {
+            let what = format!("a role has a right of kind {other}");
+            return Err(Fault::Damaged { what });
+        }
+    };
+    let keys = Keys {
+        key: right.key.into(),
+        range_end: right.range_end.into(),
+    };
+    Ok((keys, access))
+}
+
+fn name(bytes: Vec<u8>) -> Result<String, Fault> {
+    String::from_utf8(bytes).map_err(|error| {
+        let bytes = error.as_bytes().escape_ascii();
+        Fault::Refused(format!(
+            "the user or role \"{bytes}\" has a name that is not text: rename it in etcd first"
+        ))
+    })
+}

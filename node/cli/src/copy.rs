@@ -1,0 +1,105 @@
+//! Proposes the steps of a copy to the log of a keyspace, for a restore or a take-over.
+
+use std::fmt;
+use std::time::{Duration, Instant};
+
+use client::survey::get::{Operator, fetch, in_keyspace, post};
+use server::http::copy::{PATH, Proposed, Reached, Terms};
+use storage::machine::{Copied, CopyChange, CopyStep, Objection};
+
+use crate::keyspace::Whom;
+
+/// Timeout for the answer to one step, beyond the node's own timeout.
+pub(crate) const ANSWER: Duration = Duration::from_secs(30);
+
+/// For how long a step is repeated: a new keyspace needs its first leader, and leaders may change.
+pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
+
+/// Pause between attempts.
+pub(crate) const PAUSE: Duration = Duration::from_millis(100);
+
+/// Why something was not done.
+#[derive(Debug)]
+pub(crate) enum Trouble {
+    /// It may succeed later. A step may have taken effect.
+    Passing(String),
+    /// The mirror has refused the step.
+    Refused(Objection),
+    /// A person must act.
+    Final(String),
+}
+
+impl fmt::Display for Trouble {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Trouble::Passing(reason) | Trouble::Final(reason) => reason.fmt(f),
+            Trouble::Refused(objection) => objection.fmt(f),
+        }
+    }
+}
+
+/// Repeats an attempt while its trouble may pass, but begins none after the deadline except the first.
+pub(crate) fn until<A>(deadline: Instant, mut attempt: impl FnMut() -> Result<A, Trouble>) -> Result<A, Trouble> {
+    loop {
+        match attempt() {
+            Err(Trouble::Passing(_)) if Instant::now() < deadline => std::thread::sleep(PAUSE),
+            result => return result,
+        }
+    }
+}
+
+/// The terms at the first of these endpoints that can copy.
+pub(crate) fn terms(endpoints: &[String], timeout: Duration) -> Result<Terms, String> {
+    let mut reasons = Vec::new();
+    for node in endpoints {
+        reasons.push(match fetch(node, PATH, timeout) {
+            Ok((200, text)) => return serde_json::from_str(&text).map_err(|error| format!("{node}: {error}")),
+            Ok((404, text)) if text.is_empty() => {
+                format!("{node} is of an older build, which cannot copy into a keyspace: upgrade every node first")
+            }
+            Ok((_, text)) => format!("{node}: {}", text.trim()),
+            Err(reason) => reason,
+        });
+    }
+    Err(reasons.join("; "))
+}
+
+/// The nodes of one keyspace.
+pub(crate) struct Sender<'s> {
+    pub(crate) name: &'s str,
+    /// The first is the one that answered last.
+    pub(crate) endpoints: Vec<String>,
+    operator: &'s Operator,
+}
+
+impl<'s> Sender<'s> {
+    pub(crate) fn new(name: &'s str, whom: &'s Whom) -> Result<Sender<'s>, String> {
+        let endpoints = whom.nodes.endpoints.iter().map(|endpoint| in_keyspace(endpoint, name));
+        Ok(Sender {
+            name,
+            endpoints: endpoints.collect::<Result<_, _>>()?,
+            operator: &whom.operator,
+        })
+    }
+
+    /// Proposes a step at one node after the other, until one of them knows its effect.
+    pub(crate) fn send(&mut self, source: u64, step: CopyStep, timeout: Duration) -> Result<Copied, Trouble> {
+        let json = serde_json::to_string(&Proposed::of(CopyChange { source, step })).expect("a text is JSON");
+        let (name, mut reasons) = (self.name, Vec::new());
+        for _ in 0..self.endpoints.len() {
+            let endpoint = &self.endpoints[0];
+            reasons.push(match post(endpoint, PATH, &json, self.operator, timeout) {
+                Ok((200, text)) => match serde_json::from_str::<Reached>(&text) {
+                    Ok(reached) => return reached.map_err(Trouble::Refused),
+                    Err(error) => format!("{endpoint}: {error}"),
+                },
+                // A node may not have opened a new keyspace yet.
+                Ok((404 | 500.., text)) => format!("{endpoint}: {}", text.trim()),
+                Ok((_, text)) => return Err(Trouble::Final(format!("{name}: {}", text.trim().replace("NAME", name)))),
+                Err(reason) => reason,
+            });
+            self.endpoints.rotate_left(1);
+        }
+        Err(Trouble::Passing(reasons.join("; ")))
+    }
+}

@@ -1,0 +1,140 @@
+//! How a take-over ends: open, given up, or with a trouble and its next step.
+
+use std::time::Instant;
+
+use indicatif::HumanCount;
+use storage::machine::{Copied, MirrorStep, Objection};
+
+use super::etcd::Etcd;
+use super::follower::Follower;
+use super::report::{line, listed};
+use super::switch::Opened;
+use super::{Aim, Move};
+use crate::copy::{PATIENCE, Trouble, until};
+
+impl Move<'_> {
+    /// B11: first the log, then the fences.
+    pub(super) fn give_up(&self, mut follower: Follower<'_>, copied: Option<&Copied>) -> Result<(), String> {
+        let name = self.name;
+        if copied.is_none() && self.keyspace().is_none_or(|keyspace| !keyspace.restoring) {
+            return Err(format!("{name} follows no etcd, so there is nothing to give up"));
+        }
+        if copied.is_none() {
+            // The first command died before its first step.
+            follower
+                .claim(&self.origin())
+                .map_err(|trouble| self.explain(trouble))?;
+        }
+        match follower.end_turn(&MirrorStep::Abandon) {
+            Ok(()) | Err(Trouble::Refused(Objection::Abandoned)) => follower.mirror.abandoned = true,
+            Err(trouble) => return Err(self.explain(trouble)),
+        }
+        let lifted = until(Instant::now() + PATIENCE, || follower.lift_fences());
+        lifted.map_err(|trouble| {
+            format!("{name} never opens, but the old etcd may still be fenced: {trouble}. Repeat the command")
+        })?;
+        println!(
+            "{}",
+            line(
+                "copy",
+                &format!("given up: {name} never opens, and has no fence at the old etcd")
+            )
+        );
+        let clients = self.clients();
+        if !clients.is_empty() && !self.arguments.yes {
+            // They would not try their next endpoint after the error of a deleted keyspace.
+            println!("{}", line("clients", &format!("at {name}: {}", listed(&clients))));
+            let next =
+                format!("1. take the address of {name} from them   2. a minute later, the same line deletes the copy");
+            println!("{}", line("next", &next));
+            return Ok(());
+        }
+        self.whom.erase(name)?;
+        println!("{}", line("next", &format!("nothing: {name} is deleted")));
+        Ok(())
+    }
+
+    /// The last lines for a keyspace that was opened at `revision`.
+    pub(super) fn tell(
+        &self,
+        etcd: &Etcd,
+        is_trial: bool,
+        revision: i64,
+        opened: Option<Opened>,
+    ) -> Result<(), String> {
+        let (name, aim, revision) = (self.name, self.arguments.aim(), HumanCount(revision.cast_unsigned()));
+        if is_trial {
+            let end = format!("`synod keyspace delete {name}` ends the trial");
+            if aim != Aim::Trial {
+                return Err(format!("{name} is open for a trial, and has writes of its own: {end}"));
+            }
+            println!(
+                "{}",
+                line(
+                    "copy",
+                    &format!("{name} is open for a trial, with the keys of revision {revision}")
+                )
+            );
+            println!(
+                "{}",
+                line("next", &format!("give its address to test clients only; {end}"))
+            );
+            return Ok(());
+        }
+        if matches!(aim, Aim::GiveUp | Aim::Trial) {
+            return Err(self.explain(Trouble::Refused(Objection::Open)));
+        }
+        let pause = opened
+            .as_ref()
+            .map(|opened| format!("; writes paused for {:.2} s", opened.paused.as_secs_f64()));
+        println!(
+            "{}",
+            line(
+                "copy",
+                &format!("{name} is open since revision {revision}{}", pause.unwrap_or_default())
+            )
+        );
+        let running: Vec<&str> = etcd.present().into_iter().map(|member| etcd.url(member)).collect();
+        let haste = opened.and_then(|opened| opened.shortest_lease);
+        let haste = haste.map_or("now".to_owned(), |ttl| {
+            format!("now, for its shortest lease has {ttl} s")
+        });
+        let next = if running.is_empty() {
+            "no member of the old etcd answers: leave them off, and take their addresses from the clients".to_owned()
+        } else {
+            format!(
+                "stop the old etcd {haste}, and leave it off. Old data is still read at {}",
+                running.join(", ")
+            )
+        };
+        println!("{}", line("next", &next));
+        Ok(())
+    }
+
+    /// A trouble with its next step.
+    pub(super) fn explain(&self, trouble: Trouble) -> String {
+        let name = self.name;
+        match trouble {
+            Trouble::Refused(Objection::NotEmpty) => {
+                format!("{name} has data, and an etcd moves only into an empty keyspace: choose another name")
+            }
+            Trouble::Refused(Objection::OtherSource) => format!(
+                "{name} is the copy of another etcd, with another cluster id (see `synod keyspace list`): check the address, or choose another name"
+            ),
+            Trouble::Refused(Objection::Open) => format!(
+                "{name} is open, and may have writes that the old etcd lacks: leave that fenced. To go back, follow docs/from-etcd.md, \"Back after the switch\""
+            ),
+            Trouble::Refused(Objection::Abandoned) => {
+                format!(
+                    "the take-over into {name} was given up: the same line with --give-up deletes the copy, and then it can begin anew"
+                )
+            }
+            Trouble::Refused(Objection::Diverged) => format!(
+                "the old etcd contradicts the history that {name} has of it: it was made anew or restored, or its members differ \
+                 (`etcdctl endpoint hashkv --cluster`). The same line with --give-up deletes the copy, and then it can begin anew"
+            ),
+            Trouble::Final(reason) => reason,
+            trouble => format!("{trouble}. The old etcd is as it was: repeat the command"),
+        }
+    }
+}

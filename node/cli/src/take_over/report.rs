@@ -1,0 +1,124 @@
+//! The last lines of the command: how far it is, and what comes next.
+
+use std::collections::BTreeSet;
+use std::io::IsTerminal;
+use std::net::IpAddr;
+use std::sync::Mutex;
+use std::time::{Duration, Instant};
+
+use indicatif::{HumanCount, ProgressBar, ProgressDrawTarget, ProgressStyle};
+use status::TakeOver;
+
+use super::Aim;
+use super::follower::Follower;
+
+/// Intervals of the lines: on a terminal, where they replace the last ones; elsewhere while they differ; and while nothing happens.
+const REDRAW: Duration = Duration::from_millis(250);
+const BUSY: Duration = Duration::from_secs(10);
+const CALM: Duration = Duration::from_secs(600);
+
+/// A trouble is told if it lasts that long.
+const BLIP: Duration = Duration::from_secs(2);
+
+/// The number of clients that are named.
+const NAMED: usize = 12;
+
+pub(super) struct Report<'a> {
+    aim: Aim,
+    /// The clients that have called the keyspace lately; another thread asks for them.
+    clients: &'a Mutex<BTreeSet<IpAddr>>,
+    terminal: Option<ProgressBar>,
+    /// When the lines were shown, and what they said besides numbers and times.
+    shown: Option<(Instant, String)>,
+}
+
+/// A line with its label.
+pub(super) fn line(label: &str, text: &str) -> String {
+    format!("{label:<10} {text}")
+}
+
+pub(super) fn listed(clients: &BTreeSet<IpAddr>) -> String {
+    let mut named: Vec<String> = clients.iter().take(NAMED).map(ToString::to_string).collect();
+    named.extend((clients.len() > NAMED).then(|| format!("and {} more", clients.len() - NAMED)));
+    named.join(", ")
+}
+
+impl<'a> Report<'a> {
+    pub(super) fn new(aim: Aim, clients: &'a Mutex<BTreeSet<IpAddr>>) -> Report<'a> {
+        let terminal = std::io::stdout().is_terminal().then(|| {
+            let style = ProgressStyle::with_template("{msg}").expect("the template is valid");
+            ProgressBar::with_draw_target(None, ProgressDrawTarget::stdout()).with_style(style)
+        });
+        Report {
+            aim,
+            clients,
+            terminal,
+            shown: None,
+        }
+    }
+
+    pub(super) fn show(&mut self, follower: &Follower<'_>) {
+        let (mirror, name) = (&follower.mirror, follower.sender.name);
+        let clients = match self.clients.lock().map(|clients| listed(&clients)) {
+            Ok(clients) if !clients.is_empty() => format!("at {name}: {clients}"),
+            _ => format!("none has called {name} in the last minute"),
+        };
+        let trouble = follower.trouble.as_ref().filter(|(_, since)| since.elapsed() > BLIP);
+        let next = match (trouble, self.aim, mirror.equal) {
+            (Some((reason, _)), ..) => format!("this must work again, and is tried all the time: {reason}"),
+            (_, Aim::Switch, _) => "the switch, as soon as the copy is ready".to_owned(),
+            (_, Aim::Trial, _) => format!("{name} opens for the trial, as soon as the copy is ready"),
+            (_, _, None) => "let this run; if it is stopped, the same line goes on".to_owned(),
+            (_, _, Some(_)) => {
+                format!(
+                    "1. give all clients the address of {name} beside the old ones   2. the same line with --switch"
+                )
+            }
+        };
+        let gist = format!(
+            "{clients} {next} {} {}",
+            mirror.equal.is_some(),
+            mirror.unfilled.is_some()
+        );
+        let interval = match (&self.terminal, mirror.equal) {
+            (Some(_), _) => REDRAW,
+            (None, None) => BUSY,
+            (None, Some(_)) => CALM,
+        };
+        if matches!(&self.shown, Some((time, said)) if *said == gist && time.elapsed() < interval) {
+            return;
+        }
+        self.shown = Some((Instant::now(), gist));
+        let lines = [("copy", progress(follower)), ("clients", clients), ("next", next)];
+        let text = lines.map(|(label, text)| line(label, &text)).join("\n");
+        match &self.terminal {
+            Some(terminal) => terminal.set_message(text),
+            None => println!("{text}"),
+        }
+    }
+
+    /// Makes room for other lines.
+    pub(super) fn end(&mut self) {
+        if let Some(terminal) = &self.terminal {
+            terminal.set_message("");
+        }
+        self.shown = None;
+    }
+}
+
+fn progress(follower: &Follower<'_>) -> String {
+    let (mirror, revision) = (&follower.mirror, HumanCount(follower.revision.cast_unsigned()));
+    let place = match follower.seen - follower.revision {
+        ..=0 => format!("in step at revision {revision}"),
+        behind => format!("at revision {revision}, {} behind", HumanCount(behind.cast_unsigned())),
+    };
+    let (keys, passed) = (HumanCount(mirror.keys), HumanCount(mirror.round.keys));
+    match mirror.equal {
+        Some(time) => format!("{place}; all {keys} keys compared {} ago: equal", TakeOver::age(time)),
+        None if mirror.unfilled.is_none() => format!("{place}; {passed} of {keys} keys compared"),
+        None => format!(
+            "{place}; {keys} of {} keys copied",
+            HumanCount(follower.rounds.total.max(mirror.keys))
+        ),
+    }
+}

@@ -1,0 +1,38 @@
+//! The gauges of a keyspace that follows a live etcd. Other keyspaces have no such series.
+
+use prometheus::{IntGaugeVec, Registry};
+use status::TakeOver;
+
+use super::gauges;
+
+pub(super) struct TakeOverGauges([IntGaugeVec; 3]);
+
+impl TakeOverGauges {
+    pub(super) fn new(registry: &Registry) -> TakeOverGauges {
+        let families = [
+            (
+                "synod_take_over_behind_revisions",
+                "Revisions of the old etcd that the copy lacked at the last step of `synod take-over`.",
+            ),
+            (
+                "synod_take_over_seen_timestamp_seconds",
+                "The time of that step, in seconds since 1970.",
+            ),
+            (
+                "synod_take_over_equal_timestamp_seconds",
+                "When all keys were last compared and equal; 0 if they were not, or a change was missed since.",
+            ),
+        ];
+        TakeOverGauges(families.map(|(name, help)| gauges(registry, name, help, &["source"])))
+    }
+
+    pub(super) fn update(&self, take_over: Option<&TakeOver>) {
+        let Some(take_over) = take_over.filter(|take_over| !take_over.abandoned) else {
+            return self.0.iter().for_each(IntGaugeVec::reset);
+        };
+        let values = [take_over.behind, take_over.seen, take_over.equal.unwrap_or(0)];
+        for (family, value) in self.0.iter().zip(values) {
+            family.with_label_values(&[&take_over.source]).set(value.cast_signed());
+        }
+    }
+}
