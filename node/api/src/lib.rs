@@ -102,6 +102,8 @@ struct Inner {
     led: tokio::sync::watch::Sender<Option<Instant>>,
     /// Notified while there has been no leader for long: streams that require one end.
     leaderless: Notify,
+    /// Notified when the keyspace sends its clients back to etcd: all streams end.
+    handed_back: Notify,
     /// Turns true when this node was removed: its state becomes stale, so all streams end.
     removed: tokio::sync::watch::Sender<bool>,
     passwords: Passwords,
@@ -163,6 +165,7 @@ impl Api {
                 metrics,
                 leases,
                 leaderless: Notify::new(),
+                handed_back: Notify::new(),
                 removed: tokio::sync::watch::Sender::new(false),
                 passwords: Passwords::default(),
                 callers: Callers::default(),

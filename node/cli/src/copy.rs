@@ -4,6 +4,7 @@ use std::fmt;
 use std::time::{Duration, Instant};
 
 use client::survey::get::{Operator, fetch, in_keyspace, post};
+use serde::de::DeserializeOwned;
 use server::http::copy::{PATH, Proposed, Reached, Terms};
 use storage::machine::{Copied, CopyChange, CopyStep, Objection};
 
@@ -82,15 +83,25 @@ impl<'s> Sender<'s> {
         })
     }
 
-    /// Proposes a step at one node after the other, until one of them knows its effect.
+    /// Proposes a step.
     pub(crate) fn send(&mut self, source: u64, step: CopyStep, timeout: Duration) -> Result<Copied, Trouble> {
         let json = serde_json::to_string(&Proposed::of(CopyChange { source, step })).expect("a text is JSON");
+        self.post::<Reached>(PATH, &json, timeout)?.map_err(Trouble::Refused)
+    }
+
+    /// Asks one node after the other, until one of them knows the effect.
+    pub(crate) fn post<A: DeserializeOwned>(
+        &mut self,
+        path: &str,
+        json: &str,
+        timeout: Duration,
+    ) -> Result<A, Trouble> {
         let (name, mut reasons) = (self.name, Vec::new());
         for _ in 0..self.endpoints.len() {
             let endpoint = &self.endpoints[0];
-            reasons.push(match post(endpoint, PATH, &json, self.operator, timeout) {
-                Ok((200, text)) => match serde_json::from_str::<Reached>(&text) {
-                    Ok(reached) => return reached.map_err(Trouble::Refused),
+            reasons.push(match post(endpoint, path, json, self.operator, timeout) {
+                Ok((200, text)) => match serde_json::from_str(&text) {
+                    Ok(answer) => return Ok(answer),
                     Err(error) => format!("{endpoint}: {error}"),
                 },
                 // A node may not have opened a new keyspace yet.

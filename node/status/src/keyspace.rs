@@ -34,6 +34,9 @@ pub struct KeyspaceStatus {
     /// While it follows a live etcd.
     #[serde(default)]
     pub take_over: Option<TakeOver>,
+    /// Whether it has sent its clients back to etcd.
+    #[serde(default)]
+    pub handed_back: bool,
     /// Why the snapshot that this node needs of it does not advance.
     #[serde(default)]
     pub snapshot_trouble: Option<String>,
@@ -75,6 +78,7 @@ impl KeyspaceStatus {
             // A node that fetches its state does not know yet.
             restoring: status.restoring && status.catching_up.is_none(),
             take_over: status.take_over.clone(),
+            handed_back: status.handed_back,
             quorum_system: status.quorum_system.clone(),
             ..KeyspaceStatus::default()
         }

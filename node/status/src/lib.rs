@@ -123,6 +123,9 @@ pub struct NodeStatus {
     /// While it follows a live etcd.
     #[serde(default)]
     pub take_over: Option<TakeOver>,
+    /// Whether `synod take-over --back` has sent its clients back to etcd.
+    #[serde(default)]
+    pub handed_back: bool,
     /// At a leader: the remaining time of its lease for reads, in milliseconds.
     #[serde(default)]
     pub lease_ms: Option<u64>,

@@ -6,6 +6,7 @@ mod commands;
 mod folders;
 mod restore;
 mod start;
+mod take_over;
 mod tenants;
 mod votes;
 mod ways;

@@ -9,6 +9,7 @@
 //!
 //! A keyspace that a backup is being restored into refuses its clients (B5), once this node has made sure that this has not just ended.
 //! One that follows a live etcd refuses them at once, and so that they try their next endpoint, which is that etcd.
+//! So does one that has sent its clients back to etcd, except for the calls that make a backup.
 
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
@@ -24,6 +25,8 @@ use crate::listen::stopped;
 use crate::{Api, Callers};
 
 const LOGIN: &str = "/etcdserverpb.Auth/Authenticate";
+
+const MAINTENANCE: &str = "/etcdserverpb.Maintenance/";
 
 /// The only call that is answered while a backup is being restored.
 const STATUS: &str = "/etcdserverpb.Maintenance/Status";
@@ -55,13 +58,14 @@ impl Api {
         let status = self.status();
         let lacks_leader = (needs_leader || path == LOGIN) && !status.is_led();
         let needs_open = path != STATUS;
-        if !lacks_leader && self.is_restored() && !(needs_open && status.restoring) {
+        let is_elsewhere = (needs_open && status.take_over.is_some())
+            || (status.handed_back && path != LOGIN && !path.starts_with(MAINTENANCE));
+        if !lacks_leader && !is_elsewhere && self.is_restored() && !(needs_open && status.restoring) {
             return None;
         }
         let (api, is_lasting) = (self.clone(), path == LOGIN || STREAMS.contains(&path));
-        let is_early = needs_open && status.take_over.is_some();
         Some(async move {
-            if is_early {
+            if is_elsewhere {
                 return Err(Status::unavailable(ELSEWHERE));
             }
             let ready = async {

@@ -36,6 +36,7 @@ impl Api {
             tokio::select! {
                 _ = removed.wait_for(|removed| *removed) => Closed::Stopping,
                 () = stopped(inner.leases.stopping.clone()) => Closed::Stopping,
+                () = inner.handed_back.notified() => Closed::Stopping,
                 () = inner.leaderless.notified(), if needs_leader => Closed::NoLeader,
             }
         };

@@ -85,6 +85,11 @@ fn remark(shown: &KeyspaceStatus) -> String {
     fault
         .into_iter()
         .chain(restoring)
+        .chain(
+            shown
+                .handed_back
+                .then(|| "its clients are sent back to etcd".to_owned()),
+        )
         .chain(changes)
         .collect::<Vec<_>>()
         .join("; ")

@@ -26,6 +26,7 @@ Examples:
   synod take-over 10.9.0.1:2379 --keyspace orders-trial --trial
   synod take-over 10.9.0.1:2379 --keyspace orders --switch
   synod take-over 10.9.0.1:2379 --keyspace orders --give-up
+  synod take-over 10.9.0.1:2379 --keyspace orders --back
 
 Exit codes: 0 done; 1 something stops the move, or the switch was called off; 2 the command itself was wrong.")]
 pub(crate) struct Arguments {
@@ -56,6 +57,9 @@ pub(crate) struct Arguments {
     /// Before the switch: lets the old etcd write, and deletes the copy
     #[arg(long)]
     give_up: bool,
+    /// After the switch: stops the keyspace's writes, and sends its clients back to their old addresses, for an etcd made of its backup
+    #[arg(long, conflicts_with_all = ["dry_run", "trial", "switch", "give_up"])]
+    pub(super) back: bool,
     /// Switches although no client has called the keyspace, or deletes it although some do
     #[arg(long)]
     pub(super) yes: bool,

@@ -1,8 +1,9 @@
-//! How a take-over ends: open, given up, or with a trouble and its next step.
+//! How a take-over ends: open, given up, handed back, or with a trouble and its next step.
 
 use std::time::Instant;
 
 use indicatif::HumanCount;
+use server::http::copy::BACK;
 use storage::machine::{Copied, MirrorStep, Objection};
 
 use super::etcd::Etcd;
@@ -10,7 +11,7 @@ use super::follower::Follower;
 use super::report::{line, listed};
 use super::switch::Opened;
 use super::{Aim, Move};
-use crate::copy::{PATIENCE, Trouble, until};
+use crate::copy::{ANSWER, PATIENCE, Sender, Trouble, until};
 
 impl Move<'_> {
     /// B11: first the log, then the fences.
@@ -51,6 +52,29 @@ impl Move<'_> {
         }
         self.whom.erase(name)?;
         println!("{}", line("next", &format!("nothing: {name} is deleted")));
+        Ok(())
+    }
+
+    /// `--back`.
+    pub(super) fn hand_back(&self, copied: Option<&Copied>) -> Result<(), String> {
+        let name = self.name;
+        if copied.is_none_or(|copied| !copied.open) {
+            return Err(format!(
+                "{name} has not taken over from an etcd. Before the switch, --give-up goes back"
+            ));
+        }
+        let mut sender = Sender::new(name, self.whom)?;
+        let fenced = until(Instant::now() + PATIENCE, || sender.post(BACK, "", ANSWER));
+        let revision = HumanCount(
+            fenced.map_err(|trouble| format!("{trouble}. {name} may still take writes: repeat the command"))?,
+        );
+        let copy = format!(
+            "{name} has ended at revision {revision}; `etcdctl alarm disarm` at its address would open it again"
+        );
+        let next = format!(
+            "1. `etcdctl snapshot save` at {name}   2. `etcdutl snapshot restore` into new folders for the old members   3. start them"
+        );
+        println!("{}\n{}", line("copy", &copy), line("next", &next));
         Ok(())
     }
 
@@ -122,7 +146,7 @@ impl Move<'_> {
                 "{name} is the copy of another etcd, with another cluster id (see `synod keyspace list`): check the address, or choose another name"
             ),
             Trouble::Refused(Objection::Open) => format!(
-                "{name} is open, and may have writes that the old etcd lacks: leave that fenced. To go back, follow docs/from-etcd.md, \"Back after the switch\""
+                "{name} is open, and may have writes that the old etcd lacks: leave that fenced. The way back begins with --back"
             ),
             Trouble::Refused(Objection::Abandoned) => {
                 format!(

@@ -296,19 +296,8 @@ impl Etcd {
         Ok(times)
     }
 
-    async fn alarm(&self, caller: Caller, action: AlarmAction, id: u64) -> Result<Vec<rpc::AlarmMember>, Status> {
-        let is_list = action == AlarmAction::Get;
-        let request = rpc::AlarmRequest {
-            action: action.into(),
-            member_id: id,
-            alarm: if is_list { AlarmType::None } else { AlarmType::Corrupt }.into(),
-        };
-        let answer = MaintenanceClient::new(caller).alarm(request).await?.into_inner();
-        self.revision_in(answer.header).map(|_| answer.alarms)
-    }
-
     pub(super) fn alarms(&self) -> Result<Alarms, Trouble> {
-        let all = self.any(BRIEF, async |caller| self.alarm(caller, AlarmAction::Get, 0).await)?;
+        let all = self.any(BRIEF, async |caller| alarm(caller, AlarmAction::Get, 0).await)?;
         let corrupt = all.iter().filter(|alarm| alarm.alarm() == AlarmType::Corrupt);
         Ok(Alarms {
             corrupt: corrupt.map(|alarm| alarm.member_id).collect(),
@@ -320,7 +309,7 @@ impl Etcd {
     pub(super) fn raise(&self, id: u64, members: &[usize]) -> Result<(), Trouble> {
         let calls = members.iter().map(|&member| {
             Box::pin(async move {
-                let call = async |caller| self.alarm(caller, AlarmAction::Activate, id).await;
+                let call = async |caller| alarm(caller, AlarmAction::Activate, id).await;
                 let raised = self.at(member, BRIEF, call).await.map(|_| member);
                 raised.map_err(|status| Trouble::Passing(format!("{}: {}", self.url(member), told(&status))))
             })
@@ -330,7 +319,7 @@ impl Etcd {
     }
 
     pub(super) fn disarm(&self, id: u64) -> Result<(), Trouble> {
-        let call = async |caller| self.alarm(caller, AlarmAction::Deactivate, id).await;
+        let call = async |caller| alarm(caller, AlarmAction::Deactivate, id).await;
         self.any(BRIEF, call).map(drop)
     }
 
@@ -338,15 +327,13 @@ impl Etcd {
     pub(super) fn stamp(&self) -> Result<Stamp, Trouble> {
         self.any(BRIEF, async |caller| {
             let mut client = AuthClient::new(caller);
-            let users = client.user_list(rpc::AuthUserListRequest {}).await?.into_inner();
+            let users = client.user_list(rpc::AuthUserListRequest {}).await?.into_inner().users;
             let roles = client.role_list(rpc::AuthRoleListRequest {}).await?.into_inner().roles;
             let status = match client.auth_status(rpc::AuthStatusRequest {}).await {
                 Ok(status) => Some((status.get_ref().enabled, status.get_ref().auth_revision)),
                 Err(status) if status.code() == Code::Unimplemented => None,
                 Err(status) => return Err(status),
             };
-            self.revision_in(users.header)?;
-            let users = users.users;
             Ok(Stamp { status, users, roles })
         })
     }
@@ -381,6 +368,17 @@ pub(super) fn revision_in(cluster: u64, header: Option<ResponseHeader>) -> Resul
             header.map_or(0, |header| header.cluster_id)
         ))),
     }
+}
+
+/// The answers of etcd 3.4 to this call name no cluster.
+async fn alarm(caller: Caller, action: AlarmAction, id: u64) -> Result<Vec<rpc::AlarmMember>, Status> {
+    let is_list = action == AlarmAction::Get;
+    let request = rpc::AlarmRequest {
+        action: action.into(),
+        member_id: id,
+        alarm: if is_list { AlarmType::None } else { AlarmType::Corrupt }.into(),
+    };
+    Ok(MaintenanceClient::new(caller).alarm(request).await?.into_inner().alarms)
 }
 
 async fn leases_at(caller: Caller) -> Result<Vec<i64>, Status> {

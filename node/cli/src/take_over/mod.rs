@@ -95,11 +95,20 @@ impl<'a> Move<'a> {
         let (trust, user) = (arguments.trust.clone().or_environment(), arguments.login.credentials()?);
         let mut etcd = Etcd::new(&arguments.urls, trust, user)?;
         let copied = self.copied()?;
+        if arguments.back {
+            return self.hand_back(copied.as_ref());
+        }
         let greeting = look::greet(&mut etcd, arguments.timeout);
         if let Ok(status) = &greeting {
             look::check_foreign(status, &self.live, &self.keyspaces, arguments.timeout)?;
         }
         if let Some(copied) = &copied {
+            if self.is_handed_back() {
+                return Err(format!(
+                    "{0} has sent its clients back to etcd. To move that etcd in again, first `synod keyspace delete {0}` and `synod keyspace purge {0}`",
+                    self.name
+                ));
+            }
             if greeting.is_ok() && etcd.cluster != copied.source {
                 return Err(self.explain(Trouble::Refused(Objection::OtherSource)));
             }
@@ -170,6 +179,10 @@ impl<'a> Move<'a> {
 
     fn keyspace(&self) -> Option<&KeyspaceStatus> {
         self.keyspaces.iter().find(|keyspace| keyspace.name == self.name)
+    }
+
+    fn is_handed_back(&self) -> bool {
+        self.keyspace().is_some_and(|keyspace| keyspace.handed_back)
     }
 
     /// The keyspace's mirror, if it has one; an error if it can never get one.

@@ -90,6 +90,7 @@ impl Now {
             _ if self.is_short(phases, lasts) => Some("too few nodes vote"),
             None => Some("no leader"),
             Some(status) if status.restoring && status.take_over.is_none() => Some("a backup is being restored"),
+            Some(status) if status.handed_back => Some("its clients are sent back to etcd"),
             Some(status) => alarm(status),
         }
     }

@@ -111,6 +111,7 @@ impl Publisher {
             snapshot_trouble: self.progress.trouble(status.applied),
             restoring: self.reader.copied().map_or(self.fixed.restoring, |copied| !copied.open),
             take_over: self.reader.copied().as_deref().and_then(take_over),
+            handed_back: self.is_handed_back(),
             lease_ms: status.lease.map(millis),
             stale_ms: status.stale.map(millis),
             handing_over: status.handing_over.map(|node| node.0),
@@ -127,6 +128,11 @@ impl Publisher {
             ..self.fixed.clone()
         };
         self.status.send_replace(Arc::new(published));
+    }
+
+    fn is_handed_back(&self) -> bool {
+        let fence = self.reader.copied().and_then(|copied| copied.fence());
+        fence.is_some_and(|fence| self.reader.alarms().0.contains(&(fence.alarm, fence.member)))
     }
 
     fn is_connected(&self, member: &Member, transport: &Transport) -> bool {

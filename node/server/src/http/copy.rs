@@ -15,7 +15,7 @@ use engine::builds;
 use engine::requests::Failure;
 use paxos::Refusal;
 use serde::{Deserialize, Serialize};
-use storage::machine::{Command, Copied, CopyChange, CopyStep, KvError, MirrorStep, Objection, Reply};
+use storage::machine::{Applied, Command, Copied, CopyChange, CopyStep, KvError, MirrorStep, Objection, Reply};
 use tracing::info;
 use transport::frames::MAX_FRAME;
 use transport::wire::COPIES_SINCE;
@@ -24,6 +24,9 @@ use super::Pages;
 
 /// The path, in each keyspace.
 pub const PATH: &str = "/v1/copy";
+
+/// A `POST` here fences a keyspace that has taken over from an etcd, and sends its clients to their other endpoints.
+pub const BACK: &str = "/v1/copy/back";
 
 /// Maximum size of a request: no larger step reaches a peer.
 pub(super) const LONGEST: usize = MAX_FRAME / 3 * 4;
@@ -90,6 +93,23 @@ pub(super) async fn propose(
         info!(source, copied.revision, copied.versions, copied.open, "{event}");
     }
     Ok(Json(Ok(copied)))
+}
+
+/// The answer is the keyspace's last revision.
+pub(super) async fn hand_back(State(pages): State<Arc<Pages>>) -> Result<Json<i64>, Refused> {
+    let Some(fence) = pages.present.copied().and_then(|copied| copied.fence()) else {
+        return Err((StatusCode::CONFLICT, "it has not taken over from an etcd".to_owned()));
+    };
+    let answer = pages
+        .requests
+        .propose(Command::Alarm(fence).encode(), pages.request_timeout);
+    let Applied { revision, result } = answer.await.map_err(of_failure)?;
+    result.map_err(of_error)?;
+    info!(
+        revision = revision.0,
+        "an operator sends the keyspace's clients back to etcd"
+    );
+    Ok(Json(revision.0))
 }
 
 /// The log's line for a step that operators may look for.

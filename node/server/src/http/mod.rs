@@ -164,6 +164,7 @@ pub fn of_a_log(pages: Arc<Pages>) -> Router {
             copy::PATH,
             post(copy::propose).layer(DefaultBodyLimit::max(copy::LONGEST)),
         )
+        .route(copy::BACK, post(copy::hand_back))
         .route_service(BACKUP, pages.backup.clone())
         .route_layer(middleware::from_fn_with_state(pages.clone(), operators::admit));
     Router::new()

@@ -26,7 +26,7 @@ use crate::support::{Cluster, Member, put};
 
 const DOMAIN: &str = "listen.domain=synod.example";
 
-async fn start(count: u64, settings: &str) -> Cluster {
+pub(super) async fn start(count: u64, settings: &str) -> Cluster {
     let mut cluster = Cluster::prepare_with(count, "majority", &[], settings);
     std::fs::write(cluster.folder.path().join("token"), "the-word-of-the-operators").expect("written");
     for member in &mut cluster.members {
@@ -37,13 +37,13 @@ async fn start(count: u64, settings: &str) -> Cluster {
     cluster
 }
 
-fn channel(member: &Member, name: &str) -> Channel {
+pub(super) fn channel(member: &Member, name: &str) -> Channel {
     let origin = format!("http://{name}.synod.example").parse().expect("a URL");
     let endpoint = Channel::from_shared(member.endpoint()).expect("a URL");
     endpoint.origin(origin).connect_lazy()
 }
 
-fn everything(revision: i64) -> RangeRequest {
+pub(super) fn everything(revision: i64) -> RangeRequest {
     RangeRequest {
         key: "\0".into(),
         range_end: "\0".into(),
@@ -57,11 +57,11 @@ async fn content(member: &Member, name: &str, revision: i64) -> Result<Vec<KeyVa
     Ok(client.range(everything(revision)).await?.into_inner().kvs)
 }
 
-fn words(line: &str) -> Vec<&str> {
+pub(super) fn words(line: &str) -> Vec<&str> {
     line.split(' ').collect()
 }
 
-async fn refused(cluster: &Cluster, line: &str, reason: &str) -> Output {
+pub(super) async fn refused(cluster: &Cluster, line: &str, reason: &str) -> Output {
     let output = synod(cluster, &words(line)).await;
     let text = told(&output);
     assert!(
@@ -255,7 +255,7 @@ async fn clients_see_nothing_of_a_restore_until_all_is_there() {
 }
 
 /// Switches users on, with one user.
-async fn keys_for_root(channel: Channel) -> Vec<KeyValue> {
+pub(super) async fn keys_for_root(channel: Channel) -> Vec<KeyValue> {
     let (name, password) = ("root".to_owned(), "secret".to_owned());
     let login = AuthClient::new(channel.clone())
         .authenticate(AuthenticateRequest { name, password })

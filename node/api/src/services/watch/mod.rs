@@ -70,7 +70,7 @@ impl Api {
         }
     }
 
-    /// Ends all watches when `stop` is true; all streams when this node was removed, because its state becomes stale; and those that
+    /// Ends all watches when `stop` is true; all streams when this node was removed, or its clients are sent back to etcd, because its state becomes stale; and those that
     /// require a leader when there has been none with a quorum for long.
     pub(crate) async fn attend_streams(self, mut stop: watch::Receiver<bool>) {
         let Some(watches) = &self.watches else { return };
@@ -94,6 +94,10 @@ impl Api {
             if status.may_stop.is_some() {
                 self.inner.removed.send_replace(true);
                 break;
+            }
+            if status.handed_back {
+                watches.dismiss(Closed::Stopping);
+                self.inner.handed_back.notify_waiters();
             }
             if status.is_led() {
                 self.note_leader();

@@ -3,7 +3,9 @@
 //! The original is stopped by a *fence*: an alarm that has the number of the command's turn. Each turn has its own fence, and the
 //! original takes no writes while any fence is up. So a command that removes a fence never removes that of a later switch.
 
+use super::super::super::alarms::{Alarm, AlarmChange};
 use super::super::super::slip::{Slip, slips};
+use super::super::Copied;
 use super::{Mirror, Objection};
 
 /// What a command does next in a switch.
@@ -69,5 +71,18 @@ impl Mirror {
     #[must_use]
     pub fn has_outlived(&self, alarm: u64) -> bool {
         self.has_fence(alarm) && (self.abandoned || alarm < self.turn || slips(Slip::FenceShared))
+    }
+}
+
+impl Copied {
+    /// The alarm that fences an open mirror in its turn, for the way back to etcd.
+    #[must_use]
+    pub fn fence(&self) -> Option<AlarmChange> {
+        let mirror = self.mirror.as_ref().filter(|_| self.open)?;
+        Some(AlarmChange {
+            raise: true,
+            alarm: Alarm::Corrupt,
+            member: mirror.turn,
+        })
     }
 }
