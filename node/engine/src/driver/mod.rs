@@ -203,6 +203,9 @@ impl Driver {
             if let Some(slot) = self.drain()? {
                 return Ok(Ending::Install(slot));
             }
+            if !is_default && self.publisher.misleads_clients() {
+                self.publish();
+            }
         }
     }
 

@@ -130,6 +130,16 @@ impl Publisher {
         self.status.send_replace(Arc::new(published));
     }
 
+    /// Whether a copy has begun, opened or been handed back since the last status, by which nodes serve or refuse its clients.
+    pub(super) fn misleads_clients(&self) -> bool {
+        let (Some(copied), told) = (self.reader.copied(), self.status.borrow()) else {
+            return false;
+        };
+        let follows = !copied.open && copied.mirror.is_some();
+        let now = (!copied.open, follows, self.is_handed_back());
+        now != (told.restoring, told.take_over.is_some(), told.handed_back)
+    }
+
     fn is_handed_back(&self) -> bool {
         let fence = self.reader.copied().and_then(|copied| copied.fence());
         fence.is_some_and(|fence| self.reader.alarms().0.contains(&(fence.alarm, fence.member)))
