@@ -1,0 +1,182 @@
+//! Resources of tenants, in several regions and namespaces.
+
+use plan::keyspace::{Listed, Owners, Resource, Spec, Step, Store, WhenDeleted, plan};
+use plan::{Note, Reason, Synod};
+
+use crate::{configuration, log, synod};
+
+struct Cluster {
+    synod: Synod,
+    listed: Vec<Listed>,
+    owners: Owners,
+}
+
+fn resource(namespace: &str, when_deleted: WhenDeleted) -> Resource {
+    Resource {
+        namespace: namespace.to_owned(),
+        name: "orders".to_owned(),
+        spec: Spec {
+            home: "eu".to_owned(),
+            when_deleted,
+            ..Spec::default()
+        },
+        deleting: false,
+        held: false,
+    }
+}
+
+impl Cluster {
+    fn new() -> Cluster {
+        Cluster {
+            synod: synod([2, 2, 2], "majority"),
+            listed: Vec::new(),
+            owners: Owners::new(),
+        }
+    }
+
+    fn store<'a>(&'a self, region: &'a str) -> Store<'a> {
+        Store {
+            region,
+            namespace: "synod",
+            synod: &self.synod,
+            listed: &self.listed,
+            owners: &self.owners,
+        }
+    }
+
+    fn create(&mut self, home: &str) {
+        let (name, home) = ("orders".to_owned(), home.to_owned());
+        self.synod.others.push(log(&name, configuration([2, 2, 2], "majority")));
+        self.listed.push(Listed {
+            name,
+            home,
+            ..Listed::default()
+        });
+    }
+
+    /// Takes one step; whether there was one.
+    fn step(&mut self, region: &str, resource: &mut Resource) -> Result<bool, Note> {
+        match plan(resource, self.store(region))? {
+            None => return Ok(false),
+            Some(Step::Hold(held)) => resource.held = held,
+            Some(Step::Record(owners)) => self.owners = owners,
+            Some(Step::Create) => self.create(&resource.spec.home),
+            Some(Step::Move) => self.listed[0].home.clone_from(&resource.spec.home),
+            Some(Step::Reconfigure) => {
+                self.synod.others[0].newest = configuration([2, 2, 2], resource.spec.system.as_ref().expect("one"))
+            }
+            Some(Step::Delete) => self.listed[0].deleted = Some(1),
+        }
+        Ok(true)
+    }
+
+    fn settle(&mut self, region: &str, resource: &mut Resource) -> Result<(), Note> {
+        for _ in 0..10 {
+            if !self.step(region, resource)? {
+                return Ok(());
+            }
+        }
+        panic!("{resource:?} does not settle");
+    }
+
+    fn refusal(&mut self, region: &str, resource: &mut Resource) -> String {
+        self.settle(region, resource).expect_err("a refusal").message
+    }
+}
+
+#[test]
+fn regions_make_one_keyspace_and_change_it_only_when_they_agree() {
+    let (mut cluster, mut here) = (Cluster::new(), resource("shop", WhenDeleted::Keep));
+    let mut there = here.clone();
+    cluster.settle("eu", &mut here).unwrap();
+    cluster.settle("us", &mut there).unwrap();
+    (here.spec.home, here.spec.system) = ("us".to_owned(), Some("counts 5/2".to_owned()));
+    assert_eq!(
+        cluster.settle("eu", &mut here).unwrap_err().reason,
+        Reason::WaitsForRegion
+    );
+    assert_eq!((cluster.listed.len(), cluster.listed[0].home.as_str()), (1, "eu"));
+    cluster.settle("us", &mut here).unwrap();
+    assert_eq!(
+        (
+            cluster.listed[0].home.as_str(),
+            cluster.synod.others[0].newest.spec().to_string().as_str()
+        ),
+        ("us", "counts 5/2")
+    );
+}
+
+#[test]
+fn a_keyspace_is_deleted_with_its_last_resource_in_whatever_order_the_regions_act() {
+    for order in 0..64 {
+        let mut cluster = Cluster::new();
+        let mut resources = ["ap", "eu", "us"].map(|region| (region, resource("shop", WhenDeleted::Delete)));
+        for (region, resource) in &mut resources {
+            cluster.settle(region, resource).unwrap();
+            resource.deleting = true;
+        }
+        cluster.settle("ap", &mut resources[0].1).unwrap();
+        assert!(!resources[0].1.held && cluster.listed[0].deleted.is_none());
+        for turn in (0..6).map(|bit| order >> bit & 1).chain([0, 0, 0, 1, 1, 1]) {
+            let (region, resource) = &mut resources[1 + turn];
+            cluster.step(region, resource).unwrap();
+        }
+        assert!(
+            resources.iter().all(|(_, resource)| !resource.held) && cluster.listed[0].deleted.is_some(),
+            "{order}"
+        );
+    }
+}
+
+#[test]
+fn a_tenant_gets_neither_the_keyspace_of_another_nor_one_that_was_made_by_hand() {
+    let (mut kept, mut by_hand) = (Cluster::new(), Cluster::new());
+    kept.settle("eu", &mut resource("shop", WhenDeleted::Keep)).unwrap();
+    kept.owners = kept.store("eu").tidied(&[]);
+    by_hand.create("us");
+    for (mut cluster, rightful) in [(kept, "shop"), (by_hand, "synod")] {
+        let mut other = resource("other", WhenDeleted::Delete);
+        assert!(cluster.refusal("eu", &mut other).contains("take another name"));
+        other.deleting = true;
+        cluster.settle("eu", &mut other).unwrap();
+        assert!(!other.held && cluster.listed[0].deleted.is_none());
+        cluster
+            .settle("eu", &mut resource(rightful, WhenDeleted::Keep))
+            .unwrap();
+        assert_eq!((cluster.listed.len(), cluster.listed[0].home.as_str()), (1, "eu"));
+    }
+}
+
+#[test]
+fn one_that_was_deleted_by_hand_comes_again_only_with_a_new_resource() {
+    let (mut cluster, mut resource) = (Cluster::new(), resource("shop", WhenDeleted::Keep));
+    cluster.settle("eu", &mut resource).unwrap();
+    cluster.listed[0].deleted = Some(1);
+    assert!(
+        cluster
+            .refusal("eu", &mut resource)
+            .ends_with("synod keyspace undelete orders")
+    );
+    cluster.listed.clear();
+    cluster.owners = cluster.store("eu").tidied(std::slice::from_ref(&resource));
+    assert!(cluster.refusal("eu", &mut resource).starts_with("it was erased"));
+    cluster.owners = cluster.store("eu").tidied(&[]);
+    assert!(cluster.owners.is_empty());
+    cluster.settle("eu", &mut resource).unwrap();
+    assert_eq!(cluster.listed.len(), 1);
+}
+
+#[test]
+fn a_home_or_a_system_that_does_not_fit_creates_nothing() {
+    for (home, system, words) in [
+        ("mars", "majority", "name another home"),
+        ("eu", "counts 2/2", "Name a system that fits"),
+    ] {
+        let (mut cluster, mut resource) = (Cluster::new(), resource("shop", WhenDeleted::Keep));
+        (resource.spec.home, resource.spec.system) = (home.to_owned(), Some(system.to_owned()));
+        assert!(
+            cluster.refusal("eu", &mut resource).contains(words) && cluster.listed.is_empty(),
+            "{words}"
+        );
+    }
+}

@@ -1,0 +1,84 @@
+//! One HTTP request to a node.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use anyhow::{Context, Result, anyhow, ensure};
+use http::{Method, Request, StatusCode, header};
+use http_body_util::{BodyExt, Full, Limited};
+use hyper::body::Bytes;
+use hyper_util::rt::TokioIo;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+use tokio::net::TcpStream;
+
+/// Nodes are near, but some answers need a quorum in other regions.
+const TIMEOUT: Duration = Duration::from_secs(3);
+const LONGEST: usize = 8 << 20;
+
+pub(crate) struct Answer {
+    pub(crate) code: StatusCode,
+    pub(crate) text: String,
+}
+
+pub(crate) async fn get(address: SocketAddr, path: &str) -> Result<Answer> {
+    send(address, Method::GET, path, String::new(), None).await
+}
+
+pub(crate) async fn post(address: SocketAddr, path: &str, body: &Value, token: Option<&str>) -> Result<Answer> {
+    send(address, Method::POST, path, body.to_string(), token).await
+}
+
+async fn send(address: SocketAddr, method: Method, path: &str, body: String, token: Option<&str>) -> Result<Answer> {
+    let mut request = Request::builder()
+        .method(method)
+        .uri(path)
+        .header(header::HOST, address.to_string())
+        .header(header::CONTENT_TYPE, "application/json");
+    if let Some(token) = token {
+        request = request.header(header::AUTHORIZATION, format!("Bearer {token}"));
+    }
+    let request = request.body(Full::new(Bytes::from(body)))?;
+    let exchange = async {
+        let stream = TokioIo::new(TcpStream::connect(address).await?);
+        let (mut sender, connection) = hyper::client::conn::http1::handshake(stream).await?;
+        // It ends with its sender.
+        tokio::spawn(connection);
+        let (head, body) = sender.send_request(request).await?.into_parts();
+        let body = Limited::new(body, LONGEST)
+            .collect()
+            .await
+            .map_err(|reason| anyhow!(reason))?;
+        let text = String::from_utf8_lossy(&body.to_bytes()).into_owned();
+        Ok(Answer {
+            code: head.status,
+            text,
+        })
+    };
+    let answer = tokio::time::timeout(TIMEOUT, exchange).await;
+    answer
+        .unwrap_or_else(|_| Err(anyhow!("no answer in time")))
+        .with_context(|| format!("{address}{path}"))
+}
+
+impl Answer {
+    /// The content of a success.
+    pub(crate) fn json<T: DeserializeOwned>(&self) -> Result<T> {
+        ensure!(self.code.is_success(), "{}", self.reason());
+        serde_json::from_str(&self.text).context("a node's answer is not understood")
+    }
+
+    /// The sentence of a refusal, in the form for operators, in that of etcd's gateway, or in plain text.
+    pub(crate) fn reason(&self) -> String {
+        let json: Value = serde_json::from_str(&self.text).unwrap_or_default();
+        let reason = json["reason"]
+            .as_str()
+            .or(json["message"].as_str())
+            .unwrap_or(self.text.trim());
+        if reason.is_empty() {
+            self.code.to_string()
+        } else {
+            reason.to_owned()
+        }
+    }
+}

@@ -1,0 +1,100 @@
+//! The operator's own resources, and their status.
+
+use anyhow::{Context, Result};
+use k8s_openapi::jiff::Timestamp;
+use kube::api::{ApiResource, DynamicObject, GroupVersionKind, ListParams, Patch};
+use kube::{Api, Client, ResourceExt};
+use plan::Note;
+use plan::health::{self, Condition};
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+use tracing::info;
+
+use crate::workload::as_operator;
+
+pub(crate) const CLUSTER: &str = "SynodCluster";
+pub(crate) const KEYSPACE: &str = "SynodKeyspace";
+
+/// A resource without a type of its own: so one that cannot be read, or a status of another build, does not hide the others.
+pub(crate) struct Resource {
+    pub(crate) object: DynamicObject,
+    api: Api<DynamicObject>,
+}
+
+impl Resource {
+    /// Those of a kind in one namespace or in all, the oldest first.
+    pub(crate) async fn list(client: &Client, kind: &str, namespace: Option<&str>) -> Result<Vec<Resource>> {
+        let kind = ApiResource::from_gvk(&GroupVersionKind::gvk("synod.dev", "v1alpha1", kind));
+        let within = |namespace: &str| Api::namespaced_with(client.clone(), namespace, &kind);
+        let api: Api<DynamicObject> = namespace.map_or_else(|| Api::all_with(client.clone(), &kind), within);
+        let mut objects = api.list(&ListParams::default()).await?.items;
+        objects.sort_by_key(|object| (object.creation_timestamp(), object.name_any()));
+        let resource = |object: DynamicObject| Resource {
+            api: within(&object.namespace().unwrap_or_default()),
+            object,
+        };
+        Ok(objects.into_iter().map(resource).collect())
+    }
+
+    pub(crate) fn spec<T: DeserializeOwned>(&self) -> Result<T> {
+        Ok(Deserialize::deserialize(&self.object.data["spec"])?)
+    }
+
+    /// Replaces the finalizers, unless the resource has changed since it was read.
+    pub(crate) async fn set_finalizers(&self, finalizers: &[&str]) -> Result<()> {
+        let patch =
+            json!({ "metadata": { "resourceVersion": self.object.resource_version(), "finalizers": finalizers } });
+        self.api
+            .patch(&self.object.name_any(), &as_operator(), &Patch::Merge(patch))
+            .await?;
+        Ok(())
+    }
+
+    /// Writes the status if it has changed. A field that is null is removed.
+    pub(crate) async fn report(&self, mut status: Value, mut conditions: Vec<Condition>, notes: &[Note]) -> Result<()> {
+        let (before, name) = (&self.object.data["status"], self.object.name_any());
+        conditions.extend(health::progress(notes));
+        let doing = notes.iter().min_by_key(|note| note.reason).map(|note| &note.message);
+        status["doing"] = json!(doing);
+        status["observedGeneration"] = json!(self.object.metadata.generation);
+        status["conditions"] = conditions.iter().map(|condition| self.stamped(condition)).collect();
+        if status
+            .as_object()
+            .into_iter()
+            .flatten()
+            .all(|(field, value)| before[field] == *value)
+        {
+            return Ok(());
+        }
+        if before["doing"] != status["doing"] {
+            info!(resource = name, "{}", doing.map_or("done", String::as_str));
+        }
+        match self
+            .api
+            .patch_status(&name, &as_operator(), &Patch::Merge(json!({ "status": status })))
+            .await
+        {
+            Err(kube::Error::Api(status)) if status.code == 404 => Ok(()),
+            done => done.map(drop).with_context(|| format!("the status of {name}")),
+        }
+    }
+
+    /// A condition, with the time since which it has had its status.
+    fn stamped(&self, condition: &Condition) -> Value {
+        let holds = if condition.holds { "True" } else { "False" };
+        let mut before = self.object.data["status"]["conditions"]
+            .as_array()
+            .into_iter()
+            .flatten();
+        let same = before.find(|before| before["type"] == condition.kind && before["status"] == holds);
+        json!({
+            "type": condition.kind,
+            "status": holds,
+            "reason": condition.reason,
+            "message": condition.message,
+            "observedGeneration": self.object.metadata.generation,
+            "lastTransitionTime": same.map_or_else(|| json!(format!("{:.0}", Timestamp::now())), |same| same["lastTransitionTime"].clone()),
+        })
+    }
+}

@@ -1,0 +1,246 @@
+//! The objects of the nodes in Kubernetes. They have the fixed names of deploy/base.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+
+use anyhow::{Context, Result};
+use k8s_openapi::api::apps::v1::StatefulSet;
+use k8s_openapi::api::batch::v1::CronJob;
+use k8s_openapi::api::core::v1::{ConfigMap, Container, PersistentVolumeClaim, Pod, PodSpec};
+use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
+use k8s_openapi::jiff::Timestamp;
+use kube::api::{DeleteParams, ListParams, Patch, PatchParams, Preconditions};
+use kube::{Api, Client, ResourceExt};
+use plan::{Bytes, Claim, Seen, State};
+use serde_json::{Value, json};
+
+use crate::nodes::Node;
+
+/// Of the StatefulSet, and of the node's container.
+const NAME: &str = "synod";
+
+pub(crate) struct Workload {
+    sets: Api<StatefulSet>,
+    pods: Api<Pod>,
+    claims: Api<PersistentVolumeClaim>,
+    maps: Api<ConfigMap>,
+    jobs: Api<CronJob>,
+}
+
+/// What was seen, and the pods that a step means: never their successors of the same name.
+pub(crate) struct Sight {
+    pub(crate) seen: Seen,
+    pods: BTreeMap<u32, Pod>,
+}
+
+/// Names the operator in `managedFields`, and so in the conflicts that other tools report.
+pub(crate) fn as_operator() -> PatchParams {
+    PatchParams {
+        field_manager: Some("synod-operator".to_owned()),
+        ..PatchParams::default()
+    }
+}
+
+/// The number of a node's pod.
+pub(crate) fn index(pod: &str) -> Option<u32> {
+    pod.strip_prefix("synod-")?.parse().ok()
+}
+
+impl Workload {
+    pub(crate) fn new(client: &Client) -> Workload {
+        Workload {
+            sets: Api::default_namespaced(client.clone()),
+            pods: Api::default_namespaced(client.clone()),
+            claims: Api::default_namespaced(client.clone()),
+            maps: Api::default_namespaced(client.clone()),
+            jobs: Api::default_namespaced(client.clone()),
+        }
+    }
+
+    pub(crate) async fn region(&self) -> Result<String> {
+        let map = self.maps.get_opt("synod-region").await?;
+        let region = map.and_then(|map| map.data?.remove("region"));
+        region.context(
+            "this namespace has no ConfigMap synod-region: install the nodes here, by their chart or manifests",
+        )
+    }
+
+    /// The nodes that may answer.
+    pub(crate) async fn nodes(&self) -> Result<Vec<Node>> {
+        Ok(self
+            .pods()
+            .await?
+            .values()
+            .filter(|pod| runs(pod))
+            .filter_map(node)
+            .collect())
+    }
+
+    pub(crate) async fn see(&self) -> Result<Sight> {
+        let region = self.region().await?;
+        let set = self
+            .sets
+            .get_opt(NAME)
+            .await?
+            .context("this namespace has no StatefulSet synod")?;
+        let (spec, status) = (set.spec.unwrap_or_default(), set.status.unwrap_or_default());
+        let image = spec
+            .template
+            .spec
+            .as_ref()
+            .and_then(|pod| container(pod)?.image.clone());
+        let pods = self.pods().await?;
+        let described = |pod: &Pod| plan::Pod {
+            outdated: pod.labels().get("controller-revision-hash") != status.update_revision.as_ref(),
+            state: state(pod, spec.min_ready_seconds.unwrap_or(0)),
+        };
+        let claims = self.claims.list(&ListParams::default()).await?;
+        let numbered = |found| {
+            Some((
+                index(ResourceExt::name_any(found).strip_prefix("data-")?)?,
+                claim(found),
+            ))
+        };
+        let seen = Seen {
+            region,
+            image: image.context("the StatefulSet has no container synod")?,
+            ran: None,
+            replicas: spec.replicas.unwrap_or(1).unsigned_abs(),
+            on_delete: spec
+                .update_strategy
+                .as_ref()
+                .is_some_and(|strategy| strategy.type_.as_deref() == Some("OnDelete")),
+            observed: status.observed_generation == set.metadata.generation,
+            pods: pods.iter().map(|(index, pod)| (*index, described(pod))).collect(),
+            claims: claims.iter().filter_map(numbered).collect(),
+        };
+        Ok(Sight { seen, pods })
+    }
+
+    /// If this region makes backups: when the last one succeeded.
+    pub(crate) async fn last_backup(&self) -> Result<Option<Option<Timestamp>>> {
+        let job = self.jobs.get_opt("synod-backup").await?;
+        Ok(job.map(|job| Some(job.status?.last_successful_time?.0)))
+    }
+
+    pub(crate) async fn take_over(&self) -> Result<()> {
+        // Kubernetes refuses `OnDelete` beside the settings of rolling updates.
+        self.patch(json!({ "updateStrategy": { "type": "OnDelete", "rollingUpdate": null } }))
+            .await
+    }
+
+    pub(crate) async fn set_image(&self, image: &str) -> Result<()> {
+        self.patch(json!({ "template": { "spec": { "containers": [{ "name": NAME, "image": image }] } } }))
+            .await
+    }
+
+    pub(crate) async fn scale(&self, replicas: u32) -> Result<()> {
+        self.patch(json!({ "replicas": replicas })).await
+    }
+
+    pub(crate) async fn enlarge(&self, index: u32, size: Bytes) -> kube::Result<()> {
+        let patch = Patch::Merge(json!({ "spec": { "resources": { "requests": { "storage": size.to_string() } } } }));
+        self.claims
+            .patch(&format!("data-synod-{index}"), &as_operator(), &patch)
+            .await
+            .map(drop)
+    }
+
+    /// Deletes the pod that was seen; with `unchanged`, only if nothing has happened to it since.
+    pub(crate) async fn delete(&self, sight: &Sight, index: u32, unchanged: bool) -> Result<()> {
+        let pod = sight.pods.get(&index).context("the pod is gone")?;
+        let options = DeleteParams::default().preconditions(Preconditions {
+            uid: pod.uid(),
+            resource_version: pod.resource_version().filter(|_| unchanged),
+        });
+        match self.pods.delete(&pod.name_any(), &options).await {
+            Err(kube::Error::Api(status)) if [404, 409].contains(&status.code) => Ok(()),
+            done => Ok(done.map(drop)?),
+        }
+    }
+
+    async fn patch(&self, spec: Value) -> Result<()> {
+        self.sets
+            .patch(NAME, &as_operator(), &Patch::Strategic(json!({ "spec": spec })))
+            .await?;
+        Ok(())
+    }
+
+    async fn pods(&self) -> Result<BTreeMap<u32, Pod>> {
+        let pods = self
+            .pods
+            .list(&ListParams::default().labels("app.kubernetes.io/name=synod"))
+            .await?;
+        Ok(pods
+            .into_iter()
+            .filter_map(|pod| Some((index(&pod.name_any())?, pod)))
+            .collect())
+    }
+}
+
+fn container(pod: &PodSpec) -> Option<&Container> {
+    pod.containers.iter().find(|container| container.name == NAME)
+}
+
+fn runs(pod: &Pod) -> bool {
+    let mut containers = pod
+        .status
+        .iter()
+        .flat_map(|status| &status.container_statuses)
+        .flatten();
+    containers.any(|container| {
+        container.name == NAME && container.state.as_ref().is_some_and(|state| state.running.is_some())
+    })
+}
+
+fn state(pod: &Pod, min_ready_seconds: i32) -> State {
+    let mut conditions = pod.status.iter().flat_map(|status| &status.conditions).flatten();
+    let ready = conditions.find(|condition| condition.type_ == "Ready" && condition.status == "True");
+    let since = ready.and_then(|ready| ready.last_transition_time.as_ref());
+    match since.map(|since| Timestamp::now().as_second() - since.0.as_second()) {
+        _ if pod.metadata.deletion_timestamp.is_some() => State::Stopping,
+        Some(seconds) if seconds >= min_ready_seconds.into() => State::Ready,
+        _ if runs(pod) => State::Unready,
+        _ => State::Dead,
+    }
+}
+
+fn node(pod: &Pod) -> Option<Node> {
+    let address = pod.status.as_ref()?.pod_ip.as_ref()?.parse().ok()?;
+    let container = container(pod.spec.as_ref()?)?;
+    let port = |name| {
+        let port = container
+            .ports
+            .iter()
+            .flatten()
+            .find(|port| port.name.as_deref() == Some(name))?;
+        Some(SocketAddr::new(address, port.container_port.try_into().ok()?))
+    };
+    let variable = |name| container.env.iter().flatten().find(|variable| variable.name == name);
+    Some(Node {
+        http: port("http")?,
+        clients: port("clients")?,
+        has_token: variable("SYNOD_OPERATORS_TOKEN_FILE").is_some(),
+        domain: variable("SYNOD_LISTEN_DOMAIN").and_then(|variable| variable.value.clone()),
+    })
+}
+
+fn claim(claim: &PersistentVolumeClaim) -> Claim {
+    let size = |sizes: Option<&BTreeMap<String, Quantity>>| Bytes::try_from(sizes?.get("storage")?.0.clone()).ok();
+    let requested = size(
+        claim
+            .spec
+            .as_ref()
+            .and_then(|spec| spec.resources.as_ref()?.requests.as_ref()),
+    );
+    let capacity = size(claim.status.as_ref().and_then(|status| status.capacity.as_ref()));
+    match (
+        claim.status.as_ref().and_then(|status| status.phase.as_deref()),
+        requested,
+        capacity,
+    ) {
+        (Some("Lost"), _, _) => Claim::Lost,
+        (Some("Bound"), Some(requested), Some(capacity)) => Claim::Bound { requested, capacity },
+        _ => Claim::Pending,
+    }
+}
