@@ -75,6 +75,10 @@ monitoring:
   # The namespace of Prometheus, for the NetworkPolicy.
   namespace: ""
 
+# Whether the operator (docs/operator.md) restarts the pods.
+# They get a token for it, and keep the number and the image that it has set.
+operator: false
+
 # Anything else, merged into the object KIND/NAME. Lists of items with names are merged by name, others are replaced.
 #     {StatefulSet/synod: {spec: {template: {metadata: {annotations: {team: storage}}}}}}
 patches: {}

@@ -20,15 +20,9 @@
 {{- end }}
 
 {{- define "synod.backup.keyspaces" }}
-  {{- range list "statefulset" "cronjob" }}{{ include "synod.add" (list $ (printf "backup-keyspaces/%s.yaml" .)) }}{{ end }}
+  {{- include "synod.token" . }}
+  {{- include "synod.add" (list . "backup-keyspaces/cronjob.yaml") }}
   {{- if hasKey .objects "NetworkPolicy/synod" }}{{ include "synod.add" (list . "backup-keyspaces/networkpolicy.yaml") }}{{ end }}
-  {{- /* A token that exists stays, and one that the user has made is not the release's. */}}
-  {{- $running := lookup "v1" "Secret" .Release.Namespace "synod-operators" }}
-  {{- if or (not $running) (dig "metadata" "annotations" "meta.helm.sh/release-name" "" $running) }}
-    {{- $metadata := dict "name" "synod-operators" "namespace" .Release.Namespace "annotations" (dict "helm.sh/resource-policy" "keep") }}
-    {{- $data := $running.data | default (dict "token" (randAlphaNum 32 | b64enc)) }}
-    {{- $_ := set .objects "Secret/synod-operators" (dict "apiVersion" "v1" "kind" "Secret" "metadata" $metadata "data" $data) }}
-  {{- end }}
 {{- end }}
 
 {{- define "synod.backup.job" }}

@@ -9,7 +9,7 @@ changes what the values name. Every step gets $store, and changes its objects in
   alone      whether all members are in this Kubernetes cluster
 */ -}}
 {{- $store := dict "Values" .Values "Files" .Files "Release" .Release "Capabilities" .Capabilities "objects" dict }}
-{{- range list "topology" "nodes" "settings" "storage" "certificates" "backup" "monitoring" "founding" "namespace" "patches" "guards" }}
+{{- range list "topology" "nodes" "settings" "storage" "certificates" "operator" "backup" "monitoring" "founding" "namespace" "patches" "guards" }}
   {{- $_ := include (print "synod." .) $store }}
 {{- end }}
 {{- range $store.objects }}

@@ -1,0 +1,85 @@
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata:
+  name: synodkeyspaces.synod.dev
+spec:
+  group: synod.dev
+  scope: Namespaced
+  names: {kind: SynodKeyspace, singular: synodkeyspace, plural: synodkeyspaces, categories: [synod]}
+  versions:
+    - name: v1alpha1
+      served: true
+      storage: true
+      subresources: {status: {}}
+      additionalPrinterColumns:
+        - {name: Ready, type: string, jsonPath: '.status.conditions[?(@.type=="Ready")].status'}
+        - {name: Home, type: string, jsonPath: .spec.home}
+        - {name: URL, type: string, jsonPath: .status.url}
+        - {name: Doing, type: string, jsonPath: .status.doing}
+      schema:
+        openAPIV3Schema:
+          description: A keyspace with the name of this resource.
+          type: object
+          required: [spec]
+          x-kubernetes-validations:
+            - rule: "self.metadata.name.matches('^[a-z0-9-]{1,63}$') && self.metadata.name != 'default'"
+              message: the name of a keyspace has up to 63 small letters, digits and -, and is not default
+          properties:
+            spec:
+              type: object
+              required: [cluster, home]
+              properties:
+                cluster:
+                  description: NAMESPACE/NAME of the SynodCluster.
+                  type: string
+                  maxLength: 317
+                  pattern: ^[a-z0-9-]+/[a-z0-9.-]+$
+                  x-kubernetes-validations:
+                    - rule: self == oldSelf
+                      message: a keyspace stays in its cluster
+                home:
+                  description: The region from which it is led.
+                  type: string
+                  minLength: 1
+                  maxLength: 63
+                system:
+                  description: Its quorum system. Without one, Synod chooses when it creates the keyspace.
+                  type: string
+                  minLength: 1
+                  maxLength: 2000
+                acceptRisks:
+                  description: The risks that a change may add, as --accept-risk of synod names them.
+                  type: array
+                  maxItems: 7
+                  items:
+                    type: string
+                    enum: [behind, one-disk, one-zone, one-region, one-node-stops, one-zone-stops, one-region-stops]
+                whenDeleted:
+                  description: Whether the keyspace is deleted with its last resource. That can be undone for a day.
+                  type: string
+                  enum: [Keep, Delete]
+                  default: Keep
+            status:
+              type: object
+              # Until the operator has reported, tools for GitOps must not take the resource for finished.
+              default: {observedGeneration: -1}
+              properties:
+                observedGeneration: {type: integer, format: int64}
+                doing: {type: string, description: What is under way or in the way.}
+                leader: {type: string}
+                conditions:
+                  type: array
+                  x-kubernetes-list-type: map
+                  x-kubernetes-list-map-keys: [type]
+                  items:
+                    type: object
+                    required: [type, status]
+                    properties:
+                      type: {type: string}
+                      status: {type: string}
+                      reason: {type: string}
+                      message: {type: string}
+                      observedGeneration: {type: integer, format: int64}
+                      lastTransitionTime: {type: string, format: date-time}
+                url: {type: string, description: 'For clients, if the nodes have listen.domain.'}
+                system: {type: string, description: The quorum system that it has.}

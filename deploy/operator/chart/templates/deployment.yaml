@@ -1,0 +1,77 @@
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: synod-operator
+  namespace: {{ .Release.Namespace }}
+spec:
+  # The nodes work without it, and the webhook's certificate is that of one pod.
+  replicas: 1
+  strategy:
+    type: Recreate
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: synod-operator
+  template:
+    metadata:
+      labels:
+        app.kubernetes.io/name: synod-operator
+    spec:
+      serviceAccountName: synod-operator
+      enableServiceLinks: false
+      {{- with .Values.imagePullSecrets }}
+      imagePullSecrets:
+        {{- range . }}
+        - name: {{ quote . }}
+        {{- end }}
+      {{- end }}
+      {{- with .Values.nodeSelector }}
+      nodeSelector: {{ toJson . }}
+      {{- end }}
+      {{- with .Values.tolerations }}
+      tolerations: {{ toJson . }}
+      {{- end }}
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 65532
+        runAsGroup: 65532
+        fsGroup: 65532
+        seccompProfile:
+          type: RuntimeDefault
+      containers:
+        - name: operator
+          image: {{ quote .Values.image }}
+          args:
+            - --token-file=/etc/synod/operators/token
+            - --user-file=/etc/synod/user/user
+          {{- if .Values.webhook }}
+            - --webhook=synod-operator-{{ .Release.Namespace }}
+          ports:
+            - name: webhook
+              containerPort: 9443
+          readinessProbe:
+            tcpSocket:
+              port: webhook
+          {{- end }}
+          resources:
+            {{- toYaml .Values.resources | nindent 12 }}
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities:
+              drop: [ALL]
+          volumeMounts:
+            - name: operators
+              mountPath: /etc/synod/operators
+              readOnly: true
+            - name: user
+              mountPath: /etc/synod/user
+              readOnly: true
+      volumes:
+        - name: operators
+          secret:
+            secretName: synod-operators
+            optional: true
+        - name: user
+          secret:
+            secretName: synod-operator-user
+            optional: true

@@ -1,0 +1,52 @@
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: synod-operator
+  namespace: {{ .Release.Namespace }}
+---
+# It can delete neither a claim nor the StatefulSet, and reads no Secret through the API.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: synod-operator
+  namespace: {{ .Release.Namespace }}
+rules:
+  - {apiGroups: [synod.dev], resources: [synodclusters], verbs: [list]}
+  - {apiGroups: [synod.dev], resources: [synodclusters/status], verbs: [patch]}
+  - {apiGroups: [apps], resources: [statefulsets], resourceNames: [synod], verbs: [get, patch]}
+  - {apiGroups: [""], resources: [pods], verbs: [list, delete]}
+  - {apiGroups: [""], resources: [persistentvolumeclaims], verbs: [list, patch]}
+  - {apiGroups: [""], resources: [configmaps], resourceNames: [synod-region], verbs: [get]}
+  - {apiGroups: [batch], resources: [cronjobs], resourceNames: [synod-backup], verbs: [get]}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: synod-operator
+  namespace: {{ .Release.Namespace }}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: synod-operator}
+subjects:
+  - {kind: ServiceAccount, name: synod-operator, namespace: {{ quote .Release.Namespace }}}
+---
+# Tenants have their keyspaces in their own namespaces.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: synod-operator-{{ .Release.Namespace }}
+rules:
+  - {apiGroups: [synod.dev], resources: [synodkeyspaces], verbs: [list, patch]}
+  - {apiGroups: [synod.dev], resources: [synodkeyspaces/status], verbs: [patch]}
+  {{- if .Values.webhook }}
+  - apiGroups: [admissionregistration.k8s.io]
+    resources: [validatingwebhookconfigurations]
+    resourceNames: [synod-operator-{{ .Release.Namespace }}]
+    verbs: [get, patch]
+  {{- end }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata:
+  name: synod-operator-{{ .Release.Namespace }}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: synod-operator-{{ .Release.Namespace }}}
+subjects:
+  - {kind: ServiceAccount, name: synod-operator, namespace: {{ quote .Release.Namespace }}}

@@ -1,0 +1,173 @@
+# Made of chart/ by deploy/test/operator_chart.py --write. Apply chart/crds/ first.
+---
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: synod-operator
+  namespace: synod
+spec:
+  podSelector:
+    matchLabels:
+      app.kubernetes.io/name: synod
+  policyTypes: [Ingress]
+  ingress:
+    - from:
+        - podSelector:
+            matchLabels:
+              app.kubernetes.io/name: synod-operator
+      ports:
+        - {port: 2379, protocol: TCP}
+        - {port: 7480, protocol: TCP}
+---
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: synod-operator
+  namespace: synod
+---
+# Tenants have their keyspaces in their own namespaces.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: synod-operator-synod
+rules:
+  - {apiGroups: [synod.dev], resources: [synodkeyspaces], verbs: [list, patch]}
+  - {apiGroups: [synod.dev], resources: [synodkeyspaces/status], verbs: [patch]}
+  - apiGroups: [admissionregistration.k8s.io]
+    resources: [validatingwebhookconfigurations]
+    resourceNames: [synod-operator-synod]
+    verbs: [get, patch]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata:
+  name: synod-operator-synod
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: synod-operator-synod}
+subjects:
+  - {kind: ServiceAccount, name: synod-operator, namespace: "synod"}
+---
+# It can delete neither a claim nor the StatefulSet, and reads no Secret through the API.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: synod-operator
+  namespace: synod
+rules:
+  - {apiGroups: [synod.dev], resources: [synodclusters], verbs: [list]}
+  - {apiGroups: [synod.dev], resources: [synodclusters/status], verbs: [patch]}
+  - {apiGroups: [apps], resources: [statefulsets], resourceNames: [synod], verbs: [get, patch]}
+  - {apiGroups: [""], resources: [pods], verbs: [list, delete]}
+  - {apiGroups: [""], resources: [persistentvolumeclaims], verbs: [list, patch]}
+  - {apiGroups: [""], resources: [configmaps], resourceNames: [synod-region], verbs: [get]}
+  - {apiGroups: [batch], resources: [cronjobs], resourceNames: [synod-backup], verbs: [get]}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: synod-operator
+  namespace: synod
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: synod-operator}
+subjects:
+  - {kind: ServiceAccount, name: synod-operator, namespace: "synod"}
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: synod-operator
+  namespace: synod
+spec:
+  selector:
+    app.kubernetes.io/name: synod-operator
+  ports:
+    - {name: webhook, port: 443, targetPort: webhook}
+---
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: synod-operator
+  namespace: synod
+spec:
+  # The nodes work without it, and the webhook's certificate is that of one pod.
+  replicas: 1
+  strategy:
+    type: Recreate
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: synod-operator
+  template:
+    metadata:
+      labels:
+        app.kubernetes.io/name: synod-operator
+    spec:
+      serviceAccountName: synod-operator
+      enableServiceLinks: false
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 65532
+        runAsGroup: 65532
+        fsGroup: 65532
+        seccompProfile:
+          type: RuntimeDefault
+      containers:
+        - name: operator
+          image: "registry.example.com/synod-operator:0.1.0"
+          args:
+            - --token-file=/etc/synod/operators/token
+            - --user-file=/etc/synod/user/user
+            - --webhook=synod-operator-synod
+          ports:
+            - name: webhook
+              containerPort: 9443
+          readinessProbe:
+            tcpSocket:
+              port: webhook
+          resources:
+            limits:
+              memory: 256Mi
+            requests:
+              cpu: 10m
+              memory: 64Mi
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities:
+              drop: [ALL]
+          volumeMounts:
+            - name: operators
+              mountPath: /etc/synod/operators
+              readOnly: true
+            - name: user
+              mountPath: /etc/synod/user
+              readOnly: true
+      volumes:
+        - name: operators
+          secret:
+            secretName: synod-operators
+            optional: true
+        - name: user
+          secret:
+            secretName: synod-operator-user
+            optional: true
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingWebhookConfiguration
+metadata:
+  name: synod-operator-synod
+webhooks:
+  - name: evictions.synod.dev
+    admissionReviewVersions: [v1]
+    # The operator adds its certificate as caBundle.
+    clientConfig:
+      service: {name: synod-operator, namespace: "synod"}
+    rules:
+      - {apiGroups: [""], apiVersions: [v1], operations: [CREATE], resources: [pods/eviction]}
+    namespaceSelector:
+      matchLabels:
+        kubernetes.io/metadata.name: "synod"
+    # An eviction has none of its pod's labels.
+    matchConditions:
+      - {name: nodes, expression: "request.name.matches('^synod-[0-9]+$')"}
+    # Without the operator, a pod still waits for leave before it stops.
+    failurePolicy: Ignore
+    sideEffects: NoneOnDryRun
+    timeoutSeconds: 15
