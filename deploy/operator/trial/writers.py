@@ -1,0 +1,67 @@
+"""Clients that write all the time, one in each region, and remember what was acknowledged when."""
+
+import itertools
+import json
+import threading
+import time
+import urllib.request
+from base64 import b64decode, b64encode
+from collections.abc import Callable
+
+from kubernetes import Object
+
+# For every call: the token of a user, while users are switched on.
+LOGIN: dict[str, str] = {}
+
+
+def call(address: str, path: str, body: Object, host: str | None = None, timeout: float = 10) -> Object:
+    """A call of etcd's API. `host` names a keyspace."""
+    headers = {"Content-Type": "application/json"} | ({"Host": host} if host else {}) | LOGIN
+    request = urllib.request.Request(f"http://{address}:2379/v3/{path}", json.dumps(body).encode(), headers)
+    with urllib.request.urlopen(request, timeout=timeout) as answer:
+        return dict(json.load(answer))
+
+
+def encoded(text: str) -> str:
+    return b64encode(text.encode()).decode()
+
+
+def put(address: str, key: str, host: str | None = None, timeout: float = 10) -> Object:
+    return call(address, "kv/put", {"key": encoded(key), "value": encoded(key)}, host, timeout)
+
+
+def keys(address: str, prefix: str, host: str | None = None) -> set[str]:
+    """The keys under a prefix that have the value of `put`."""
+    rows = call(address, "kv/range", {"key": encoded(prefix), "range_end": encoded(prefix + "~")}, host).get("kvs", [])
+    return {b64decode(row["key"]).decode() for row in rows if row["key"] == row["value"]}
+
+
+class Writers:
+    # Seconds between two writes of one client, and after which it tries another node.
+    INTERVAL, TIMEOUT = 0.1, 0.5
+
+    def __init__(self, regions: list[str], ready: Callable[[str], list[str]]) -> None:
+        """`ready` has the addresses that a client in a region may use, as a Service would."""
+        self.acknowledged: list[tuple[float, str]] = []
+        for region in regions:
+            threading.Thread(target=self.write, args=(region, ready), daemon=True).start()
+
+    def write(self, region: str, ready: Callable[[str], list[str]]) -> None:
+        for number in itertools.count():
+            time.sleep(self.INTERVAL)
+            if addresses := ready(region):
+                key = f"trial/{region}/{number:07}"
+                try:
+                    put(addresses[number % len(addresses)], key, timeout=self.TIMEOUT)
+                except OSError:
+                    continue
+                self.acknowledged.append((time.monotonic(), key))
+
+    def longest_pause(self, since: float) -> float:
+        """The longest time in which no client had a write acknowledged."""
+        times = [since, *sorted(when for when, _ in self.acknowledged if when > since), time.monotonic()]
+        return max(later - earlier for earlier, later in itertools.pairwise(times))
+
+    def lost(self, address: str) -> set[str]:
+        written = {key for _, key in self.acknowledged}
+        return written - keys(address, "trial/")
