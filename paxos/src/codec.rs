@@ -1,10 +1,11 @@
 //! The bytes of envelopes and of journal entries.
 //!
-//! Fixed little-endian fields, written out by hand: a batch of commands is copied once on its way out and never on its
+//! Fixed little-endian fields, written out by hand: a large batch of commands is copied neither on its way out ([`Pieces`]) nor on its
 //! way in (it shares the frame's memory). Checksums and versions belong to the frame around these bytes. Bytes that do
-//! not decode is an error, never a panic, and allocates no more than the bytes at hand justify.
+//! not decode are an error, never a panic, and allocates no more than the bytes at hand justify.
 
 mod field;
+mod pieces;
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -14,6 +15,8 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use quorum::{Configuration, Epoch, Incarnation, NodeId};
 
 use field::Field;
+use pieces::Out;
+pub use pieces::Pieces;
 
 use crate::ballot::{Ballot, Slot};
 use crate::change::{Change, Objection, Waivers};
@@ -62,7 +65,7 @@ impl core::error::Error for CodecError {}
 macro_rules! newtype {
     ($($type:ident),*) => {$(
         impl Field for $type {
-            fn put(&self, out: &mut BytesMut) {
+            fn put(&self, out: &mut Out) {
                 self.0.put(out);
             }
             fn read(input: &mut Bytes) -> Result<Self, CodecError> {
@@ -76,7 +79,7 @@ newtype!(NodeId, Incarnation, Epoch, ClusterId, Slot, Time);
 macro_rules! record {
     ($($type:ident { $($field:ident),* })*) => {$(
         impl Field for $type {
-            fn put(&self, out: &mut BytesMut) {
+            fn put(&self, out: &mut Out) {
                 $(self.$field.put(out);)*
             }
             fn read(input: &mut Bytes) -> Result<Self, CodecError> {
@@ -102,7 +105,7 @@ record! {
 }
 
 impl<T: Field> Field for Result<T, Refusal> {
-    fn put(&self, out: &mut BytesMut) {
+    fn put(&self, out: &mut Out) {
         self.is_ok().put(out);
         match self {
             Ok(item) => item.put(out),
@@ -119,7 +122,7 @@ impl<T: Field> Field for Result<T, Refusal> {
 }
 
 impl Field for Refusal {
-    fn put(&self, out: &mut BytesMut) {
+    fn put(&self, out: &mut Out) {
         let tag: u8 = match self {
             Refusal::NoLeader => 0,
             Refusal::NoQuorum => 1,
@@ -149,8 +152,8 @@ impl Field for Refusal {
 }
 
 impl Field for Objection {
-    fn put(&self, out: &mut BytesMut) {
-        let tagged = |out: &mut BytesMut, tag: u8, number: u64| {
+    fn put(&self, out: &mut Out) {
+        let tagged = |out: &mut Out, tag: u8, number: u64| {
             tag.put(out);
             number.put(out);
         };
@@ -202,7 +205,7 @@ impl Field for Objection {
 }
 
 impl Field for Configuration {
-    fn put(&self, out: &mut BytesMut) {
+    fn put(&self, out: &mut Out) {
         let bytes = postcard::to_allocvec(self).expect("a configuration is plain data");
         Bytes::from(bytes).put(out);
     }
@@ -219,7 +222,7 @@ impl Field for Configuration {
 }
 
 impl Field for Configurations {
-    fn put(&self, out: &mut BytesMut) {
+    fn put(&self, out: &mut Out) {
         self.entries().to_vec().put(out);
     }
     fn read(input: &mut Bytes) -> Result<Self, CodecError> {
@@ -228,7 +231,7 @@ impl Field for Configurations {
 }
 
 impl Field for Value {
-    fn put(&self, out: &mut BytesMut) {
+    fn put(&self, out: &mut Out) {
         match self {
             Value::Noop => out.put_u8(0),
             Value::Commands(batch) => {
@@ -252,7 +255,7 @@ impl Field for Value {
 }
 
 impl Field for Logged {
-    fn put(&self, out: &mut BytesMut) {
+    fn put(&self, out: &mut Out) {
         match self {
             Logged::Voted(ballot, value) => {
                 out.put_u8(0);
@@ -278,7 +281,7 @@ impl Field for Logged {
 macro_rules! messages {
     ($($tag:literal $name:ident { $($field:ident),* })*) => {
         $(impl Field for message::$name {
-            fn put(&self, out: &mut BytesMut) {
+            fn put(&self, out: &mut Out) {
                 $(self.$field.put(out);)*
             }
             fn read(input: &mut Bytes) -> Result<Self, CodecError> {
@@ -286,7 +289,7 @@ macro_rules! messages {
             }
         })*
         impl Field for Message {
-            fn put(&self, out: &mut BytesMut) {
+            fn put(&self, out: &mut Out) {
                 match self {
                     $(Message::$name(message) => {
                         out.put_u8($tag);
@@ -347,32 +350,38 @@ impl Envelope {
     /// The envelope as bytes.
     #[must_use]
     pub fn encode(&self) -> Bytes {
-        if let Message::Relay(relay) = &self.message
-            && let (Some(_), Some((slot, value))) = (relay.named, &relay.proposal)
-        {
-            let proposal = Some((*slot, value.without_payloads(self.to.node)));
-            let relay = message::Relay {
-                proposal,
-                ..relay.clone()
-            };
-            let mut out = BytesMut::new();
-            Envelope {
-                message: Message::Relay(relay),
-                ..self.clone()
-            }
-            .put(&mut out);
-            return out.freeze();
-        }
-        let hint = match &self.message {
+        Out::whole(|out| self.put_for_receiver(out))
+    }
+
+    /// The bytes of [`Envelope::encode`], without a copy of large values.
+    #[must_use]
+    pub fn pieces(&self) -> Pieces {
+        let values = match &self.message {
             Message::Accept(accept) => accept.value.size(),
             Message::Relay(relay) => relay.proposal.as_ref().map_or(0, |(_, value)| value.size()),
-            Message::SnapshotPiece(piece) => piece.payload.len(),
             Message::Forward(forward) => forward.commands.iter().map(Command::encoded_len).sum(),
             _ => 0,
         };
-        let mut out = BytesMut::with_capacity(hint + 128);
-        self.put(&mut out);
-        out.freeze()
+        Out::pieces(values, |out| self.put_for_receiver(out))
+    }
+
+    /// N9: a proposal that names the receiver's own commands leaves out their payloads.
+    fn put_for_receiver(&self, out: &mut Out) {
+        let Message::Relay(relay) = &self.message else {
+            return self.put(out);
+        };
+        let (Some(_), Some((slot, value))) = (relay.named, &relay.proposal) else {
+            return self.put(out);
+        };
+        let relay = message::Relay {
+            proposal: Some((*slot, value.without_payloads(self.to.node))),
+            ..relay.clone()
+        };
+        Envelope {
+            message: Message::Relay(relay),
+            ..self.clone()
+        }
+        .put(out);
     }
 
     /// The cluster of the envelope in these bytes, without a look at the rest; nothing if they are too few.
@@ -395,9 +404,7 @@ impl Configurations {
     /// The configurations as bytes, for state and journal.
     #[must_use]
     pub fn encode(&self) -> Bytes {
-        let mut out = BytesMut::new();
-        self.put(&mut out);
-        out.freeze()
+        Out::whole(|out| self.put(out))
     }
 
     /// Configurations from bytes.
@@ -413,9 +420,7 @@ impl Extent {
     /// The extents of many disks as bytes, for the journal.
     #[must_use]
     pub fn encode_all(extents: &[(MemberId, Extent)]) -> Bytes {
-        let mut out = BytesMut::new();
-        extents.to_vec().put(&mut out);
-        out.freeze()
+        Out::whole(|out| extents.to_vec().put(out))
     }
 
     /// The same from bytes.
@@ -431,15 +436,19 @@ impl Logged {
     /// The journal entry as bytes.
     #[must_use]
     pub fn encode(&self) -> Bytes {
-        let mut out = BytesMut::new();
-        self.encode_behind(&mut out);
-        out.freeze()
+        Out::whole(|out| self.put(out))
+    }
+
+    /// The bytes of [`Logged::encode`], without a copy of a large batch. They end with the batch.
+    #[must_use]
+    pub fn pieces(&self) -> Pieces {
+        Out::pieces(self.value().size(), |out| self.put(out))
     }
 
     /// Appends the journal entry to other bytes.
     pub fn encode_behind(&self, out: &mut BytesMut) {
         out.reserve(self.value().size() + 64);
-        self.put(out);
+        *out = Out::behind(core::mem::take(out), |out| self.put(out));
     }
 
     /// A journal entry from bytes.

@@ -118,7 +118,7 @@ mod witness;
 
 pub use ballot::{Ballot, Slot};
 pub use change::{Change, Objection, Waivers};
-pub use codec::CodecError;
+pub use codec::{CodecError, Pieces};
 pub use configurations::Configurations;
 pub use effect::{DiskSpace, Doubt, Entry, Input, Logged, Outcome, Output, Record, Refusal, RequestId, Write, WriteId};
 pub use event::{Abandoned, Event, LetGo};

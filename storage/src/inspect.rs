@@ -3,8 +3,10 @@
 //! The journal is checked first. If it is damaged, promises or votes may be lost, and the node must not vote (A6). If only the state is damaged,
 //! the node may still vote and fetches a snapshot from a peer, because the state contains no promises.
 
+use std::collections::HashSet;
 use std::fs::{self, File};
 use std::io::ErrorKind;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use paxos::Slot;
@@ -290,13 +292,19 @@ fn entries(dir: &Path) -> Result<Vec<fs::DirEntry>, InspectError> {
 
 /// Size of all files in a folder; 0 if it does not exist. `lost+found` is not included, because only root may read it.
 fn size(dir: &Path) -> Result<u64, InspectError> {
+    size_once(dir, &mut HashSet::new())
+}
+
+/// A file of values has two names, and counts at the first that is `seen`.
+fn size_once(dir: &Path, seen: &mut HashSet<(u64, u64)>) -> Result<u64, InspectError> {
     let mut bytes = 0;
     for entry in entries(dir)? {
         if is_own(&entry.file_name()) {
             continue;
         }
         match entry.metadata() {
-            Ok(metadata) if metadata.is_dir() => bytes += size(&entry.path())?,
+            Ok(metadata) if metadata.is_dir() => bytes += size_once(&entry.path(), seen)?,
+            Ok(metadata) if metadata.nlink() > 1 && !seen.insert((metadata.dev(), metadata.ino())) => {}
             Ok(metadata) => bytes += metadata.len(),
             Err(error) => {
                 return Err(InspectError::Unreadable {

@@ -10,13 +10,14 @@
 //!   It follows the log, has no log of its own, and is flushed from time to time. After a crash, lost changes are applied again, because effects
 //!   and applied slot are one write (C2), and the journal is trimmed only below the flushed slot.
 //!
-//! So every byte is synced once. [`Store`] opens both together and checks that they fit.
+//! So every byte is synced once, and a large value is also written only once: both name its place in a file of [`values`]. [`Store`] opens both together and checks that they fit.
 //!
 //! | module | content |
 //! |---|---|
 //! | [`journal`] | one thread, one batch, one sync; replies leave behind it (A3–A7) |
 //! | [`machine`] | commands, revisions, transactions, reads of the past, compaction; one digest on all nodes |
 //! | [`tables`] | ordered bytes: RocksDB, or a map for the simulator; one contract |
+//! | [`values`] | the files with large values, which journal and state share (A11, A12, C6, C7) |
 //! | [`snapshot`] | the transfer of a complete state to another node, in checked pieces (C3) |
 //! | [`Store`] | a data folder: its owner, and its checks |
 //! | [`Inspection`] | the check of a stopped node's data folder, with a verdict |
@@ -46,6 +47,8 @@ mod store;
 #[cfg(feature = "rocks")]
 mod survivor;
 pub mod tables;
+#[cfg(feature = "rocks")]
+mod values;
 
 #[cfg(feature = "rocks")]
 pub use inspect::{InspectError, Inspection, Leftover, Looked, Verdict};

@@ -16,6 +16,8 @@ pub enum Step {
     JournalNamed,
     /// The journal is about to write and sync a batch.
     Commit,
+    /// The entries of a batch are durable in a file of values, and RocksDB has not heard of them.
+    Appended,
     /// The batch is durable, but not reported.
     Synced,
     /// The messages of the batch are released, but the core is not notified.
@@ -38,6 +40,10 @@ pub enum Step {
     Flush,
     /// The tables are durable, but the core is not notified.
     Flushed,
+    /// No row refers to some files of values any more, but this is not durable.
+    Moved,
+    /// The state has removed its name of a file of values.
+    Unlinked,
     /// A file with rows of a peer's state is written, and more are to come.
     RowsWritten,
     /// All rows of a peer's state are in tables, and these are not synced.
@@ -56,11 +62,12 @@ pub enum Step {
 
 impl Step {
     /// All steps.
-    pub const ALL: [Step; 22] = [
+    pub const ALL: [Step; 25] = [
         Step::Made,
         Step::StateNamed,
         Step::JournalNamed,
         Step::Commit,
+        Step::Appended,
         Step::Synced,
         Step::Released,
         Step::Persisted,
@@ -72,6 +79,8 @@ impl Step {
         Step::TableWritten,
         Step::Flush,
         Step::Flushed,
+        Step::Moved,
+        Step::Unlinked,
         Step::RowsWritten,
         Step::Built,
         Step::BuiltSynced,

@@ -3,20 +3,21 @@
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use bytes::{Buf, BufMut, Bytes, BytesMut};
+use bytes::{Buf, BufMut, Bytes};
 
 use super::CodecError;
+use super::pieces::Out;
 
 /// Something with a place in an encoding.
 pub(super) trait Field: Sized {
-    fn put(&self, out: &mut BytesMut);
+    fn put(&self, out: &mut Out);
     fn read(input: &mut Bytes) -> Result<Self, CodecError>;
 }
 
 macro_rules! number {
     ($($type:ty: $put:ident $take:ident),*) => {$(
         impl Field for $type {
-            fn put(&self, out: &mut BytesMut) {
+            fn put(&self, out: &mut Out) {
                 out.$put(*self);
             }
             fn read(input: &mut Bytes) -> Result<Self, CodecError> {
@@ -32,7 +33,7 @@ number!(u8: put_u8 get_u8, u32: put_u32_le get_u32_le, u64: put_u64_le get_u64_l
 
 /// Nanoseconds; 584 years at most.
 impl Field for Duration {
-    fn put(&self, out: &mut BytesMut) {
+    fn put(&self, out: &mut Out) {
         u64::try_from(self.as_nanos()).unwrap_or(u64::MAX).put(out);
     }
     fn read(input: &mut Bytes) -> Result<Self, CodecError> {
@@ -41,7 +42,7 @@ impl Field for Duration {
 }
 
 impl Field for bool {
-    fn put(&self, out: &mut BytesMut) {
+    fn put(&self, out: &mut Out) {
         u8::from(*self).put(out);
     }
     fn read(input: &mut Bytes) -> Result<Self, CodecError> {
@@ -54,11 +55,11 @@ impl Field for bool {
 }
 
 impl Field for Bytes {
-    fn put(&self, out: &mut BytesMut) {
+    fn put(&self, out: &mut Out) {
         u32::try_from(self.len())
             .expect("a value is limited to far less than 4 GiB")
             .put(out);
-        out.put_slice(self);
+        out.put_value(self);
     }
     fn read(input: &mut Bytes) -> Result<Self, CodecError> {
         let len = u32::read(input)? as usize;
@@ -70,7 +71,7 @@ impl Field for Bytes {
 }
 
 impl<T: Field> Field for Vec<T> {
-    fn put(&self, out: &mut BytesMut) {
+    fn put(&self, out: &mut Out) {
         u32::try_from(self.len())
             .expect("a list is limited to far less than 2^32 items")
             .put(out);
@@ -89,7 +90,7 @@ impl<T: Field> Field for Vec<T> {
 }
 
 impl<T: Field> Field for Option<T> {
-    fn put(&self, out: &mut BytesMut) {
+    fn put(&self, out: &mut Out) {
         self.is_some().put(out);
         if let Some(item) = self {
             item.put(out);
@@ -105,7 +106,7 @@ impl<T: Field> Field for Option<T> {
 }
 
 impl<A: Field, B: Field> Field for (A, B) {
-    fn put(&self, out: &mut BytesMut) {
+    fn put(&self, out: &mut Out) {
         self.0.put(out);
         self.1.put(out);
     }

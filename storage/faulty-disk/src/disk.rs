@@ -142,6 +142,20 @@ impl Disk {
         Ok(number)
     }
 
+    /// Gives a file another name; the rules go on seeing the first.
+    pub(crate) fn link(&mut self, number: Number, folder: Number, name: &OsStr) -> Done<()> {
+        if self.find(folder, name).is_ok() {
+            return Err(EEXIST);
+        }
+        self.names.set(&[(folder, name, Some(number))]);
+        Ok(())
+    }
+
+    /// How many names a file has.
+    pub(crate) fn names_of(&self, number: Number) -> u32 {
+        self.names.count(number) as u32
+    }
+
     pub(crate) fn remove(&mut self, folder: Number, name: &OsStr, is_folder: bool) -> Done<()> {
         let number = self.find(folder, name)?;
         match (self.names.list(number), is_folder) {

@@ -87,7 +87,7 @@ fn attributes(disk: &Disk, number: u64) -> Done<FileAttr> {
             FileType::Directory
         },
         perm: node.mode,
-        nlink: if node.file.is_some() { 1 } else { 2 },
+        nlink: if node.file.is_some() { disk.names_of(number).max(1) } else { 2 },
         uid: 0,
         gid: 0,
         rdev: 0,
@@ -204,9 +204,15 @@ impl Filesystem for Mounted {
         self.name(path, reply, move |disk| disk.remove(parent.0, &name, true));
     }
 
-    /// Hard links are not supported; programs make a copy instead.
-    fn link(&self, _: &Request, _: INodeNo, _: INodeNo, _: &OsStr, reply: ReplyEntry) {
-        reply.error(Errno::EOPNOTSUPP);
+    fn link(&self, _: &Request, ino: INodeNo, parent: INodeNo, name: &OsStr, reply: ReplyEntry) {
+        let (path, name) = (self.0.lock().path_of(parent.0, name), name.to_owned());
+        self.0.act(Deed::Name, &path, move |disk, verdict| {
+            let linked = verdict.and_then(|_| disk.link(ino.0, parent.0, &name));
+            match linked.and_then(|()| attributes(disk, ino.0)) {
+                Ok(attributes) => reply.entry(&AT_ONCE, &attributes, Generation(0)),
+                Err(error) => reply.error(errno(error)),
+            }
+        });
     }
 
     fn rename(

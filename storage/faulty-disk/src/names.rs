@@ -43,6 +43,12 @@ impl Names {
         self.folders.get(&folder)
     }
 
+    /// How many names a file has.
+    pub(crate) fn count(&self, number: Number) -> usize {
+        let named = self.folders.values().flat_map(BTreeMap::values);
+        named.filter(|named| **named == number).count()
+    }
+
     /// Changes of names that are not synced.
     pub(crate) fn unsynced(&self) -> usize {
         self.unsynced.len()

@@ -23,34 +23,50 @@ const MANY: usize = 256 << 10;
 /// After a larger commit there are none: they would cost more than they save.
 const LARGE: usize = 64 << 10;
 
+/// The zeros ahead of the end of a file.
+pub(super) struct Zeros {
+    /// The next ones are due after this many bytes.
+    left: usize,
+}
+
+impl Default for Zeros {
+    /// A file that is hardly written needs none.
+    fn default() -> Zeros {
+        Zeros { left: FEW }
+    }
+}
+
+impl Zeros {
+    /// Notes a commit of this many bytes; returns how many zeros to append if two more like it might not fit.
+    pub(super) fn due(&mut self, bytes: usize) -> Option<usize> {
+        self.left = self.left.saturating_sub(bytes);
+        let zeros = (self.left < 2 * bytes && bytes <= LARGE).then(|| (bytes * COMMITS).clamp(FEW, MANY))?;
+        self.left += zeros;
+        Some(zeros)
+    }
+}
+
 /// The zeros in the newest log file; used only by the journal's thread.
 pub(super) struct Ahead {
     dir: PathBuf,
-    /// The next ones are due after this many bytes.
-    left: usize,
+    zeros: Zeros,
 }
 
 impl Ahead {
     pub(super) fn new(dir: &Path) -> Ahead {
         Ahead {
             dir: dir.to_owned(),
-            // A journal that is hardly written needs none.
-            left: FEW,
+            zeros: Zeros::default(),
         }
     }
 
-    /// Notes a commit of this many bytes, and appends zeros if two more like it might not fit. RocksDB may have begun a new log file
-    /// meanwhile; it gets its zeros when those of the old one would have been used up.
+    /// Notes a commit of this many bytes, and appends the zeros that are due. RocksDB may have begun a new log file meanwhile; it gets its
+    /// zeros when those of the old one would have been used up.
     ///
     /// A5: a failure is as final as that of a commit.
     pub(super) fn committed(&mut self, bytes: usize) -> io::Result<()> {
-        self.left = self.left.saturating_sub(records::length(bytes));
-        if self.left < 2 * bytes && bytes <= LARGE {
-            let zeros = (bytes * COMMITS).clamp(FEW, MANY);
-            self.left += zeros;
-            extend(&self.dir, zeros)?;
-        }
-        Ok(())
+        let zeros = self.zeros.due(records::length(bytes));
+        zeros.map_or(Ok(()), |zeros| extend(&self.dir, zeros))
     }
 }
 

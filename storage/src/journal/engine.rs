@@ -65,6 +65,22 @@ pub(super) struct Changes {
 }
 
 impl Changes {
+    /// Whether nothing changes but entries and the chosen prefix.
+    pub(super) fn are_entries(&self) -> bool {
+        matches!(
+            self,
+            Changes {
+                entries: _,
+                chosen: _,
+                promised: None,
+                configurations: None,
+                heard: None,
+                trimmed: None,
+                process: None,
+            }
+        )
+    }
+
     /// Bytes of the values in all entries.
     pub(super) fn entry_bytes(&self) -> usize {
         self.entries.iter().map(|(_, logged)| logged.value().size()).sum()

@@ -4,11 +4,11 @@ use paxos::ClusterId;
 use quorum::{Incarnation, NodeId};
 use serde::{Deserialize, Serialize};
 
-/// The layout of the journal that this build writes, and the newest it reads. It reads all earlier ones, and converts an
-/// older journal when it opens it.
+/// The newest layout of the journal. This build reads all earlier ones, converts those before 3 when it opens them, and writes 4 from the
+/// first file of values on.
 ///
-/// 1: entries, marks, identity. 2: a synced mark beside them. 3: changes of configuration.
-pub const FORMAT: u32 = 3;
+/// 1: entries, marks, identity. 2: a synced mark beside them. 3: changes of configuration. 4: files of values.
+pub const FORMAT: u32 = 4;
 
 /// A node of a cluster, with the incarnation of its disk (A6, A8).
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -46,19 +46,25 @@ pub(super) struct Format(pub(super) u32);
 impl Format {
     /// The first format with a synced mark.
     pub(super) const SYNCED: Format = Format(2);
+    /// The format of a journal without files of values.
+    pub(super) const PLAIN: Format = Format(3);
 }
 
 impl Identity {
     /// The encoded identity, for the journal and the state.
     #[must_use]
     pub fn to_bytes(&self) -> Vec<u8> {
+        self.encode(Format::PLAIN)
+    }
+
+    pub(super) fn encode(&self, format: Format) -> Vec<u8> {
         let stored = Stored {
             cluster: self.cluster.clone(),
             cluster_id: self.cluster_id.0,
             node: self.node.0,
             incarnation: self.incarnation.0,
         };
-        postcard::to_extend(&stored, FORMAT.to_le_bytes().to_vec()).expect("writing to a vector does not fail")
+        postcard::to_extend(&stored, format.0.to_le_bytes().to_vec()).expect("writing to a vector does not fail")
     }
 
     pub(super) fn decode(bytes: &[u8]) -> Found {

@@ -1,14 +1,16 @@
 //! The inspection of a stopped node's journal: reads all of it and changes nothing.
 
 use std::ops::ControlFlow;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use paxos::{Ballot, Configurations, Extent, Logged, MemberId, Slot};
+use rocksdb::DB;
 
 use super::error::OpenError;
 use super::identity::Identity;
 use super::opening::{Looking, judge, open_to_look, present, read_identity};
 use super::rows::{read_marks, scan_entries};
+use super::value_log::{Found, Unindexed};
 use super::{entry, synced, tail};
 
 /// The content of a journal.
@@ -55,6 +57,8 @@ pub struct JournalFindings {
 /// A stopped node's journal, for reading single slots.
 pub(crate) struct JournalView {
     db: Looking,
+    dir: PathBuf,
+    unindexed: Unindexed,
 }
 
 impl JournalView {
@@ -63,29 +67,42 @@ impl JournalView {
     /// # Errors
     /// [`OpenError`].
     pub(crate) fn open(dir: &Path) -> Result<JournalView, OpenError> {
-        Ok(JournalView { db: open_to_look(dir)? })
+        let db = open_to_look(dir)?;
+        // The inspection lists these faults.
+        let unindexed = read_identity(&db, dir).and_then(|(identity, _)| unindexed(&db, dir, &identity));
+        Ok(JournalView {
+            db,
+            dir: dir.to_owned(),
+            unindexed: unindexed.unwrap_or_default(),
+        })
     }
 
-    /// Whose journal it is, if that is in `dir`.
-    pub(crate) fn owner(&self, dir: &Path) -> Result<Identity, OpenError> {
-        read_identity(&self.db, dir).map(|(owner, _)| owner)
+    /// Whose journal it is.
+    pub(crate) fn owner(&self) -> Result<Identity, OpenError> {
+        read_identity(&self.db, &self.dir).map(|(owner, _)| owner)
     }
 
     /// The configurations that govern the log, if the journal was told of a change (R2) and that can be read.
     pub(crate) fn configurations(&self) -> Option<Configurations> {
-        read_marks(&self.db).ok()?.configurations
+        read_marks(&self.db, Slot::ZERO).ok()?.configurations
     }
 
     /// The entry of a slot, if it exists and is undamaged.
     pub(crate) fn entry(&self, slot: Slot) -> Option<Logged> {
         let mut found = None;
-        let scanned = scan_entries(&self.db, slot, slot, &mut |_, bytes| {
+        let scanned = scan_entries((&self.db, &self.dir, &self.unindexed), slot, slot, &mut |_, bytes| {
             found = entry::decode(slot, bytes).ok();
             ControlFlow::Break(())
         });
         // The inspection has listed unreadable entries.
         scanned.ok().and(found)
     }
+}
+
+/// The commits that only a file of values has.
+fn unindexed(db: &Looking, dir: &Path, identity: &Identity) -> Result<Unindexed, OpenError> {
+    let found = Found::read(db, dir, synced::owner(identity))?;
+    Ok(found.map(|found| found.unindexed).unwrap_or_default())
 }
 
 /// Maximum number of separate ranges. Above the chosen prefix there may be gaps, but not more than the slots of the window.
@@ -136,7 +153,7 @@ impl JournalFindings {
             dir: dir.to_owned(),
             reason,
         };
-        let mark = synced::read(dir).map_err(|error| engine(error.to_string()))?;
+        let mark = synced::read(&dir.join(synced::FILE)).map_err(|error| engine(error.to_string()))?;
         if let synced::Found::Mark { number, alone, .. } = mark {
             self.synced = Some(number);
             if alone {
@@ -150,15 +167,28 @@ impl JournalFindings {
         self.last_change = db.latest_sequence_number();
         let (identity, format) = read_identity(&db, dir)?;
         let owner = synced::owner(&identity);
+        let unindexed = unindexed(&db, dir, &identity);
         (self.identity, self.format) = (Some(identity), Some(format.0));
         if let Err(OpenError::Damaged { what, .. }) = judge(dir, format, &mark, owner, self.last_change) {
             self.faults.push(what);
         }
-        let marks = read_marks(&db).map_err(engine)?;
+        let unindexed = match unindexed {
+            Err(OpenError::Damaged { what, .. }) => {
+                self.faults.push(what);
+                Unindexed::default()
+            }
+            found => found?,
+        };
+        let marks = read_marks(&db, unindexed.chosen).map_err(engine)?;
         (self.promised, self.chosen, self.trimmed) = (marks.promised, marks.chosen, marks.trimmed);
         self.heard = marks.heard;
+        self.look_at_entries((&db, dir, &unindexed), read);
+        Ok(())
+    }
+
+    fn look_at_entries(&mut self, entries: (&DB, &Path, &Unindexed), read: &mut dyn FnMut(u64)) {
         let mut bad = 0;
-        let scanned = scan_entries(&db, marks.trimmed.next(), Slot(u64::MAX), &mut |slot, bytes| {
+        let scanned = scan_entries(entries, self.trimmed.next(), Slot(u64::MAX), &mut |slot, bytes| {
             read(bytes.len() as u64);
             self.last = slot;
             match entry::decode(slot, bytes) {
@@ -180,10 +210,9 @@ impl JournalFindings {
             self.faults.push(format!("{} more slots cannot be read", bad - LISTED));
         }
         if let Err(reason) = scanned {
-            let behind = self.last.max(marks.trimmed);
+            let behind = self.last.max(self.trimmed);
             self.faults
                 .push(format!("what follows slot {behind} cannot be read: {reason}"));
         }
-        Ok(())
     }
 }

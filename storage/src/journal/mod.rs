@@ -16,6 +16,7 @@
 //! | `entry` | the bytes of one slot, with a checksum of their own |
 //! | `engine` | the interface to a storage engine |
 //! | `rocks` | its implementation with RocksDB |
+//! | `value_log` | commits with large values, which go to [files of values](crate::values) instead (A11, A12) |
 //! | `tail`, `synced` | checks before RocksDB opens its files: its log, and the required end of the log (A6) |
 //! | `applied` | the last slot that was applied, for the next start |
 //! | `identity` | the owner of a journal |
@@ -39,6 +40,7 @@ mod rocks;
 mod rows;
 mod synced;
 mod tail;
+mod value_log;
 mod writer;
 
 pub use applied::{AppliedMark, last_without_gap};
@@ -63,15 +65,21 @@ pub(crate) use opening::holder;
 use queue::Queue;
 use rocks::RocksEngine;
 
+use crate::values::JournalFiles;
+
 /// Options of the journal.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
 pub struct JournalSettings {
     /// Approximate size of a memtable before it is written to a sorted file: half of it if most entries are trimmed by then,
-    /// three times as much if not.
+    /// three times as much if not. A journal with few entries is written earlier.
     pub memtable_bytes: usize,
-    /// Entries from this size on are in separate blob files, and are written there only once.
+    /// Rows from this size on are in separate blob files, so that compactions do not write them again.
     pub large_entry_bytes: usize,
-    /// Disk space that the log reserves at once; 0: as much as for a whole memtable, 216 MiB.
+    /// Values from this size on are in files of values, once those are [allowed](Journal::allow_value_files).
+    pub large_value_bytes: usize,
+    /// A new file of values begins beyond this size.
+    pub value_file_bytes: u32,
+    /// Disk space that the log reserves at once.
     pub log_block_bytes: u64,
     /// Maximum number of writes that wait for the disk.
     pub max_queued_writes: usize,
@@ -86,7 +94,9 @@ impl Default for JournalSettings {
         JournalSettings {
             memtable_bytes: 64 << 20,
             large_entry_bytes: 4 << 10,
-            log_block_bytes: 0,
+            large_value_bytes: 4 << 10,
+            value_file_bytes: 32 << 20,
+            log_block_bytes: 16 << 20,
             max_queued_writes: 16 << 20,
             max_queued_bytes: 1 << 30,
             sync_delay: Duration::ZERO,
@@ -108,6 +118,7 @@ pub struct Hooks {
 pub struct Journal {
     place: PathBuf,
     engine: Arc<dyn Engine>,
+    files: Arc<JournalFiles>,
     queue: Arc<Queue>,
     writer: Option<JoinHandle<()>>,
     /// Dropped after the writer, which may be blocked.
@@ -141,7 +152,9 @@ impl Journal {
             dir: dir.to_owned(),
             reason: error.to_string(),
         })?;
-        let engine: Arc<dyn Engine> = Arc::new(RocksEngine::open(dir, expected, settings)?);
+        let engine = RocksEngine::open(dir, expected, settings)?;
+        let files = engine.files();
+        let engine: Arc<dyn Engine> = Arc::new(engine);
         let queue = Arc::new(Queue::new(settings.max_queued_writes, settings.max_queued_bytes));
         let marks = engine.marks().map_err(|reason| OpenError::Engine {
             dir: dir.to_owned(),
@@ -164,10 +177,27 @@ impl Journal {
         Ok(Journal {
             place: dir.to_owned(),
             engine,
+            files,
             queue,
             writer: Some(writer),
             _watch: watch,
         })
+    }
+
+    /// From now on, large values go to files of values. Builds that do not know those refuse the journal after the first one.
+    pub fn allow_value_files(&self) {
+        self.files.allow();
+    }
+
+    /// Whether files of values are allowed; in a journal that has had one, they always are.
+    #[must_use]
+    pub fn allows_value_files(&self) -> bool {
+        self.files.are_allowed()
+    }
+
+    /// What the state may know of the files of values.
+    pub(crate) fn files(&self) -> Arc<JournalFiles> {
+        Arc::clone(&self.files)
     }
 
     /// [`Journal::recover_beside`] for a state machine without an installed snapshot, which has applied every slot up to `applied`.

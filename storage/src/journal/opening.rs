@@ -107,19 +107,14 @@ pub(super) fn judge(dir: &Path, format: Format, mark: &synced::Found, owner: u32
     if format < Format::SYNCED {
         return Ok(());
     }
-    let file = synced::FILE;
-    let what = match mark {
-        synced::Found::Mark { owner: of, .. } if *of != owner => {
-            format!("the file {file} was copied from another node's journal")
-        }
-        synced::Found::Mark { number, .. } if *number > last => format!(
+    let what = match mark.of(owner, synced::FILE) {
+        Ok((number, _)) if number <= last => return Ok(()),
+        Ok((number, _)) => format!(
             "its end is missing: it was durable up to change {number}, and now ends at change {last}; {} acknowledged \
              changes are gone",
             number - last
         ),
-        synced::Found::Mark { .. } => return Ok(()),
-        synced::Found::Missing => format!("the file {file} is missing, so it cannot show that its end is there"),
-        synced::Found::Unreadable => format!("the file {file} is damaged, so it cannot show that its end is there"),
+        Err(what) => what,
     };
     Err(OpenError::Damaged {
         dir: dir.to_owned(),

@@ -1,7 +1,7 @@
 //! RocksDB as the journal's engine.
 //!
-//! One column family with the entries and a few marks (`rows`). Every commit is one synced write batch, and is then recorded in the
-//! synced mark.
+//! One column family with the entries and a few marks (`rows`). A commit is one synced write batch, and is then recorded in the
+//! synced mark. One with large values goes to a file of values instead (`value_log`).
 //!
 //! RocksDB has four modes to recover its log. The default (point in time) silently drops everything after the first bad record, and
 //! another mode skips bad records: both could lose promises. Absolute consistency refuses every log with an incomplete end, which is
@@ -14,10 +14,11 @@
 use std::fs::{self, File};
 use std::ops::ControlFlow;
 use std::path::Path;
-use std::sync::{Mutex, MutexGuard};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::BytesMut;
-use paxos::{Extent, Slot};
+use paxos::{Logged, Slot};
 use rocksdb::{
     BlockBasedOptions, Cache, DB, DBCompressionType, DBRecoveryMode, FlushOptions, Options, WriteBatch, WriteOptions,
 };
@@ -28,11 +29,12 @@ use super::error::OpenError;
 use super::identity::{FORMAT, Format, Identity};
 use super::needed::Needed;
 use super::opening::{holder, identify, judge, open_to_look, present, refusal, unsound};
-use super::rows::{
-    CHOSEN, CONFIGURATIONS, HEARD, IDENTITY, PROCESS, PROMISED, TRIMMED, log_key, read_marks, scan_entries,
-};
+use super::rows::{CHOSEN, IDENTITY, log_key, put_marks, read_marks, scan_entries};
 use super::synced::{self, SyncedMark};
+use super::value_log::{Appended, Found, Unindexed, ValueLog, large_batch};
 use super::{JournalSettings, entry, tail};
+use crate::step::{Step, reached};
+use crate::values::{JournalFiles, Place};
 use crate::{background, manifest};
 
 /// Maximum overhead of an entry in bytes.
@@ -51,6 +53,13 @@ pub(super) struct RocksEngine {
     scratch: Mutex<Scratch>,
     /// Size from which on a memtable is flushed if little of it is needed.
     worthwhile: u64,
+    identity: Identity,
+    files: Arc<JournalFiles>,
+    file_bytes: u32,
+    /// The size of the files of values.
+    filed: AtomicU64,
+    /// Readers take this before they look at RocksDB, and the journal's thread clears it after it has written there.
+    unindexed: Mutex<Unindexed>,
 }
 
 /// The data of the journal's thread.
@@ -59,6 +68,8 @@ struct Scratch {
     entry: BytesMut,
     needed: Needed,
     ahead: Ahead,
+    /// From the first large value on.
+    values: Option<ValueLog>,
 }
 
 impl RocksEngine {
@@ -80,7 +91,8 @@ impl RocksEngine {
         options.set_error_if_exists(true);
         let db = DB::open(&options, dir).map_err(|error| refusal(dir, &error))?;
         // Written before the identity, so that a journal with an identity always has a mark, even after a power failure.
-        SyncedMark::create(dir, synced::owner(identity), 0).map_err(|error| failed(error.to_string()))?;
+        SyncedMark::create(&dir.join(synced::FILE), synced::owner(identity), 0)
+            .map_err(|error| failed(error.to_string()))?;
         let mut batch = WriteBatch::default();
         batch.put(IDENTITY, identity.to_bytes());
         db.write_opt(batch, &synced())
@@ -110,17 +122,19 @@ impl RocksEngine {
         };
         let tail = tail::check(dir)?;
         manifest::mend(dir).map_err(|fault| unsound(dir, fault))?;
-        let mark = synced::read(dir).map_err(failed)?;
+        let marked = dir.join(synced::FILE);
+        let mark = synced::read(&marked).map_err(failed)?;
         let owner = synced::owner(expected);
         let reached =
             matches!(mark, synced::Found::Mark { owner: of, number, .. } if of == owner && number <= tail.last);
         let mut options = options(settings);
         options.create_if_missing(false);
-        if !reached || tail.loose.is_some() {
+        if !reached || tail.loose.is_some() || ValueLog::is_in(dir) {
             // The log files alone are not enough, or must be shortened. Open the journal read-only first.
             let db = open_to_look(dir)?;
             let format = identify(&db, dir, expected)?;
             judge(dir, format, &mark, owner, db.latest_sequence_number())?;
+            Found::read(&db, dir, owner)?;
         }
         if let Some(loose) = tail.loose {
             loose.cut().map_err(failed)?;
@@ -131,10 +145,11 @@ impl RocksEngine {
         judge(dir, format, &mark, owner, last)?;
         let mark = match mark {
             synced::Found::Mark { number, cell, .. } if format >= Format::SYNCED => {
-                SyncedMark::open(dir, owner, number, cell, last)
+                SyncedMark::open(&marked, owner, number, cell, last)
             }
-            _ => SyncedMark::create(dir, owner, last),
+            _ => SyncedMark::create(&marked, owner, last),
         };
+        let found = Found::read(&db, dir, owner)?;
         let engine = RocksEngine {
             db,
             synced: synced(),
@@ -143,24 +158,122 @@ impl RocksEngine {
                 entry: BytesMut::new(),
                 needed: Needed::default(),
                 ahead: Ahead::new(dir),
+                values: None,
             }),
             worthwhile: settings.memtable_bytes as u64 / 2,
+            identity: expected.clone(),
+            files: Arc::new(JournalFiles::new(dir, settings.large_value_bytes)),
+            file_bytes: settings.value_file_bytes,
+            filed: AtomicU64::new(0),
+            unindexed: Mutex::default(),
         };
-        if format < Format(FORMAT) {
-            engine.upgrade(expected).map_err(|reason| OpenError::Engine {
-                dir: dir.to_owned(),
-                reason,
-            })?;
-            tracing::info!(dir = %dir.display(), from = format.0, to = FORMAT, "the journal is in this build's format now");
-        }
+        engine.resume(format, found).map_err(|reason| OpenError::Engine {
+            dir: dir.to_owned(),
+            reason,
+        })?;
         Ok(engine)
     }
 
-    /// Records this build's format in the journal.
-    fn upgrade(&self, identity: &Identity) -> Result<(), String> {
+    /// Converts a journal in an old format, or continues with the files of values of one in the newest.
+    fn resume(&self, format: Format, found: Option<Found>) -> Result<(), String> {
+        if format < Format::PLAIN {
+            let mut batch = WriteBatch::default();
+            batch.put(IDENTITY, self.identity.to_bytes());
+            self.write(batch)?;
+            let (dir, from, to) = (self.files.dir.display(), format.0, Format::PLAIN.0);
+            tracing::info!(%dir, from, to, "the journal is in this build's format now");
+        }
+        let Some(found) = found else { return Ok(()) };
+        *lock(&self.unindexed) = found.unindexed.clone();
+        let owner = synced::owner(&self.identity);
+        let values = ValueLog::resume(Arc::clone(&self.files), self.file_bytes, owner, found).map_err(of_files)?;
+        self.filed.store(values.size(), Ordering::Relaxed);
+        lock(&self.scratch).values = Some(values);
+        self.files.allow();
+        Ok(())
+    }
+
+    /// What the state may know of the files of values.
+    pub(super) fn files(&self) -> Arc<JournalFiles> {
+        Arc::clone(&self.files)
+    }
+
+    /// Makes the entries durable in a file of values, if one of them has a large value.
+    fn append(&self, changes: &Changes, values: &mut Option<ValueLog>) -> Result<Option<Appended>, String> {
+        let is_large = |(_, logged): &(Slot, _)| large_batch(logged, self.files.large_bytes).is_some();
+        if !self.files.are_allowed() || !changes.entries.iter().any(is_large) {
+            return Ok(None);
+        }
+        let values = match values {
+            Some(values) => values,
+            None => values.insert(self.begin_files()?),
+        };
+        let appended = values.append(changes).map_err(of_files)?;
+        reached(Step::Appended);
+        background::sound(&self.db)?;
+        appended.add_to(&mut lock(&self.unindexed));
+        Ok(Some(appended))
+    }
+
+    /// From here on, builds without files of values refuse the journal.
+    fn begin_files(&self) -> Result<ValueLog, String> {
+        let owner = synced::owner(&self.identity);
+        let mut values = ValueLog::begin(self.files(), self.file_bytes, owner).map_err(of_files)?;
         let mut batch = WriteBatch::default();
-        batch.put(IDENTITY, identity.to_bytes());
-        self.write(batch)
+        batch.put(IDENTITY, self.identity.encode(Format(FORMAT)));
+        values.index_into(&mut batch, None);
+        self.write(batch)?;
+        Ok(values)
+    }
+
+    /// Commits to RocksDB: the rows of all entries that are only in a file of values, then `entries`, and the marks of `changes`.
+    fn commit_rows(&self, entries: &[(Slot, Logged)], changes: &Changes, scratch: &mut Scratch) -> Result<(), String> {
+        let unindexed = lock(&self.unindexed).clone();
+        let bytes: usize = entries.iter().map(|(_, logged)| logged.value().size()).sum();
+        let rows = entries.len() + unindexed.entries.len();
+        let mut batch = WriteBatch::with_capacity_bytes(bytes + rows * ENTRY_BYTES + 128);
+        for (slot, place) in unindexed.entries {
+            batch.put(log_key(slot), entry::encode_place(slot, place));
+            scratch.needed.add(slot, ENTRY_BYTES);
+        }
+        if unindexed.chosen > Slot::ZERO {
+            batch.put(CHOSEN, unindexed.chosen.0.to_be_bytes());
+        }
+        for (slot, logged) in entries {
+            entry::encode(*slot, logged, &mut scratch.entry);
+            batch.put(log_key(*slot), &scratch.entry);
+            scratch.needed.add(*slot, scratch.entry.len());
+        }
+        if scratch.entry.capacity() > SCRATCH_BYTES {
+            scratch.entry = BytesMut::new();
+        }
+        put_marks(&mut batch, changes);
+        if let Some(values) = &mut scratch.values {
+            values.index_into(&mut batch, changes.trimmed);
+        }
+        let bytes = batch.size_in_bytes();
+        self.write(batch)?;
+        *lock(&self.unindexed) = Unindexed::default();
+        let zeros = scratch.ahead.committed(bytes);
+        zeros.map_err(|error| format!("zeros ahead of the log's end: {error}"))
+    }
+
+    /// Tells the state where the batches of these entries are.
+    fn show_places(&self, changes: &Changes, appended: Option<&Appended>) {
+        let places = appended.map_or(&[][..], Appended::entries);
+        self.files
+            .enter(changes.entries.iter().enumerate().map(|(at, (slot, logged))| {
+                let batch = places.get(at).and_then(|(_, entry)| {
+                    let length = u32::try_from(large_batch(logged, self.files.large_bytes)?).ok()?;
+                    let offset = entry.offset + entry.length - length;
+                    Some(Place {
+                        offset,
+                        length,
+                        ..*entry
+                    })
+                });
+                (*slot, batch)
+            }));
     }
 
     /// Makes a batch durable, and then updates the synced mark. A5: a failure of the engine's background threads is final, too.
@@ -172,6 +285,16 @@ impl RocksEngine {
         self.with_mark(|mark| mark.raise(self.db.latest_sequence_number()))
     }
 
+    /// Has the memtable written in the background, unless that would wait for another.
+    fn begin_flush(&self) -> Result<(), String> {
+        if self.property("rocksdb.num-immutable-mem-table") > 0 {
+            return Ok(());
+        }
+        let mut options = FlushOptions::default();
+        options.set_wait(false);
+        self.db.flush_opt(&options).map_err(|error| error.to_string())
+    }
+
     fn property(&self, name: &str) -> u64 {
         self.db.property_int_value(name).ok().flatten().unwrap_or(0)
     }
@@ -181,6 +304,10 @@ impl RocksEngine {
     }
 }
 
+fn of_files(error: std::io::Error) -> String {
+    format!("a file of values: {error}")
+}
+
 fn lock<T>(own: &Mutex<T>) -> MutexGuard<'_, T> {
     own.lock()
         .expect("a thread that panicked with the lock has ended the journal")
@@ -188,71 +315,55 @@ fn lock<T>(own: &Mutex<T>) -> MutexGuard<'_, T> {
 
 impl Engine for RocksEngine {
     fn marks(&self) -> Result<Marks, String> {
-        read_marks(&self.db)
+        let unindexed = lock(&self.unindexed).chosen;
+        read_marks(&self.db, unindexed)
     }
 
     fn scan(&self, from: Slot, to: Slot, visit: &mut dyn FnMut(Slot, &[u8]) -> ControlFlow<()>) -> Result<(), String> {
-        scan_entries(&self.db, from, to, visit)
+        let unindexed = lock(&self.unindexed).clone();
+        scan_entries((&self.db, &self.files.dir, &unindexed), from, to, visit)
     }
 
     fn commit(&self, changes: &Changes) -> Result<(), String> {
-        let bytes = changes.entry_bytes() + changes.entries.len() * ENTRY_BYTES;
-        let mut batch = WriteBatch::with_capacity_bytes(bytes + 128);
-        let Scratch { entry, needed, ahead } = &mut *lock(&self.scratch);
-        for (slot, logged) in &changes.entries {
-            entry::encode(*slot, logged, entry);
-            batch.put(log_key(*slot), &entry);
-            needed.add(*slot, entry.len());
+        let scratch = &mut *lock(&self.scratch);
+        let appended = self.append(changes, &mut scratch.values)?;
+        match &appended {
+            Some(appended) if appended.is_complete() => {}
+            Some(_) => self.commit_rows(&[], changes, scratch)?,
+            None => self.commit_rows(&changes.entries, changes, scratch)?,
         }
-        if entry.capacity() > SCRATCH_BYTES {
-            *entry = BytesMut::new();
+        if let Some(values) = &mut scratch.values {
+            values.raise_mark().map_err(of_files)?;
+            self.filed.store(values.size(), Ordering::Relaxed);
+            self.show_places(changes, appended.as_ref());
         }
-        if let Some(ballot) = changes.promised {
-            let mut bytes = [0; 16];
-            bytes[..8].copy_from_slice(&ballot.round.to_be_bytes());
-            bytes[8..].copy_from_slice(&ballot.leader.0.to_be_bytes());
-            batch.put(PROMISED, bytes);
-        }
-        if let Some(slot) = changes.chosen {
-            batch.put(CHOSEN, slot.0.to_be_bytes());
-        }
-        if let Some(configurations) = &changes.configurations {
-            batch.put(CONFIGURATIONS, configurations.encode());
-        }
-        if let Some(heard) = &changes.heard {
-            batch.put(HEARD, Extent::encode_all(heard));
-        }
-        if let Some(process) = changes.process {
-            batch.put(PROCESS, process.to_be_bytes());
-        }
-        if let Some(slot) = changes.trimmed {
-            batch.delete_range(log_key(Slot::ZERO), log_key(slot.next()));
-            batch.put(TRIMMED, slot.0.to_be_bytes());
-        }
-        let bytes = batch.size_in_bytes();
-        self.write(batch)?;
-        ahead
-            .committed(bytes)
-            .map_err(|error| format!("zeros ahead of the log's end: {error}"))
+        Ok(())
     }
 
     fn settle(&self, last: bool) -> Result<(), String> {
+        let scratch = &mut *lock(&self.scratch);
+        if let Some(values) = &mut scratch.values {
+            values.settle(last).map_err(of_files)?;
+        }
+        if scratch.needed.is_early() {
+            self.begin_flush()?;
+        }
         self.with_mark(|mark| mark.settle(last))
     }
 
     /// Drops files with only trimmed slots. This may make older entries of trimmed slots visible again; reads never
     /// go below the trimmed mark, and the next call drops these, too.
     fn reclaim(&self, to: Slot) -> Result<(), String> {
+        if let Some(values) = &mut lock(&self.scratch).values {
+            values.reclaim(to).map_err(of_files)?;
+        }
         self.db
             .delete_file_in_range(log_key(Slot::ZERO), log_key(to))
             .map_err(|error| error.to_string())?;
         let memtable = self.property("rocksdb.cur-size-active-mem-table");
         let little = lock(&self.scratch).needed.trim(to, memtable);
-        // This would wait while another memtable is being written.
-        if little && memtable >= self.worthwhile && self.property("rocksdb.num-immutable-mem-table") == 0 {
-            let mut options = FlushOptions::default();
-            options.set_wait(false);
-            self.db.flush_opt(&options).map_err(|error| error.to_string())?;
+        if little && memtable >= self.worthwhile {
+            self.begin_flush()?;
         }
         Ok(())
     }
@@ -261,6 +372,7 @@ impl Engine for RocksEngine {
         self.property("rocksdb.total-sst-files-size")
             + self.property("rocksdb.total-blob-file-size")
             + self.property("rocksdb.cur-size-all-mem-tables")
+            + self.filed.load(Ordering::Relaxed)
     }
 
     fn sound(&self) -> Result<(), String> {
@@ -302,7 +414,7 @@ pub(super) fn options(settings: JournalSettings) -> Options {
 
 #[cfg(test)]
 mod tests {
-    use paxos::{Batch, Command, CommandId, Logged, Value};
+    use paxos::{Batch, Command, CommandId, Value};
     use quorum::{Incarnation, NodeId};
 
     use super::*;
@@ -345,7 +457,9 @@ mod tests {
                 let tail = tail::check(dir.path()).expect("whole log files");
                 assert_eq!(tail.last, engine.db.latest_sequence_number(), "slot {slot}");
                 assert!(tail.files > 0 && tail.torn == 0 && tail.batches <= batches);
-                let synced::Found::Mark { number, .. } = synced::read(dir.path()).expect("the mark") else {
+                let synced::Found::Mark { number, .. } =
+                    synced::read(&dir.path().join(synced::FILE)).expect("the mark")
+                else {
                     panic!("the mark is whole")
                 };
                 assert_eq!(number, tail.last, "slot {slot}");

@@ -9,6 +9,8 @@
 //! power failure the disk has an earlier number, which is a lower bound. When no write waits, the file is synced from time to
 //! time, so that the bound is not much lower. It is never too high, because it is written after the sync that it reports.
 //!
+//! The files of values have a mark of the same kind (`value_log`).
+//!
 //! Two cells, each at the beginning of its own page, are written alternately: if a write of one is interrupted, the other
 //! still has the previous number.
 //!
@@ -77,9 +79,24 @@ pub(super) fn owner(identity: &Identity) -> u32 {
         .fold(0, |sum, number| crc32c::crc32c_append(sum, &number.to_le_bytes()))
 }
 
-/// Reads the mark in the journal's folder `dir`, and changes nothing.
-pub(super) fn read(dir: &Path) -> io::Result<Found> {
-    let bytes = match fs::read(dir.join(FILE)) {
+impl Found {
+    /// The number and its cell; or, as a sentence, why the file with this name shows nothing about the journal of this owner.
+    pub(super) fn of(&self, expected: u32, file: &str) -> Result<(u64, u64), String> {
+        let fault = match *self {
+            Found::Mark {
+                owner, number, cell, ..
+            } if owner == expected => return Ok((number, cell)),
+            Found::Mark { .. } => "was copied from another node's journal",
+            Found::Missing => "is missing, so it cannot show that its end is there",
+            Found::Unreadable => "is damaged, so it cannot show that its end is there",
+        };
+        Err(format!("the file {file} {fault}"))
+    }
+}
+
+/// Reads the mark in this file, and changes nothing.
+pub(super) fn read(path: &Path) -> io::Result<Found> {
+    let bytes = match fs::read(path) {
         Ok(bytes) => bytes,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Found::Missing),
         Err(error) => return Err(error),
@@ -124,25 +141,25 @@ fn decode(cell: &[u8]) -> Option<(u32, u64)> {
 
 impl SyncedMark {
     /// Creates the file durably and atomically, and replaces an existing one.
-    pub(super) fn create(dir: &Path, owner: u32, number: u64) -> io::Result<SyncedMark> {
-        let new = dir.join(format!("{FILE}.new"));
+    pub(super) fn create(path: &Path, owner: u32, number: u64) -> io::Result<SyncedMark> {
+        let new = path.with_extension("new");
         let file = File::create(&new)?;
         for cell in 0..CELLS {
             file.write_all_at(&encode(owner, number), cell * STRIDE)?;
         }
         file.sync_all()?;
-        fs::rename(&new, dir.join(FILE))?;
-        File::open(dir)?.sync_all()?;
+        fs::rename(&new, path)?;
+        File::open(path.parent().unwrap_or(path))?.sync_all()?;
         Ok(SyncedMark::over(file, owner, number, 0))
     }
 
     /// Continues with the mark from [`read`], for the journal's present end.
-    pub(super) fn open(dir: &Path, owner: u32, found: u64, cell: u64, number: u64) -> io::Result<SyncedMark> {
+    pub(super) fn open(path: &Path, owner: u32, found: u64, cell: u64, number: u64) -> io::Result<SyncedMark> {
         assert!(
             number >= found,
             "A6: the journal ends at change {number}, but was durable up to {found}"
         );
-        let file = File::options().write(true).open(dir.join(FILE))?;
+        let file = File::options().write(true).open(path)?;
         let mut mark = SyncedMark::over(file, owner, found, (cell + 1) % CELLS);
         // The recovered changes are on the disk, too, acknowledged or not.
         mark.raise(number)?;
@@ -194,7 +211,7 @@ mod tests {
     use super::*;
 
     fn number(dir: &Path) -> Option<u64> {
-        match read(dir).expect("a readable folder") {
+        match read(&dir.join(FILE)).expect("a readable folder") {
             Found::Mark { number, owner: 7, .. } => Some(number),
             _ => None,
         }
@@ -203,24 +220,24 @@ mod tests {
     #[test]
     fn the_last_number_raised_is_found_again() {
         let dir = tempfile::tempdir().expect("a folder");
-        assert_eq!(read(dir.path()).expect("a readable folder"), Found::Missing);
-        let mut mark = SyncedMark::create(dir.path(), 7, 3).expect("a writable folder");
+        assert_eq!(read(&dir.path().join(FILE)).expect("a readable folder"), Found::Missing);
+        let mut mark = SyncedMark::create(&dir.path().join(FILE), 7, 3).expect("a writable folder");
         assert_eq!(number(dir.path()), Some(3));
         for raised in [4, 4, 9, 100, u64::MAX] {
             mark.raise(raised).expect("a writable file");
             mark.settle(raised == 9).expect("a writable file");
             assert_eq!(number(dir.path()), Some(raised));
-            let Found::Mark { number, cell, .. } = read(dir.path()).expect("a readable folder") else {
+            let Found::Mark { number, cell, .. } = read(&dir.path().join(FILE)).expect("a readable folder") else {
                 panic!("it was there a moment ago")
             };
-            mark = SyncedMark::open(dir.path(), 7, number, cell, number).expect("a writable file");
+            mark = SyncedMark::open(&dir.path().join(FILE), 7, number, cell, number).expect("a writable file");
         }
     }
 
     #[test]
     fn a_spoilt_cell_leaves_the_number_before_it_and_two_leave_none() {
         let dir = tempfile::tempdir().expect("a folder");
-        let mut mark = SyncedMark::create(dir.path(), 7, 1).expect("a writable folder");
+        let mut mark = SyncedMark::create(&dir.path().join(FILE), 7, 1).expect("a writable folder");
         mark.raise(2).expect("a writable file");
         mark.raise(3).expect("a writable file");
         let whole = fs::read(dir.path().join(FILE)).expect("the file");
@@ -234,7 +251,10 @@ mod tests {
                 seen.push(number(dir.path()).expect("the other cell is whole"));
                 flipped[(at + STRIDE as usize) % (2 * STRIDE as usize)] ^= 1 << bit;
                 fs::write(dir.path().join(FILE), &flipped).expect("a writable file");
-                assert_eq!(read(dir.path()).expect("a readable folder"), Found::Unreadable);
+                assert_eq!(
+                    read(&dir.path().join(FILE)).expect("a readable folder"),
+                    Found::Unreadable
+                );
             }
         }
         seen.sort_unstable();
@@ -263,7 +283,7 @@ mod tests {
     #[should_panic(expected = "A6")]
     fn it_never_goes_back() {
         let dir = tempfile::tempdir().expect("a folder");
-        let mut mark = SyncedMark::create(dir.path(), 7, 5).expect("a writable folder");
+        let mut mark = SyncedMark::create(&dir.path().join(FILE), 7, 5).expect("a writable folder");
         let _ = mark.raise(4);
     }
 }

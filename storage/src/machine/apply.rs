@@ -21,7 +21,7 @@ use super::heads::{Head, Heads};
 use super::keys;
 use super::keyspaces::Known;
 use super::leases::Leases;
-use super::pending::Pending;
+use super::pending::{Large, Pending};
 use super::progress::{LEN, Progress, Shared};
 use super::reader::{Flusher, Reader};
 use super::record::Record;
@@ -29,10 +29,10 @@ use super::reply::{Applied, Revision};
 use super::sessions::{Sessions, Turn};
 use super::slip::{Slip, slips};
 use super::sweeper::Sweeper;
-use super::view::View;
+use super::view::{Values, View};
 use super::write::Write;
 use crate::step::{Step, reached};
-use crate::tables::{Finder, TableBatch, Tables, TablesError};
+use crate::tables::{Finder, Source, TableBatch, Tables, TablesError};
 
 /// The state machine: the only writer of its tables.
 pub struct Machine<T: Tables> {
@@ -53,6 +53,8 @@ pub struct Machine<T: Tables> {
     pub(super) leases: Leases,
     pub(super) copying: Copying,
     pub(super) absent: Absent,
+    /// The batch of the slot that is being applied.
+    batch: Bytes,
     broken: Option<ApplyError>,
 }
 
@@ -112,6 +114,7 @@ impl<T: Tables> Machine<T> {
             compacted: progress.compacted,
             applied: progress.applied,
             digest: Digest(progress.digest),
+            batch: Bytes::new(),
             broken: None,
         })
     }
@@ -247,6 +250,7 @@ impl<T: Tables> Machine<T> {
             self.digest.number(change.configuration.fingerprint());
         }
         if let Value::Commands(batch) = &entry.value {
+            self.batch = batch.as_bytes().clone();
             for command in batch.iter() {
                 let wants = wanted(command.id);
                 let result = match (self.sessions.take(command.id), Command::decode(&command.payload)) {
@@ -269,6 +273,7 @@ impl<T: Tables> Machine<T> {
                 }
             }
         }
+        self.batch = Bytes::new();
         self.applied = slot;
         Ok(())
     }
@@ -282,7 +287,7 @@ impl<T: Tables> Machine<T> {
                 self.shared.newest.forget(key, revision);
             }
         }
-        let mut batch = self.shared.tables.batch(bytes + 64);
+        let mut batch = self.shared.tables.batch(self.pending.row_bytes() + 64);
         // A copy gets its keys without events or counts: watches and census read them from the tables.
         let opened = std::mem::take(&mut self.copying.opening);
         let mut changes = self.shared.feed.collect().filter(|_| !opened);
@@ -354,31 +359,49 @@ impl<T: Tables> Machine<T> {
             return Ok(head);
         }
         let mut head = None;
-        self.view(i64::MAX).look_up(key, i64::MAX, finder, &mut |found| {
-            head = Some(Head {
-                create_revision: found.create_revision,
-                version: found.version,
-                lease: found.lease,
-            });
-            std::ops::ControlFlow::Break(())
-        })?;
+        self.view(i64::MAX)
+            .look_up(key, i64::MAX, Values::Unneeded, finder, &mut |found| {
+                head = Some(Head {
+                    create_revision: found.create_revision,
+                    version: found.version,
+                    lease: found.lease,
+                });
+                std::ops::ControlFlow::Break(())
+            })?;
         // Not cached here, because mostly a change follows, which caches the new head.
         Ok(head)
     }
 
     /// Adds a version to the next batch, and to the digest.
-    pub(super) fn add_version(&mut self, key: &Bytes, revision: i64, record: Record<'_>) {
-        let value = if let Record::Put { value, .. } = record {
-            value.len()
-        } else {
-            0
-        };
-        let mut bytes = Vec::with_capacity(value + 16);
+    pub(super) fn add_version(&mut self, key: &Bytes, revision: i64, mut record: Record<'_>) {
+        let (mut large, mut copied) = (None, 0);
+        if let Record::Put { value, .. } = &mut record {
+            large = self.large(value);
+            if large.is_some() {
+                *value = &[];
+            }
+            copied = value.len();
+        }
+        let mut bytes = Vec::with_capacity(copied + 16);
         record.encode(&mut bytes);
         self.digest.number(revision.cast_unsigned());
         self.digest.bytes(key);
-        self.digest.bytes(&bytes);
-        self.pending.add(key, revision, bytes);
+        self.digest
+            .joined(&bytes, large.as_ref().map_or(&[], |large| &large.value));
+        self.pending.add(key, revision, bytes, large);
+    }
+
+    /// This value, if it is large and a part of the batch that is being applied.
+    fn large(&self, value: &[u8]) -> Option<Large> {
+        let offset = value.as_ptr().addr().checked_sub(self.batch.as_ptr().addr())?;
+        let is_large = value.len() >= self.shared.tables.large_bytes() && offset + value.len() <= self.batch.len();
+        is_large.then(|| Large {
+            value: self.batch.slice_ref(value),
+            source: Source {
+                slot: self.applied.next(),
+                offset,
+            },
+        })
     }
 
     /// Gives `key`, which was attached to the lease `before`, a new version in `revision`; all changes of keys are made here.

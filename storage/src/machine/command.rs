@@ -51,6 +51,7 @@ pub struct Put {
     /// The key; not empty.
     pub key: Bytes,
     /// Its new value; empty if `ignore_value`.
+    #[serde(deserialize_with = "super::encoding::shared")]
     pub value: Bytes,
     /// The lease to attach the key to; 0: none.
     pub lease: i64,
@@ -136,6 +137,7 @@ pub struct Guarded {
     /// The revision of the users at the check: under another one the command has no effect.
     pub auth: u64,
     /// The command, encoded; not guarded itself.
+    #[serde(deserialize_with = "super::encoding::shared")]
     pub payload: Bytes,
 }
 

@@ -27,24 +27,39 @@ impl Digest {
 
     /// Adds bytes with their length.
     pub(crate) fn bytes(&mut self, bytes: &[u8]) {
-        let mut hash = self.0 ^ bytes.len() as u64;
-        let mut chunks = bytes.chunks_exact(16);
-        for chunk in &mut chunks {
-            let (low, high) = chunk.split_at(8);
-            hash = fold(word(low) ^ A, word(high) ^ hash ^ B);
+        self.joined(&[], bytes);
+    }
+
+    /// The same for the bytes of `head` followed by those of `rest`.
+    pub(crate) fn joined(&mut self, head: &[u8], rest: &[u8]) {
+        let mut hash = self.0 ^ (head.len() + rest.len()) as u64;
+        let (chunks, over) = head.as_chunks::<CHUNK>();
+        hash = chunks.iter().fold(hash, |hash, chunk| mix(hash, chunk));
+        let mut seam = [0; CHUNK];
+        let mut rest = rest;
+        if !over.is_empty() {
+            let (filling, behind) = rest.split_at(rest.len().min(CHUNK - over.len()));
+            seam[..over.len()].copy_from_slice(over);
+            seam[over.len()..over.len() + filling.len()].copy_from_slice(filling);
+            if over.len() + filling.len() < CHUNK {
+                self.0 = mix(hash, &seam);
+                return;
+            }
+            (hash, seam, rest) = (mix(hash, &seam), [0; CHUNK], behind);
         }
-        let rest = chunks.remainder();
-        let (low, high) = rest.split_at(rest.len().min(8));
-        self.0 = fold(word(low) ^ A, word(high) ^ hash ^ B);
+        let (chunks, over) = rest.as_chunks::<CHUNK>();
+        hash = chunks.iter().fold(hash, |hash, chunk| mix(hash, chunk));
+        seam[..over.len()].copy_from_slice(over);
+        self.0 = mix(hash, &seam);
     }
 }
 
-/// Up to eight bytes as a number.
-fn word(bytes: &[u8]) -> u64 {
-    match bytes.try_into() {
-        Ok(eight) => u64::from_le_bytes(eight),
-        Err(_) => bytes.iter().rev().fold(0, |word, byte| word << 8 | u64::from(*byte)),
-    }
+/// Bytes are added in chunks; the last one is shorter, perhaps empty, and filled with zeros.
+const CHUNK: usize = 16;
+
+fn mix(hash: u64, chunk: &[u8; CHUNK]) -> u64 {
+    let words = u128::from_le_bytes(*chunk);
+    fold(words as u64 ^ A, (words >> 64) as u64 ^ hash ^ B)
 }
 
 #[cfg(test)]
@@ -55,6 +70,18 @@ mod tests {
         let mut digest = Digest::default();
         parts.iter().for_each(|part| digest.bytes(part));
         digest.0
+    }
+
+    #[test]
+    fn bytes_in_two_parts_count_as_one() {
+        let bytes: Vec<u8> = (1..=50).collect();
+        for length in 0..=bytes.len() {
+            for border in 0..=length {
+                let mut digest = Digest::default();
+                digest.joined(&bytes[..border], &bytes[border..length]);
+                assert_eq!(digest.0, of(&[&bytes[..length]]), "{border} of {length}");
+            }
+        }
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! The encoding of commands in the log.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 
 use bytes::Bytes;
 use serde::{Deserialize, Deserializer};
@@ -30,14 +30,19 @@ impl Command {
             .into()
     }
 
-    /// Reads what [`Command::encode`] wrote.
+    /// Reads what [`Command::encode`] wrote. The values of puts share the memory of `payload`.
     ///
     /// # Errors
     /// [`Undecodable::Newer`] if a newer build wrote it, [`Undecodable::Malformed`] if it is invalid.
     pub fn decode(payload: &Bytes) -> Result<Command, Undecodable> {
         match Put::slice(payload) {
             Some(put) => Ok(Command::Put(put)),
-            None => Command::decode_any(payload),
+            None => {
+                PAYLOAD.set(payload.clone());
+                let command = Command::decode_any(payload);
+                PAYLOAD.take();
+                command
+            }
         }
     }
 
@@ -73,7 +78,7 @@ impl Command {
 }
 
 impl Put {
-    /// Decodes a common put, small and without a lease, without copying key and value as the general decoder does.
+    /// Decodes a common put, small and without a lease, faster than the general decoder.
     /// `None` for anything else, malformed or not.
     fn slice(payload: &Bytes) -> Option<Put> {
         let mut at = 2;
@@ -126,6 +131,19 @@ pub enum Undecodable {
 
 thread_local! {
     static DEPTH: Cell<usize> = const { Cell::new(0) };
+    /// The bytes that are being decoded.
+    static PAYLOAD: RefCell<Bytes> = const { RefCell::new(Bytes::new()) };
+}
+
+/// Decodes bytes as a part of the payload, not as a copy: so the state finds a large value in the journal.
+pub(super) fn shared<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Bytes, D::Error> {
+    let bytes = <&[u8]>::deserialize(deserializer)?;
+    Ok(
+        PAYLOAD.with_borrow(|payload| match payload.as_ptr_range().contains(&bytes.as_ptr()) {
+            true => payload.slice_ref(bytes),
+            false => Bytes::copy_from_slice(bytes),
+        }),
+    )
 }
 
 /// Decodes a nested transaction, but refuses nesting that would exhaust the stack.

@@ -152,7 +152,7 @@ pub(super) const BEGIN: &[u8] = &[VERSIONS];
 
 /// Whether a table key belongs to a version.
 #[cfg(feature = "rocks")]
-pub(super) fn is_version(table_key: &[u8]) -> bool {
+pub(crate) fn is_version(table_key: &[u8]) -> bool {
     table_key.first() == Some(&VERSIONS)
 }
 

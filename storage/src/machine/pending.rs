@@ -9,13 +9,15 @@ use super::keys;
 use super::record::Record;
 use super::span::Span;
 use super::watch::feed::Change;
-use crate::tables::TableBatch;
+use crate::tables::{Source, TableBatch};
 
 /// The versions of one batch. Commands of the batch see them in addition to the tables.
 #[derive(Default)]
 pub(super) struct Pending {
     keys: BTreeMap<Bytes, Vec<Version>>,
     bytes: usize,
+    /// The part of `bytes` that are large values.
+    large_bytes: usize,
     /// Counts the versions.
     order: usize,
 }
@@ -24,18 +26,29 @@ pub(super) struct Pending {
 struct Version {
     revision: i64,
     order: usize,
+    /// Without its value, if that is large.
     record: Vec<u8>,
+    large: Option<Large>,
+}
+
+/// A large value, which shares the memory of its slot's batch.
+pub(super) struct Large {
+    pub(super) value: Bytes,
+    pub(super) source: Source,
 }
 
 impl Pending {
     /// Adds a version, which replaces an earlier one of the same key and revision.
-    pub(super) fn add(&mut self, key: &Bytes, revision: i64, record: Vec<u8>) {
-        self.bytes += key.len() + record.len() + 32;
+    pub(super) fn add(&mut self, key: &Bytes, revision: i64, record: Vec<u8>, large: Option<Large>) {
+        let value = large.as_ref().map_or(0, |large| large.value.len());
+        self.bytes += key.len() + record.len() + value + 32;
+        self.large_bytes += value;
         self.order += 1;
         let version = Version {
             revision,
             order: self.order,
             record,
+            large,
         };
         match self.keys.get_mut(key) {
             None => {
@@ -53,6 +66,11 @@ impl Pending {
     }
 
     /// Approximate size of the versions in a table batch.
+    pub(super) fn row_bytes(&self) -> usize {
+        self.bytes - self.large_bytes
+    }
+
+    /// The same with their large values.
     pub(super) fn bytes(&self) -> usize {
         self.bytes
     }
@@ -69,18 +87,26 @@ impl Pending {
         for (key, versions) in std::mem::take(&mut self.keys) {
             for version in versions {
                 keys::version_key(&mut table_key, &key, version.revision);
-                batch.put(&table_key, &version.record);
+                match &version.large {
+                    Some(large) => batch.put_large(&table_key, &version.record, &large.value, large.source),
+                    None => batch.put(&table_key, &version.record),
+                }
                 if let Some(changes) = &mut changes {
+                    // Events outlive the batch, and must not keep all of its memory.
+                    let record = match version.large {
+                        Some(large) => [&version.record[..], &large.value].concat(),
+                        None => version.record,
+                    };
                     changes.push(Change {
                         key: key.clone(),
                         revision: version.revision,
                         order: version.order,
-                        record: version.record,
+                        record,
                     });
                 }
             }
         }
-        (self.bytes, self.order) = (0, 0);
+        (self.bytes, self.large_bytes, self.order) = (0, 0, 0);
     }
 
     /// The version of one key that is seen at `revision`.
@@ -114,8 +140,9 @@ impl Pending {
 
 fn seen(versions: &[Version], revision: i64) -> Option<(i64, Record<'_>)> {
     let version = versions.iter().rev().find(|version| version.revision <= revision)?;
-    Some((
-        version.revision,
-        Record::decode(&version.record).expect("the record was encoded here"),
-    ))
+    let mut record = Record::decode(&version.record).expect("the record was encoded here");
+    if let (Record::Put { value, .. }, Some(large)) = (&mut record, &version.large) {
+        *value = &large.value;
+    }
+    Some((version.revision, record))
 }

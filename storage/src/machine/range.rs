@@ -1,5 +1,6 @@
 //! Reading a range: filters, sorting, limits, counting.
 
+use std::cell::Cell;
 use std::cmp::Ordering;
 use std::ops::ControlFlow;
 
@@ -7,7 +8,7 @@ use super::command::{Range, SortOrder, SortTarget};
 use super::error::KvError;
 use super::reply::{KeyValue, RangeReply};
 use super::span::Span;
-use super::view::{Found, View};
+use super::view::{Found, Values, View};
 use crate::tables::{Tables, TablesError};
 
 impl Range {
@@ -40,7 +41,8 @@ impl Range {
         let mut collected = Collected::new(self, page);
         let mut before = 0;
         let mut counted = false;
-        view.walk(span, revision, &mut |found| {
+        let values = Cell::new(collected.values());
+        view.walk_changing(span, revision, &values, &mut |found| {
             if let Some(tally) = &tally {
                 // Once no more keys are collected, the rest is only counted.
                 counted = collected.is_complete() && tally.covers(found.key);
@@ -49,7 +51,9 @@ impl Range {
                 }
                 before += i64::from(*found.key < *tally.from);
             }
-            collected.take(&found)
+            let flow = collected.take(&found);
+            values.set(collected.values());
+            flow
         })?;
         if let (true, Some(tally)) = (counted, tally) {
             let behind = match &tally.to {
@@ -170,6 +174,13 @@ impl<'r, 'p> Collected<'r, 'p> {
     /// Whether later keys can only affect the count.
     fn is_complete(&self) -> bool {
         self.range.count_only || self.range.in_key_order() && self.passed > self.limit
+    }
+
+    /// Whether the next key's value is of any use.
+    fn values(&self) -> Values {
+        let range = self.range;
+        let is_beyond = range.count_only || range.in_key_order() && self.passed >= self.limit;
+        Values::needed_if(!is_beyond && (!range.keys_only || range.sort_target == SortTarget::Value))
     }
 
     fn take(&mut self, found: &Found<'_>) -> ControlFlow<()> {

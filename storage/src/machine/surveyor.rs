@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::census::{Errand, STRETCH, Survey};
 use super::progress::Shared;
 use super::span::Span;
-use super::view::{View, Wanted};
+use super::view::{Values, View, Wanted};
 use crate::tables::{Tables, TablesError};
 
 /// Number of keys in one step: changes during a step must be stored.
@@ -52,7 +52,7 @@ impl<T: Tables> Surveyor<T> {
             rest: None,
         };
         let (mut keys, mut fence, mut last) = (0, from.clone(), Vec::new());
-        view.walk(span, at, &mut |found| {
+        view.walk(span, at, Values::Unneeded, &mut |found| {
             if keys == STRETCH {
                 survey.stretches.push((std::mem::take(&mut fence), keys));
                 fence = between(&last, found.key).into();

@@ -19,7 +19,7 @@ use super::leftovers::{Fate, Leftovers};
 use super::progress::Shared;
 use super::surveyor::Surveyor;
 use super::watch::slip::{Slip, slips};
-use crate::tables::{Step, TableBatch, Tables, TablesError};
+use crate::tables::{Caching, Step, TableBatch, Tables, TablesError};
 
 /// Sweeps the tables. Each call of [`step`](Sweeper::step) is one stride.
 pub struct Sweeper<T: Tables> {
@@ -43,7 +43,14 @@ struct Sweep {
     group: Vec<u8>,
     leftovers: Leftovers,
     /// A deletion that is removed after all versions that it hides.
-    tombstone: Option<Vec<u8>>,
+    tombstone: Option<Dropped>,
+}
+
+/// A row to remove.
+struct Dropped {
+    table_key: Vec<u8>,
+    /// Whether its value is stored apart.
+    is_apart: bool,
 }
 
 /// The limits of one step.
@@ -201,6 +208,14 @@ impl<T: Tables> Sweeper<T> {
         Surveyor::new(Arc::clone(&self.shared))
     }
 
+    /// Releases some space of removed large values; see [`Tables::collect`].
+    ///
+    /// # Errors
+    /// [`TablesError`]: the node must stop.
+    pub fn collect(&self) -> Result<bool, TablesError> {
+        self.shared.tables.collect()
+    }
+
     /// Makes removals durable, so that their space can be released.
     ///
     /// # Errors
@@ -210,14 +225,19 @@ impl<T: Tables> Sweeper<T> {
     }
 
     /// Reads the next rows; returns their number, the rows to remove in order, and whether they were the last.
-    fn look(&mut self, stride: Stride) -> Result<(u64, Vec<Vec<u8>>, bool), TablesError> {
+    fn look(&mut self, stride: Stride) -> Result<(u64, Vec<Dropped>, bool), TablesError> {
         let sweep = self.sweep.as_mut().expect("a sweep was begun");
         let (mut seen, mut bytes, mut ended) = (0, 0, true);
         let mut dropped = Vec::new();
         let from = sweep.from.clone();
         self.shared
             .tables
-            .scan_through(&from, Some(keys::END), &mut |table_key, value| {
+            .skim(&from, Some(keys::END), Caching::Once, &mut |table_key, row| {
+                let value = row.head();
+                let this = || Dropped {
+                    table_key: table_key.to_vec(),
+                    is_apart: row.is_apart(),
+                };
                 if seen >= stride.rows || bytes >= stride.bytes {
                     sweep.from = table_key.to_vec();
                     ended = false;
@@ -233,9 +253,9 @@ impl<T: Tables> Sweeper<T> {
                 }
                 match sweep.leftovers.fate(table_key, value) {
                     Fate::Kept => {}
-                    Fate::Hidden => dropped.push(table_key.to_vec()),
+                    Fate::Hidden => dropped.push(this()),
                     Fate::Tombstone if is_of(table_key, sweep.target) && !slips(Slip::DeletionsSwept) => {}
-                    Fate::Tombstone => sweep.tombstone = Some(table_key.to_vec()),
+                    Fate::Tombstone => sweep.tombstone = Some(this()),
                 }
                 #[cfg(test)]
                 if self.hasty {
@@ -250,11 +270,15 @@ impl<T: Tables> Sweeper<T> {
     }
 
     /// Removals and mark in one batch.
-    fn remove(&self, dropped: &[Vec<u8>], mark: &Mark) -> Result<(), TablesError> {
-        let bytes: usize = dropped.iter().map(|table_key| table_key.len() + 16).sum();
+    fn remove(&self, dropped: &[Dropped], mark: &Mark) -> Result<(), TablesError> {
+        let bytes: usize = dropped.iter().map(|row| row.table_key.len() + 16).sum();
         let mut batch = self.shared.tables.batch(bytes + 64);
-        for table_key in dropped {
-            batch.delete(table_key);
+        for row in dropped {
+            if row.is_apart {
+                batch.delete_apart(&row.table_key);
+            } else {
+                batch.delete(&row.table_key);
+            }
         }
         batch.put(keys::SWEPT, &mark.encode());
         self.shared.tables.write(batch)

@@ -13,7 +13,7 @@ use super::pending::Pending;
 use super::record::Record;
 use super::reply::KeyValue;
 use super::span::Span;
-use crate::tables::{Finder, Step, Tables, TablesError};
+use crate::tables::{Caching, Finder, Step, Stored, Tables, TablesError};
 
 /// The view of a reader or a command: the tables and the pending versions, up to a revision.
 pub(super) struct View<'a, T> {
@@ -27,8 +27,7 @@ pub(super) struct View<'a, T> {
     changed: Option<&'a [Change]>,
     /// The cache of versions that were read lately.
     newest: Option<&'a Newest>,
-    /// These rows are not read again soon.
-    once: bool,
+    caching: Caching,
     wanted: Wanted<'a>,
     /// The work since the last check for cancellation.
     looked: Cell<usize>,
@@ -36,6 +35,27 @@ pub(super) struct View<'a, T> {
 
 /// Whether the caller still needs the result. Long reads call this regularly, and end when it returns false.
 pub type Wanted<'a> = &'a dyn Fn() -> bool;
+
+/// Whether a visitor looks at values. If not, it may be shown empty ones in the place of large ones.
+#[derive(Copy, Clone, PartialEq, Eq, Debug)]
+pub(super) enum Values {
+    Needed,
+    Unneeded,
+}
+
+impl Values {
+    pub(super) fn needed_if(needed: bool) -> Values {
+        if needed { Values::Needed } else { Values::Unneeded }
+    }
+
+    /// As much of a row as is needed.
+    fn of(self, row: &mut dyn Stored) -> Result<&[u8], TablesError> {
+        match self {
+            Values::Needed => row.whole(),
+            Values::Unneeded => Ok(row.head()),
+        }
+    }
+}
 
 /// The work between two checks for cancellation: this number of rows, or fewer if they are large or far apart.
 const LOOKS: usize = 512;
@@ -108,7 +128,7 @@ impl<'a, T: Tables> View<'a, T> {
             census: None,
             changed: None,
             newest: None,
-            once: false,
+            caching: Caching::Again,
             wanted: &|| true,
             looked: Cell::new(0),
         }
@@ -145,7 +165,10 @@ impl<'a, T: Tables> View<'a, T> {
 
     /// The same for one long scan, which must not displace cached data.
     pub(super) fn once(self) -> View<'a, T> {
-        View { once: true, ..self }
+        View {
+            caching: Caching::Once,
+            ..self
+        }
     }
 
     /// Counts the part of a span that the census knows. The applier does not wait for the census, which a thread with a low
@@ -163,7 +186,7 @@ impl<'a, T: Tables> View<'a, T> {
     /// The number of keys in `span` at `revision`.
     pub(super) fn count(&self, span: Span<'_>, revision: i64) -> Result<i64, TablesError> {
         let mut keys = 0;
-        self.walk(span, revision, &mut |_| {
+        self.walk(span, revision, Values::Unneeded, &mut |_| {
             keys += 1;
             ControlFlow::Continue(())
         })?;
@@ -191,7 +214,7 @@ impl<'a, T: Tables> View<'a, T> {
     /// One key as it was at `revision`.
     pub(super) fn find(&self, key: &[u8], revision: i64) -> Result<Option<KeyValue>, TablesError> {
         let mut found = None;
-        self.walk(Span::One(key), revision, &mut |at| {
+        self.walk(Span::One(key), revision, Values::Needed, &mut |at| {
             found = Some(at.to_key_value(true));
             ControlFlow::Break(())
         })?;
@@ -203,20 +226,32 @@ impl<'a, T: Tables> View<'a, T> {
         &self,
         span: Span<'_>,
         revision: i64,
+        values: Values,
+        visit: &mut dyn FnMut(Found<'_>) -> ControlFlow<()>,
+    ) -> Result<(), TablesError> {
+        self.walk_changing(span, revision, &Cell::new(values), visit)
+    }
+
+    /// The same for a visitor who needs only the values of the first keys.
+    pub(super) fn walk_changing(
+        &self,
+        span: Span<'_>,
+        revision: i64,
+        values: &Cell<Values>,
         visit: &mut dyn FnMut(Found<'_>) -> ControlFlow<()>,
     ) -> Result<(), TablesError> {
         if let Span::One(key) = span {
-            return self.look_up(key, revision, &mut self.tables.finder(), visit);
+            return self.look_up(key, revision, values.get(), &mut self.tables.finder(), visit);
         }
         let Some(pending) = self.pending else {
-            return self.walk_tables(span, revision, &mut |key, mod_revision, record| {
+            return self.walk_tables(span, revision, values, &mut |key, mod_revision, record| {
                 show(key, mod_revision, record, visit)
             });
         };
         // Both are in key order; a pending version is newer than those in the tables.
         let mut newer = pending.iter(span, revision).peekable();
         let mut flow = ControlFlow::Continue(());
-        self.walk_tables(span, revision, &mut |key, mod_revision, record| {
+        self.walk_tables(span, revision, values, &mut |key, mod_revision, record| {
             while let Some((newer_key, newer_revision, newer_record)) = newer.next_if(|(newer, ..)| *newer <= key) {
                 flow = show(newer_key, newer_revision, newer_record, visit);
                 if flow.is_break() || newer_key == key {
@@ -240,6 +275,7 @@ impl<'a, T: Tables> View<'a, T> {
         &self,
         key: &[u8],
         revision: i64,
+        values: Values,
         finder: &mut Finder<'_>,
         visit: &mut dyn FnMut(Found<'_>) -> ControlFlow<()>,
     ) -> Result<(), TablesError> {
@@ -258,11 +294,16 @@ impl<'a, T: Tables> View<'a, T> {
         keys::version_key(&mut table_key, key, revision);
         let mut damage = None;
         let mut parsed = Vec::new();
-        finder(&table_key, &mut |table_key, bytes| {
+        finder(&table_key, &mut |table_key, row| {
+            let is_whole = values == Values::Needed || !row.is_apart();
+            let bytes = match values.of(row) {
+                Ok(bytes) => bytes,
+                Err(error) => return damage = Some(error),
+            };
             self.looked_at(bytes.len() / ROW_BYTES);
             match (keys::parse(table_key, &mut parsed), Record::decode(bytes)) {
                 (Some(mod_revision), Some(record)) => {
-                    if let Some(newest) = self.newest.filter(|_| revision == self.now) {
+                    if let Some(newest) = self.newest.filter(|_| is_whole && revision == self.now) {
                         newest.keep(key, mod_revision, bytes, revision);
                     }
                     let _ = show(key, mod_revision, record, visit);
@@ -274,7 +315,13 @@ impl<'a, T: Tables> View<'a, T> {
     }
 
     /// Shows the versions in the tables for the keys of `span` at `revision`, including deletions.
-    fn walk_tables(&self, span: Span<'_>, revision: i64, visit: &mut VisitRecord<'_>) -> Result<(), TablesError> {
+    fn walk_tables(
+        &self,
+        span: Span<'_>,
+        revision: i64,
+        values: &Cell<Values>,
+        visit: &mut VisitRecord<'_>,
+    ) -> Result<(), TablesError> {
         let (from, end) = match span {
             Span::One(_) => unreachable!("one key is looked up, not scanned for"),
             Span::Between(from, end) => (from, keys::floor(end)),
@@ -285,12 +332,13 @@ impl<'a, T: Tables> View<'a, T> {
         // The last shown key, and the prefix of its versions, because older ones are skipped.
         let (mut key, mut shown) = (Vec::new(), Vec::new());
         let mut steps = 0;
-        let mut look = |table_key: &[u8], bytes: &[u8]| {
+        let mut look = |table_key: &[u8], row: &mut dyn Stored| {
             if let Err(unwanted) = self.goes_on() {
                 damage = Some(unwanted);
                 return Step::Stop;
             }
-            self.looked_at(1 + bytes.len() / ROW_BYTES);
+            let skimmed = row.head().len();
+            self.looked_at(1 + skimmed / ROW_BYTES);
             let Some((group, mod_revision)) = keys::split(table_key) else {
                 damage = Some(damaged(table_key));
                 return Step::Stop;
@@ -310,6 +358,14 @@ impl<'a, T: Tables> View<'a, T> {
                 });
             }
             steps = 0;
+            let bytes = match values.get().of(row) {
+                Ok(bytes) => bytes,
+                Err(error) => {
+                    damage = Some(error);
+                    return Step::Stop;
+                }
+            };
+            self.looked_at((bytes.len() - skimmed) / ROW_BYTES);
             let (Some(_), Some(record)) = (keys::parse(table_key, &mut key), Record::decode(bytes)) else {
                 damage = Some(damaged(table_key));
                 return Step::Stop;
@@ -321,11 +377,7 @@ impl<'a, T: Tables> View<'a, T> {
                 ControlFlow::Break(()) => Step::Stop,
             }
         };
-        if self.once {
-            self.tables.scan_through(&from, Some(&end), &mut look)?;
-        } else {
-            self.tables.scan(&from, Some(&end), &mut look)?;
-        }
+        self.tables.skim(&from, Some(&end), self.caching, &mut look)?;
         damage.map_or(Ok(()), Err)
     }
 
@@ -342,15 +394,21 @@ impl<'a, T: Tables> View<'a, T> {
     fn compare_holds(&self, compare: &Compare) -> Result<bool, TablesError> {
         let mut any = false;
         let mut all = true;
-        self.walk(Span::new(&compare.key, &compare.range_end), self.now, &mut |found| {
-            any = true;
-            all = compare.holds_for(&found);
-            if all {
-                ControlFlow::Continue(())
-            } else {
-                ControlFlow::Break(())
-            }
-        })?;
+        let values = Values::needed_if(matches!(compare.target, CompareTarget::Value(_)));
+        self.walk(
+            Span::new(&compare.key, &compare.range_end),
+            self.now,
+            values,
+            &mut |found| {
+                any = true;
+                all = compare.holds_for(&found);
+                if all {
+                    ControlFlow::Continue(())
+                } else {
+                    ControlFlow::Break(())
+                }
+            },
+        )?;
         if any {
             return Ok(all);
         }

@@ -12,7 +12,7 @@ use super::record::Record;
 use super::reply::{DeleteRangeReply, KeyValue, OpReply, OpResult, PutReply, RangeReply, Reply, Revision, TxnReply};
 use super::slip::{Slip, slips};
 use super::span::Span;
-use super::view::View;
+use super::view::{Values, View};
 use crate::tables::{Finder, Tables, TablesError};
 
 /// A command during its execution. All its changes get one revision, which is used only if there is a change.
@@ -209,7 +209,7 @@ impl<'m, 't, T: Tables> Write<'m, 't, T> {
             );
         } else {
             let view = self.view();
-            view.walk(span, view.now, &mut |found| {
+            view.walk(span, view.now, Values::needed_if(wants_previous), &mut |found| {
                 if wants_previous {
                     let previous = found.to_key_value(true);
                     keys.push((previous.key.clone(), previous.lease));

@@ -171,8 +171,7 @@ impl Store {
     /// # Errors
     /// [`StoreError`]: its journal does not say.
     pub fn owner(dir: &Path) -> Result<Identity, StoreError> {
-        let dir = journal_dir(dir);
-        Ok(JournalView::open(&dir)?.owner(&dir)?)
+        Ok(JournalView::open(&journal_dir(dir))?.owner()?)
     }
 
     /// Opens the store in `dir` if its journal is undamaged and belongs to `expected`.
@@ -223,6 +222,7 @@ impl Store {
         journal: &Journal,
     ) -> Result<(Machine<RocksTables>, Recovered), StoreError> {
         let tables = state::open(dir, expected, settings.state, journal, settings.alone)?;
+        tables.share_values(journal.files());
         let installed = installed(&tables)?;
         let machine = Machine::open(tables, settings.head_cache_bytes)?;
         let mut recovered = journal.recover_beside(machine.progress().applied, installed)?;

@@ -12,6 +12,9 @@
 //! several scans at one revision see one state as well, as long as the store is not compacted beyond it. To read one state in
 //! many scans independent of compactions, [freeze](Tables::freeze) it.
 //!
+//! A large value may be stored apart from its row. Scans show whole rows all the same; [`skim`](Tables::skim) and finders read such a value only
+//! for a visitor who asks for it.
+//!
 //! Keys that begin with [`LOCAL`] belong to this node only (the owner and origin of the tables, the progress of background
 //! work). All others are the state, and equal on all nodes that have applied the same slots.
 
@@ -23,8 +26,10 @@ mod unwritten;
 
 pub use memory::{FrozenMemory, MemoryTables};
 #[cfg(feature = "rocks")]
-pub use rocks::{FrozenRocks, RocksTables, StateSettings};
+pub use rocks::{FrozenRocks, RocksBatch, RocksTables, StateSettings};
 
+use bytes::Bytes;
+use paxos::Slot;
 use thiserror::Error;
 
 /// Length of the suffix that distinguishes the versions of a key. The part before it is the *group* of a table key.
@@ -60,7 +65,7 @@ pub trait Tables: Send + Sync + 'static {
 
     /// [`first_in_group`](Tables::first_in_group) for many keys in one state of the tables: cheaper if a search needs preparation.
     fn finder(&self) -> Finder<'_> {
-        Box::new(|from, visit| self.first_in_group(from, visit))
+        Box::new(|from, visit| self.first_in_group(from, &mut |key, mut row| visit(key, &mut row)))
     }
 
     /// Shows the keys from `from` on and before `to` in order, controlled by `visit`. All belong to one state. `visit`
@@ -78,17 +83,23 @@ pub trait Tables: Send + Sync + 'static {
     /// A snapshot of the present tables, valid until it is dropped. Its data cannot be reclaimed meanwhile.
     fn freeze(&self) -> Self::Frozen<'_>;
 
-    /// [`scan`](Tables::scan) through much data that is not read again soon, without displacing cached data.
+    /// [`scan`](Tables::scan) for a visitor who may not need all values.
     ///
     /// # Errors
     /// [`TablesError`] if something cannot be read.
-    fn scan_through(
+    fn skim(
         &self,
         from: &[u8],
         to: Option<&[u8]>,
-        visit: &mut dyn FnMut(&[u8], &[u8]) -> Step,
+        _caching: Caching,
+        visit: &mut dyn FnMut(&[u8], &mut dyn Stored) -> Step,
     ) -> Result<(), TablesError> {
-        self.scan(from, to, visit)
+        self.scan(from, to, &mut |key, mut row| visit(key, &mut row))
+    }
+
+    /// Values from this size on are worth [`put_large`](TableBatch::put_large).
+    fn large_bytes(&self) -> usize {
+        usize::MAX
     }
 
     /// Writes the batch atomically. It becomes durable with the next flush at the latest.
@@ -102,6 +113,14 @@ pub trait Tables: Send + Sync + 'static {
     /// # Errors
     /// [`TablesError`]; nothing is known to be durable then.
     fn flush(&self) -> Result<(), TablesError>;
+
+    /// Releases some space of large values that were removed; returns whether there was anything to do. It takes a moment.
+    ///
+    /// # Errors
+    /// [`TablesError`] if something cannot be read or written.
+    fn collect(&self) -> Result<bool, TablesError> {
+        Ok(false)
+    }
 
     /// Releases the space of removed and replaced data at once instead of gradually. It rewrites all remaining data,
     /// and so may take long; reads and writes continue meanwhile.
@@ -151,7 +170,52 @@ pub trait Frozen {
 }
 
 /// Finds keys in one state of the tables.
-pub type Finder<'t> = Box<dyn FnMut(&[u8], &mut dyn FnMut(&[u8], &[u8])) -> Result<(), TablesError> + 't>;
+pub type Finder<'t> = Box<dyn FnMut(&[u8], &mut dyn FnMut(&[u8], &mut dyn Stored)) -> Result<(), TablesError> + 't>;
+
+/// Whether the rows of a scan are worth caching.
+#[derive(Copy, Clone, PartialEq, Eq, Debug)]
+pub enum Caching {
+    /// They may be read again soon.
+    Again,
+    /// They are many, and must not displace others.
+    Once,
+}
+
+/// A row whose large value may not have been read yet.
+pub trait Stored {
+    /// The row up to a value that is stored apart; all of it if there is none.
+    fn head(&self) -> &[u8];
+
+    /// Whether a value is stored apart.
+    fn is_apart(&self) -> bool {
+        false
+    }
+
+    /// All of the row.
+    ///
+    /// # Errors
+    /// [`TablesError`] if its value cannot be read, or is damaged.
+    fn whole(&mut self) -> Result<&[u8], TablesError>;
+}
+
+impl Stored for &[u8] {
+    fn head(&self) -> &[u8] {
+        self
+    }
+
+    fn whole(&mut self) -> Result<&[u8], TablesError> {
+        Ok(self)
+    }
+}
+
+/// Where the log has a value.
+#[derive(Copy, Clone, PartialEq, Eq, Debug)]
+pub struct Source {
+    /// The slot that is being applied.
+    pub slot: Slot,
+    /// The offset in its batch.
+    pub offset: usize,
+}
 
 /// An atomic batch of writes, in this order.
 pub trait TableBatch: Send {
@@ -160,6 +224,16 @@ pub trait TableBatch: Send {
 
     /// Removes a key.
     fn delete(&mut self, key: &[u8]);
+
+    /// Sets the key of a version to `head` followed by `value`, which may be stored apart. No other write of the batch may have this key.
+    fn put_large(&mut self, key: &[u8], head: &[u8], value: &Bytes, _source: Source) {
+        self.put(key, &[head, value].concat());
+    }
+
+    /// Removes a row whose value [is apart](Stored::is_apart), so that its space is released soon.
+    fn delete_apart(&mut self, key: &[u8]) {
+        self.delete(key);
+    }
 }
 
 /// The next step of a scan.

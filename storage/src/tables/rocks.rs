@@ -1,6 +1,11 @@
 //! Tables in RocksDB, without its write-ahead log.
 
+mod collector;
+mod links;
+mod references;
 mod walk;
+
+pub use links::RocksBatch;
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -13,8 +18,10 @@ use rocksdb::{
     WriteOptions,
 };
 
+use self::links::Links;
+use self::references::{Pin, Reference, Resolver};
 use super::unwritten::{Level, Row, Unwritten};
-use super::{Finder, Frozen, SUFFIX, Step, TableBatch, Tables, TablesError};
+use super::{Caching, Finder, Frozen, SUFFIX, Step, Stored, Tables, TablesError};
 use crate::manifest::StandIn;
 use crate::{background, manifest};
 
@@ -25,7 +32,7 @@ pub struct StateSettings {
     pub memtable_bytes: usize,
     /// Bytes of blocks, indexes and filters kept in memory.
     pub block_cache_bytes: usize,
-    /// Values from this size on are in separate blob files. So compactions do not write them again; but reads use the disk or the
+    /// Rows from this size on are in separate blob files. So compactions do not write them again; but reads use the disk or the
     /// system's cache, not the block cache.
     pub large_value_bytes: usize,
 }
@@ -52,7 +59,7 @@ const MUCH_GARBAGE: u64 = 25;
 const LITTLE_GARBAGE: u64 = 12;
 
 /// A memtable's filter has this part of its size.
-const FILTER: u32 = 20;
+const FILTER: u32 = 64;
 
 /// Read-ahead size for a frozen state.
 const READ_AHEAD: usize = 1 << 20;
@@ -76,6 +83,7 @@ pub struct RocksTables {
     /// Whether compactions collect garbage in the blob files. Locked during a reclaim.
     collecting: Mutex<bool>,
     writes: OnceLock<Histogram>,
+    links: Links,
 }
 
 impl RocksTables {
@@ -92,20 +100,7 @@ impl RocksTables {
         options.create_if_missing(create);
         options.set_error_if_exists(create);
         let db = DB::open(&options, dir).map_err(|error| refusal(dir, &error))?;
-        let mut unlogged = WriteOptions::default();
-        unlogged.disable_wal(true);
-        Ok(RocksTables {
-            db,
-            place: dir.to_owned(),
-            _stand_in: None,
-            unlogged,
-            filter: filter(settings),
-            unwritten: Unwritten::default(),
-            writing: Mutex::new(Ok(())),
-            interrupted: AtomicBool::new(false),
-            collecting: Mutex::new(false),
-            writes: OnceLock::new(),
-        })
+        RocksTables::over(db, dir, None, settings)
     }
 
     /// Opens the tables in `dir` for reading only; nothing in the folder is changed.
@@ -114,18 +109,32 @@ impl RocksTables {
         let options = options(StateSettings::default());
         let db = DB::open_for_read_only(&options, stand_in.place(), false);
         let db = db.map_err(|error| failed(dir, "opened", &error))?;
-        Ok(RocksTables {
+        RocksTables::over(db, dir, Some(stand_in), StateSettings::default())
+    }
+
+    fn over(
+        db: DB,
+        dir: &Path,
+        stand_in: Option<StandIn>,
+        settings: StateSettings,
+    ) -> Result<RocksTables, TablesError> {
+        let mut unlogged = WriteOptions::default();
+        unlogged.disable_wal(true);
+        let tables = RocksTables {
             db,
             place: dir.to_owned(),
-            _stand_in: Some(stand_in),
-            unlogged: WriteOptions::default(),
-            filter: filter(StateSettings::default()),
+            _stand_in: stand_in,
+            unlogged,
+            filter: filter(settings),
             unwritten: Unwritten::default(),
             writing: Mutex::new(Ok(())),
             interrupted: AtomicBool::new(false),
             collecting: Mutex::new(false),
             writes: OnceLock::new(),
-        })
+            links: Links::default(),
+        };
+        tables.load_links()?;
+        Ok(tables)
     }
 
     /// Reports the duration of each batch to `writes`. RocksDB delays writes while its disk is too slow for the flushes.
@@ -162,6 +171,33 @@ impl RocksTables {
             (None, None) => {}
         }
         Ok(())
+    }
+
+    /// The row of exactly this key, as it is stored.
+    fn stored(&self, key: &[u8]) -> Result<Option<Vec<u8>>, TablesError> {
+        if let Some(value) = self.unwritten.get(key) {
+            return Ok(Some(value.to_vec()));
+        }
+        self.db.get(key).map_err(|error| self.failed("read", &error))
+    }
+
+    /// The state of RocksDB's background threads is checked at each flush, and regularly: the check takes a lock that readers
+    /// with a low priority hold as well.
+    fn write_rows(&self, rows: WriteBatch) -> Result<(), TablesError> {
+        match self.unwritten.add(&rows) {
+            Some(Level::Low) => Ok(()),
+            Some(Level::Full) => match self.writing.try_lock() {
+                Ok(mut writing) => self.write_all(&mut writing),
+                Err(_) => Ok(()),
+            },
+            Some(Level::TooMany) => self.settle(),
+            None => {
+                let mut writing = self.writing.lock().expect("no thread panics while it holds the lock");
+                self.write_all(&mut writing)?;
+                *writing = self.write_now(rows);
+                writing.clone()
+            }
+        }
     }
 
     /// Writes what is unwritten.
@@ -351,6 +387,24 @@ pub(crate) fn options(settings: StateSettings) -> Options {
 pub struct FrozenRocks<'t> {
     snapshot: Snapshot<'t>,
     tables: &'t RocksTables,
+    pin: Pin,
+}
+
+/// Shows `visit` the rows that `walk` finds, whole.
+fn resolving(
+    mut resolver: Resolver<'_>,
+    visit: &mut dyn FnMut(&[u8], &[u8]) -> Step,
+    walk: impl FnOnce(&mut dyn FnMut(&[u8], &[u8]) -> Step) -> Result<(), TablesError>,
+) -> Result<(), TablesError> {
+    let mut unread = Ok(());
+    walk(&mut |key, row| {
+        let whole = Reference::decode(key, row).map_or(Ok(row), |reference| resolver.resolve(reference));
+        whole.map(|row| visit(key, row)).unwrap_or_else(|error| {
+            unread = Err(error);
+            Step::Stop
+        })
+    })?;
+    unread
 }
 
 impl Frozen for FrozenRocks<'_> {
@@ -368,39 +422,46 @@ impl Frozen for FrozenRocks<'_> {
         options.fill_cache(false);
         options.set_readahead_size(READ_AHEAD);
         let cursor = self.snapshot.raw_iterator_opt(options);
-        self.tables.walk(cursor, &[], from, visit)
+        let resolver = Resolver::new(&self.tables.place, self.pin.clone());
+        resolving(resolver, visit, |visit| self.tables.walk(cursor, &[], from, visit))
     }
 }
 
 impl Tables for RocksTables {
-    type Batch = WriteBatch;
+    type Batch = RocksBatch;
     type Frozen<'t> = FrozenRocks<'t>;
 
-    fn batch(&self, bytes: usize) -> WriteBatch {
-        WriteBatch::with_capacity_bytes(bytes)
+    fn batch(&self, bytes: usize) -> RocksBatch {
+        RocksBatch::new(bytes)
     }
 
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, TablesError> {
-        if let Some(value) = self.unwritten.get(key) {
-            return Ok(Some(value.to_vec()));
+        let mut resolver = self.resolver();
+        let row = self.stored(key)?;
+        match row.as_deref().and_then(|row| Reference::decode(key, row)) {
+            Some(reference) => Ok(Some(resolver.resolve(reference)?.to_vec())),
+            None => Ok(row),
         }
-        self.db.get(key).map_err(|error| self.failed("read", &error))
     }
 
     fn first_in_group(&self, from: &[u8], visit: &mut dyn FnMut(&[u8], &[u8])) -> Result<(), TablesError> {
-        self.finder()(from, visit)
+        let mut read = Ok(());
+        self.finder()(from, &mut |key, row| read = row.whole().map(|row| visit(key, row)))?;
+        read
     }
 
     /// Creating a cursor costs more than moving it. A new one is needed where rows were written since, which it would not find.
     fn finder(&self) -> Finder<'_> {
-        let mut cursor = None;
+        let (mut cursor, mut resolver) = (None, self.resolver());
         Box::new(move |from, visit| {
             let (unwritten, moves) = self.unwritten.first_in_group(from);
             let (_, cursor) = match cursor.take().filter(|(made, _)| *made == moves) {
                 Some(present) => cursor.insert(present),
                 None => cursor.insert((moves, self.group_cursor())),
             };
-            self.first_with(cursor, from, unwritten, visit)
+            self.first_with(cursor, from, unwritten, &mut |key, row| {
+                resolver.show(key, row, |row| visit(key, row));
+            })
         })
     }
 
@@ -410,44 +471,48 @@ impl Tables for RocksTables {
         to: Option<&[u8]>,
         visit: &mut dyn FnMut(&[u8], &[u8]) -> Step,
     ) -> Result<(), TablesError> {
-        self.walk_present(from, to, true, visit)
+        resolving(self.resolver(), visit, |visit| {
+            self.walk_present(from, to, Caching::Again, visit)
+        })
     }
 
-    fn scan_through(
+    fn skim(
         &self,
         from: &[u8],
         to: Option<&[u8]>,
-        visit: &mut dyn FnMut(&[u8], &[u8]) -> Step,
+        caching: Caching,
+        visit: &mut dyn FnMut(&[u8], &mut dyn Stored) -> Step,
     ) -> Result<(), TablesError> {
-        self.walk_present(from, to, false, visit)
+        let mut resolver = self.resolver();
+        self.walk_present(from, to, caching, &mut |key, row| {
+            resolver.show(key, row, |row| visit(key, row))
+        })
+    }
+
+    fn large_bytes(&self) -> usize {
+        self.links
+            .journal
+            .get()
+            .map_or(usize::MAX, |journal| journal.large_bytes)
     }
 
     fn freeze(&self) -> FrozenRocks<'_> {
+        let pin = self.links.pin();
         // If it fails, the state is an earlier one, and nothing can be written any more.
         let _ = self.settle();
         FrozenRocks {
             snapshot: self.db.snapshot(),
             tables: self,
+            pin,
         }
     }
 
-    /// The state of RocksDB's background threads is checked at each flush, and regularly: the check takes a lock that readers
-    /// with a low priority hold as well.
-    fn write(&self, batch: WriteBatch) -> Result<(), TablesError> {
+    fn write(&self, batch: RocksBatch) -> Result<(), TablesError> {
         let _timer = self.writes.get().map(Histogram::start_timer);
-        match self.unwritten.add(&batch) {
-            Some(Level::Low) => Ok(()),
-            Some(Level::Full) => match self.writing.try_lock() {
-                Ok(mut writing) => self.write_all(&mut writing),
-                Err(_) => Ok(()),
-            },
-            Some(Level::TooMany) => self.settle(),
-            None => {
-                let mut writing = self.writing.lock().expect("no thread panics while it holds the lock");
-                self.write_all(&mut writing)?;
-                *writing = self.write_now(batch);
-                writing.clone()
-            }
+        if batch.is_plain() {
+            self.write_rows(batch.rows)
+        } else {
+            self.write_linked(batch)
         }
     }
 
@@ -462,7 +527,12 @@ impl Tables for RocksTables {
         self.settled()
     }
 
+    fn collect(&self) -> Result<bool, TablesError> {
+        self.collect_files()
+    }
+
     fn reclaim(&self) -> Result<(), TablesError> {
+        self.collect_all_files()?;
         let mut options = CompactOptions::default();
         options.set_exclusive_manual_compaction(false);
         options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
@@ -500,11 +570,12 @@ impl Tables for RocksTables {
     }
 
     fn size(&self) -> u64 {
-        self.property("rocksdb.total-sst-files-size") + self.property("rocksdb.total-blob-file-size") + self.in_memory()
+        let own = self.property("rocksdb.total-sst-files-size") + self.property("rocksdb.total-blob-file-size");
+        own + self.in_memory() + self.links.live() + self.links.garbage()
     }
 
     fn live_size(&self) -> u64 {
-        let live = self.property("rocksdb.estimate-live-data-size") + self.in_memory();
+        let live = self.property("rocksdb.estimate-live-data-size") + self.in_memory() + self.links.live();
         live.min(self.size())
     }
 
@@ -518,15 +589,5 @@ impl Drop for RocksTables {
     fn drop(&mut self) {
         // What is missing is applied again.
         let _ = self.settle();
-    }
-}
-
-impl TableBatch for WriteBatch {
-    fn put(&mut self, key: &[u8], value: &[u8]) {
-        WriteBatch::put(self, key, value);
-    }
-
-    fn delete(&mut self, key: &[u8]) {
-        WriteBatch::delete(self, key);
     }
 }

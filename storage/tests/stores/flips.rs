@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 
 use crate::common::folder::{self, copy, entry_of};
 use crate::common::{await_write, ballot, hooks, identity, write};
-use paxos::{Entry, Extent, MemberId, Record, Slot};
+use paxos::{Entry, Extent, Logged, MemberId, Record, Slot};
 use prometheus::Registry;
 use quorum::{Incarnation, NodeId};
 use storage::journal::{Journal, JournalSettings};
@@ -32,7 +32,7 @@ const CHOSEN: u64 = 56;
 /// The slots after which the state is flushed, and the first slot after the restart: earlier slots of the journal are in a sorted file.
 const FLUSHED: [u64; 2] = [20, 48];
 const RESTARTED: u64 = 31;
-/// Values from this size on are in blob files, as in every fifth slot.
+/// Values from this size on, as in every fifth slot and the last ones, are in blob files before the restart, and in files of values after it.
 const LARGE: usize = 150;
 
 fn settings() -> StoreSettings {
@@ -40,6 +40,8 @@ fn settings() -> StoreSettings {
         journal: JournalSettings {
             memtable_bytes: 64 << 10,
             large_entry_bytes: LARGE,
+            large_value_bytes: LARGE,
+            value_file_bytes: 4 * LARGE as u32,
             ..JournalSettings::default()
         },
         state: StateSettings {
@@ -55,7 +57,11 @@ fn settings() -> StoreSettings {
 fn entry(slot: u64) -> Entry {
     // Bytes that do not compress away, so that a flip in a block is a flip in a value.
     let mut word = slot;
-    let bytes = if slot.is_multiple_of(5) { LARGE } else { 80 };
+    let bytes = if slot.is_multiple_of(5) || slot > CHOSEN {
+        LARGE
+    } else {
+        80
+    };
     let value: Vec<u8> = (0..bytes)
         .map(|_| {
             word = word.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
@@ -74,6 +80,7 @@ fn make(dir: &Path) {
         if slot == RESTARTED {
             drop(store);
             (store, heard) = folder::open(live.path(), settings()).expect("its own store");
+            store.journal.allow_value_files();
             replay(&mut store.machine, &store.recovered).expect("a healthy disk");
         }
         let Entry { value, .. } = entry(slot);
@@ -83,11 +90,13 @@ fn make(dir: &Path) {
             ballot,
             value,
         };
-        let mut records = vec![Record::Promised(ballot), voted];
+        // The last commits have only entries, and so no rows.
+        let mut records = Vec::from_iter((slot <= CHOSEN).then_some(Record::Promised(ballot)));
+        records.push(voted);
         if slot <= CHOSEN {
             records.push(Record::Chosen(Slot(slot)));
         }
-        if slot.is_multiple_of(10) {
+        if slot.is_multiple_of(10) && slot <= CHOSEN {
             let peer = MemberId {
                 node: NodeId(1),
                 incarnation: Incarnation(1),
@@ -141,7 +150,8 @@ fn of_journal(journal: &Journal, applied: Slot) -> Result<Content, String> {
     let values = journal
         .load(recovered.trimmed.next(), recovered.chosen, usize::MAX)
         .map_err(|error| error.to_string())?;
-    content.insert(b"values".to_vec(), format!("{values:?}").into_bytes());
+    let values = values.into_iter().map(|value| Logged::Learned(value).encode());
+    content.insert(b"values".to_vec(), values.collect::<Vec<_>>().concat());
     Ok(content)
 }
 
@@ -355,6 +365,8 @@ fn no_flipped_bit_changes_what_a_node_says() {
         "journal/*.log",
         "journal/*.sst",
         "journal/*.blob",
+        "journal/*.values",
+        "state/*.values",
         "state/*.sst",
         "state/*.blob",
         "journal/MANIFEST",

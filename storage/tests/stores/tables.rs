@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use proptest::prelude::*;
-use storage::tables::{Frozen, MemoryTables, RocksTables, StateSettings, Step, TableBatch, Tables};
+use storage::tables::{Caching, Frozen, MemoryTables, RocksTables, StateSettings, Step, TableBatch, Tables};
 
 use crate::common::folder::copy;
 
@@ -101,8 +101,8 @@ impl<T: Tables> Check for T {
 
     fn through(&self, from: &[u8], to: Option<&[u8]>) -> Vec<(Vec<u8>, Vec<u8>)> {
         let mut seen = Vec::new();
-        self.scan_through(from, to, &mut |key, value| {
-            seen.push((key.to_vec(), value.to_vec()));
+        self.skim(from, to, Caching::Once, &mut |key, row| {
+            seen.push((key.to_vec(), row.whole().expect("a healthy disk").to_vec()));
             Step::Next
         })
         .expect("a healthy disk");

@@ -9,7 +9,7 @@ use super::feed::Change;
 use crate::machine::progress::Shared;
 use crate::machine::record::Record;
 use crate::machine::reply::KeyValue;
-use crate::machine::view::View;
+use crate::machine::view::{Values, View};
 use crate::tables::{Finder, Tables, TablesError};
 
 /// A change of one key, shared by all its watches.
@@ -103,10 +103,16 @@ impl Event {
         let created = !self.deleted && self.kv.version == 1;
         if !created && self.revision() > compacted {
             let before = self.revision() - 1;
-            View::new(&shared.tables, None, before).look_up(&self.kv.key, before, finder, &mut |found| {
-                previous = Some(found.to_key_value(true));
-                ControlFlow::Break(())
-            })?;
+            View::new(&shared.tables, None, before).look_up(
+                &self.kv.key,
+                before,
+                Values::Needed,
+                finder,
+                &mut |found| {
+                    previous = Some(found.to_key_value(true));
+                    ControlFlow::Break(())
+                },
+            )?;
         }
         // Another thread may have set the same value.
         let _ = self.previous.set(previous);

@@ -16,7 +16,7 @@ use super::slip::{Slip, slips};
 use crate::machine::keys;
 use crate::machine::progress::Shared;
 use crate::machine::span::Span;
-use crate::tables::{Step, Tables, TablesError};
+use crate::tables::{Caching, Step, Tables, TablesError};
 
 /// Number of versions that a scan skips before it seeks the next relevant one.
 const STEPS: u32 = 4;
@@ -107,45 +107,49 @@ impl<T: Tables> Pass<T> {
         let (mut group, mut key) = (Vec::new(), Vec::new());
         let (at, end) = (std::mem::take(&mut self.at), self.end.clone());
         let shared = Arc::clone(&self.shared);
-        shared.tables.scan_through(&at, Some(&end), &mut |table_key, record| {
-            if seen >= rows {
-                self.at = table_key.to_vec();
-                ended = false;
-                return Step::Stop;
-            }
-            seen += 1;
-            let Some((this, revision)) = keys::split(table_key) else {
-                damage = Some(damaged(table_key));
-                return Step::Stop;
-            };
-            if group != this {
-                group.clear();
-                group.extend_from_slice(this);
-                steps = 0;
-            }
-            if revision < self.from || revision > self.through {
-                steps += 1;
-                return match (steps < STEPS, revision < self.from) {
-                    (true, _) => Step::Next,
-                    (false, true) => Step::Seek(keys::behind_group(table_key)),
-                    (false, false) => Step::Seek(keys::at_revision(table_key, self.through)),
-                };
-            }
-            steps = 0;
-            let event = match keys::parse(table_key, &mut key) {
-                Some(_) => Event::read(&key, revision, Bytes::copy_from_slice(record)),
-                None => Err(damaged(table_key)),
-            };
-            match event {
-                Ok(event) if self.topic.wants.takes(&event) => self.keep(event),
-                Ok(_) => {}
-                Err(error) => {
-                    damage = Some(error);
+        shared
+            .tables
+            .skim(&at, Some(&end), Caching::Once, &mut |table_key, row| {
+                if seen >= rows {
+                    self.at = table_key.to_vec();
+                    ended = false;
                     return Step::Stop;
                 }
-            }
-            Step::Next
-        })?;
+                seen += 1;
+                let Some((this, revision)) = keys::split(table_key) else {
+                    damage = Some(damaged(table_key));
+                    return Step::Stop;
+                };
+                if group != this {
+                    group.clear();
+                    group.extend_from_slice(this);
+                    steps = 0;
+                }
+                if revision < self.from || revision > self.through {
+                    steps += 1;
+                    return match (steps < STEPS, revision < self.from) {
+                        (true, _) => Step::Next,
+                        (false, true) => Step::Seek(keys::behind_group(table_key)),
+                        (false, false) => Step::Seek(keys::at_revision(table_key, self.through)),
+                    };
+                }
+                steps = 0;
+                let event = match keys::parse(table_key, &mut key) {
+                    Some(_) => row
+                        .whole()
+                        .and_then(|record| Event::read(&key, revision, Bytes::copy_from_slice(record))),
+                    None => Err(damaged(table_key)),
+                };
+                match event {
+                    Ok(event) if self.topic.wants.takes(&event) => self.keep(event),
+                    Ok(_) => {}
+                    Err(error) => {
+                        damage = Some(error);
+                        return Step::Stop;
+                    }
+                }
+                Step::Next
+            })?;
         damage.map_or(Ok(ended), Err)
     }
 

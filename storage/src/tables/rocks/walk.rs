@@ -9,7 +9,7 @@ use rocksdb::{DBRawIterator, ReadOptions};
 
 use super::RocksTables;
 use crate::tables::unwritten::Row;
-use crate::tables::{Step, TablesError};
+use crate::tables::{Caching, Step, TablesError};
 
 /// For rows before `to`.
 pub(super) fn options(to: Option<&[u8]>) -> ReadOptions {
@@ -22,12 +22,12 @@ pub(super) fn options(to: Option<&[u8]>) -> ReadOptions {
 }
 
 impl RocksTables {
-    /// Shows the present rows from `from` on and before `to`, controlled by `visit`.
+    /// Shows the present rows from `from` on and before `to` as they are stored, controlled by `visit`.
     pub(super) fn walk_present(
         &self,
         from: &[u8],
         to: Option<&[u8]>,
-        fill_cache: bool,
+        caching: Caching,
         visit: &mut dyn FnMut(&[u8], &[u8]) -> Step,
     ) -> Result<(), TablesError> {
         if to.is_some_and(|to| from >= to) {
@@ -36,7 +36,7 @@ impl RocksTables {
         loop {
             let (unwritten, moves) = self.unwritten.between(from, to);
             let mut options = options(to);
-            options.fill_cache(fill_cache);
+            options.fill_cache(caching == Caching::Again);
             let cursor = self.db.raw_iterator_opt(options);
             // If rows were written in between, those at the cursor may be newer than these.
             if self.unwritten.moves() == moves {

@@ -288,7 +288,7 @@ impl Cycles {
             .collect();
         let step = steps[usize::try_from(self.random.below(steps.len() as u64)).expect("few")];
         let occasion = 1 + match step {
-            Step::Commit | Step::Synced | Step::Released | Step::Persisted => self.soon_or_late(),
+            Step::Commit | Step::Appended | Step::Synced | Step::Released | Step::Persisted => self.soon_or_late(),
             Step::Apply | Step::TableWrite | Step::TableWritten => self.soon_or_late(),
             Step::Flush | Step::Flushed => self.random.below(8),
             _ => 0,

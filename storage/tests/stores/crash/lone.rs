@@ -21,7 +21,7 @@ use storage::journal::{Hooks, Identity, JournalSettings};
 use storage::machine::{Command, Machine, Put, Range, Reader};
 use storage::snapshot::{Origin, RocksSink, RocksSinkOptions, SnapshotError, Source, Staging, installed};
 use storage::step::{self, Step};
-use storage::tables::{RocksTables, StateSettings};
+use storage::tables::{RocksTables, StateSettings, Tables as _};
 use storage::{Found, Store, StoreSettings};
 
 /// The child's data folder; without this variable the child does nothing.
@@ -38,6 +38,8 @@ pub(crate) const STAGE: &str = "SYNOD_TEST_CRASH_STAGE";
 const BEFORE_STAGING: u64 = 200;
 /// How many keys there are.
 const KEYS: u64 = 200;
+/// Some values are filled up to this size, from which on they are in files of values.
+const LARGE: usize = 48;
 /// Puts in flight.
 const WINDOW: usize = 64;
 const ME: MemberId = MemberId {
@@ -89,6 +91,8 @@ fn settings() -> StoreSettings {
     StoreSettings {
         journal: JournalSettings {
             memtable_bytes: 1 << 20,
+            large_value_bytes: LARGE,
+            value_file_bytes: 8 << 10,
             ..JournalSettings::default()
         },
         state: StateSettings {
@@ -262,6 +266,10 @@ impl Lone {
         let hooks = hooks(Arc::clone(&votes), sender.clone());
         let store = Store::open(folder, &identity(), settings(), hooks, &Registry::new());
         let store = store.unwrap_or_else(|error| give_up(&format!("refused: {error}")));
+        store.journal.allow_value_files();
+        if folder.join("state.damaged").exists() {
+            give_up("refused: the state was set aside");
+        }
         let recovered = store.recovered;
         let found = recovered.log.last().map_or(recovered.applied, |(slot, _)| *slot);
         let from_peer = installed(store.machine.tables()).unwrap_or_else(|error| give_up(&error.to_string()));
@@ -280,12 +288,16 @@ impl Lone {
             let (reader, folder, frozen) = (reader.clone(), folder.clone(), Arc::clone(&frozen));
             thread::spawn(move || stage(&reader, &folder, found, &frozen));
         }
+        let collector = reader.clone();
         thread::spawn(move || {
             while !frozen.load(Ordering::SeqCst) {
                 thread::sleep(Duration::from_millis(25));
                 let slot = flusher.flush().unwrap_or_else(|error| give_up(&error.to_string()));
                 say(&format!("flushed {slot}\n"));
                 let _ = sender.send(Input::Flushed(slot));
+                // The files that the journal has left are mostly garbage.
+                let collected = collector.tables().collect();
+                collected.unwrap_or_else(|error| give_up(&error.to_string()));
             }
         });
         Lone {
@@ -344,7 +356,10 @@ impl Lone {
             self.in_flight.fetch_add(1, Ordering::Relaxed);
             self.last_request += 1;
             let (request, key) = (self.last_request, (self.last_request * 7919 + self.boot) % KEYS);
-            let value = format!("{}.{request}", self.boot);
+            // Whole commits with large values, without any, and with both.
+            let is_large = request % 256 < 128 && request % 4 == 0;
+            let filled = if is_large { LARGE } else { 0 };
+            let value = format!("{:.<filled$}", format!("{}.{request}", self.boot));
             let _ = writeln!(lines, "put {request} {key} {value}");
             let put = Put {
                 key: format!("k{key}").into(),

@@ -120,12 +120,16 @@ fn what_was_acknowledged_survives_a_power_cut() {
 /// The cycles detect the loss of acknowledged writes on a disk that reports syncs without doing them, so this test can fail.
 #[test]
 fn a_disk_that_lies_is_noticed() {
+    [".log", ".values"].into_iter().for_each(notice_lies_about);
+}
+
+fn notice_lies_about(files: &str) {
     let Some(disk) = FaultyDisk::mount(env!("CARGO"), None) else {
         return;
     };
     let mut cycles = Cycles::new(Place::Disk(disk), seed(), vec![Kill::AtMoment]);
     cycles.run(3).expect("so far the disk is honest");
-    cycles.disk().order("lie .log");
+    cycles.disk().order(&format!("lie {files}"));
     let noticed = cycles.run(20).expect_err("acknowledged writes were lost unnoticed");
     println!("noticed: {noticed}");
     assert!(

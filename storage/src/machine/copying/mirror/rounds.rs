@@ -10,6 +10,7 @@ use super::super::super::slip::{Slip, slips};
 use super::super::super::span::Span;
 use super::super::CopiedVersion;
 use super::{Extent, Fingerprint, Mirroring, Objection, Round, Verdict};
+use crate::machine::view::Values;
 use crate::tables::{Tables, TablesError};
 
 impl Extent {
@@ -57,7 +58,7 @@ impl<T: Tables> Mirroring<'_, '_, T> {
         }
         let mut own = Fingerprint::default();
         let view = self.machine.view(extent.at).once();
-        view.walk(extent.span(), extent.at, &mut |found| {
+        view.walk(extent.span(), extent.at, Values::Needed, &mut |found| {
             own.add(found);
             if own.keys > original.keys {
                 ControlFlow::Break(())
@@ -95,7 +96,7 @@ impl<T: Tables> Mirroring<'_, '_, T> {
         let mut missing: BTreeMap<&[u8], _> = versions.iter().map(|version| (&version.key[..], version)).collect();
         let (mut repairs, revision) = (Vec::new(), self.machine.revision);
         let view = self.machine.view(revision).once();
-        view.walk(extent.span(), revision, &mut |found| {
+        view.walk(extent.span(), revision, Values::Needed, &mut |found| {
             match missing.remove(found.key) {
                 Some(version) if version.found() == Some(found) => {}
                 Some(version) => repairs.push(version.clone()),

@@ -1,0 +1,76 @@
+//! An encoding in pieces, so that a large value reaches socket and disk without a copy.
+
+use alloc::vec::Vec;
+use core::ops::{Deref, DerefMut};
+
+use bytes::{Bytes, BytesMut};
+
+/// Shorter values are copied: a piece of their own would cost more.
+const SHARED: usize = 4 << 10;
+
+/// The bytes of an encoding, in order. Large values are pieces that share their memory.
+#[derive(Clone, Debug)]
+pub struct Pieces {
+    /// All pieces but the last; none if there is no large value.
+    pub before: Vec<Bytes>,
+    /// The last piece, which may be empty.
+    pub last: Bytes,
+}
+
+/// An encoding that is being written.
+pub(super) struct Out {
+    /// `None` if all bytes go into one piece.
+    before: Option<Vec<Bytes>>,
+    last: BytesMut,
+}
+
+impl Out {
+    /// Appends what `write` puts to `bytes`.
+    pub(super) fn behind(bytes: BytesMut, write: impl FnOnce(&mut Out)) -> BytesMut {
+        let mut out = Out {
+            before: None,
+            last: bytes,
+        };
+        write(&mut out);
+        out.last
+    }
+
+    /// What `write` puts, in one piece.
+    pub(super) fn whole(write: impl FnOnce(&mut Out)) -> Bytes {
+        Out::behind(BytesMut::new(), write).freeze()
+    }
+
+    /// What `write` puts, in pieces. Its values have about this size.
+    pub(super) fn pieces(values: usize, write: impl FnOnce(&mut Out)) -> Pieces {
+        let mut out = Out {
+            before: Some(Vec::new()),
+            last: BytesMut::with_capacity(128 + if values < SHARED { values } else { 0 }),
+        };
+        write(&mut out);
+        Pieces {
+            before: out.before.unwrap_or_default(),
+            last: out.last.freeze(),
+        }
+    }
+
+    pub(super) fn put_value(&mut self, value: &Bytes) {
+        match &mut self.before {
+            Some(before) if value.len() >= SHARED => before.extend([self.last.split().freeze(), value.clone()]),
+            _ => self.last.extend_from_slice(value),
+        }
+    }
+}
+
+impl Deref for Out {
+    type Target = BytesMut;
+
+    fn deref(&self) -> &BytesMut {
+        &self.last
+    }
+}
+
+impl DerefMut for Out {
+    fn deref_mut(&mut self) -> &mut BytesMut {
+        &mut self.last
+    }
+}

@@ -1,0 +1,136 @@
+//! The bytes of a commit in a file of values.
+//!
+//! ```text
+//! head  = crc32c u32 | length of the entries u32 | chosen slot u64 | complete u8      little-endian
+//! entry = slot u64 | length u32 | the bytes of `entry`, with their checksum
+//! ```
+//!
+//! The checksum of a head also covers its position and a random number of the journal, so no value of a client passes for a head.
+
+use std::io::{self, IoSlice, Write};
+
+use bytes::Bytes;
+use paxos::Slot;
+
+use super::Position;
+use crate::journal::engine::Changes;
+use crate::journal::entry;
+use crate::values::Place;
+
+const HEAD: usize = 17;
+const ENTRY_HEAD: usize = 12;
+
+/// A commit in a file.
+#[derive(Debug)]
+pub(super) struct Commit {
+    /// The entries, in order.
+    pub(super) entries: Vec<(Slot, Place)>,
+    /// The chosen prefix; zero if that did not move.
+    pub(super) chosen: Slot,
+    /// Whether these are all changes. If not, the commit counts only with its rows in RocksDB (A11).
+    pub(super) complete: bool,
+    /// The position behind it.
+    pub(super) end: Position,
+}
+
+impl Commit {
+    /// The commit of these changes at a position, and its bytes, which share the memory of large values.
+    pub(super) fn encode(changes: &Changes, complete: bool, salt: u32, at: Position) -> (Commit, Vec<Bytes>) {
+        let narrow = |bytes: usize| u32::try_from(bytes).expect("files and commits have far less than 4 GiB");
+        let mut pieces = vec![Bytes::new()];
+        let mut entries = Vec::with_capacity(changes.entries.len());
+        let mut offset = at.offset + narrow(HEAD);
+        for (slot, logged) in &changes.entries {
+            let (checksum, content) = entry::pieces(*slot, logged);
+            let length = narrow(checksum.len() + content.iter().map(Bytes::len).sum::<usize>());
+            let head = [&slot.0.to_le_bytes()[..], &length.to_le_bytes(), &checksum];
+            pieces.push(head.concat().into());
+            pieces.extend(content);
+            let place = Place {
+                file: at.file,
+                offset: offset + narrow(ENTRY_HEAD),
+                length,
+            };
+            entries.push((*slot, place));
+            offset = place.offset + length;
+        }
+        let chosen = changes.chosen.unwrap_or(Slot::ZERO);
+        let length = offset - at.offset - narrow(HEAD);
+        let fields = [&length.to_le_bytes()[..], &chosen.0.to_le_bytes(), &[complete.into()]].concat();
+        pieces[0] = [&checksum(salt, at, &fields).to_le_bytes()[..], &fields]
+            .concat()
+            .into();
+        let commit = Commit {
+            entries,
+            chosen,
+            complete,
+            end: Position { offset, ..at },
+        };
+        (commit, pieces)
+    }
+
+    /// The commit at the beginning of `bytes`, which are at this position, if all of it is there and undamaged.
+    pub(super) fn decode(bytes: &[u8], salt: u32, at: Position) -> Option<Commit> {
+        let (length, chosen, complete) = head(bytes, salt, at)?;
+        let mut rest = bytes.get(HEAD..HEAD + length as usize)?;
+        let end = at.offset.checked_add(HEAD as u32)?.checked_add(length)?;
+        let mut entries = Vec::new();
+        while !rest.is_empty() {
+            let (slot, behind) = rest.split_first_chunk()?;
+            let (length, behind) = behind.split_first_chunk()?;
+            let (slot, length) = (Slot(u64::from_le_bytes(*slot)), u32::from_le_bytes(*length));
+            let place = Place {
+                file: at.file,
+                offset: end - behind.len() as u32,
+                length,
+            };
+            let (content, behind) = behind.split_at_checked(length as usize)?;
+            entry::checked(slot, content).ok()?;
+            entries.push((slot, place));
+            rest = behind;
+        }
+        Some(Commit {
+            entries,
+            chosen,
+            complete,
+            end: Position { offset: end, ..at },
+        })
+    }
+
+    /// Whether a commit begins anywhere behind the first of these bytes, which are at this position.
+    pub(super) fn follows(bytes: &[u8], salt: u32, at: Position) -> bool {
+        let mut later = (1..bytes.len()).zip(at.offset + 1..=u32::MAX);
+        later.any(|(skipped, offset)| head(&bytes[skipped..], salt, Position { offset, ..at }).is_some())
+    }
+}
+
+/// The fields of the head at the beginning of `bytes`, if there is one.
+fn head(bytes: &[u8], salt: u32, at: Position) -> Option<(u32, Slot, bool)> {
+    let (stored, fields) = bytes.get(..HEAD)?.split_first_chunk()?;
+    let (length, rest) = fields.split_first_chunk()?;
+    let (chosen, [complete @ 0..=1]) = rest.split_first_chunk()? else {
+        return None;
+    };
+    let length = u32::from_le_bytes(*length);
+    let is_head = length > 0 && u32::from_le_bytes(*stored) == checksum(salt, at, fields);
+    is_head.then_some((length, Slot(u64::from_le_bytes(*chosen)), *complete == 1))
+}
+
+fn checksum(salt: u32, at: Position, fields: &[u8]) -> u32 {
+    crc32c::crc32c_append(crc32c::crc32c_append(salt, &at.number().to_le_bytes()), fields)
+}
+
+/// Writes pieces with as few system calls as possible.
+pub(super) fn write(mut file: impl Write, pieces: &[Bytes]) -> io::Result<()> {
+    let mut slices: Vec<IoSlice<'_>> = pieces.iter().map(|piece| IoSlice::new(piece)).collect();
+    let mut rest = &mut slices[..];
+    while !rest.is_empty() {
+        match file.write_vectored(rest) {
+            Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
+            Ok(written) => IoSlice::advance_slices(&mut rest, written),
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,241 @@
+//! The journal's side of the [files of values](crate::values): commits with large values are appended to them.
+//!
+//! Such a commit costs one sync, like any other: that of the file. Its entries get their rows, which name their places, with the next commit
+//! that goes to RocksDB. Until then they are [`Unindexed`], and a start finds them by reading the file from the end of the [`Index`] on (A11).
+//! A commit needs both syncs if it changes more than entries and the chosen prefix, or begins a file.
+//!
+//! Each process begins a new file, so no byte that a state refers to is written again with another content.
+
+mod commit;
+mod index;
+
+pub(super) use index::{Found, Unindexed};
+
+use std::fmt;
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::FileExt as _;
+use std::path::Path;
+use std::sync::Arc;
+
+use paxos::{Logged, Slot, Value};
+use rocksdb::WriteBatch;
+use serde::{Deserialize, Serialize};
+
+use super::ahead::Zeros;
+use super::engine::Changes;
+use super::rows::VALUE_FILES;
+use super::synced::SyncedMark;
+use crate::values::{self, JournalFiles, Place};
+use commit::Commit;
+use index::Index;
+
+/// The synced mark of the files: a [`Position`].
+const MARK: &str = "VALUES-SYNCED";
+
+/// A byte of the files, in the order of writing.
+#[derive(Copy, Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+struct Position {
+    file: u64,
+    offset: u32,
+}
+
+impl Position {
+    fn number(self) -> u64 {
+        self.file << 32 | u64::from(self.offset)
+    }
+
+    fn of(number: u64) -> Position {
+        Position {
+            file: number >> 32,
+            offset: number as u32,
+        }
+    }
+}
+
+impl fmt::Display for Position {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "byte {} of {}", self.offset, values::name(self.file))
+    }
+}
+
+/// The files, written only by the journal's thread.
+pub(super) struct ValueLog {
+    shared: Arc<JournalFiles>,
+    /// A new file begins beyond this size.
+    file_bytes: u32,
+    /// With all commits, whether RocksDB has heard of them or not.
+    index: Index,
+    /// Whether RocksDB's row has `index` as it is.
+    indexed: bool,
+    mark: SyncedMark,
+    /// The file at the index's end, if this process writes it.
+    newest: Option<Newest>,
+    /// Files that are not listed any more, and not removed yet.
+    trimmed: Vec<u64>,
+}
+
+struct Newest {
+    file: File,
+    /// The end of its last commit.
+    end: u64,
+    /// With the zeros ahead of that.
+    length: u64,
+    zeros: Zeros,
+}
+
+impl Drop for Newest {
+    fn drop(&mut self) {
+        // Zeros that stay do no harm.
+        let _ = self.file.set_len(self.end);
+    }
+}
+
+/// A commit that is durable in its file.
+pub(super) struct Appended(Commit);
+
+impl Appended {
+    /// Whether it needs no commit in RocksDB.
+    pub(super) fn is_complete(&self) -> bool {
+        self.0.complete
+    }
+
+    /// The places of its entries, in order.
+    pub(super) fn entries(&self) -> &[(Slot, Place)] {
+        &self.0.entries
+    }
+
+    pub(super) fn add_to(&self, unindexed: &mut Unindexed) {
+        unindexed.add(&self.0);
+    }
+}
+
+/// The size of an entry's batch, which is the end of the entry, if it has a command of at least this size.
+pub(super) fn large_batch(logged: &Logged, large_bytes: usize) -> Option<usize> {
+    let Value::Commands(batch) = logged.value() else {
+        return None;
+    };
+    let bytes = batch.as_bytes().len();
+    (bytes >= large_bytes && batch.iter().any(|command| command.payload.len() >= large_bytes)).then_some(bytes)
+}
+
+impl ValueLog {
+    /// Whether the journal in `dir` seems to have had files.
+    pub(super) fn is_in(dir: &Path) -> bool {
+        dir.join(MARK).exists() || values::list(dir).is_ok_and(|files| !files.is_empty())
+    }
+
+    /// For a journal that has had no files.
+    pub(super) fn begin(shared: Arc<JournalFiles>, file_bytes: u32, owner: u32) -> io::Result<ValueLog> {
+        let mark = SyncedMark::create(&shared.dir.join(MARK), owner, 0)?;
+        ValueLog::over(shared, file_bytes, Index::new(), mark)
+    }
+
+    /// Continues with the files that a start has found.
+    pub(super) fn resume(shared: Arc<JournalFiles>, file_bytes: u32, owner: u32, found: Found) -> io::Result<ValueLog> {
+        let (end, (marked, cell)) = (found.index.end, found.mark);
+        if !found.unproven.is_empty() {
+            // Written again: after a failed sync the system keeps bytes in memory that it will never write by itself.
+            let file = File::options()
+                .write(true)
+                .open(shared.dir.join(values::name(end.file)))?;
+            file.write_all_at(&found.unproven, u64::from(end.offset) - found.unproven.len() as u64)?;
+            file.sync_data()?;
+        }
+        let mark = SyncedMark::open(&shared.dir.join(MARK), owner, marked, cell, end.number())?;
+        ValueLog::over(shared, file_bytes, found.index, mark)
+    }
+
+    /// Removes the files that a crash has left: trimmed ones, and one whose first commit has no rows.
+    fn over(shared: Arc<JournalFiles>, file_bytes: u32, index: Index, mark: SyncedMark) -> io::Result<ValueLog> {
+        let mut trimmed = values::list(&shared.dir)?;
+        trimmed.retain(|file| !index.files.contains_key(file));
+        let mut log = ValueLog {
+            shared,
+            file_bytes,
+            index,
+            indexed: false,
+            mark,
+            newest: None,
+            trimmed,
+        };
+        log.reclaim(Slot::ZERO)?;
+        Ok(log)
+    }
+
+    /// Makes the entries and the chosen prefix of these changes durable.
+    pub(super) fn append(&mut self, changes: &Changes) -> io::Result<Appended> {
+        let goes_on = self.newest.take().filter(|_| self.index.end.offset < self.file_bytes);
+        let complete = goes_on.is_some() && changes.are_entries();
+        let (at, newest) = match goes_on {
+            Some(newest) => (self.index.end, newest),
+            None => self.create()?,
+        };
+        let newest = self.newest.insert(newest);
+        let (commit, pieces) = Commit::encode(changes, complete, self.index.salt, at);
+        commit::write(&newest.file, &pieces)?;
+        newest.end = commit.end.offset.into();
+        newest.length = newest.length.max(newest.end);
+        if let Some(zeros) = newest.zeros.due((commit.end.offset - at.offset) as usize) {
+            newest.file.write_all_at(&vec![0; zeros], newest.length)?;
+            newest.length += zeros as u64;
+        }
+        newest.file.sync_data()?;
+        self.index.add(&commit);
+        self.indexed = false;
+        Ok(Appended(commit))
+    }
+
+    fn create(&self) -> io::Result<(Position, Newest)> {
+        let at = Position {
+            file: self.index.end.file + 1,
+            offset: 0,
+        };
+        let newest = Newest {
+            file: File::create_new(self.shared.dir.join(values::name(at.file)))?,
+            end: 0,
+            length: 0,
+            zeros: Zeros::default(),
+        };
+        File::open(&self.shared.dir)?.sync_all()?;
+        Ok((at, newest))
+    }
+
+    /// Adds the index to a commit for RocksDB, which has the rows of all entries. It lists no file whose slots are all `trimmed`.
+    pub(super) fn index_into(&mut self, batch: &mut WriteBatch, trimmed: Option<Slot>) {
+        if let Some(trimmed) = trimmed {
+            let unneeded = self.index.files.extract_if(.., |_, listed| listed.last <= trimmed.0);
+            self.trimmed.extend(unneeded.map(|(file, _)| file));
+        }
+        if !self.index.files.contains_key(&self.index.end.file) {
+            self.newest = None;
+        }
+        if !std::mem::replace(&mut self.indexed, true) || !self.trimmed.is_empty() {
+            batch.put(VALUE_FILES, self.index.encode());
+        }
+    }
+
+    /// Everything that was appended counts, and will at the next start (A12).
+    pub(super) fn raise_mark(&mut self) -> io::Result<()> {
+        self.mark.raise(self.index.end.number())
+    }
+
+    /// See [`SyncedMark::settle`].
+    pub(super) fn settle(&mut self, last: bool) -> io::Result<()> {
+        self.mark.settle(last)
+    }
+
+    /// Removes the files that a commit has trimmed, with the slots up to `to`.
+    pub(super) fn reclaim(&mut self, to: Slot) -> io::Result<()> {
+        for file in self.trimmed.drain(..) {
+            fs::remove_file(self.shared.dir.join(values::name(file)))?;
+        }
+        self.shared.trim(to, self.index.oldest());
+        Ok(())
+    }
+
+    /// The bytes of all commits.
+    pub(super) fn size(&self) -> u64 {
+        self.index.files.values().map(|listed| u64::from(listed.length)).sum()
+    }
+}

@@ -1,0 +1,168 @@
+//! Gives back the space of [files of values](crate::values) that the journal has left to the state.
+//!
+//! Most files go whole, because a compaction has dropped all their values. A file that is half garbage, or old, has its values moved into ordinary
+//! rows. RocksDB compresses those and collects their garbage, and the files stay few.
+
+use std::fs;
+use std::sync::Weak;
+use std::time::{Duration, SystemTime};
+
+use rocksdb::WriteBatch;
+
+use super::RocksTables;
+use super::links::{Files, Linked};
+use super::references::{Reference, failed, held, holder};
+use crate::step::{self, reached};
+use crate::tables::{Caching, Step, Tables as _, TablesError};
+use crate::values::slip::{Slip, slips};
+use crate::values::{self, Fault, Place};
+
+/// Bytes of values that one step moves: the applier may wait for it.
+const STRIDE: u64 = 1 << 20;
+
+/// Values that have lived this long are moved.
+const OLD: Duration = Duration::from_secs(3600);
+
+impl Linked {
+    fn is_due(&self, old: Duration) -> bool {
+        let is_old = |changed: SystemTime| changed.elapsed().unwrap_or_default() >= old;
+        self.left
+            .is_some_and(|(bytes, changed)| 2 * self.live <= bytes || is_old(changed))
+    }
+}
+
+impl RocksTables {
+    /// One step; returns whether there was anything to do.
+    pub(super) fn collect_files(&self) -> Result<bool, TablesError> {
+        self.judge_files(OLD)?;
+        self.empty_due_files()
+    }
+
+    /// Empties all files that the journal has left so far.
+    pub(super) fn collect_all_files(&self) -> Result<(), TablesError> {
+        self.judge_files(Duration::ZERO)?;
+        let newest = self
+            .links
+            .files()
+            .linked
+            .iter()
+            .rfind(|(_, file)| file.moving)
+            .map(|(number, _)| *number);
+        let is_left = || {
+            self.links
+                .files()
+                .linked
+                .iter()
+                .any(|(number, file)| file.moving && Some(*number) <= newest)
+        };
+        while self.empty_due_files()? && is_left() {}
+        Ok(())
+    }
+
+    /// Moves some values, and removes the files that nothing needs; returns whether any file was due.
+    fn empty_due_files(&self) -> Result<bool, TablesError> {
+        let emptied = {
+            let mut files = self.links.files();
+            let emptied = self.empty_files(&mut files);
+            self.links.count(&files);
+            emptied?
+        };
+        if let Some(emptied) = emptied.clone().filter(|emptied| !emptied.is_empty()) {
+            reached(step::Step::Moved);
+            // C6.
+            if !slips(Slip::RemovedUnflushed) {
+                self.flush()?;
+            }
+            let mut files = self.links.files();
+            files.retired.push_back((self.links.readers(), emptied));
+        }
+        self.remove_retired()?;
+        Ok(emptied.is_some())
+    }
+
+    /// Marks the files that are half garbage, or have this age.
+    fn judge_files(&self, old: Duration) -> Result<(), TablesError> {
+        let (journal, mut files) = (self.links.journal.get(), self.links.files());
+        for (number, file) in &mut files.linked {
+            if file.left.is_none() && journal.is_none_or(|journal| !journal.holds(*number)) {
+                let found = fs::metadata(self.place.join(values::name(*number)));
+                let left = found.and_then(|found| Ok((found.len(), found.modified()?)));
+                file.left = Some(left.map_err(|error| failed(&self.place, Fault::of(*number, &error)))?);
+            }
+            file.moving |= file.is_due(old);
+        }
+        Ok(())
+    }
+
+    /// Moves some values; returns the files that have none left, or `None` if no file is due.
+    fn empty_files(&self, files: &mut Files) -> Result<Option<Vec<u64>>, TablesError> {
+        let due = files.linked.iter().filter(|(_, file)| file.moving);
+        let mut due: Vec<(u64, u64)> = due.map(|(number, file)| (file.live, *number)).collect();
+        if due.is_empty() {
+            return Ok(None);
+        }
+        // Those that cost nothing come first.
+        due.sort_unstable();
+        let mut emptied = Vec::new();
+        let mut room = STRIDE;
+        for (_, number) in due {
+            if !self.move_values(files, number, &mut room)? {
+                break;
+            }
+            emptied.push(number);
+        }
+        files.linked.retain(|number, _| !emptied.contains(number));
+        Ok(Some(emptied))
+    }
+
+    /// Replaces references to a file by whole rows, until `room` is used up; returns whether they were the last.
+    fn move_values(&self, files: &mut Files, file: u64, room: &mut u64) -> Result<bool, TablesError> {
+        let (mut holders, mut ended) = (Vec::new(), true);
+        let (from, to) = (holder(file, b""), holder(file + 1, b""));
+        self.walk_present(&from, Some(&to), Caching::Once, &mut |holder, row| {
+            if *room == 0 {
+                ended = false;
+                return Step::Stop;
+            }
+            *room = room.saturating_sub(Place::decode(row).map_or(0, |(place, _)| place.length.into()));
+            holders.push(holder.to_vec());
+            Step::Next
+        })?;
+        if holders.is_empty() {
+            return Ok(ended);
+        }
+        let mut resolver = self.resolver();
+        let mut rows = WriteBatch::default();
+        for holder in holders {
+            let key = held(&holder);
+            let row = self.stored(key)?;
+            if let Some(reference) = row.as_deref().and_then(|row| Reference::decode(key, row)) {
+                rows.put(key, resolver.resolve(reference)?);
+                files.release(reference.place);
+            }
+            rows.delete(holder);
+        }
+        self.write_rows(rows)?;
+        Ok(ended)
+    }
+
+    /// C6: removes the files that no reader needs any more. An earlier reader may need any later file, too.
+    fn remove_retired(&self) -> Result<(), TablesError> {
+        loop {
+            let is_unread =
+                |(readers, _): &mut (Weak<()>, _)| readers.strong_count() == 0 || slips(Slip::RemovedUnderReader);
+            // Freeing a file takes a while, so the lock is not held for that.
+            let Some((_, unread)) = self.links.files().retired.pop_front_if(is_unread) else {
+                return Ok(());
+            };
+            for file in unread {
+                fs::remove_file(self.place.join(values::name(file))).map_err(|error| TablesError::Engine {
+                    place: self.place.display().to_string(),
+                    verb: "written",
+                    reason: format!("{}: {error}", values::name(file)),
+                })?;
+                reached(step::Step::Unlinked);
+            }
+        }
+    }
+}

@@ -1,0 +1,229 @@
+//! The state's side of the [files of values](crate::values): its links to them, and how much of each it needs.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::fs::{self, File};
+use std::io;
+use std::path::Path;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, RwLock, Weak};
+use std::time::SystemTime;
+
+use bytes::Bytes;
+use rocksdb::WriteBatch;
+use tracing::warn;
+
+use super::RocksTables;
+use super::references::{HOLDERS, HOLDERS_END, Pin, Reference, Resolver, failed, holder};
+use crate::tables::{Caching, Source, Step, TableBatch, TablesError};
+use crate::values::{self, Fault, JournalFiles, Place};
+
+/// A batch of writes for [`RocksTables`].
+pub struct RocksBatch {
+    pub(super) rows: WriteBatch,
+    /// Rows with large values: key, head, value.
+    large: Vec<(Vec<u8>, Vec<u8>, Bytes, Source)>,
+    /// The keys of removed rows that may be references.
+    removed: Vec<Vec<u8>>,
+}
+
+impl RocksBatch {
+    pub(super) fn new(bytes: usize) -> RocksBatch {
+        RocksBatch {
+            rows: WriteBatch::with_capacity_bytes(bytes),
+            large: Vec::new(),
+            removed: Vec::new(),
+        }
+    }
+
+    /// Whether it neither adds nor removes a reference.
+    pub(super) fn is_plain(&self) -> bool {
+        self.large.is_empty() && self.removed.is_empty()
+    }
+}
+
+impl TableBatch for RocksBatch {
+    fn put(&mut self, key: &[u8], value: &[u8]) {
+        self.rows.put(key, value);
+    }
+
+    fn put_large(&mut self, key: &[u8], head: &[u8], value: &Bytes, source: Source) {
+        self.large.push((key.to_vec(), head.to_vec(), value.clone(), source));
+    }
+
+    fn delete(&mut self, key: &[u8]) {
+        self.rows.delete(key);
+    }
+
+    fn delete_apart(&mut self, key: &[u8]) {
+        self.rows.delete(key);
+        self.removed.push(key.to_vec());
+    }
+}
+
+/// The files of a state.
+#[derive(Default)]
+pub(super) struct Links {
+    pub(super) journal: OnceLock<Arc<JournalFiles>>,
+    /// Locked while references are added, removed or replaced.
+    files: Mutex<Files>,
+    /// What readers take now.
+    pin: RwLock<Pin>,
+    live: AtomicU64,
+    garbage: AtomicU64,
+}
+
+#[derive(Default)]
+pub(super) struct Files {
+    pub(super) linked: BTreeMap<u64, Linked>,
+    /// The journal's files that these tables have tried to link since they were opened, and whether that worked.
+    tried: BTreeMap<u64, bool>,
+    /// Files without references, oldest first, each with the readers who may still see some.
+    pub(super) retired: VecDeque<(Weak<()>, Vec<u64>)>,
+}
+
+/// A file with references.
+#[derive(Default)]
+pub(super) struct Linked {
+    /// The bytes of its values that rows refer to.
+    pub(super) live: u64,
+    /// Its size and the time of its last change, once the journal has removed its own name of it.
+    pub(super) left: Option<(u64, SystemTime)>,
+    /// Whether its values are being moved into rows.
+    pub(super) moving: bool,
+}
+
+impl Links {
+    pub(super) fn files(&self) -> MutexGuard<'_, Files> {
+        self.files.lock().expect("no thread panics while it holds the lock")
+    }
+
+    pub(super) fn pin(&self) -> Pin {
+        self.pin.read().expect("no thread panics with the lock").clone()
+    }
+
+    /// The readers so far; later ones get another pin.
+    pub(super) fn readers(&self) -> Weak<()> {
+        let mut pin = self.pin.write().expect("no thread panics with the lock");
+        Arc::downgrade(&std::mem::take(&mut *pin))
+    }
+
+    /// The bytes of values with references.
+    pub(super) fn live(&self) -> u64 {
+        self.live.load(Ordering::Relaxed)
+    }
+
+    /// The other bytes of files that stay for the state alone.
+    pub(super) fn garbage(&self) -> u64 {
+        self.garbage.load(Ordering::Relaxed)
+    }
+
+    /// Updates both sums.
+    pub(super) fn count(&self, files: &Files) {
+        let linked = files.linked.values();
+        let staying = linked.clone().filter(|file| !file.moving);
+        let garbage = staying.filter_map(|file| Some(file.left?.0.saturating_sub(file.live)));
+        self.garbage.store(garbage.sum(), Ordering::Relaxed);
+        self.live.store(linked.map(|file| file.live).sum(), Ordering::Relaxed);
+    }
+}
+
+impl Files {
+    /// Whether the state's folder `dir` has a durable name for this file of the journal (C6).
+    fn link(&mut self, journal: &JournalFiles, dir: &Path, file: u64) -> bool {
+        if let Some(linked) = self.tried.get(&file) {
+            return *linked;
+        }
+        let name = values::name(file);
+        let linked = fs::hard_link(journal.dir.join(&name), dir.join(&name)).and_then(|()| {
+            self.linked.entry(file).or_default();
+            File::open(dir)?.sync_all()
+        });
+        if let Err(error) = &linked
+            && error.kind() != io::ErrorKind::AlreadyExists
+            && self.tried.values().all(|linked| *linked)
+        {
+            warn!(%error, "the state cannot have a hard link to a file of the journal, so large values are written twice");
+        }
+        self.tried.retain(|file, _| journal.holds(*file));
+        self.tried.insert(file, linked.is_ok());
+        linked.is_ok()
+    }
+
+    /// A reference to `place` is gone.
+    pub(super) fn release(&mut self, place: Place) {
+        if let Some(file) = self.linked.get_mut(&place.file) {
+            file.live = file.live.saturating_sub(place.length.into());
+        }
+    }
+}
+
+impl RocksTables {
+    /// From now on, rows refer to the large values that this journal has written.
+    pub(crate) fn share_values(&self, journal: Arc<JournalFiles>) {
+        // Tables have one journal.
+        let _ = self.links.journal.set(journal);
+    }
+
+    pub(super) fn resolver(&self) -> Resolver<'_> {
+        Resolver::new(&self.place, self.links.pin())
+    }
+
+    /// Finds the files of tables that were just opened, and checks that each has all its values.
+    pub(super) fn load_links(&self) -> Result<(), TablesError> {
+        let listed = values::list(&self.place);
+        let listed = listed.map_err(|error| failed(&self.place, Fault::Unreadable(error.to_string())))?;
+        let mut files = self.links.files();
+        files
+            .linked
+            .extend(listed.into_iter().map(|file| (file, Linked::default())));
+        let mut ends = BTreeMap::<u64, u64>::new();
+        self.walk_present(HOLDERS, Some(HOLDERS_END), Caching::Once, &mut |_, row| {
+            if let Some((place, _)) = Place::decode(row) {
+                files.linked.entry(place.file).or_default().live += u64::from(place.length);
+                let end = ends.entry(place.file).or_default();
+                *end = place.end().max(*end);
+            }
+            Step::Next
+        })?;
+        self.links.count(&files);
+        let check = |(file, end)| values::check_length(&self.place, file, end);
+        ends.into_iter()
+            .try_for_each(check)
+            .map_err(|fault| failed(&self.place, fault))
+    }
+
+    /// Writes a batch that adds or removes references.
+    pub(super) fn write_linked(&self, batch: RocksBatch) -> Result<(), TablesError> {
+        let RocksBatch {
+            mut rows,
+            large,
+            removed,
+        } = batch;
+        let mut files = self.links.files();
+        for (key, head, value, source) in large {
+            let place = self.links.journal.get().and_then(|journal| {
+                let place = journal.place(source, value.len())?;
+                files.link(journal, &self.place, place.file).then_some(place)
+            });
+            let Some(place) = place else {
+                rows.put(key, [&head[..], &value].concat());
+                continue;
+            };
+            let mut held = Vec::new();
+            place.encode(&mut held);
+            rows.put(holder(place.file, &key), held);
+            rows.put(key, Reference::new(&head, &value, place).encode());
+            files.linked.entry(place.file).or_default().live += u64::from(place.length);
+        }
+        for key in removed {
+            // Its value may have been moved into the row since the sweeper saw it.
+            let row = self.stored(&key)?;
+            if let Some(reference) = row.as_deref().and_then(|row| Reference::decode(&key, row)) {
+                rows.delete(holder(reference.place.file, &key));
+                files.release(reference.place);
+            }
+        }
+        self.links.count(&files);
+        self.write_rows(rows)
+    }
+}

@@ -1,0 +1,151 @@
+//! Rows whose values are in [files of values](crate::values).
+//!
+//! ```text
+//! reference  table key of a version → 0xfe | place | crc32c u32 of the value | the bytes before the value
+//! holder     "i/v" | file u64 | table key → place                    a local row: finds the references to a file
+//! ```
+//!
+//! No row of a version begins with 0xfe otherwise. Readers see the whole row, so references never reach a snapshot, a backup or a hash.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use crate::machine::keys;
+use crate::tables::{Stored, TablesError};
+use crate::values::slip::{Slip, slips};
+use crate::values::{self, Fault, Place, PlaceReader};
+
+const TAG: u8 = 0xfe;
+
+/// The beginning of all holders.
+pub(super) const HOLDERS: &[u8] = b"i/v";
+/// After all holders.
+pub(super) const HOLDERS_END: &[u8] = b"i/w";
+
+/// A row whose value is in a file.
+#[derive(Copy, Clone)]
+pub(super) struct Reference<'r> {
+    pub(super) place: Place,
+    checksum: u32,
+    head: &'r [u8],
+}
+
+impl<'r> Reference<'r> {
+    /// For `head` followed by `value`, which is at `place`.
+    pub(super) fn new(head: &'r [u8], value: &[u8], place: Place) -> Reference<'r> {
+        Reference {
+            place,
+            checksum: crc32c::crc32c(value),
+            head,
+        }
+    }
+
+    pub(super) fn encode(&self) -> Vec<u8> {
+        let mut row = Vec::with_capacity(24 + self.head.len());
+        row.push(TAG);
+        self.place.encode(&mut row);
+        row.extend_from_slice(&self.checksum.to_le_bytes());
+        row.extend_from_slice(self.head);
+        row
+    }
+
+    /// `None` for an ordinary row.
+    pub(super) fn decode(key: &[u8], row: &'r [u8]) -> Option<Reference<'r>> {
+        let rest = row.strip_prefix(&[TAG]).filter(|_| keys::is_version(key))?;
+        let (place, rest) = Place::decode(rest)?;
+        let (checksum, head) = rest.split_first_chunk()?;
+        Some(Reference {
+            place,
+            checksum: u32::from_le_bytes(*checksum),
+            head,
+        })
+    }
+}
+
+/// The key of the holder for the reference at `key`; without a key, the beginning of a file's holders.
+pub(super) fn holder(file: u64, key: &[u8]) -> Vec<u8> {
+    [HOLDERS, &file.to_be_bytes(), key].concat()
+}
+
+/// The table key that a holder names.
+pub(super) fn held(holder: &[u8]) -> &[u8] {
+    holder.get(HOLDERS.len() + size_of::<u64>()..).unwrap_or_default()
+}
+
+/// The error for a file in the state's folder `dir`.
+pub(super) fn failed(dir: &Path, fault: Fault) -> TablesError {
+    match fault {
+        Fault::Damaged(what) => TablesError::Damaged {
+            what: format!("{}: {what}", dir.display()),
+        },
+        Fault::Unreadable(reason) => TablesError::Engine {
+            place: dir.display().to_string(),
+            verb: "read",
+            reason,
+        },
+    }
+}
+
+/// While it lives, no file is removed that the tables refer to when it is made, or later (C6).
+pub(super) type Pin = Arc<()>;
+
+/// Reads the values of references.
+pub(super) struct Resolver<'t> {
+    dir: &'t Path,
+    files: PlaceReader<'t>,
+    _pin: Pin,
+}
+
+impl<'t> Resolver<'t> {
+    /// For rows that are read after `pin` was taken.
+    pub(super) fn new(dir: &'t Path, pin: Pin) -> Resolver<'t> {
+        Resolver {
+            dir,
+            files: PlaceReader::new(dir),
+            _pin: pin,
+        }
+    }
+
+    /// Shows a row as it is stored to `visit`, who may ask for all of it.
+    pub(super) fn show<R>(&mut self, key: &[u8], mut row: &[u8], visit: impl FnOnce(&mut dyn Stored) -> R) -> R {
+        match Reference::decode(key, row) {
+            Some(reference) => visit(&mut Referred {
+                reference,
+                resolver: self,
+            }),
+            None => visit(&mut row),
+        }
+    }
+
+    /// The whole row.
+    pub(super) fn resolve(&mut self, reference: Reference<'_>) -> Result<&[u8], TablesError> {
+        let Reference { place, checksum, head } = reference;
+        let row = self.files.read(head, place).map_err(|fault| failed(self.dir, fault))?;
+        // C7.
+        if crc32c::crc32c(&row[head.len()..]) != checksum && !slips(Slip::ValueUnchecked) {
+            let (offset, name) = (place.offset, values::name(place.file));
+            let what = format!("the value at byte {offset} of {name} has a wrong checksum");
+            return Err(failed(self.dir, Fault::Damaged(what)));
+        }
+        Ok(row)
+    }
+}
+
+struct Referred<'r, 't> {
+    reference: Reference<'r>,
+    resolver: &'r mut Resolver<'t>,
+}
+
+impl Stored for Referred<'_, '_> {
+    fn head(&self) -> &[u8] {
+        self.reference.head
+    }
+
+    fn is_apart(&self) -> bool {
+        true
+    }
+
+    fn whole(&mut self) -> Result<&[u8], TablesError> {
+        self.resolver.resolve(self.reference)
+    }
+}

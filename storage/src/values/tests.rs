@@ -1,0 +1,483 @@
+//! The rules of the files of values on real folders, each with its mutants.
+
+use std::sync::mpsc::{Receiver, sync_channel};
+use std::time::{Duration, SystemTime};
+
+use bytes::Bytes;
+use paxos::{Ballot, Batch, ClusterId, CommandId, Entry, Record, Value, Write, WriteId};
+use prometheus::Registry;
+use quorum::{Incarnation, NodeId};
+use tempfile::TempDir;
+
+use super::slip::{self, Slip};
+use super::*;
+use crate::journal::{Hooks, Identity, JournalSettings, OpenError};
+use crate::machine::{Command, Compact, Guarded, LeaseGrant, Machine, Op, Put, Range, ReadError, Stride, Txn};
+use crate::tables::{Frozen, LOCAL, MemoryTables, Step, Tables, TablesError};
+use crate::{Inspection, Store, StoreError, StoreSettings, Survivor, Verdict};
+
+const VALUE: usize = 10_000;
+/// A file has this many values.
+const FILE: u64 = 10;
+
+struct Node {
+    store: Store,
+    persisted: Receiver<WriteId>,
+    writes: u64,
+    dir: TempDir,
+}
+
+fn identity() -> Identity {
+    Identity {
+        cluster: "test".to_owned(),
+        cluster_id: ClusterId(1),
+        node: NodeId(1),
+        incarnation: Incarnation(1),
+    }
+}
+
+fn ballot(round: u64) -> Ballot {
+    Ballot {
+        round,
+        leader: NodeId(1),
+    }
+}
+
+fn value(seed: u64) -> Bytes {
+    (!seed).to_le_bytes().repeat(VALUE / 8).into()
+}
+
+fn put(key: u64, seed: u64) -> Put {
+    Put {
+        key: format!("key {key:03}").into(),
+        value: value(seed),
+        ..Put::default()
+    }
+}
+
+fn batch(slot: u64, command: &Command) -> Value {
+    let id = CommandId {
+        origin: NodeId(1),
+        boot: 1,
+        sequence: slot,
+    };
+    let payload = command.encode();
+    Value::Commands(Batch::pack(&[paxos::Command { id, payload }]))
+}
+
+fn vote(slot: u64, round: u64) -> Record {
+    Record::Voted {
+        slot: Slot(slot),
+        ballot: ballot(round),
+        value: batch(slot, &Command::Put(put(slot, round))),
+    }
+}
+
+fn folder() -> TempDir {
+    tempfile::tempdir().expect("a folder")
+}
+
+fn change(file: &Path, change: impl FnOnce(&mut Vec<u8>)) {
+    let mut bytes = fs::read(file).expect("it is there");
+    change(&mut bytes);
+    fs::write(file, bytes).expect("it is writable");
+}
+
+/// The rows of the state, without the local ones.
+fn rows(frozen: &impl Frozen) -> Result<Vec<(Vec<u8>, Vec<u8>)>, TablesError> {
+    let mut rows = Vec::new();
+    frozen.scan(b"", None, &mut |key, row| {
+        rows.extend((key[0] != LOCAL).then(|| (key.to_vec(), row.to_vec())));
+        Step::Next
+    })?;
+    Ok(rows)
+}
+
+impl Node {
+    fn new() -> Node {
+        let dir = folder();
+        Store::create(dir.path(), &identity()).expect("an empty folder");
+        let node = Node::open(dir).expect("a fresh store");
+        node.store.journal.allow_value_files();
+        node
+    }
+
+    fn open(dir: TempDir) -> Result<Node, StoreError> {
+        let (sender, persisted) = sync_channel(1);
+        let hooks = Hooks {
+            release: Box::new(drop),
+            persisted: Box::new(move |id| _ = sender.send(id)),
+            failed: Box::new(|error| panic!("{error}")),
+        };
+        let settings = StoreSettings {
+            journal: JournalSettings {
+                value_file_bytes: FILE as u32 * VALUE as u32,
+                ..JournalSettings::default()
+            },
+            ..StoreSettings::default()
+        };
+        let store = Store::open(dir.path(), &identity(), settings, hooks, &Registry::new())?;
+        Ok(Node {
+            store,
+            persisted,
+            writes: 0,
+            dir,
+        })
+    }
+
+    fn commit(&mut self, records: Vec<Record>) {
+        self.writes += 1;
+        let write = Write {
+            id: WriteId(self.writes),
+            records,
+            then: Vec::new(),
+        };
+        self.store.journal.submit(vec![write]).expect("an empty queue");
+        assert_eq!(self.persisted.recv(), Ok(WriteId(self.writes)));
+    }
+
+    /// Journals a command as chosen, and applies it.
+    fn run(&mut self, command: &Command) -> Entry {
+        let slot = self.store.machine.progress().applied.next();
+        let value = batch(slot.0, command);
+        let entry = Entry { slot, value };
+        let value = entry.value.clone();
+        self.commit(vec![Record::Learned { slot, value }, Record::Chosen(slot)]);
+        let applied = self.store.machine.apply(
+            [&entry],
+            |_| true,
+            |_, applied| {
+                applied.result.expect("a valid command");
+            },
+        );
+        applied.expect("a healthy disk");
+        entry
+    }
+
+    /// Puts these keys, flushes the state, and trims the whole journal.
+    fn fill(&mut self, keys: impl IntoIterator<Item = u64>) {
+        for key in keys {
+            self.run(&Command::Put(put(key, self.store.machine.progress().applied.0)));
+        }
+        let flushed = self.store.machine.flusher().flush().expect("a healthy disk");
+        self.store
+            .journal
+            .recover_beside(flushed, flushed)
+            .expect("a whole journal");
+        self.store.journal.rest();
+        self.writes = 0;
+    }
+
+    /// Compacts at the present revision, and removes the old versions without a flush.
+    fn compact(&mut self) {
+        let revision = self.store.machine.progress().revision.0;
+        self.run(&Command::Compact(Compact { revision }));
+        let mut sweeper = self.store.machine.sweeper().expect("a healthy disk");
+        while sweeper.step(Stride::default()).expect("a healthy disk").is_some() {}
+    }
+
+    fn collect(&self) {
+        while self.store.machine.tables().collect().expect("a healthy disk") {}
+    }
+
+    fn rows(&self) -> Vec<(Vec<u8>, Vec<u8>)> {
+        rows(&self.store.machine.tables().freeze()).expect("a healthy disk")
+    }
+
+    fn files(&self, part: &str) -> Vec<u64> {
+        let mut files = list(&self.dir.path().join(part)).expect("a folder");
+        files.sort_unstable();
+        files
+    }
+
+    fn stopped(self) -> TempDir {
+        drop(self.store);
+        self.dir
+    }
+
+    /// The folder as a kill would leave it.
+    fn killed(&self) -> TempDir {
+        let copy = folder();
+        for part in ["journal", "state"] {
+            fs::create_dir(copy.path().join(part)).expect("a folder");
+            for file in fs::read_dir(self.dir.path().join(part)).expect("a folder") {
+                let file = file.expect("a file");
+                // RocksDB removes files that it needs no more.
+                let _ = fs::copy(file.path(), copy.path().join(part).join(file.file_name()));
+            }
+        }
+        copy
+    }
+
+    /// The slots above the applied one, with the rounds of their votes.
+    fn votes(&self) -> Vec<(u64, u64)> {
+        let votes = self.store.recovered.log.iter().map(|(slot, logged)| match logged {
+            paxos::Logged::Voted(ballot, _) => (slot.0, ballot.round),
+            paxos::Logged::Learned(_) => (slot.0, 0),
+        });
+        votes.collect()
+    }
+}
+
+/// A journal with five votes, of which only the first has a row; and the mark of its files before the last three.
+fn voted() -> (Node, Vec<u8>) {
+    let mut node = Node::new();
+    (1..=2).for_each(|slot| node.commit(vec![vote(slot, 1)]));
+    let mark = fs::read(node.dir.path().join("journal/VALUES-SYNCED")).expect("the mark");
+    (3..=5).for_each(|slot| node.commit(vec![vote(slot, 1), Record::Chosen(Slot(slot - 1))]));
+    (node, mark)
+}
+
+fn first_file(dir: &TempDir, part: &str) -> PathBuf {
+    dir.path().join(part).join(name(1))
+}
+
+fn refusal(dir: TempDir) -> String {
+    let verdict = Inspection::of(dir.path(), &mut |_| {}).expect("it is readable").verdict;
+    assert_eq!(verdict, Verdict::MustNotVote);
+    match Node::open(dir) {
+        Err(StoreError::Journal(OpenError::Damaged { what, .. })) => what,
+        Err(other) => panic!("{other}"),
+        Ok(node) => panic!("it opens with {:?}", node.votes()),
+    }
+}
+
+fn votes_without_rows_are_found_by_every_reader() {
+    let (node, mark) = voted();
+    let dir = node.killed();
+    // The power has failed, too.
+    fs::write(dir.path().join("journal/VALUES-SYNCED"), mark).expect("it is writable");
+    let survivor = Survivor::open(dir.path(), &mut |_| {}).expect("a whole folder");
+    assert_eq!((survivor.chosen(), survivor.last()), (Slot(4), Slot(5)));
+    assert!(survivor.is_whole() && survivor.entry(Slot(5)).is_some());
+    drop(survivor);
+    let mut node = Node::open(dir).expect("a whole folder");
+    assert_eq!(node.votes(), [(1, 1), (2, 1), (3, 1), (4, 1), (5, 1)]);
+    assert_eq!(node.store.recovered.chosen, Slot(4));
+    // A small vote takes the place of a large one, and a large one that of a row.
+    let (slot, ballot, value) = (Slot(5), ballot(2), Value::Noop);
+    node.commit(vec![Record::Voted { slot, ballot, value }]);
+    node.commit(vec![vote(6, 2)]);
+    node.commit(vec![vote(4, 2)]);
+    let node = Node::open(node.killed()).expect("a whole folder");
+    assert_eq!(node.votes(), [(1, 1), (2, 1), (3, 1), (4, 2), (5, 2), (6, 2)]);
+}
+
+fn a_vote_counts_only_with_the_promise_that_it_raises() {
+    let (mut node, _) = voted();
+    let before = node.killed();
+    node.commit(vec![vote(6, 2)]);
+    // The process has died between the two syncs.
+    fs::copy(first_file(&node.dir, "journal"), first_file(&before, "journal")).expect("a copy");
+    let node = Node::open(before).expect("a whole folder");
+    assert_eq!(node.store.recovered.promised, ballot(1));
+    assert_eq!(node.votes().last(), Some(&(5, 1)));
+}
+
+fn a_file_that_has_lost_its_end_is_refused() {
+    let (node, _) = voted();
+    for length in [0, 100, VALUE + 200, 3 * VALUE, 5 * VALUE] {
+        let dir = node.killed();
+        change(&first_file(&dir, "journal"), |bytes| bytes.truncate(length));
+        assert!(refusal(dir).contains("end"), "{length}");
+    }
+    for lost in [name(1).as_str(), "VALUES-SYNCED"] {
+        let dir = node.killed();
+        fs::remove_file(dir.path().join("journal").join(lost)).expect("it is there");
+        assert!(refusal(dir).contains(&format!("{lost} is missing")));
+    }
+}
+
+fn only_the_last_commit_may_be_incomplete() {
+    let (node, mark) = voted();
+    let without_page = |slot: usize| {
+        let dir = node.killed();
+        fs::write(dir.path().join("journal/VALUES-SYNCED"), &mark).expect("it is writable");
+        change(&first_file(&dir, "journal"), |bytes| {
+            bytes[(slot - 1) * VALUE + 1000..][..4096].fill(0);
+        });
+        dir
+    };
+    assert!(refusal(without_page(4)).contains("not the last one"));
+    let mut node = Node::open(without_page(5)).expect("no message about it has left");
+    assert_eq!(node.votes().last(), Some(&(4, 1)));
+    node.commit(vec![vote(5, 2)]);
+    let node = Node::open(node.killed()).expect("the remains do no harm");
+    assert_eq!(node.votes().last(), Some(&(5, 2)));
+}
+
+fn a_crash_after_a_collection_loses_no_value() {
+    let mut node = Node::new();
+    node.fill((0..2 * FILE).map(|number| number % 3));
+    node.compact();
+    node.collect();
+    assert_eq!(node.files("state"), [], "all were garbage, or nearly");
+    let crashed = Node::open(node.killed()).expect("a whole folder");
+    assert!(!crashed.dir.path().join("state.damaged").exists());
+    assert_eq!(crashed.rows(), node.rows());
+}
+
+fn a_frozen_state_keeps_its_files() {
+    let mut node = Node::new();
+    node.fill((0..2 * FILE).map(|number| number % 3));
+    let (before, reader) = (node.rows(), node.store.machine.reader());
+    let frozen = reader.freeze();
+    node.compact();
+    node.collect();
+    assert_eq!(rows(&frozen), Ok(before));
+    drop(frozen);
+    node.collect();
+    assert_eq!(node.files("state"), []);
+}
+
+fn a_damaged_value_is_not_served() {
+    let mut node = Node::new();
+    node.fill(0..2);
+    change(&first_file(&node.dir, "state"), |bytes| bytes[VALUE / 2] ^= 1);
+    let read = |range: Range| node.store.machine.reader().range(&range).map(|(reply, _)| reply.count);
+    let all = Range {
+        key: "key".into(),
+        range_end: "kez".into(),
+        ..Range::default()
+    };
+    let damaged = read(all.clone());
+    assert!(
+        matches!(damaged, Err(ReadError::Failed(TablesError::Damaged { .. }))),
+        "{damaged:?}"
+    );
+    assert!(
+        node.store.machine.reader().examine(b"", u64::MAX).is_err(),
+        "the scrub finds it"
+    );
+    assert_eq!(read(Range { keys_only: true, ..all }), Ok(2), "keys need no values");
+    let verdict = Inspection::of(node.killed().path(), &mut |_| {}).map(|found| found.verdict);
+    assert_eq!(verdict, Ok(Verdict::FetchState));
+}
+
+#[test]
+fn each_rule_holds_and_its_mutant_dies() {
+    let cases: [(Slip, fn()); Slip::ALL.len()] = [
+        (Slip::EndUnread, votes_without_rows_are_found_by_every_reader),
+        (Slip::HalfTaken, a_vote_counts_only_with_the_promise_that_it_raises),
+        (Slip::MarkIgnored, a_file_that_has_lost_its_end_is_refused),
+        (Slip::LaterIgnored, only_the_last_commit_may_be_incomplete),
+        (Slip::RemovedUnflushed, a_crash_after_a_collection_loses_no_value),
+        (Slip::RemovedUnderReader, a_frozen_state_keeps_its_files),
+        (Slip::ValueUnchecked, a_damaged_value_is_not_served),
+    ];
+    for (mutant, case) in cases {
+        case();
+        slip::set(Some(mutant));
+        let (judged, hits) = (std::panic::catch_unwind(case), slip::hits());
+        slip::set(None);
+        assert!(
+            judged.is_err() && hits > 0,
+            "{} survives {}",
+            mutant.name(),
+            mutant.rule()
+        );
+    }
+}
+
+#[test]
+fn every_kind_of_put_is_written_once_and_gives_the_state_of_any_other_node() {
+    let in_txn = |put| Txn {
+        success: vec![Op::Put(put)],
+        ..Txn::default()
+    };
+    let nested = Txn {
+        success: vec![Op::Put(put(4, 4)), Op::Txn(in_txn(put(5, 5)))],
+        ..Txn::default()
+    };
+    let payload = Command::Txn(in_txn(put(6, 6))).encode();
+    let commands = [
+        Command::LeaseGrant(LeaseGrant { id: 7, ttl: 60 }),
+        Command::Put(put(1, 1)),
+        Command::Put(Put { lease: 7, ..put(2, 2) }),
+        Command::Txn(in_txn(put(3, 3))),
+        Command::Txn(nested),
+        Command::Guarded(Guarded { auth: 0, payload }),
+    ];
+    let mut node = Node::new();
+    let mut other = Machine::open(MemoryTables::new(), 0).expect("empty tables");
+    for command in &commands {
+        let entry = node.run(command);
+        other.apply([&entry], |_| false, |_, _| {}).expect("memory");
+    }
+    assert_eq!(node.store.machine.progress(), other.progress());
+    assert_eq!(Ok(node.rows()), rows(&other.tables().freeze()));
+    node.store.machine.flusher().flush().expect("a healthy disk");
+    let size = node.store.machine.tables().size() as usize;
+    assert!((6 * VALUE..7 * VALUE).contains(&size), "{size}");
+    // So these bytes were all the values.
+    fs::remove_file(first_file(&node.dir, "state")).expect("it is there");
+    for key in 1..=6 {
+        let key = put(key, 0).key;
+        let read = node.store.machine.reader().range(&Range {
+            key,
+            ..Range::default()
+        });
+        assert!(read.is_err(), "{read:?}");
+    }
+    let restarted = Node::open(node.killed()).expect("the journal is whole");
+    assert!(restarted.dir.path().join("state.damaged").exists());
+}
+
+#[test]
+fn a_file_goes_when_it_is_half_garbage_or_old_and_the_journal_has_left_it() {
+    let mut node = Node::new();
+    node.fill(0..3 * FILE);
+    assert_eq!((node.files("journal"), node.files("state")), (vec![], vec![1, 2, 3]));
+    // All of the first file is replaced, most of the second, and little of the third.
+    for key in (0..FILE + 7).chain([2 * FILE]) {
+        node.run(&Command::Put(put(key, 100 + key)));
+    }
+    node.compact();
+    let before = node.rows();
+    node.collect();
+    assert_eq!(
+        (node.files("journal"), node.files("state")),
+        (vec![4, 5], vec![3, 4, 5])
+    );
+    let file = File::open(node.dir.path().join("state").join(name(3))).expect("it is there");
+    file.set_modified(SystemTime::now() - Duration::from_secs(7200))
+        .expect("its own file");
+    let node = Node::open(node.stopped()).expect("a whole folder");
+    node.collect();
+    assert_eq!(node.files("state"), [4, 5]);
+    assert_eq!(node.rows(), before);
+}
+
+#[test]
+fn a_defragmentation_leaves_no_file_to_the_state_alone() {
+    let mut node = Node::new();
+    node.fill(0..3 * FILE);
+    let before = node.rows();
+    node.store.machine.reader().reclaim().expect("a healthy disk");
+    assert_eq!((node.files("state"), node.rows()), (vec![], before));
+}
+
+#[test]
+fn without_a_link_the_state_has_whole_rows() {
+    let mut node = Node::new();
+    fs::write(first_file(&node.dir, "state"), "in the way").expect("it is writable");
+    node.fill(0..2);
+    assert!(node.rows().iter().filter(|(_, row)| row.len() > VALUE).count() == 2);
+}
+
+#[test]
+fn a_journal_stays_in_the_released_format_until_files_are_allowed_and_needed() {
+    let format = |node: &Node| {
+        let found = Inspection::of(node.killed().path(), &mut |_| {});
+        found.expect("it is readable").journal.format
+    };
+    let mut node = Node::open(Node::new().stopped()).expect("a whole folder");
+    node.fill(0..2);
+    node.store.journal.allow_value_files();
+    node.run(&Command::Compact(Compact { revision: 2 }));
+    assert_eq!((format(&node), node.files("state")), (Some(3), vec![]));
+    node.fill(0..2);
+    assert_eq!((format(&node), node.files("state")), (Some(4), vec![1]));
+    let node = Node::open(node.stopped()).expect("a whole folder");
+    assert!(node.store.journal.allows_value_files());
+}
