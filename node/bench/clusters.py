@@ -220,6 +220,14 @@ class Cluster:
                 pages += int(statm.read().split()[1])
         return pages * os.sysconf("SC_PAGE_SIZE") / (1 << 20)
 
+    def proportional_mib(self) -> float:
+        """Resident memory, of which pages that processes share count once for all of them."""
+        kib = 0
+        for process in self.processes:
+            with open(f"/proc/{process.pid}/smaps_rollup") as sums:
+                kib += sum(int(line.split()[1]) for line in sums if line.startswith("Pss:"))
+        return kib / 1024
+
 
 class Etcd(Cluster):
     """Members of etcd with their default settings, but with the largest quota that etcd recommends."""

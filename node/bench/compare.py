@@ -90,6 +90,7 @@ def parse():
     parser.add_argument("--synod", default="target/release/synod", help="the binary; also the generator")
     parser.add_argument("--etcd", help="the binary to compare with [default: version 3.5 or newer, installed or fetched]")
     parser.add_argument("--table", action="store_true", help="measure every kind of work, and print a table in Markdown")
+    parser.add_argument("--sizes", action="store_true", help="the rows of that table for sizes of values, with compaction")
     parser.add_argument("--only", choices=["etcd", "synod"], help="measure one of them")
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--duration", type=int, default=5, help="seconds of each measurement")
@@ -121,7 +122,8 @@ def every_row(arguments, systems):
     runs = {}
     for number, system in rounds(arguments, systems):
         print(f"round {number}: {system.name}", file=sys.stderr)
-        measured = Rows(arguments.synod, lambda system=system: system(arguments), arguments.duration).measure()
+        rows = Rows(arguments.synod, lambda system=system: system(arguments), arguments.duration)
+        measured = rows.measure() if arguments.table else rows.measure_sizes()
         runs.setdefault(system.name, []).append(measured)
         print(json.dumps(measured), file=sys.stderr)
     if len(runs) == 2:
@@ -137,7 +139,7 @@ def main():
             print(f"compare: {binary} is not an executable file", file=sys.stderr)
             return 2
     results = {}
-    if arguments.table:
+    if arguments.table or arguments.sizes:
         every_row(arguments, systems)
         return 0
     for number, system in rounds(arguments, systems):

@@ -2,7 +2,8 @@
 """Measures what many keyspaces cost, and how much they disturb each other. All nodes run on loopback, with the generator.
 
   idle         processor time and memory of a node for each unused keyspace
-  neighbour    puts and reads in one keyspace, alone and beside another whose clients write as fast as they can
+  neighbour    puts and reads in a quiet keyspace, alone and beside another whose 256 clients write as fast as they can
+  small        twenty keyspaces with ten puts a second each, against twenty clusters of etcd
   disk         puts in ten keyspaces at once against the same clients in one, on disks whose sync takes 5 and 20 ms
   death        how long after `kill -9` of the node that leads every keyspace all are led again, against one keyspace
 
@@ -13,21 +14,31 @@ Exit codes: 0 measured; 1 a cluster did not start or the generator failed; 2 wro
 """
 
 import argparse
+import itertools
 import os
 import signal
 import socket
+import statistics
 import subprocess
 import time
+from collections.abc import Sequence
+from contextlib import ExitStack
 from typing import Any
 
 import generator
-from clusters import Failed, Synod, fetch, free_port, run_script
+import peer
+from clusters import Cluster, Etcd, Failed, Synod, fetch, free_port, run_script
 
-PARTS = ["idle", "neighbour", "disk", "death"]
+PARTS = ["idle", "neighbour", "small", "disk", "death"]
 
 # So long the members have to put in order what was created.
 REST_SECONDS = 10
 PATIENCE_SECONDS = 120
+
+BUSY_CLIENTS = 256
+# The clients of a quiet keyspace, and their requests a second; without a rate each asks again at once.
+QUIET = [(3, 100), (1, None), (8, None)]
+SMALL_STORES = 20
 
 
 class Keyspaces(Synod):
@@ -58,20 +69,25 @@ class Keyspaces(Synod):
         shown: list[dict[str, Any]] = fetch(f"http://127.0.0.1:{self.pages[index]}/v1/keyspaces")
         return shown[1:]
 
-    def begin_load(self, operation: str, number: int, clients: int) -> subprocess.Popen[str]:
-        """Clients of a keyspace that has ports, at all nodes."""
-        endpoints = ",".join(f"http://127.0.0.1:{ports[number]}" for ports in self.ports)
-        seconds = str(self.arguments.duration)
-        words = [operation, "--endpoints", endpoints, "--clients", str(clients), "--key-space", "1000", "--duration", f"{seconds}s"]
-        command = [self.arguments.synod, "bench", *words, "--warm-up", "1s", "-o", "json"]
-        return subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
+    def urls(self, number: int) -> list[str]:
+        """Those of a keyspace that has ports, at all nodes."""
+        return [f"http://127.0.0.1:{ports[number]}" for ports in self.ports]
 
-    def load(self, operation: str, number: int, clients: int) -> dict[str, Any]:
-        return generator.report(self, self.begin_load(operation, number, clients))
+    def begin_load(self, operation: str, number: int, clients: int, rate: int | None = None) -> subprocess.Popen[str]:
+        return begin_load(self.arguments, operation, self.urls(number), clients, rate)
+
+    def load(self, operation: str, number: int, clients: int, rate: int | None = None) -> dict[str, Any]:
+        return generator.report(self, self.begin_load(operation, number, clients, rate))
 
 
-def p99(run: dict[str, Any]) -> float:
-    return max(float(kind["p99"]) for kind in run["latency_ms"].values() if kind["requests"] > 0)
+def begin_load(arguments: argparse.Namespace, operation: str, urls: list[str], clients: int, rate: int | None) -> subprocess.Popen[str]:
+    words = [operation, "--endpoints", ",".join(urls), "--clients", str(clients), *(["--rate", str(rate)] if rate else [])]
+    more = ["--key-space", "1000", "--duration", f"{arguments.duration}s", "--warm-up", "1s", "-o", "json"]
+    return subprocess.Popen([arguments.synod, "bench", *words, *more], stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
+
+
+def latency(run: dict[str, Any], quantile: str) -> float:
+    return max(float(kind[quantile]) for kind in run["latency_ms"].values() if kind["requests"] > 0)
 
 
 def idle(arguments: argparse.Namespace) -> None:
@@ -95,17 +111,38 @@ def idle(arguments: argparse.Namespace) -> None:
 def neighbour(arguments: argparse.Namespace) -> None:
     with Keyspaces(arguments, 3, 2) as cluster:
         cluster.create(2, cluster.regions[0])
-        for operation in ("put", "range"):
-            alone = cluster.load(operation, 0, 8)
-            noise = cluster.begin_load("put", 1, arguments.clients)
-            beside = cluster.load(operation, 0, 8)
+        print(f"neighbour  {BUSY_CLIENTS} writers alone: {cluster.load('put', 1, BUSY_CLIENTS)['throughput_rps']:,.0f} puts a second")
+        for operation, (clients, rate) in itertools.product(("put", "range"), QUIET):
+            alone = cluster.load(operation, 0, clients, rate)
+            noise = cluster.begin_load("put", 1, BUSY_CLIENTS)
+            beside = cluster.load(operation, 0, clients, rate)
             noisy = generator.report(cluster, noise)
+            before, after = latency(alone, "p50"), latency(beside, "p50")
             print(
-                f"neighbour  {operation:5} of 8 clients: {alone['throughput_rps']:,.0f} a second alone (p99 {p99(alone):.1f} ms),"
-                f" {beside['throughput_rps']:,.0f} beside {noisy['throughput_rps']:,.0f} puts a second of {arguments.clients} others"
-                f" (p99 {p99(beside):.1f} ms)",
+                f"           {operation:5} of {clients} at {rate or 'full speed'}: median {before:.2f} ms alone, {after:.2f} beside them:"
+                f" {after / before:.2f} times; p99 {latency(alone, 'p99'):.1f} and {latency(beside, 'p99'):.1f} ms;"
+                f" they put {noisy['throughput_rps']:,.0f} a second",
                 flush=True,
             )
+
+
+def small(arguments: argparse.Namespace) -> None:
+    def measure(name: str, clusters: Sequence[Cluster], stores: list[list[str]]) -> None:
+        time.sleep(REST_SECONDS)
+        before, begun = sum(cluster.cpu_seconds() for cluster in clusters), time.monotonic()
+        loads = [begin_load(arguments, "put", urls, 3, 10) for urls in stores]
+        median = statistics.median(latency(generator.report(clusters[0], load), "p50") for load in loads)
+        share = 100 * (sum(cluster.cpu_seconds() for cluster in clusters) - before) / (time.monotonic() - begun)
+        mib = sum(cluster.proportional_mib() for cluster in clusters)
+        print(f"small      {name:5}: {share:.0f} % of a processor, {mib:.0f} MiB, a median put of {median:.2f} ms", flush=True)
+
+    with Keyspaces(arguments, 3, SMALL_STORES) as cluster:
+        cluster.create(SMALL_STORES)
+        measure("synod", [cluster], [cluster.urls(number) for number in range(SMALL_STORES)])
+    arguments.etcd = peer.find()
+    with ExitStack() as running:
+        etcds = [running.enter_context(Etcd(arguments)) for _ in range(SMALL_STORES)]
+        measure("etcd", etcds, [[etcd.url(index) for index in range(etcd.members)] for etcd in etcds])
 
 
 def disk(arguments: argparse.Namespace) -> None:
@@ -144,7 +181,7 @@ def parse() -> argparse.Namespace:
     parser.add_argument("--only", default=",".join(PARTS), help="parts, separated by commas")
     parser.add_argument("--count", type=int, default=100, help="keyspaces for `idle` and `death`")
     parser.add_argument("--members", type=int, default=5, help="nodes for `idle`")
-    parser.add_argument("--clients", type=int, default=64, help="clients that write as fast as they can")
+    parser.add_argument("--clients", type=int, default=64, help="clients for `disk`")
     parser.add_argument("--duration", type=int, default=8, help="seconds of each measurement")
     parser.add_argument("--system", default="majority", help="the quorum system")
     parser.add_argument("--set", action="append", default=[], metavar="KEY=VALUE", help="a setting of the nodes")
@@ -160,7 +197,7 @@ def parse() -> argparse.Namespace:
 
 def main() -> int:
     arguments = parse()
-    measures = {"idle": idle, "neighbour": neighbour, "disk": disk, "death": death}
+    measures = {"idle": idle, "neighbour": neighbour, "small": small, "disk": disk, "death": death}
     for part in arguments.parts:
         measures[part](arguments)
     return 0

@@ -4,6 +4,7 @@ Each kind of row has its own cluster, so that large values of one row are not in
 """
 
 import csv
+import json
 import os
 import signal
 import statistics
@@ -13,7 +14,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 
 import generator
-from clusters import Cluster
+from clusters import Cluster, fetch
 
 Figures = dict[str, float]
 
@@ -36,11 +37,12 @@ SMALL = [
     *(Work(f"put 256 B, {clients} clients", "put", clients) for clients in (64, 256, 1000)),
 ]
 READS = [Work(f"linearizable read, {clients} clients", f"range{PREFILL}", clients) for clients in (64, 256)]
-LARGE = [
-    Work("put 1 kB, 64 clients", "put", 64, 1_000),
-    Work("put 10 kB, 64 clients", "put", 64, 10_000),
-    Work("put 100 kB, 64 clients", "put --key-space 1000", 64, 100_000),
-    Work("put 1 MB, 64 clients", "put --key-space 100", 64, 1_000_000),
+SIZES = [
+    Work("put 256 B, compacted", "put", 64),
+    Work("put 1 kB, compacted", "put", 64, 1_000),
+    Work("put 10 kB, compacted", "put", 64, 10_000),
+    Work("put 100 kB, compacted", "put --key-space 1000", 64, 100_000),
+    Work("put 1 MB, compacted", "put --key-space 100", 64, 1_000_000),
 ]
 TRANSACTIONS = [Work("transaction of 100 puts, 32 clients", "txn-put --ops 100", 32)]
 
@@ -74,6 +76,20 @@ def resident(cluster: Cluster) -> float:
     return float(cluster.resident_mib())
 
 
+def compacted(synod: str, cluster: Cluster, work: Work, seconds: int) -> Figures:
+    """One run, with the mean of the members' memory. Each second the store is compacted at the revision of the second before."""
+    process = generate(synod, cluster, work, seconds)
+    memory, revision = [], 0
+    while process.poll() is None:
+        if revision > 1:
+            fetch(f"{cluster.url(0)}/v3/kv/compaction", json.dumps({"revision": revision}).encode(), timeout=60)
+        now = int(fetch(f"{cluster.url(0)}/v3/maintenance/status", b"{}", timeout=60)["header"]["revision"])
+        time.sleep(1)
+        revision = now if now > revision else 0
+        memory.append(resident(cluster))
+    return {**told(cluster, process), "MiB": statistics.mean(memory)}
+
+
 class Rows:
     """Measures everything once for one system."""
 
@@ -93,9 +109,7 @@ class Rows:
             self.figures["memory of three nodes under 256 writers"] = {"MiB": resident(cluster)}
             for work in [*SMALL[3:], *READS]:
                 self.run(cluster, work)
-        for work in LARGE:
-            with self.start() as cluster:
-                self.run(cluster, work)
+        self.measure_sizes()
         with self.start() as cluster:
             for work in TRANSACTIONS:
                 self.run(cluster, work)
@@ -108,6 +122,12 @@ class Rows:
             self.count(cluster)
         with self.start() as cluster:
             self.kill(cluster)
+        return self.figures
+
+    def measure_sizes(self) -> dict[str, Figures]:
+        for work in SIZES:
+            with self.start() as cluster:
+                self.figures[work.name] = compacted(self.synod, cluster, work, self.seconds)
         return self.figures
 
     def connections(self, cluster: Cluster) -> None:

@@ -51,6 +51,8 @@ use engine::leases::Leases;
 use engine::metrics::ApiMetrics;
 use engine::probes::Awaited;
 use engine::requests::Requests;
+use engine::shares::Share;
+use prometheus::Registry;
 use proto::etcdserverpb::ResponseHeader;
 use settings::{Origins, TOKEN_LIFE};
 use status::NodeStatus;
@@ -68,6 +70,8 @@ pub struct Api {
     watches: Option<watch::Watches>,
     /// How long a login lasts.
     token_life: Duration,
+    /// Admits the calls of `KV`.
+    share: Share,
     /// Slots that the node may lag behind and still be ready.
     ready_lag: u64,
     /// At `default`: the other keyspaces that must be open before the node is ready.
@@ -174,6 +178,7 @@ impl Api {
             }),
             watches: None,
             token_life: TOKEN_LIFE,
+            share: Share::new(&Registry::new()),
             ready_lag: u64::MAX,
             awaited: None,
             origins: Arc::new(Origins::none()),
@@ -186,6 +191,12 @@ impl Api {
     #[must_use]
     pub fn with_token_life(self, token_life: Duration) -> Api {
         Api { token_life, ..self }
+    }
+
+    /// The same with the share of its keyspace; without it, no call waits for a turn.
+    #[must_use]
+    pub fn with_share(self, share: Share) -> Api {
+        Api { share, ..self }
     }
 
     /// Sets the lag from which on the node is not ready.

@@ -7,6 +7,7 @@
 //! |---|---|
 //! | [`driver`] | feeds the core, carries out its effects, applies what is chosen; begin here |
 //! | [`requests`] | proposals and read barriers of clients, on their way to the core and back |
+//! | [`shares`] | turns of busy keyspaces beside quiet ones, and limits of writes |
 //! | [`leases`] | renewal and expiry of clients' leases |
 //! | [`snapshots`] | sends and receives whole states |
 //! | [`present`] | the state, which a snapshot may replace |
@@ -28,6 +29,7 @@ pub mod present;
 pub mod probes;
 pub mod requests;
 pub mod scrub;
+pub mod shares;
 pub mod snapshots;
 
 // A node cannot be built with the feature `mutants` of the core, even if cargo unifies features.

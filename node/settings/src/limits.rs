@@ -61,7 +61,7 @@ impl Limits {
         let max_inflight_bytes = bytes("limits.max_inflight_bytes", 64 << 20);
         let max_queued_bytes = bytes("limits.max_queued_bytes", 64 << 20);
         let max_log_bytes = bytes("limits.max_log_bytes", 1 << 30);
-        let cache_bytes = bytes("limits.cache_bytes", 32 << 20);
+        let cache_bytes = bytes("limits.cache_bytes", 2 << 20);
         let keep_bytes = bytes("limits.keep_bytes", 4 << 20);
         let mut count = |key: &'static str, default: u64, least: u64| {
             keys.or(key, default, move |text| {

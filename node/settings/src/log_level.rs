@@ -23,7 +23,7 @@ const PLACES: [(&str, &str, &str); 7] = [
     (
         "",
         "engine::",
-        "builds drain driver guard leases metrics present requests scrub snapshots",
+        "builds drain driver guard leases metrics present requests scrub shares snapshots",
     ),
     ("", "archive::", "recover"),
     ("", "server::", "absence group http keyspaces self_join"),

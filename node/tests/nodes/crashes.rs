@@ -34,7 +34,8 @@ async fn kill_and_compare(mut disks: Vec<FaultyDisk>, mut cluster: Cluster) {
         member.start(true);
     }
     cluster.leader().await;
-    let writers = Writers::start(&cluster, 4, 20);
+    // The larger values are in files of values.
+    let (writers, large) = (Writers::start(&cluster, 3, 20), Writers::start(&cluster, 1, 5_000));
     let (mut seed, mut dropped) = (1, 0);
     for round in 0..kills() {
         writers.wait_for(&cluster, 1 + below(&mut seed, 200)).await;
@@ -59,7 +60,8 @@ async fn kill_and_compare(mut disks: Vec<FaultyDisk>, mut cluster: Cluster) {
         }
     }
     writers.wait_for(&cluster, 10).await;
-    let acknowledged = writers.stop().await;
+    let mut acknowledged = writers.stop().await;
+    acknowledged.extend(large.stop().await);
     let content = cluster.agreement().await;
     assert_all_there(&acknowledged, &content, &cluster.logs());
     println!(
@@ -108,6 +110,8 @@ async fn an_error_of_the_disk_ends_the_node_at_once_and_loses_nothing() {
         ("fail sync journal/0*.log 3 1 5", "the journal failed"),
         ("fail write journal/0*.log 3 1 5", "the journal failed"),
         ("fail write journal/0*.log 3 1 28", "the journal failed"),
+        ("fail sync journal/0*.values 3 1 5", "the journal failed"),
+        ("fail write journal/0*.values 3 1 28", "the journal failed"),
         ("fail sync state/0*.sst 0 * 5", "the state"),
         ("fail write state/0*.sst 0 * 5", "the state"),
     ] {

@@ -8,6 +8,7 @@ mod restore;
 mod start;
 mod take_over;
 mod tenants;
+mod values;
 mod votes;
 mod ways;
 

@@ -19,13 +19,39 @@ pub const MAX_FRAME: usize = 16 << 20;
 /// The bit of a length that marks a frame with packed frames.
 const PACKED: u32 = 1 << 31;
 
-/// Payloads up to this long are copied next to their header. QUIC searches the list of written pieces for every
+/// Pieces up to this long are copied next to their header. QUIC searches the list of written pieces for every
 /// packet, so a few large pieces are far cheaper than many small ones.
 const COPY_UP_TO: usize = 8 << 10;
 /// Buffer size for one read.
 const READ_ROOM: usize = 128 << 10;
 /// With less room than this, the decoder allocates more.
 const READ_ROOM_MIN: usize = 16 << 10;
+
+/// The payload of a frame to send, in pieces that need not be copied together.
+#[derive(Clone, Debug)]
+pub struct Frame {
+    /// All pieces but the last.
+    pub before: Vec<Bytes>,
+    /// The last piece.
+    pub last: Bytes,
+}
+
+impl From<Bytes> for Frame {
+    fn from(last: Bytes) -> Frame {
+        let before = Vec::new();
+        Frame { before, last }
+    }
+}
+
+impl Frame {
+    fn pieces(&self) -> impl Iterator<Item = &[u8]> + Clone {
+        self.before.iter().chain([&self.last]).map(|piece| &piece[..])
+    }
+
+    pub(super) fn length(&self) -> usize {
+        self.pieces().map(<[u8]>::len).sum()
+    }
+}
 
 /// Turns frames into few large pieces of bytes, ready for one vectored write.
 #[derive(Debug, Default)]
@@ -36,24 +62,27 @@ pub struct Encoder {
 
 impl Encoder {
     /// Appends one frame. Its payload must be at most [`MAX_FRAME`] long.
-    pub fn push(&mut self, payload: Bytes) {
-        assert!(
-            payload.len() <= MAX_FRAME,
-            "a frame of {} bytes is above {MAX_FRAME}",
-            payload.len()
-        );
-        let copied = if payload.len() <= COPY_UP_TO { payload.len() } else { 0 };
-        if self.buffer.capacity() - self.buffer.len() < HEADER_LEN + copied {
-            self.cut();
-            self.buffer.reserve((64 << 10).max(HEADER_LEN + copied));
+    pub fn push(&mut self, frame: impl Into<Frame>) {
+        let frame = frame.into();
+        let length = frame.length();
+        assert!(length <= MAX_FRAME, "a frame of {length} bytes is above {MAX_FRAME}");
+        self.copy(&header(frame.pieces(), 0));
+        for piece in frame.before.into_iter().chain([frame.last]) {
+            if piece.len() <= COPY_UP_TO {
+                self.copy(&piece);
+            } else {
+                self.cut();
+                self.pieces.push(piece);
+            }
         }
-        self.buffer.put_slice(&header(&payload, 0));
-        if payload.len() <= COPY_UP_TO {
-            self.buffer.put_slice(&payload);
-        } else {
+    }
+
+    fn copy(&mut self, bytes: &[u8]) {
+        if self.buffer.capacity() - self.buffer.len() < bytes.len() {
             self.cut();
-            self.pieces.push(payload);
+            self.buffer.reserve(64 << 10);
         }
+        self.buffer.put_slice(bytes);
     }
 
     /// The pieces of everything pushed since the last [`Encoder::clear`], in order.
@@ -70,7 +99,7 @@ impl Encoder {
             return 0;
         };
         let saved = plain.saturating_sub(HEADER_LEN + packed.len());
-        let header = Bytes::copy_from_slice(&header(&packed, PACKED));
+        let header = Bytes::copy_from_slice(&header([&packed[..]].into_iter(), PACKED));
         self.pieces = vec![header, packed.into()];
         saved
     }
@@ -87,10 +116,11 @@ impl Encoder {
     }
 }
 
-fn header(payload: &[u8], bits: u32) -> [u8; HEADER_LEN] {
+fn header<'p>(payload: impl Iterator<Item = &'p [u8]> + Clone, bits: u32) -> [u8; HEADER_LEN] {
+    let length: usize = payload.clone().map(<[u8]>::len).sum();
     let mut header = [0; HEADER_LEN];
-    header[..4].copy_from_slice(&(payload.len() as u32 | bits).to_le_bytes());
-    header[4..].copy_from_slice(&crc32c::crc32c(payload).to_le_bytes());
+    header[..4].copy_from_slice(&(length as u32 | bits).to_le_bytes());
+    header[4..].copy_from_slice(&payload.fold(0, crc32c::crc32c_append).to_le_bytes());
     header
 }
 
@@ -215,6 +245,19 @@ mod tests {
     use proptest::{collection::vec, prelude::*};
 
     use super::*;
+
+    #[test]
+    fn a_frame_in_pieces_arrives_whole() {
+        let pieces = [3, COPY_UP_TO + 1, 0, COPY_UP_TO, 100_000].map(|length| Bytes::from(vec![length as u8; length]));
+        let mut encoder = Encoder::default();
+        encoder.push(Frame {
+            before: pieces[..4].to_vec(),
+            last: pieces[4].clone(),
+        });
+        let mut decoder = Decoder::new(MAX_FRAME);
+        decoder.room().extend_from_slice(&encoder.pieces().concat());
+        assert_eq!(decode_all(&mut decoder).expect("a frame"), [pieces.concat()]);
+    }
 
     fn decode_all(decoder: &mut Decoder) -> Result<Vec<Bytes>, WireError> {
         let mut frames = Vec::new();

@@ -7,7 +7,6 @@ use std::{
     time::Duration,
 };
 
-use bytes::Bytes;
 use prometheus::Registry;
 use quinn::{ClientConfig, Connection, Endpoint};
 use quorum::NodeId;
@@ -20,6 +19,7 @@ use tracing::info;
 
 use super::{
     Call, Class, Credentials, PeerAddress, Recipient, TransportError, TransportSettings, acceptor,
+    frames::Frame,
     link::Link,
     metrics::Metrics,
     quic,
@@ -143,7 +143,8 @@ impl Transport {
     ///
     /// Returns false when the frame was dropped: `to` is not a peer or not connected, its queue is full, or the frame
     /// is too long. After true the frame may still be lost, if the connection ends before it is sent.
-    pub fn send(&self, to: NodeId, class: Class, frame: Bytes) -> bool {
+    pub fn send(&self, to: NodeId, class: Class, frame: impl Into<Frame>) -> bool {
+        let frame = frame.into();
         let links = self.shared.links.read().unwrap_or_else(PoisonError::into_inner);
         links
             .get(&to)

@@ -10,7 +10,6 @@ use std::{
     time::{Duration, Instant},
 };
 
-use bytes::Bytes;
 use quinn::{Connection, ConnectionError, SendStream};
 use quorum::NodeId;
 use tokio::{net::lookup_host, sync::Notify, task::JoinSet, time::timeout};
@@ -19,6 +18,7 @@ use tracing::{debug, info, warn};
 use super::{
     Class, Identity,
     backoff::Backoff,
+    frames::Frame,
     handle::Shared,
     identity::server_name,
     metrics::{Drop, PeerMetrics},
@@ -120,8 +120,8 @@ impl Link {
     }
 
     /// Queues a frame, or drops and counts it.
-    pub(super) fn send(&self, class: Class, frame: Bytes, max_frame: usize) -> bool {
-        let drop = if frame.len() > max_frame {
+    pub(super) fn send(&self, class: Class, frame: Frame, max_frame: usize) -> bool {
+        let drop = if frame.length() > max_frame {
             Drop::TooLong
         } else {
             match self.queues[class.index()].push(frame) {

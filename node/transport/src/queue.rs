@@ -7,10 +7,9 @@ use std::{
     sync::{Mutex, MutexGuard, PoisonError},
 };
 
-use bytes::Bytes;
 use tokio::sync::Notify;
 
-use super::QueueLimits;
+use super::{QueueLimits, frames::Frame};
 
 /// The result of queueing a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,7 +28,7 @@ pub(super) struct Queue {
 
 #[derive(Debug, Default)]
 struct State {
-    frames: VecDeque<Bytes>,
+    frames: VecDeque<Frame>,
     bytes: usize,
     phase: Phase,
     /// The queue was full: no frame is accepted until it is empty, so that repeated frames keep their order.
@@ -57,18 +56,19 @@ impl Queue {
     }
 
     /// Appends a frame if there is room for it. An empty queue has room for any frame, or a large one would never be sent.
-    pub(super) fn push(&self, frame: Bytes) -> Push {
+    pub(super) fn push(&self, frame: impl Into<Frame>) -> Push {
+        let frame = frame.into();
         let mut state = self.lock();
         if state.phase != Phase::Open {
             return Push::Closed;
         }
-        let full = state.frames.len() >= self.limits.frames || state.bytes + frame.len() > self.limits.bytes;
+        let full = state.frames.len() >= self.limits.frames || state.bytes + frame.length() > self.limits.bytes;
         let full = full && !state.frames.is_empty();
         if state.overrun || full {
             state.overrun = true;
             return Push::Full;
         }
-        state.bytes += frame.len();
+        state.bytes += frame.length();
         state.frames.push_back(frame);
         let wake = std::mem::take(&mut state.writer_sleeps);
         drop(state);
@@ -108,15 +108,15 @@ impl Queue {
 
     /// Waits for frames and appends them to `batch`, oldest first, until about `bytes` bytes have been moved. Returns
     /// false, with nothing moved, once the queue is closed or drained.
-    pub(super) async fn drain(&self, batch: &mut Vec<Bytes>, bytes: usize) -> bool {
+    pub(super) async fn drain(&self, batch: &mut Vec<Frame>, bytes: usize) -> bool {
         loop {
             {
                 let mut state = self.lock();
                 let (mut taken, before) = (0, batch.len());
                 while taken < bytes {
                     let Some(frame) = state.frames.pop_front() else { break };
-                    taken += frame.len();
-                    state.bytes -= frame.len();
+                    taken += frame.length();
+                    state.bytes -= frame.length();
                     batch.push(frame);
                 }
                 if batch.len() > before {
@@ -141,6 +141,7 @@ impl Queue {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use bytes::Bytes;
 
     fn queue() -> Queue {
         let queue = Queue::new(QueueLimits { frames: 3, bytes: 10 });
@@ -203,7 +204,7 @@ mod tests {
         assert_eq!(queue.push(Bytes::from_static(b"2")), Push::Closed);
         let mut batch = Vec::new();
         assert!(queue.drain(&mut batch, 100).await);
-        assert_eq!(batch, [Bytes::from_static(b"1")]);
+        assert!(matches!(&batch[..], [only] if only.last == "1"));
         batch.clear();
         assert!(!queue.drain(&mut batch, 100).await);
     }

@@ -9,6 +9,7 @@ use std::time::Instant;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use engine::requests::Failure;
+use engine::shares::Cost;
 use futures_util::stream::{Stream, StreamExt, try_unfold};
 use proto::etcdserverpb::{RangeRequest, RangeResponse, RangeStreamResponse};
 use proto::mvccpb::KeyValue;
@@ -37,7 +38,8 @@ impl Api {
         let mut range = convert::range(request).map_err(of_kv)?;
         validate_range(&range).map_err(of_kv)?;
         check(&range)?;
-        self.see(serializable, revision, deadline).await?;
+        let turn = self.turn(Cost::Read, deadline).await?;
+        self.see(serializable, revision, turn.left).await?;
         let is_now = range.revision <= 0;
         if is_now {
             range.revision = self.inner.store.revision().0;

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use engine::metrics::{Consistency, Operation};
 use engine::requests::Failure;
+use engine::shares::{Cost, Turn};
 use paxos::Slot;
 use proto::etcdserverpb::kv_server::Kv;
 use proto::etcdserverpb::request_op::Request as Op;
@@ -96,7 +97,8 @@ impl Api {
         let (serializable, asked) = (request.serializable, request.revision);
         let range = convert::range(request).map_err(of_kv)?;
         validate_range(&range).map_err(of_kv)?;
-        self.see(serializable, asked, deadline).await?;
+        let turn = self.turn(Cost::Read, deadline).await?;
+        self.see(serializable, asked, turn.left).await?;
         let answer = self.answer(range, until).await?;
         self.may_tell()?;
         Ok(answer)
@@ -126,7 +128,8 @@ impl Api {
         let txn = convert::txn(request)?;
         let (revision, reply) = if txn.is_read_only() {
             validate_txn(&txn, self.inner.limits).map_err(of_kv)?;
-            self.see(serializable, asked, deadline).await?;
+            let turn = self.turn(Cost::Read, deadline).await?;
+            self.see(serializable, asked, turn.left).await?;
             let read = move |store: &dyn AppliedState, wanted: Wanted<'_>| store.read_txn(&txn, wanted);
             let (reply, revision) = self.read(until, read).await?;
             self.may_tell()?;
@@ -171,6 +174,12 @@ impl Api {
             return Err(Status::unavailable("etcdserver: no leader"));
         }
         Ok((deadline, request.into_inner()))
+    }
+
+    /// Waits until the keyspace's share admits a request.
+    pub(crate) async fn turn(&self, cost: Cost, deadline: Duration) -> Result<Turn<'_>, Status> {
+        let admitted = self.share.admit(cost, deadline).await;
+        admitted.map_err(|failure| of_failure(failure, &self.status()))
     }
 
     /// Resolves when local state is new enough for a read, which may ask for a revision by its number.

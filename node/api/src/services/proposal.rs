@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use engine::metrics::Operation;
 use engine::requests::Failure;
+use engine::shares::Cost;
 use storage::machine::auth::AuthChange;
 use storage::machine::{
     AlarmChange, Applied, Command, Compact, DeleteRange, DeleteRangeReply, LeaseGrant, LeaseRevoke, Put, PutReply,
@@ -66,7 +67,11 @@ impl Api {
         let command = proposal.command();
         validate(&command, self.inner.limits).map_err(of_kv)?;
         self.has_room_for(&command, deadline).await?;
-        let proposed = self.inner.requests.propose(self.encode(&command), deadline);
+        let payload = self.encode(&command);
+        // A large request is in memory once while it waits.
+        drop(command);
+        let turn = self.turn(Cost::Write(payload.len()), deadline).await?;
+        let proposed = self.inner.requests.propose(payload, turn.left);
         let forwarded = self.status().leader != Some(self.inner.identity.member);
         self.read_reply::<P>(self.inner.metrics.proposal(operation, forwarded, proposed).await)
     }

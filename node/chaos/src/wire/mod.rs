@@ -258,15 +258,19 @@ fn entry(answer: &RangeResponse) -> Option<Entry> {
     })
 }
 
+/// Every eighth value is so large that nodes keep it in a file of values. Its filling depends on it, so that another's would be noticed.
 fn text(values: &[u64]) -> String {
     let words: Vec<String> = values.iter().map(u64::to_string).collect();
-    words.join(",")
+    let large = values.last().filter(|last| last.is_multiple_of(8));
+    words.join(",") + &large.map_or(String::new(), |last| format!(";{last:019}").repeat(250))
 }
 
 /// The numbers in a value; 0, which no client writes, for anything else.
 fn numbers(value: &[u8]) -> Vec<u64> {
-    let text = String::from_utf8_lossy(value);
-    text.split(',').map(|word| word.parse().unwrap_or(0)).collect()
+    let written = String::from_utf8_lossy(value);
+    let words = written.split(';').next().unwrap_or_default().split(',');
+    let numbers: Vec<u64> = words.map(|word| word.parse().unwrap_or(0)).collect();
+    if text(&numbers) == written { numbers } else { vec![0] }
 }
 
 #[cfg(test)]
@@ -293,5 +297,10 @@ mod tests {
     fn a_list_is_what_was_written() {
         assert_eq!(numbers(text(&[3, 1, 2]).as_bytes()), [3, 1, 2]);
         assert_eq!(numbers(b"what"), [0]);
+        let large = text(&[3, 16]);
+        assert_eq!(
+            (numbers(large.as_bytes()), numbers(&large.as_bytes()[..4096])),
+            (vec![3, 16], vec![0])
+        );
     }
 }

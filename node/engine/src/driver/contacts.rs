@@ -10,6 +10,7 @@ use tokio::sync::Notify;
 use transport::{PeerAddress, Transport};
 
 use super::roll_call::{Attendance, Roll, RollCall, reads_rolls};
+use crate::shares::Shares;
 
 /// The peers of each log, in the order in which the logs started.
 type Logs = Vec<(ClusterId, Vec<PeerAddress>)>;
@@ -19,6 +20,8 @@ type Logs = Vec<(ClusterId, Vec<PeerAddress>)>;
 pub struct Neighbours {
     logs: Arc<Mutex<Logs>>,
     rolls: RollCall,
+    /// What the logs leave each other of the processors.
+    pub shares: Shares,
 }
 
 impl Neighbours {
@@ -121,6 +124,10 @@ impl Contacts {
     /// A peer has sent its roll.
     pub(super) fn on_roll(&self, from: NodeId, roll: Roll) {
         self.neighbours.rolls.receive(from, roll);
+    }
+
+    pub(super) fn shares(&self) -> &Shares {
+        &self.neighbours.shares
     }
 
     /// Why a member does not vote, by its own word; `own` is that of this node. `None` also if it is not connected, or does not tell.

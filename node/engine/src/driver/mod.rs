@@ -45,14 +45,16 @@ pub use publish::Publisher;
 pub use roll_call::ROLLS_SINCE;
 
 use base::clock::Clock;
-use transport::wire::RELAYS_SINCE;
+use transport::wire::{RELAYS_SINCE, VALUE_FILES_SINCE};
 use transport::{Inbound, Transport};
 
 use self::roll_call::Roll;
+use crate::builds;
 use crate::guard::JournalGuard;
 use crate::leases::Keeper;
 use crate::metrics::ConsensusMetrics;
 use crate::requests::Waiters;
+use crate::shares::Share;
 use crate::snapshots::Snapshots;
 
 /// Maximum number of inputs before the outputs are drained: bounds the delay of outputs.
@@ -89,6 +91,8 @@ pub struct Driver {
     pub core: mpsc::Sender<Input>,
     /// Requests of clients.
     pub requests: mpsc::Receiver<Input>,
+    /// Admits them.
+    pub share: Share,
     /// Clients that wait for answers.
     pub waiters: Arc<Waiters>,
     /// Answers for the leases of clients.
@@ -223,6 +227,9 @@ impl Driver {
                 self.contacts.on_roll(inbound.from, roll);
                 continue;
             }
+            if self.contacts.shares().hear(inbound.from, &frame) {
+                continue;
+            }
             match frames::decode(inbound.from, frame) {
                 Ok(envelope) => self.replica.step(now, Input::Receive(envelope)),
                 Err(garbage) => {
@@ -241,7 +248,10 @@ impl Driver {
             match output {
                 Output::Write(write) => writes.push(write),
                 Output::Send(envelope) => self.outbound.send(&envelope),
-                Output::Apply(entry) => self.applier.apply(entry)?,
+                Output::Apply(entry) => {
+                    self.share.note_chosen(&entry.value, self.publisher.settings.node);
+                    self.applier.apply(entry)?;
+                }
                 Output::Answer(id, outcome) => self.waiters.outcome(id, outcome),
                 Output::Question(question) => self.answer(&question),
                 Output::Load {
@@ -313,6 +323,11 @@ impl Driver {
                 self.replica.step(now, Input::Path { node, path });
             }
         }
+        let settings = &self.publisher.settings;
+        if settings.keyspace.is_none() {
+            let (cluster, peers) = (settings.cluster_id(), nodes.iter().copied());
+            self.contacts.shares().tell(cluster, peers, &self.transport);
+        }
         for node in self.breaks.news(&self.transport, nodes.into_iter()) {
             self.replica.step(now, Input::Broken { node });
         }
@@ -324,7 +339,12 @@ impl Driver {
         let unwritten = self.journal.queued_bytes();
         self.publisher
             .publish(&self.replica, &self.transport, &self.contacts, unwritten);
-        self.metrics.update(&self.publisher.status.borrow());
+        let status = self.publisher.status.borrow();
+        self.metrics.update(&status);
+        // Until all are upgraded, a node can go back to a build that knows no files of values.
+        if !self.journal.allows_value_files() && builds::check(&status, VALUE_FILES_SINCE, "files of values").is_ok() {
+            self.journal.allow_value_files();
+        }
     }
 
     fn tell(&mut self, event: Event) {

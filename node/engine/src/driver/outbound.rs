@@ -1,6 +1,7 @@
 //! Sends messages to peers, from the driver and from the journal's thread.
 
-use paxos::{Envelope, Input, MemberId, Urgency};
+use paxos::{Envelope, Input, MemberId, Pieces, Urgency};
+use transport::frames::Frame;
 use transport::wire::VERSIONS;
 use transport::{Class, Transport};
 
@@ -32,7 +33,8 @@ impl Outbound {
         if since > VERSIONS.oldest && self.transport.wire_version(to).is_some_and(|version| version < since) {
             return;
         }
-        self.transport.send(to, class, envelope.encode());
+        let Pieces { before, last } = envelope.pieces();
+        self.transport.send(to, class, Frame { before, last });
     }
 
     /// Releases messages whose writes are durable; those to the node itself go back to the core.

@@ -18,6 +18,7 @@
 //! * [`SweepMetrics`]: versions removed after compactions
 //! * [`store_writes`]: batches of changes to the store
 //! * [`ScrubMetrics`]: data read in the background, and faults found
+//! * [`ShareMetrics`]: requests that wait for a turn or a limit
 //! * [`Recent`]: four figures of the last minute
 //! * [`WatchMetrics`]: watches and their events
 //! * [`SnapshotMetrics`]: snapshots sent and received
@@ -37,6 +38,7 @@ mod quorums;
 mod recent;
 mod renewals;
 mod scrub;
+mod shares;
 mod snapshots;
 mod sums;
 mod sweeps;
@@ -55,6 +57,7 @@ pub use quorums::{Outlook, QuorumGauges, Quorums, Reach};
 pub use recent::Recent;
 pub use renewals::RenewalMetrics;
 pub use scrub::ScrubMetrics;
+pub(crate) use shares::{Hold, ShareMetrics};
 pub use snapshots::SnapshotMetrics;
 pub use sweeps::SweepMetrics;
 pub use watches::WatchMetrics;

@@ -10,6 +10,7 @@ use engine::leases::{self, Keeper, LeaseClient, Leases};
 use engine::metrics::{ConsensusMetrics, LeaseMetrics};
 use engine::present::Present;
 use engine::requests::{self, Requests};
+use engine::shares::Share;
 use prometheus::Registry;
 use settings::Settings;
 use tokio::sync::{mpsc, watch};
@@ -23,6 +24,8 @@ use super::state::LocalState;
 pub struct Handles {
     /// Takes what goes through the core.
     pub requests: Requests,
+    /// Admits the requests of clients.
+    pub share: Share,
     /// Reads what is applied.
     pub state: Arc<dyn AppliedState>,
     /// The leases of clients.
@@ -82,6 +85,7 @@ impl Handles {
         leases.keeper.speak_for(requests.clone());
         Handles {
             requests,
+            share: Share::new(registry),
             state: Arc::new(state),
             leases,
             watches: Watches::new(Terms::new(&settings.timing)),

@@ -17,13 +17,13 @@ const ROUND: Duration = Duration::from_millis(100);
 /// … and while there is not.
 const IDLE: Duration = Duration::from_secs(1);
 
-/// Applied bytes that are not flushed beyond which it flushes: early enough that the journal is trimmed while its entries
-/// are in memory still, so that most of them never reach a file besides the write-ahead log.
-const MUCH: u64 = 20 << 20;
+/// It flushes when the bytes that are not flushed reach this part of the store, within these bounds. Less takes less memory; but each flush
+/// leads to compactions, which cost more in a larger store.
+const PART: u64 = 16;
+const MUCH: (u64, u64) = (4 << 20, 20 << 20);
 
-/// Nodes apply the same bytes. They flush after different amounts, so that they do not flush at the same time and a
+/// Nodes apply the same bytes. They flush after different amounts, up to twice as much, so that they do not flush at the same time and a
 /// phase-2 quorum seldom waits for a disk that is busy with it.
-const STAGGER: u64 = 6 << 20;
 const STEPS: u64 = 4;
 
 /// Applied slots that are not flushed beyond which it flushes.
@@ -45,11 +45,12 @@ pub(super) fn start(
     guard: StateGuard,
 ) -> Result<Janitor, Failure> {
     let work = move |stopped: &Receiver<()>| {
-        let much = MUCH + STAGGER * (node.0 % STEPS);
+        let staggered = |much: u64| much + much * (node.0 % STEPS) / STEPS;
         let (mut last, mut rest) = (Instant::now(), ROUND);
         while let Err(RecvTimeoutError::Timeout) = stopped.recv_timeout(rest) {
             let behind = reader.applied().0 - flusher.flushed().0;
             rest = if behind == 0 { IDLE } else { ROUND };
+            let much = staggered((reader.size() / PART).clamp(MUCH.0, MUCH.1));
             let due = flusher.unflushed_bytes() >= much || behind >= MANY || last.elapsed() >= LONG;
             if behind == 0 || !due {
                 continue;

@@ -14,8 +14,7 @@ use storage::journal::Identity;
 /// journal's own bound is beyond them.
 const BACKLOG_BYTES: (usize, usize) = (128 << 20, 512 << 20);
 
-/// Entries are trimmed as soon as they have so many bytes. The journal's memtable takes many times as much, so most entries are gone
-/// before it is written to a file.
+/// Entries are trimmed as soon as they have so many bytes.
 const TRIM_BYTES: u64 = 4 << 20;
 
 /// A number that no other process draws, for all practical purposes.

@@ -128,6 +128,7 @@ impl Run {
             news,
             core,
             requests: inputs,
+            share: handles.share.clone(),
             waiters: waiters.clone(),
             leases: handles.leases.keeper.clone(),
             publisher: Publisher {

@@ -1,4 +1,4 @@
-//! The thread that removes what compactions leave over, in small strides between which it rests.
+//! The thread that removes what compactions leave over, and files of values that the state needs no more, in small strides between which it rests.
 
 mod surveying;
 
@@ -75,8 +75,9 @@ pub(super) fn start(
 impl SweepThread {
     /// One stride; whether there was anything to look at.
     fn stride(&mut self) -> Result<bool, TablesError> {
+        let collected = self.sweeper.collect()?;
         let Some(swept) = self.sweeper.step(Stride::default())? else {
-            return Ok(false);
+            return Ok(collected);
         };
         let (begun, removed) = self.begun.get_or_insert_with(|| (Instant::now(), 0));
         *removed += swept.removed;

@@ -67,7 +67,7 @@ async fn write(
     while !stop.load(Ordering::Relaxed) {
         count += 1;
         let (key, value) = (
-            format!("w/{client}/{count:08}"),
+            format!("w/{client}/{padding}/{count:08}"),
             format!("v{count}{}", "-".repeat(padding)),
         );
         let mut request = tonic::Request::new(put(&key, &value));

@@ -1,0 +1,273 @@
+//! The gate of one keyspace at one node: its limit of writes, and its turns.
+
+use std::num::NonZeroU32;
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::Duration;
+
+use base::clock::since_1970;
+use paxos::{Refusal, Value};
+use prometheus::Registry;
+use quorum::NodeId;
+use tokio::time::{Instant, sleep_until};
+
+use crate::metrics::{Hold, ShareMetrics};
+use crate::requests::Failure;
+
+/// The units of a small write; a read has one.
+pub(super) const WRITE: u64 = 4;
+/// So many bytes of a write are one more unit.
+const UNIT_BYTES: usize = 2 << 10;
+
+/// Requests that wait begin together at these intervals: they share batches, and between them the processors are free.
+const TICK: Duration = Duration::from_millis(20);
+/// No request waits longer at a gate, or for more than half of its time.
+const PATIENCE: Duration = Duration::from_secs(1);
+/// A keyspace that was idle may write at once what its limit allows in this time.
+const BURST: Duration = Duration::from_millis(100);
+
+/// The work of a request, by its processor time.
+#[derive(Copy, Clone, Debug, PartialEq, Eq)]
+pub enum Cost {
+    /// A read.
+    Read,
+    /// A write of so many bytes.
+    Write(usize),
+}
+
+impl Cost {
+    fn units(self) -> u64 {
+        match self {
+            Cost::Read => 1,
+            Cost::Write(bytes) => WRITE + (bytes / UNIT_BYTES) as u64,
+        }
+    }
+}
+
+/// Admits the requests of one keyspace. Clones lead to the same.
+#[derive(Clone)]
+pub struct Share(Arc<Account>);
+
+pub(super) struct Account {
+    /// The units of the requests that wait or run, each at least those of a write; and their maximum in this round.
+    crowd: AtomicU64,
+    largest_crowd: AtomicU64,
+    /// The units that have begun in this round.
+    begun: AtomicU64,
+    /// Units a second; 0 if it need not take turns.
+    pace: AtomicU64,
+    turns: Mutex<Schedule>,
+    /// Writes a second at all nodes together; 0 if there is no limit.
+    limit: AtomicU32,
+    writes: Mutex<Schedule>,
+    metrics: ShareMetrics,
+}
+
+/// A request that is admitted. It counts as running until this is dropped.
+pub struct Turn<'s> {
+    account: &'s Account,
+    crowd: u64,
+    /// What is left of the request's time.
+    pub left: Duration,
+}
+
+/// A token bucket, as the time at which the next work may begin.
+struct Schedule {
+    next: Instant,
+}
+
+impl Schedule {
+    /// When work may begin, if `saved` time may be caught up.
+    fn free(&self, now: Instant, saved: Duration) -> Instant {
+        self.next.max(now.checked_sub(saved).unwrap_or(now))
+    }
+}
+
+/// The last tick up to `at`, unless that has passed. Ticks go by the time of day, so that nodes with good clocks begin their turns together.
+fn tick(at: Instant, now: Instant) -> Option<Instant> {
+    let since = (since_1970() + at.saturating_duration_since(now)).as_nanos() % TICK.as_nanos();
+    at.checked_sub(Duration::from_nanos(since as u64))
+        .filter(|tick| *tick > now)
+}
+
+fn lock(schedule: &Mutex<Schedule>) -> MutexGuard<'_, Schedule> {
+    schedule.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl Share {
+    /// Without a limit; it takes turns once it has [joined](super::Shares::join) others.
+    #[must_use]
+    pub fn new(registry: &Registry) -> Share {
+        let now = Instant::now();
+        Share(Arc::new(Account {
+            crowd: AtomicU64::new(0),
+            largest_crowd: AtomicU64::new(0),
+            begun: AtomicU64::new(0),
+            pace: AtomicU64::new(0),
+            turns: Mutex::new(Schedule { next: now }),
+            limit: AtomicU32::new(0),
+            writes: Mutex::new(Schedule { next: now }),
+            metrics: ShareMetrics::new(registry),
+        }))
+    }
+
+    pub(super) fn account(&self) -> Weak<Account> {
+        Arc::downgrade(&self.0)
+    }
+
+    /// Sets the keyspace's limit of writes a second.
+    pub fn limit_writes(&self, limit: Option<NonZeroU32>) {
+        self.0.limit.store(limit.map_or(0, NonZeroU32::get), Ordering::Relaxed);
+    }
+
+    /// A slot is chosen. The writes that others than this node have admitted count against the limit here, too.
+    pub(crate) fn note_chosen(&self, value: &Value, me: NodeId) {
+        if let (Some(limit), Value::Commands(batch)) = (self.0.limit(), value) {
+            let foreign = batch.iter().filter(|command| command.id.origin != me).count();
+            self.0.spend(foreign as f64 / limit, Instant::now());
+        }
+    }
+
+    /// Waits until a request may begin, which has this time in all.
+    ///
+    /// # Errors
+    /// The keyspace is so far above its limit that the request would wait too long. A turn is never refused.
+    pub async fn admit(&self, cost: Cost, time: Duration) -> Result<Turn<'_>, Failure> {
+        let account = &*self.0;
+        let mut left = time;
+        if let (Cost::Write(_), Some(limit)) = (cost, account.limit()) {
+            let at = account.within_limit(limit, PATIENCE.min(time / 2), Instant::now())?;
+            left = left.saturating_sub(account.hold(Hold::Limit, at).await);
+        }
+        let crowd = cost.units().max(WRITE);
+        let before = account.crowd.fetch_add(crowd, Ordering::Relaxed);
+        account.largest_crowd.fetch_max(before + crowd, Ordering::Relaxed);
+        let mut turn = Turn { account, crowd, left };
+        if let pace @ 1.. = account.pace.load(Ordering::Relaxed) {
+            let at = account.turn(
+                cost.units() as f64 / pace as f64,
+                PATIENCE.min(left / 4),
+                Instant::now(),
+            );
+            turn.left = left.saturating_sub(account.hold(Hold::Turn, at).await);
+        }
+        account.begun.fetch_add(cost.units(), Ordering::Relaxed);
+        Ok(turn)
+    }
+}
+
+impl Account {
+    fn limit(&self) -> Option<f64> {
+        NonZeroU32::new(self.limit.load(Ordering::Relaxed)).map(|limit| limit.get().into())
+    }
+
+    /// When a write may begin.
+    fn within_limit(&self, limit: f64, patience: Duration, now: Instant) -> Result<Instant, Failure> {
+        let mut writes = lock(&self.writes);
+        let at = writes.free(now, BURST);
+        if at > now + patience {
+            self.metrics.refused();
+            return Err(Failure::Refused(Refusal::Overloaded));
+        }
+        writes.next = at + Duration::from_secs_f64(1.0 / limit);
+        Ok(at)
+    }
+
+    /// Other nodes have used so many seconds of the limit.
+    fn spend(&self, seconds: f64, now: Instant) {
+        let mut writes = lock(&self.writes);
+        let next = writes.free(now, BURST) + Duration::from_secs_f64(seconds);
+        // A node that catches up sees the writes of a long time at once.
+        writes.next = next.min(now + 2 * PATIENCE).max(writes.next);
+    }
+
+    /// When work of so many seconds of the pace may begin.
+    fn turn(&self, seconds: f64, patience: Duration, now: Instant) -> Instant {
+        let mut turns = lock(&self.turns);
+        let at = turns.free(now, TICK).min(now + PATIENCE);
+        turns.next = at + Duration::from_secs_f64(seconds);
+        at.min(now + patience)
+    }
+
+    /// Waits for the tick of this moment; returns for how long.
+    async fn hold(&self, why: Hold, at: Instant) -> Duration {
+        let now = Instant::now();
+        let Some(until) = tick(at, now) else {
+            return Duration::ZERO;
+        };
+        let wait = until - now;
+        self.metrics.held(why, wait);
+        // Boxed, so that the future of every request need not have room for a timer.
+        Box::pin(sleep_until(until)).await;
+        wait
+    }
+
+    pub(super) fn set_pace(&self, pace: Option<f64>) {
+        self.pace.store(pace.map_or(0, |pace| pace as u64), Ordering::Relaxed);
+    }
+
+    /// The largest crowd since the last call, and the units that have begun.
+    pub(super) fn take_demand(&self) -> (u64, u64) {
+        let largest = self
+            .largest_crowd
+            .swap(self.crowd.load(Ordering::Relaxed), Ordering::Relaxed);
+        (largest, self.begun.swap(0, Ordering::Relaxed))
+    }
+}
+
+impl Drop for Turn<'_> {
+    fn drop(&mut self) {
+        self.account.crowd.fetch_sub(self.crowd, Ordering::Relaxed);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const LIMIT: f64 = 512.0;
+
+    /// How many writes that come at once are within the limit, sooner or later.
+    fn admitted(share: &Share, now: Instant) -> usize {
+        let writes = (0..5000).map(|_| share.0.within_limit(LIMIT, PATIENCE, now));
+        writes.flatten().inspect(|at| assert!(*at <= now + PATIENCE)).count()
+    }
+
+    #[test]
+    fn a_limit_delays_writes_then_refuses_them_and_counts_those_of_other_nodes() {
+        let share = Share::new(&Registry::new());
+        let begun = Instant::now();
+        let second = |number: u32| begun + PATIENCE * number;
+        assert_eq!(
+            admitted(&share, second(60)),
+            512 + 52,
+            "an idle minute saves only a burst"
+        );
+        assert_eq!(admitted(&share, second(61)), 512);
+        share.0.spend(384.0 / LIMIT, second(62));
+        assert_eq!(admitted(&share, second(62)), 128);
+        share.0.spend(3600.0, second(63));
+        assert_eq!((admitted(&share, second(63)), admitted(&share, second(65))), (0, 513));
+    }
+
+    #[test]
+    fn turns_follow_the_pace_and_none_is_later_than_its_patience() {
+        let share = Share::new(&Registry::new());
+        let now = Instant::now() + PATIENCE;
+        let turns: Vec<Instant> = (0..5000).map(|_| share.0.turn(0.001, PATIENCE / 2, now)).collect();
+        assert_eq!(turns[320] - turns[20], Duration::from_millis(300));
+        assert_eq!((turns[20], turns[4999]), (now, now + PATIENCE / 2));
+        let later = now + 2 * PATIENCE;
+        assert!(share.0.turn(0.001, PATIENCE, later) <= later, "no debt stays");
+    }
+
+    #[tokio::test]
+    async fn requests_are_a_crowd_by_their_size_until_they_end() {
+        let share = Share::new(&Registry::new());
+        let read = share.admit(Cost::Read, PATIENCE).await;
+        drop(share.admit(Cost::Write(10 * UNIT_BYTES), PATIENCE).await);
+        assert_eq!(share.0.take_demand(), (2 * WRITE + 10, WRITE + 11));
+        drop(read);
+        assert_eq!([(); 2].map(|()| share.0.take_demand()), [(WRITE, 0), (0, 0)]);
+    }
+}

@@ -1,0 +1,163 @@
+//! Large values, which are in files of values, crossed with all that reads, copies or frees a node's data: in `default` and in a keyspace.
+
+use std::path::PathBuf;
+
+use prost::Message as _;
+use proto::etcdserverpb::CompactionRequest;
+use proto::mvccpb::Event;
+use tonic::Status;
+
+use super::{client, prepare, put_soon, soon, value_soon};
+use crate::catch_up::alike;
+use crate::support::operator::done;
+use crate::support::{Cluster, put};
+use crate::watches::script::Watcher;
+
+/// A log: its port at each node, and its folder within a data folder.
+struct Log {
+    ports: Vec<u16>,
+    folder: &'static str,
+}
+
+impl Log {
+    fn part(&self, cluster: &Cluster, index: usize, part: &str) -> PathBuf {
+        cluster.members[index].data().join(self.folder).join(part)
+    }
+
+    /// The files of values in `journal` or `state` of a node.
+    fn files(&self, cluster: &Cluster, index: usize, part: &str) -> Vec<PathBuf> {
+        let files = std::fs::read_dir(self.part(cluster, index, part)).into_iter().flatten();
+        let files = files.flatten().map(|file| file.path());
+        files
+            .filter(|file| file.extension().is_some_and(|kind| kind == "values"))
+            .collect()
+    }
+
+    async fn put(&self, cluster: &Cluster, key: &str) -> i64 {
+        put_soon(cluster, self.ports[0], put(key, &large(key))).await
+    }
+
+    async fn assert_everywhere(&self, cluster: &Cluster, keys: &[&str]) {
+        for (port, key) in self
+            .ports
+            .iter()
+            .flat_map(|port| keys.iter().map(move |key| (*port, key)))
+        {
+            assert!(value_soon(cluster, port, key).await == large(key), "{key} at {port}");
+        }
+    }
+}
+
+fn large(key: &str) -> String {
+    key.repeat(1_000_000 / key.len())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn large_values_pass_through_an_upgrade_kills_copies_and_compactions() {
+    let (mut cluster, ports) = prepare();
+    let clients = cluster.members.iter().map(|member| member.clients).collect();
+    let logs = [(clients, ""), (ports, "keyspaces/1")].map(|(ports, folder)| Log { ports, folder });
+    let upgraded = cluster.members[2].arguments.clone();
+    cluster.members[2]
+        .arguments
+        .extend(["--wire-versions", "5-9"].map(str::to_owned));
+    cluster.members.iter_mut().for_each(|member| member.start(true));
+    cluster.leader().await;
+    done(&cluster, &["keyspace", "create", "orders", "--home", "region-1"]).await;
+
+    // While one node is old, every node can go back.
+    for log in &logs {
+        log.put(&cluster, "mixed").await;
+        log.assert_everywhere(&cluster, &["mixed"]).await;
+        assert!((0..3).all(|index| log.files(&cluster, index, "journal").is_empty()));
+    }
+    cluster.members[2].stop();
+    cluster.members[2].arguments = upgraded;
+    cluster.members[2].start(false);
+    let mut first = Vec::new();
+    for log in &logs {
+        first.push(written_once(&cluster, log).await);
+    }
+
+    // A member that was away gets them from its peers' files, and a kill of all loses none.
+    cluster.members[2].kill();
+    for log in &logs {
+        log.put(&cluster, "missed").await;
+    }
+    cluster.members[..2].iter_mut().for_each(|member| member.kill());
+    cluster.members.iter_mut().for_each(|member| member.start(false));
+    for (log, revision) in logs.iter().zip(first) {
+        log.assert_everywhere(&cluster, &["mixed", "once", "missed"]).await;
+        let mut watcher = Watcher::open(&format!("http://127.0.0.1:{}", log.ports[1]), false).await;
+        watcher.begin("once", "", revision).await;
+        assert!(watcher.next().await.expect("it is created").created);
+        let events = watcher.next().await.expect("the past").events;
+        let event = Event::decode(events[0].clone()).expect("an event");
+        assert!(event.kv.is_some_and(|kv| kv.value == large("once")));
+    }
+
+    for log in &logs {
+        space_comes_back(&cluster, log).await;
+    }
+    // The journals are trimmed now, so a lost state comes as a snapshot.
+    cluster.members[1].kill();
+    for log in &logs {
+        std::fs::remove_dir_all(log.part(&cluster, 1, "state")).expect("the folder");
+    }
+    cluster.members[1].start(false);
+    let all = ["mixed", "once", "missed", "replaced"];
+    for log in &logs {
+        log.assert_everywhere(&cluster, &all).await;
+    }
+    alike(&cluster).await;
+
+    let source = cluster.members[0].endpoint();
+    done(&cluster, &["snapshot", "save", "default.snap", "--endpoint", &source]).await;
+    logs[1].put(&cluster, "later").await;
+    done(&cluster, &["keyspace", "delete", "orders"]).await;
+    done(&cluster, &["keyspace", "purge", "orders"]).await;
+    done(
+        &cluster,
+        &["snapshot", "restore", "default.snap", "--keyspace", "orders"],
+    )
+    .await;
+    logs[1].assert_everywhere(&cluster, &all).await;
+    cluster.members[0].stop();
+    let data = cluster.members[0].data().display().to_string();
+    done(&cluster, &["disk", "check", &data]).await;
+}
+
+/// Puts a value until every state refers to a file of its journal; returns its revision.
+async fn written_once(cluster: &Cluster, log: &Log) -> i64 {
+    soon(cluster, async || {
+        let revision = log.put(cluster, "once").await;
+        log.assert_everywhere(cluster, &["once"]).await;
+        let are_linked = (0..3).all(|index| !log.files(cluster, index, "state").is_empty());
+        are_linked.then_some(revision).ok_or(Status::unavailable("no files"))
+    })
+    .await
+}
+
+/// Replaces a value until journals are trimmed, and compacts: no state keeps the files that it had.
+async fn space_comes_back(cluster: &Cluster, log: &Log) {
+    for _ in 0..40 {
+        log.put(cluster, "replaced").await;
+    }
+    let files: Vec<PathBuf> = (0..3)
+        .filter_map(|index| log.files(cluster, index, "state").into_iter().min())
+        .collect();
+    assert_eq!(files.len(), 3);
+    soon(cluster, async || {
+        let revision = log.put(cluster, "replaced").await;
+        let physical = true;
+        client(log.ports[0])
+            .await?
+            .compact(CompactionRequest { revision, physical })
+            .await?;
+        match files.iter().find(|file| file.exists()) {
+            Some(file) => Err(Status::unavailable(format!("{} is still there", file.display()))),
+            None => Ok(()),
+        }
+    })
+    .await;
+}
