@@ -10,7 +10,7 @@
 //!
 //! * `logs`: the questions to the leaders
 //! * `upkeep`: ends leaves, and tells the logs of them
-//! * [`pages`]: `/v1/absence`
+//! * [`pages`]: the requests of operators, at `/v1/absence`
 
 mod logs;
 pub mod pages;

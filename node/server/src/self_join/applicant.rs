@@ -139,7 +139,7 @@ impl Caller {
                     silent => silent,
                 };
                 let reason = match answer {
-                    Ok(Answer::Admitted { genesis, introduced }) => return Ok((genesis, introduced)),
+                    Ok(Answer::Admitted { genesis, introduced }) => return Ok((*genesis, *introduced)),
                     Ok(Answer::Never(reason)) => return Err(reason),
                     Ok(Answer::Later(reason)) | Err(reason) => reason,
                     Ok(Answer::HasRun(_)) => "it has answered another question".to_owned(),

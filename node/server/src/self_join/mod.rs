@@ -55,7 +55,10 @@ enum Answer {
     /// Whether the sponsor knows that the caller has run.
     HasRun(bool),
     /// The first configuration of the log, and the one that has made the caller a member.
-    Admitted { genesis: Proposal, introduced: Proposal },
+    Admitted {
+        genesis: Box<Proposal>,
+        introduced: Box<Proposal>,
+    },
     /// Why not; this node or another may admit it later.
     Later(String),
     /// Why not; an operator must act.

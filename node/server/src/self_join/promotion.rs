@@ -106,7 +106,7 @@ mod tests {
             ("majority", "aaaa", None),
             ("majority", "aabbcc", None),
             ("majority", "aabbcb", Some("fewer zones")),
-            ("zones 2x2/2x2", "aaabbbcccb", None),
+            ("zones 2x2/2x2", "aaabbbcccb", Some("has no place")),
             ("counts 4/2", "aabbcc", Some("has no place")),
         ] {
             let mut text = format!("system = \"{system}\"\n");

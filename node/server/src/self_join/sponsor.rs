@@ -108,7 +108,10 @@ impl Sponsor {
         let changed = self.logs.default.reconfigure(next, Waivers::NONE, PATIENCE).await;
         let changed = changed.map_err(|failure| Answer::Later(failure.to_string()))?;
         warn!(%node, name, epoch = %changed.epoch, "a node with an empty disk has asked for a new identity, and got it");
-        Ok(Answer::Admitted { genesis, introduced })
+        Ok(Answer::Admitted {
+            genesis: Box::new(genesis),
+            introduced: Box::new(introduced),
+        })
     }
 }
 
