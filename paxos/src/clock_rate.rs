@@ -80,7 +80,7 @@ impl ClockRate {
 
     /// D8: whether that clock is not known to differ from this one by more than leases allow for.
     pub(crate) fn keeps_time(&self, cx: &Context) -> bool {
-        let Some(lease) = cx.options.lease else { return true };
+        let Some(lease) = cx.lease() else { return true };
         let drift = i64::from(lease.drift_ppm);
         // One clock may be fast by ρ and the other slow: (1 + ρ) / (1 − ρ), less 1, rounded up.
         let most = 2 * drift * 1_000_000 / (1_000_000 - drift).max(1) + 1;

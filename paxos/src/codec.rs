@@ -334,6 +334,7 @@ messages! {
     32 Ask { boot, number, question }
     33 Told { boot, number, result }
     34 Relay { from, epoch, to, ballot, chosen, proposal, witnesses, named }
+    35 ReadLease { since, span, prefix }
 }
 record! { Envelope { cluster, from, to, epoch, message } }
 

@@ -3,6 +3,7 @@
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 use core::hash::{Hash, Hasher};
+use core::time::Duration;
 
 use quorum::NodeId;
 
@@ -31,6 +32,8 @@ pub(crate) struct Context {
     pub(crate) backlog: Backlog,
     /// V6: the nodes that may stop at any moment.
     pub(crate) on_leave: Vec<NodeId>,
+    /// While the log is read everywhere: for how long a write may wait for others (D15).
+    pub(crate) write_within: Option<Duration>,
     last_write: WriteId,
     persisted: WriteId,
     outputs: VecDeque<Output>,
@@ -50,6 +53,7 @@ impl Context {
             space: Space::default(),
             backlog: Backlog::default(),
             on_leave: Vec::new(),
+            write_within: None,
             last_write: WriteId(0),
             persisted: WriteId(0),
             outputs: VecDeque::new(),
@@ -157,6 +161,7 @@ impl Context {
             space: _,
             backlog: _,
             on_leave,
+            write_within: _,
             last_write,
             persisted,
             outputs,

@@ -1,6 +1,7 @@
 //! The inputs and outputs of a replica. This is the core's whole interface besides [`Replica`](crate::Replica).
 
 use alloc::vec::Vec;
+use core::time::Duration;
 
 use bytes::Bytes;
 use quorum::{Configuration, Epoch, NodeId};
@@ -163,6 +164,9 @@ pub enum Input {
     Reluctance(u32),
     /// From now on these nodes are on leave: they may stop at any moment (V6).
     OnLeave(Vec<NodeId>),
+    /// D10, D15: from now on every node serves reads, and a write may wait so long for others; `None`: nodes ask the leader, as at first.
+    /// Before it is `Some`, the node makes sure that its later processes start with [`has_lent`](crate::LendingOptions::has_lent).
+    ReadEverywhere(Option<Duration>),
     /// Time passed: the deadline was reached.
     Tick,
 }

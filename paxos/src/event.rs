@@ -68,6 +68,13 @@ pub enum Event {
         /// For how long, as things are.
         wait: Duration,
     },
+    /// D14: reads have arrived while the log is read everywhere.
+    ReadsTaken {
+        /// How many.
+        reads: usize,
+        /// What serves them.
+        by: ServedBy,
+    },
     /// D8: that member's clock and this leader's differ by more than leases allow for. Its grants do not count.
     ClockBeyond {
         /// The member.
@@ -219,4 +226,15 @@ pub enum LetGo {
     TooMuch,
     /// The disk is short of room.
     NoRoom,
+}
+
+/// What serves a read in a log that is read everywhere.
+#[derive(Copy, Clone, PartialEq, Eq, Debug)]
+pub enum ServedBy {
+    /// Its node, without waiting for any other.
+    Itself,
+    /// Its node, once the slot of its read lease has shown.
+    ItselfLater,
+    /// A question to the leader, or the leader's own round: there is no lease.
+    Leader,
 }

@@ -19,8 +19,9 @@ impl Replica {
             succession,
             reconfiguration,
             extents,
-            // Without leases it only says how old the state is, which decides nothing.
+            // Without leases nothing is lent, and the age of the state decides nothing.
             leases: _,
+            lending: _,
             learner,
             witness,
             catch_up,

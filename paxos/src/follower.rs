@@ -6,12 +6,12 @@ use core::time::Duration;
 use crate::ballot::Slot;
 use crate::clock_rate::ClockRate;
 use crate::context::Context;
-use crate::extent::Extents;
 use crate::leader::Leading;
 use crate::lease::Contact;
 use crate::message::{HeartbeatAck, MemberId};
 use crate::relay::Sharing;
 use crate::repetition::Voting;
+use crate::replica::Replica;
 use crate::status::MemberProgress;
 use crate::time::Time;
 
@@ -65,11 +65,11 @@ impl Follower {
     }
 
     /// It has answered a heartbeat.
-    pub(crate) fn note_ack(&mut self, ack: &HeartbeatAck, now: Time) {
-        self.note_chosen(ack.chosen, now);
+    pub(crate) fn note_ack(&mut self, cx: &Context, ack: &HeartbeatAck) {
+        self.note_chosen(ack.chosen, cx.now);
         self.round = self.round.max(ack.round);
         self.flushed = self.flushed.max(ack.flushed);
-        self.contact.note(ack.round, &ack.echo, now);
+        self.contact.note(cx, ack.round, &ack.echo);
     }
 
     /// D1: whether it has answered that round of heartbeats, or a later one.
@@ -95,7 +95,8 @@ impl Follower {
 
 impl Leading {
     /// How far each member has come, for the operator.
-    pub(crate) fn progress_of_members(&self, cx: &Context, extents: &Extents) -> Vec<MemberProgress> {
+    pub(crate) fn progress_of_members(&self, replica: &Replica) -> Vec<MemberProgress> {
+        let Replica { cx, extents, .. } = replica;
         let progress = |(member, follower): (&MemberId, &Follower)| MemberProgress {
             member: *member,
             heard: cx.now.since(follower.heard),
@@ -103,6 +104,7 @@ impl Leading {
             kept: extents.remembered(*member).chosen,
             flushed: follower.flushed,
             clock: follower.clock_rate.difference(),
+            unlent: replica.unlent(*member),
         };
         self.followers.iter().map(progress).collect()
     }

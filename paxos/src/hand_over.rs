@@ -23,6 +23,7 @@ use crate::event::Event;
 use crate::leader::Leading;
 use crate::lease::Release;
 use crate::message::{self, MemberId, Message};
+use crate::mutant::{Mutant, mutated};
 use crate::reign::Reign;
 use crate::replica::Replica;
 use crate::time::Time;
@@ -302,7 +303,8 @@ impl Reign<'_> {
     }
 
     pub(crate) fn begin_hand_over(&mut self, to: MemberId, wishes: Vec<RequestId>) {
-        let (now, until) = (self.cx.now, self.cx.now + self.cx.silence());
+        let lent = self.lending.lent_for(self.cx).unwrap_or_default();
+        let (now, until) = (self.cx.now, self.cx.now + lent + self.cx.silence());
         self.leading.handing.current = Some(HandOver {
             to,
             wishes,
@@ -328,8 +330,10 @@ impl Reign<'_> {
         if follower.contact.reluctance().is_none() {
             return self.stay(Stays::Unfit);
         }
+        // D13: writes go on until the read leases have ended.
+        let lends = self.lending.lent_for(self.cx).is_some() && !mutated(Mutant::HandedOverLending);
         match stage {
-            Stage::Nearing if follower.is_near(self.cx) => self.stop_proposing(),
+            Stage::Nearing if follower.is_near(self.cx) && !lends => self.stop_proposing(),
             Stage::Draining if self.leading.is_idle() => self.release(),
             _ => {}
         }

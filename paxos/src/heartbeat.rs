@@ -33,7 +33,7 @@ impl Beat {
     pub(crate) fn new(cx: &Context) -> Beat {
         Beat {
             round: 0,
-            next_at: cx.now + cx.options.heartbeat_interval,
+            next_at: cx.now + cx.beat_interval(),
             healthy: true,
         }
     }
@@ -52,9 +52,9 @@ impl Leading {
 
     /// A regular heartbeat is due: sets the time of the next.
     pub(crate) fn schedule_beat(&mut self, cx: &Context) {
-        let mut next = cx.now + cx.options.heartbeat_interval;
+        let mut next = cx.now + cx.beat_interval();
         if cx.options.heartbeats_together {
-            next = next.multiple_of(cx.options.heartbeat_interval);
+            next = next.multiple_of(cx.beat_interval());
         }
         self.beat.next_at = next;
     }
@@ -150,12 +150,13 @@ impl Reign<'_> {
                 .note_fresh(self.cx, chosen.max(horizon), now.before(confirmed));
         }
         self.trimming.note_everywhere(self.cx, self.reconfiguration, everywhere);
+        self.lend_reads();
     }
 
     /// A follower has answered a heartbeat of this ballot.
     fn note_ack(&mut self, from: MemberId, ack: &message::HeartbeatAck) {
         if let Some(follower) = self.leading.follower_mut(from) {
-            follower.note_ack(ack, self.cx.now);
+            follower.note_ack(self.cx, ack);
         }
         self.leading.note_reading(self.cx, from, &ack.echo);
         self.confirm_rounds();

@@ -235,7 +235,7 @@ impl Leading {
     }
 
     /// The end of the run of chosen proposals that follows the chosen prefix, if there is one.
-    fn chosen_run(&self) -> Option<Slot> {
+    pub(crate) fn chosen_run(&self) -> Option<Slot> {
         let mut run = self.in_flight.iter().take_while(|proposal| proposal.chosen).count() as u64;
         let last = || self.in_flight.iter().rposition(|proposal| proposal.chosen);
         wrong!(PrefixOverGaps => run = last().map_or(0, |last| last as u64 + 1));
@@ -291,7 +291,9 @@ impl Reign<'_> {
         if !self.leading.is_healthy() || self.leading.has_drained() {
             return None;
         }
-        if let Some(change) = self.next_change(slot) {
+        // D13: commands go on while a change waits for the end of the read leases.
+        let lends = self.lending.lent_for(self.cx).is_some() && !mutated(Mutant::ChangedLending);
+        if !lends && let Some(change) = self.next_change(slot) {
             return Some((slot, change));
         }
         self.next_commands(slot).or_else(|| self.cx.next_filler(slot))
@@ -346,7 +348,7 @@ impl Reign<'_> {
         let proposal = (slot, value);
         let mut origins = self.cx.far_origins(&proposal.1);
         self.leading.note_sources(self.cx, &proposal.1, &origins);
-        let witnesses = self.cx.witnesses(&origins);
+        let witnesses = self.cx.witnesses(self.lending, &origins);
         if slot <= horizon {
             // N9: another leader's commands may be settled where they come from.
             origins.clear();
@@ -419,7 +421,10 @@ impl Replica {
     /// L5: a slot is chosen when a phase-2 quorum of its configuration has voted for it in this ballot.
     pub(crate) fn on_accepted(&mut self, from: MemberId, accepted: message::Accepted) {
         let message::Accepted { ballot, slot } = accepted;
-        if self.own_ballot() != Some(ballot) && self.witness.hear_vote(&self.cx, from, ballot, slot) {
+        if self.own_ballot() != Some(ballot)
+            && self.cx.may_witness(ballot)
+            && self.witness.hear_vote(&self.cx, from, ballot, slot)
+        {
             self.advance();
         }
         if let Some(leading) = self.role.leading_mut()
@@ -429,12 +434,12 @@ impl Replica {
         }
     }
 
-    /// C1 at the leader: the chosen prefix is as long as the run of chosen slots.
+    /// C1 at the leader: the chosen prefix is as long as the run of chosen slots. D11: but no read lease that runs misses any of it.
     fn extend_chosen(&mut self) {
         if let Some(leading) = self.role.leading()
             && let Some(prefix) = leading.chosen_run()
         {
-            self.note_commit(leading.ballot, prefix);
+            self.note_commit(leading.ballot, self.lending.showable(&self.cx, prefix));
             if let Some(leading) = self.role.leading_mut() {
                 leading.drop_chosen(&self.cx);
             }

@@ -24,6 +24,7 @@ use crate::event::Event;
 use crate::follower::Follower;
 use crate::leader::Leading;
 use crate::mutant::{Mutant, mutated, wrong};
+use crate::read_lease::Distance;
 use crate::replica::{Replica, members};
 use crate::time::Time;
 
@@ -42,8 +43,13 @@ impl LeaseOptions {
     #[must_use]
     pub fn held(&self) -> Duration {
         wrong!(DriftIgnored => return self.duration);
+        self.by_any_clock(self.duration)
+    }
+
+    /// `span · (1 − 2ρ)`: the slowest clock has counted that before the fastest has counted `span`.
+    pub(crate) fn by_any_clock(&self, span: Duration) -> Duration {
         let kept = 1_000_000_u64.saturating_sub(2 * u64::from(self.drift_ppm));
-        let nanos = self.duration.as_nanos() * u128::from(kept) / 1_000_000;
+        let nanos = span.as_nanos() * u128::from(kept) / 1_000_000;
         Duration::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX))
     }
 }
@@ -127,7 +133,7 @@ impl Leases {
 
     /// D3: grants the lease that a heartbeat asks for, unless it is for longer than this node can remember (D4).
     pub(crate) fn grant(&mut self, cx: &Context, ballot: Ballot, round: u64, span: Duration) -> bool {
-        let Some(own) = cx.options.lease else { return false };
+        let Some(own) = cx.lease() else { return false };
         let outbid = self.grant.is_some_and(|grant| {
             let runs = grant.ballot != ballot && grant.until > cx.now;
             grant.ballot > ballot || (runs && !mutated(Mutant::GrantReplaced))
@@ -206,7 +212,7 @@ impl Leases {
 impl Leading {
     /// D3, D5: whether its grantors are a quorum at that moment of its clock.
     pub(crate) fn is_leased(&self, cx: &Context, at: Time) -> bool {
-        let Some(lease) = cx.options.lease else {
+        let Some(lease) = cx.lease() else {
             return false;
         };
         let (span, me) = (lease.held(), cx.me());
@@ -230,7 +236,7 @@ impl Leading {
 
     /// The lease that a leader's heartbeats ask for; zero for none. While it hands over, it wants none (E4).
     pub(crate) fn wanted_lease(&self, cx: &Context) -> Duration {
-        match cx.options.lease {
+        match cx.lease() {
             Some(lease) if !self.has_released() => lease.duration,
             _ => Duration::ZERO,
         }
@@ -238,7 +244,7 @@ impl Leading {
 
     /// How long the lease still lasts without a renewal; `None` without one.
     pub(crate) fn lease_left(&self, cx: &Context) -> Option<Duration> {
-        let lease = cx.options.lease?;
+        let lease = cx.lease()?;
         let given_back = self.handing.given_back();
         let granted = |follower: &Follower| follower.contact.granted_after(given_back);
         let since = self.quorum_since(cx, |follower| {
@@ -343,17 +349,21 @@ pub(crate) struct Contact {
     answered: Option<Time>,
     /// Its clock, as it showed it last.
     heard: Option<Moment>,
+    /// D10: when that answer arrived, and how long answers take.
+    distance: Option<Distance>,
     /// How reluctantly it would lead, if it could.
     fit: Option<u32>,
 }
 
 impl Contact {
-    /// Takes the answer to heartbeat `round`, which arrives `now`.
-    pub(crate) fn note(&mut self, round: u64, echo: &Echo, now: Time) {
+    /// Takes the answer to heartbeat `round`, which arrives now.
+    pub(crate) fn note(&mut self, cx: &Context, round: u64, echo: &Echo) {
+        let now = cx.now;
         if self.answered <= Some(echo.sent) {
             // Of answers that overtake each other, the one to the newest heartbeat is the newest.
             self.answered = Some(echo.sent);
             self.heard = Some(echo.heard);
+            self.distance = Some(Distance::after(self.distance, echo.sent, now, cx.beat_interval()));
             self.fit = echo.fit;
         }
         if echo.granted {
@@ -373,6 +383,11 @@ impl Contact {
     /// Its clock in its last answer.
     pub(crate) fn heard(&self) -> Option<Moment> {
         self.heard
+    }
+
+    /// When its last answer arrived, and its round trip.
+    pub(crate) fn distance(&self) -> Option<Distance> {
+        self.distance
     }
 
     /// How reluctantly it would lead; `None` if it could not just now.

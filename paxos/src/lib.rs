@@ -35,6 +35,7 @@
 //! | `hand_over` | hand-over of leadership on request (E4) |
 //! | `reads` | linearizable reads (D1, D2, D6) |
 //! | `lease` | a leader's lease: reads without a round, and the age of a state (D3–D5, D7) |
+//! | `lending`, `read_lease` | reads at every node, without asking the leader (D10–D15) |
 //! | `clock_rate` | the rates of the peers' clocks (D8) |
 //! | `questions` | questions that only a leader can answer (K2) |
 //! | `lessor` | the time of the leases that clients hold; beside the replica, not in it (K1–K5) |
@@ -86,6 +87,7 @@ mod heartbeat;
 mod leader;
 mod learner;
 mod lease;
+mod lending;
 mod lessor;
 mod log;
 mod member;
@@ -100,6 +102,7 @@ mod phase_one;
 mod proposals;
 mod questions;
 mod queue;
+mod read_lease;
 mod reads;
 mod reconfiguration;
 mod reign;
@@ -121,10 +124,11 @@ pub use change::{Change, Objection, Waivers};
 pub use codec::{CodecError, Pieces};
 pub use configurations::Configurations;
 pub use effect::{DiskSpace, Doubt, Entry, Input, Logged, Outcome, Output, Record, Refusal, RequestId, Write, WriteId};
-pub use event::{Abandoned, Event, LetGo};
+pub use event::{Abandoned, Event, LetGo, ServedBy};
 pub use extent::Extent;
 pub use hand_over::Stays;
 pub use lease::{Echo, LeaseOptions, Moment, Pulse, Release};
+pub use lending::{LendingOptions, LendingStatus, Unlent};
 pub use lessor::{Left, Lessor, Renewal, heeds_expiry};
 pub use message::{ClusterId, Envelope, MemberId, Message, SnapshotId, Urgency, Vote};
 pub use options::{Options, Recovered};

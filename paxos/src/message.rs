@@ -2,6 +2,7 @@
 
 use alloc::vec::Vec;
 use core::fmt;
+use core::time::Duration;
 
 use bytes::Bytes;
 use quorum::Epoch;
@@ -10,7 +11,7 @@ use crate::ballot::{Ballot, Slot};
 use crate::change::{Change, Waivers};
 use crate::effect::Refusal;
 use crate::extent::Extent;
-use crate::lease::{Echo, Pulse, Release};
+use crate::lease::{Echo, Moment, Pulse, Release};
 pub use crate::member::{ClusterId, MemberId};
 use crate::value::{Command, Value};
 
@@ -98,6 +99,7 @@ messages! {
     Retired,
     ReadIndex,
     ReadIndexReply,
+    ReadLease,
     Ask,
     Told,
     Fetch,
@@ -352,6 +354,17 @@ pub struct ReadIndexReply {
     pub result: Result<Slot, Refusal>,
 }
 
+/// D10: "for so long, nothing above this slot is applied anywhere." Since wire version 10.
+#[derive(Clone, PartialEq, Debug)]
+pub struct ReadLease {
+    /// The receiver's clock in an answer that the leader had when it said this.
+    pub since: Moment,
+    /// For how long from then on.
+    pub span: Duration,
+    /// The slot.
+    pub prefix: Slot,
+}
+
 /// K2: "answer this, if you lead." Since wire version 6, as its answer.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Ask {
@@ -451,6 +464,7 @@ impl Message {
     #[must_use]
     pub fn since(&self) -> u16 {
         match self {
+            Message::ReadLease(_) => 10,
             Message::Relay(_) => 7,
             Message::Ask(_) | Message::Told(_) => 6,
             _ => 5,

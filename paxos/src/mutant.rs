@@ -317,6 +317,38 @@ mutants! {
     LeaseOfOldConfiguration = "lease-of-old-configuration", "D3";
     /// A lease rests on grants whatever clock they are counted by.
     WrongClockTrusted = "wrong-clock-trusted", "D8";
+    /// A read lease counts from its arrival.
+    ReadLeaseFromArrival = "read-lease-from-arrival", "D10";
+    /// A read lease allows for no difference of clocks.
+    ReadDriftIgnored = "read-drift-ignored", "D10";
+    /// The chosen prefix is lent, and not the last proposed slot.
+    ReadLeaseOfChosen = "read-lease-of-chosen", "D10";
+    /// A chosen slot shows although a read lease misses it.
+    LentShown = "lent-shown", "D11";
+    /// A read lease ends later than its leader's lease.
+    ReadLeaseOutlasts = "read-lease-outlasts", "D12";
+    /// A lender's own acceptor promises at once.
+    LenderUnbound = "lender-unbound", "D12";
+    /// A restarted node waits only for the leases of its settings.
+    LendingForgotten = "lending-forgotten", "D12";
+    /// Reads are lent before the horizon is known.
+    ReadsLentEarly = "reads-lent-early", "D13";
+    /// A leader hands over while read leases run.
+    HandedOverLending = "handed-over-lending", "D13";
+    /// The configuration changes while read leases run.
+    ChangedLending = "changed-lending", "D13";
+    /// A read does not wait for the slot of its read lease.
+    BorrowedUnapplied = "borrowed-unapplied", "D14";
+    /// A process takes the read lease of an earlier one.
+    ReadLeaseInherited = "read-lease-inherited", "D14";
+    /// A slot is lent again that the chosen prefix has passed.
+    LevelOutlived = "level-outlived", "D15";
+    /// A lender that leads no more learns from the votes for its own ballot.
+    OwnVotesHeard = "own-votes-heard", "C5";
+    /// Witnesses are named while read leases run.
+    WitnessWhileLending = "witness-while-lending", "C5";
+    /// A `Commit` for which reads wait goes through another region.
+    CommitDetoured = "commit-detoured", "N8";
     /// A restarted acceptor promises at once.
     GrantForgotten = "grant-forgotten", "D4";
     /// A leader that hands over reads on under the leases that its successor may pass over.

@@ -10,6 +10,7 @@ use crate::configurations::Configurations;
 use crate::effect::Logged;
 use crate::extent::Extent;
 use crate::lease::LeaseOptions;
+use crate::lending::LendingOptions;
 use crate::message::{ClusterId, MemberId};
 
 /// A replica's options. All durations are on the node's own clock.
@@ -39,6 +40,8 @@ pub struct Options {
     /// Leases for reads; `None`: neither asked for nor granted. A node that may have granted a lease must not be restarted with
     /// a shorter one, or none, within the time of the old (D4).
     pub lease: Option<LeaseOptions>,
+    /// Reads at every node.
+    pub lending: LendingOptions,
     /// A leader hands over by itself to a less reluctant node that could have led for so long; `None`: never (E4).
     pub hand_back: Option<Duration>,
     /// Most bytes of commands in one slot.
@@ -91,6 +94,7 @@ impl Options {
             reluctance: 0,
             founds: false,
             lease: None,
+            lending: LendingOptions::default(),
             hand_back: None,
             max_batch_bytes: 1 << 20,
             max_inflight_bytes: 64 << 20,

@@ -150,7 +150,7 @@ impl Outstanding {
     /// quick does not count.
     pub(crate) fn is_overloaded(&self, cx: &Context) -> bool {
         let (now, silence) = (cx.now, cx.silence());
-        let late = |waited: Duration| waited >= silence * 2;
+        let late = |waited: Duration| waited >= silence * 2 + cx.write_within.unwrap_or_default();
         let Some(last) = self.last_done.filter(|last| now.since(last.at) < silence) else {
             return false;
         };

@@ -1,11 +1,11 @@
-//! Linearizable reads (rules D1, D2, D6).
+//! Linearizable reads (rules D1, D2, D6, D14).
 //!
 //! A leader confirms, with a round of heartbeats begun after the read arrived, that a phase-2 quorum has promised nothing
 //! above its ballot; every rival's phase-1 quorum meets that quorum, so nothing newer was chosen when the read arrived.
 //! Another node asks the leader for the prefix so confirmed and waits until it has applied it. Under a lease the leader need not
-//! ask (`lease`).
+//! ask (`lease`), and under a read lease no node need (`lending`).
 
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec::Vec;
 use core::time::Duration;
 
@@ -15,6 +15,7 @@ use crate::ballot::{Ballot, Slot};
 use crate::context::Context;
 use crate::effect::{Outcome, Output, Refusal, RequestId};
 use crate::election::Role;
+use crate::event::{Event, ServedBy};
 use crate::leader::Leading;
 use crate::message::{self, MemberId, Message};
 use crate::mutant::{Mutant, mutated, wrong};
@@ -45,6 +46,8 @@ pub(crate) struct Reads {
     /// Put to another node.
     asked: BTreeMap<u64, Asked>,
     batches: u64,
+    /// D14: batches among those that need no answer once a prefix is applied here.
+    borrowed: BTreeSet<(Slot, u64)>,
     /// Confirmed for a prefix that is not applied here yet.
     ready: BTreeMap<Slot, Vec<Waiting>>,
     /// Taken and not answered yet, wherever they are.
@@ -56,11 +59,31 @@ impl Reads {
         self.pending == 0
     }
 
-    /// D6: asks the leader about the reads that wait, all in one question.
-    fn put_to(&mut self, cx: &mut Context, ballot: Ballot, leader: MemberId) {
+    /// At a node that does not lead: serves the reads that wait under its read lease of the prefix `borrowed` (D14), or asks.
+    fn take(&mut self, cx: &mut Context, borrowed: Option<Slot>, leader: Option<(Ballot, MemberId)>) {
         if self.waiting.is_empty() {
             return;
         }
+        if borrowed.is_some_and(|prefix| prefix <= cx.log.applied() || mutated(Mutant::BorrowedUnapplied)) {
+            self.note_taken(cx, ServedBy::Itself);
+            let reads = core::mem::take(&mut self.waiting);
+            self.ready(cx, cx.log.applied(), reads);
+        } else if let Some((ballot, leader)) = leader {
+            self.note_taken(cx, borrowed.map_or(ServedBy::Leader, |_| ServedBy::ItselfLater));
+            self.put_to(cx, ballot, leader);
+            self.borrowed.extend(borrowed.map(|prefix| (prefix, self.batches)));
+        }
+    }
+
+    fn note_taken(&self, cx: &mut Context, by: ServedBy) {
+        if cx.write_within.is_some() {
+            let reads = self.waiting.len();
+            cx.event(Event::ReadsTaken { reads, by });
+        }
+    }
+
+    /// D6: asks the leader about the reads that wait, all in one question.
+    fn put_to(&mut self, cx: &mut Context, ballot: Ballot, leader: MemberId) {
         self.batches += 1;
         let (boot, batch, sent) = (cx.options.boot, self.batches, cx.now);
         let reads = core::mem::take(&mut self.waiting);
@@ -98,6 +121,12 @@ impl Reads {
 
     pub(crate) fn answer_ready_reads(&mut self, cx: &mut Context) {
         let applied = cx.log.applied();
+        while let Some(&(prefix, batch)) = self.borrowed.first().filter(|(prefix, _)| *prefix <= applied) {
+            self.borrowed.pop_first();
+            if let Some(Asked { reads, .. }) = self.asked.remove(&batch) {
+                self.ready.entry(prefix).or_default().extend(reads);
+            }
+        }
         while let Some(entry) = self.ready.first_entry() {
             if *entry.key() > applied && !(*entry.key() <= cx.log.chosen() && mutated(Mutant::ReadBeforeApplied)) {
                 return;
@@ -129,6 +158,7 @@ impl Reads {
             expired.extend(asked.reads.extract_if(.., late));
         }
         self.asked.retain(|_, asked| !asked.reads.is_empty());
+        self.borrowed.retain(|(_, batch)| self.asked.contains_key(batch));
         self.refuse_reads(cx, expired, reason);
     }
 }
@@ -230,6 +260,8 @@ impl Reign<'_> {
             return;
         }
         let prefix = self.leading.leased_prefix(self.cx);
+        self.reads
+            .note_taken(self.cx, prefix.map_or(ServedBy::Leader, |_| ServedBy::Itself));
         let own = core::mem::take(&mut self.reads.waiting);
         if mutated(Mutant::ReadUnconfirmed) {
             self.reads.ready(self.cx, self.cx.log.chosen(), own);
@@ -367,8 +399,9 @@ impl Replica {
         if let Some(mut reign) = self.reign() {
             reign.take_reads();
             reign.open_round();
-        } else if let Some((ballot, leader)) = self.election.leader() {
-            self.reads.put_to(&mut self.cx, ballot, leader);
+        } else {
+            let borrowed = self.lending.borrowed(self.cx.now);
+            self.reads.take(&mut self.cx, borrowed, self.election.leader());
         }
     }
 

@@ -9,6 +9,7 @@ use crate::election::Election;
 use crate::extent::Extents;
 use crate::leader::Leading;
 use crate::lease::Leases;
+use crate::lending::Lending;
 use crate::proposals::Proposals;
 use crate::questions::Questions;
 use crate::reads::Reads;
@@ -24,6 +25,7 @@ pub(crate) struct Reign<'a> {
     pub(crate) election: &'a mut Election,
     pub(crate) extents: &'a Extents,
     pub(crate) leases: &'a mut Leases,
+    pub(crate) lending: &'a mut Lending,
     pub(crate) trimming: &'a mut Trimming,
     pub(crate) reconfiguration: &'a Reconfiguration,
     pub(crate) proposals: &'a mut Proposals,
@@ -41,6 +43,7 @@ impl Replica {
             election: &mut self.election,
             extents: &self.extents,
             leases: &mut self.leases,
+            lending: &mut self.lending,
             trimming: &mut self.trimming,
             reconfiguration: &self.reconfiguration,
             proposals: &mut self.proposals,

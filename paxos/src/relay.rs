@@ -221,7 +221,13 @@ impl Leading {
         let checksum = proposal
             .filter(|_| !origins.is_empty())
             .map(|(_, value)| value.checksum());
-        let mut routes = self.routes(cx);
+        // N8: reads wait for a `Commit`, wherever they are, and it is short.
+        let is_awaited = proposal.is_none() && cx.write_within.is_some() && !mutated(Mutant::CommitDetoured);
+        let mut routes = if is_awaited {
+            cx.peers().into_iter().map(|peer| (peer, Vec::new())).collect()
+        } else {
+            self.routes(cx)
+        };
         wrong!(Thrifty if proposal.is_some() => {
             let few = cx.thrifty(cx.peers());
             routes.retain(|(peer, _)| few.contains(peer))

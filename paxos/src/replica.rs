@@ -20,6 +20,7 @@ use crate::hand_over::Succession;
 use crate::harm::and_one_of;
 use crate::learner::Learner;
 use crate::lease::Leases;
+use crate::lending::Lending;
 use crate::log::Log;
 use crate::message::{self, Envelope, MemberId, Message};
 use crate::mutant::{Mutant, mutated, wrong};
@@ -42,7 +43,7 @@ pub enum Wake {
     Election,
     /// It is time to say that the leader is alive, or to ask again what was not answered.
     Leader,
-    /// A batch or a round of reads has waited long enough.
+    /// A batch, a round of reads, or what waits for the end of a read lease has waited long enough.
     Batch,
     /// A peer did not deliver what it was asked for.
     CatchUp,
@@ -64,6 +65,7 @@ pub struct Replica {
     pub(crate) reconfiguration: Reconfiguration,
     pub(crate) extents: Extents,
     pub(crate) leases: Leases,
+    pub(crate) lending: Lending,
     pub(crate) learner: Learner,
     pub(crate) witness: Witness,
     pub(crate) catch_up: CatchUp,
@@ -109,7 +111,8 @@ impl Replica {
             succession: Succession::default(),
             reconfiguration: Reconfiguration::new(recorded, oldest, recovered.chosen),
             extents: Extents::new(extent, recovered.heard),
-            leases: Leases::new(options.lease, now),
+            leases: Leases::new(options.lease.or(options.lending.earlier_lease()), now),
+            lending: Lending::default(),
             learner: Learner::default(),
             witness: Witness::default(),
             catch_up: CatchUp::default(),
@@ -170,6 +173,7 @@ impl Replica {
             Input::HandOver { id, to } => self.on_wish(id, to),
             Input::Reluctance(reluctance) => self.cx.options.reluctance = reluctance,
             Input::OnLeave(nodes) => self.cx.on_leave = nodes,
+            Input::ReadEverywhere(write_within) => self.on_read_everywhere(write_within),
             Input::Tick => self.on_tick(),
         }
     }
@@ -191,7 +195,7 @@ impl Replica {
         let candidates = [
             (self.election_deadline(), Wake::Election),
             (self.leader_deadline(), Wake::Leader),
-            (self.batch_deadline(), Wake::Batch),
+            (self.batch_deadline().min(self.lending_deadline()), Wake::Batch),
             (
                 self.catch_up
                     .catch_up_deadline(&self.cx)
@@ -286,6 +290,7 @@ impl Replica {
             Message::ForwardChange(forward) => self.on_forward_change(from, forward),
             Message::ReadIndex(question) => self.on_read_index(from, question.boot, question.batch),
             Message::ReadIndexReply(reply) => self.reads.on_read_index_reply(&mut self.cx, reply),
+            Message::ReadLease(lease) => self.lending.on_read_lease(&self.cx, lease),
             Message::Ask(ask) => self.on_ask(from, ask.boot, ask.number, ask.question),
             Message::Told(told) => self
                 .questions

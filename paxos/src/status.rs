@@ -8,6 +8,7 @@ use quorum::{Configuration, Epoch, NodeId};
 use crate::ballot::{Ballot, Slot};
 use crate::configurations::Configurations;
 use crate::election::Role;
+use crate::lending::{LendingStatus, Unlent};
 use crate::message::{MemberId, SnapshotId};
 use crate::replica::Replica;
 
@@ -60,6 +61,8 @@ pub struct Status {
     /// How old, at most, the applied state is: it has everything that was chosen so long ago. `None`: this process cannot tell
     /// yet (D6).
     pub stale: Option<Duration>,
+    /// While the log is read everywhere: its read leases (D10).
+    pub lending: Option<LendingStatus>,
     /// At a node that hands over: its successor (E4).
     pub handing_over: Option<NodeId>,
     /// The newest configuration and the one before it, if that is not retired, each with the first slot that it governs (R6).
@@ -95,6 +98,8 @@ pub struct MemberProgress {
     pub flushed: Slot,
     /// By how many parts in a million at least its clock runs faster than the leader's; slower, if that is negative (D8).
     pub clock: i64,
+    /// While the log is read everywhere: why it asks the leader all the same.
+    pub unlent: Option<Unlent>,
 }
 
 impl Replica {
@@ -124,10 +129,11 @@ impl Replica {
             snapshot: self.snapshots.progress(),
             lease: leading.and_then(|leading| leading.lease_left(&self.cx)),
             stale: self.staleness(self.cx.now),
+            lending: self.lending_status(),
             handing_over: self.handing_over_to(),
             configurations: self.cx.configurations.clone(),
             opened: leading.map(|leading| leading.opening.epoch()),
-            members: leading.map_or_else(Vec::new, |leading| leading.progress_of_members(&self.cx, &self.extents)),
+            members: leading.map_or_else(Vec::new, |leading| leading.progress_of_members(self)),
             may_stop: self.reconfiguration.may_stop(),
             reluctance: self.cx.options.reluctance,
             trusted: self.extents.is_trusted(&self.cx),

@@ -12,6 +12,7 @@ use quorum::{NodeSet, Phase, QuorumSystem};
 use crate::ballot::{Ballot, Slot};
 use crate::configurations::index_of;
 use crate::context::Context;
+use crate::lending::Lending;
 use crate::message::MemberId;
 use crate::mutant::{Mutant, mutated};
 use crate::value::Value;
@@ -28,12 +29,12 @@ pub(crate) struct Witness {
 
 impl Context {
     /// C5: the members that hear of votes for a value besides the leader: the far ones whose clients wait for it. Under leases there are none: this
-    /// leader answers reads by itself then, and must be the first to know what is chosen (D5).
-    pub(crate) fn witnesses(&self, far_origins: &[MemberId]) -> Vec<MemberId> {
-        match self.options.lease {
-            Some(_) => Vec::new(),
-            None => far_origins.to_vec(),
+    /// leader answers reads by itself then, and must be the first to know what is chosen (D5). So it must while read leases run (D11).
+    pub(crate) fn witnesses(&self, lending: &Lending, far_origins: &[MemberId]) -> Vec<MemberId> {
+        if self.lease().is_some() || (lending.lent_for(self).is_some() && !mutated(Mutant::WitnessWhileLending)) {
+            return Vec::new();
         }
+        far_origins.to_vec()
     }
 
     /// The far members whose clients wait for `value`.

@@ -337,6 +337,11 @@ fn other_message() -> impl Strategy<Value = Message> {
         (any::<[u64; 2]>(), index).prop_map(|([boot, batch], result)| Message::ReadIndexReply(
             message::ReadIndexReply { boot, batch, result }
         )),
+        (moment(), any::<[u64; 2]>()).prop_map(|(since, [span, prefix])| Message::ReadLease(message::ReadLease {
+            since,
+            span: Duration::from_nanos(span),
+            prefix: Slot(prefix)
+        })),
         (any::<[u64; 2]>(), any::<Vec<u8>>()).prop_map(|([boot, number], question)| Message::Ask(message::Ask {
             boot,
             number,

@@ -24,6 +24,7 @@ cluster SIZE SYSTEM [alpha N]   new nodes on empty disks; SYSTEM as in `majority
 cluster SIZE SYSTEM log N       the same; their journals keep N slots at most
 lease SPAN DRIFT                all nodes start anew with leases of that length, and clocks that are wrong by so many parts in a
                                 million at most
+everywhere N.. SPAN|off         these nodes learn that reads are served at every node and a write may wait so long, or that they are not
 memory KIBIBYTES                all nodes start anew; values of that size may wait to be applied, and a mebibyte more
 memory KIBIBYTES N              the same for N alone
 hand-back SPAN                  all nodes start anew; 1 leads least reluctantly, and is handed leadership after that span
@@ -102,6 +103,13 @@ impl Stage {
                     for at in 1..words.len() - 1 {
                         let node = cluster.node(node(at)?);
                         node.now = node.now + duration(span)?;
+                    }
+                }
+                ["everywhere", .., span] => {
+                    let write_within = (span != "off").then(|| duration(span)).transpose()?;
+                    for at in 1..words.len() - 1 {
+                        cluster.node(node(at)?).has_lent = true;
+                        cluster.step(node(at)?, Input::ReadEverywhere(write_within));
                     }
                 }
                 ["tick", _, span] => cluster.pass(node(1)?, duration(span)?),
@@ -526,6 +534,9 @@ fn scripts_see_the_rules_that_no_checker_can() {
         Mutant::GrantReplaced,
         Mutant::MemberReturns,
         Mutant::FormerForgotten,
+        Mutant::ReadsLentEarly,
+        Mutant::ChangedLending,
+        Mutant::CommitDetoured,
     ];
     let mut unseen = Vec::new();
     for mutant in quiet {

@@ -27,6 +27,8 @@ pub enum Concern {
     Backlog,
     /// The actions of clients that watch.
     Watches,
+    /// Reads at every node.
+    Lending,
 }
 
 /// xoshiro256++, seeded through splitmix64.

@@ -87,7 +87,10 @@ pub fn tell(plan: &Plan, from: u64) -> (Result<Summary, Violation>, Vec<String>)
 #[must_use]
 pub fn transcribe(plan: &Plan, steps: usize) -> String {
     Mutant::set(plan.mutant);
-    let mut cluster = Cluster::new(plan.clone().sparing_disks(), u64::MAX);
+    let mut plan = plan.clone().sparing_disks();
+    // The model knows no time, and so no read leases.
+    plan.lending = None;
+    let mut cluster = Cluster::new(plan.clone(), u64::MAX);
     cluster.spec = Some(SpecTrace::new(plan.nodes(), steps));
     // A run that violates something has been told up to there, which is what the model is to judge.
     let _ = caught(|| cluster.run());

@@ -13,7 +13,7 @@ use super::fault::Fault;
 use super::spelling::{host_and_port, trimmed};
 
 /// Keys with a single text or number, which the environment or a flag may set, too.
-pub(super) const SCALARS: [&str; 68] = [
+pub(super) const SCALARS: [&str; 69] = [
     "cluster",
     "node",
     "data_dir",
@@ -55,6 +55,7 @@ pub(super) const SCALARS: [&str; 68] = [
     "hand_back",
     "reads.lease",
     "reads.clock_drift_ppm",
+    "reads.farthest",
     "limits.max_request_bytes",
     "limits.max_txn_ops",
     "limits.max_waiting_requests",

@@ -56,6 +56,7 @@ use std::time::Duration;
 
 use base::clock::MAX_RATE_PPM;
 use paxos::LeaseOptions;
+use quorum::everywhere::FARTHEST;
 use quorum::{Configuration, NodeId};
 
 pub use compaction::{Compaction, Keep};
@@ -139,6 +140,8 @@ pub struct Settings {
     pub lease: Option<LeaseOptions>,
     /// By how many parts in a million a clock may run faster or slower than true time.
     pub clock_drift_ppm: u32,
+    /// The longest round trip to a node that serves reads by itself.
+    pub farthest_reader: Duration,
     /// Congestion control for connections to peers.
     pub congestion: Congestion,
     /// Limits.
@@ -257,6 +260,7 @@ impl Settings {
         let reluctance = keys.or("reluctance", 0, |text| keys::integer(text, 0..=1000));
         let hand_back = keys.or("hand_back", Duration::from_secs(30), units::duration);
         let lease = read_lease(keys);
+        let farthest_reader = keys.or("reads.farthest", FARTHEST, units::positive_duration);
         let congestion = keys.or("peers.congestion_control", Congestion::Rate, |text| match text {
             "rate" => Ok(Congestion::Rate),
             "cubic" => Ok(Congestion::Cubic),
@@ -328,6 +332,7 @@ impl Settings {
             hand_back: hand_back.map(|span| (!span.is_zero()).then_some(span))?,
             lease,
             clock_drift_ppm,
+            farthest_reader: farthest_reader?,
             congestion: congestion?,
             limits: limits?,
             compaction: compaction?,

@@ -24,6 +24,9 @@ pub struct KeyspaceStatus {
     pub revision: i64,
     /// The quorum system in force.
     pub quorum_system: String,
+    /// Whether every node serves its linearizable reads by itself.
+    #[serde(default)]
+    pub read_everywhere: bool,
     /// When it was deleted, in seconds since 1970.
     pub deleted: Option<u64>,
     /// Why this node does not serve it.
@@ -80,6 +83,7 @@ impl KeyspaceStatus {
             take_over: status.take_over.clone(),
             handed_back: status.handed_back,
             quorum_system: status.quorum_system.clone(),
+            read_everywhere: status.reads.everywhere,
             ..KeyspaceStatus::default()
         }
     }

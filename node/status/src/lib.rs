@@ -4,6 +4,7 @@
 
 mod abstention;
 mod keyspace;
+mod reads;
 mod summary;
 mod take_over;
 
@@ -15,6 +16,7 @@ use serde::{Deserialize, Serialize};
 
 pub use abstention::{Abstention, members_that, short_of_votes};
 pub use keyspace::KeyspaceStatus;
+pub use reads::{Asking, ReadsStatus};
 pub use summary::{Quantiles, Summary};
 pub use take_over::TakeOver;
 
@@ -132,6 +134,9 @@ pub struct NodeStatus {
     /// The maximum age of this node's state in milliseconds; `None` if it is unknown.
     #[serde(default)]
     pub stale_ms: Option<u64>,
+    /// Where linearizable reads are served.
+    #[serde(default)]
+    pub reads: ReadsStatus,
     /// The node to which this one is handing leadership over.
     #[serde(default)]
     pub handing_over: Option<u64>,

@@ -34,6 +34,8 @@ pub const COPIES_SINCE: u16 = 10;
 pub const LEAVES_SINCE: u16 = 10;
 /// The first version of builds that read files of values.
 pub const VALUE_FILES_SINCE: u16 = 10;
+/// The first version whose builds can read a keyspace at every node.
+pub const READS_EVERYWHERE_SINCE: u16 = 10;
 /// Length of a hello in bytes.
 pub const HELLO_LEN: usize = 36;
 /// The `kind` of the acceptor's welcome; the classes use their index.

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use paxos::{
-    ClusterId, Configurations, Entry, Envelope, Event, Input, LeaseOptions, MemberId, Options, Outcome, Output, Record,
-    Recovered, Replica, Slot, Time, Value, Wake, Write,
+    ClusterId, Configurations, Entry, Envelope, Event, Input, LeaseOptions, LendingOptions, MemberId, Options, Outcome,
+    Output, Record, Recovered, Replica, Slot, Time, Value, Wake, Write,
 };
 use quorum::{Configuration, Epoch, Incarnation, Member, NodeId, Proposal, Role};
 
@@ -33,6 +33,8 @@ pub struct Node {
     pub holds: bool,
     /// It was switched off for ever.
     pub gone: bool,
+    /// It was told where reads are served (D12).
+    pub has_lent: bool,
     /// A state machine that is asleep applies nothing.
     pub asleep: bool,
     to_apply: VecDeque<Entry>,
@@ -135,6 +137,7 @@ impl Cluster {
             writes: VecDeque::new(),
             holds: false,
             gone: false,
+            has_lent: false,
             asleep: false,
             to_apply: VecDeque::new(),
             applied: Slot::ZERO,
@@ -190,6 +193,10 @@ impl Cluster {
             introduced: node.introduced.clone(),
             reluctance,
             lease,
+            lending: LendingOptions {
+                has_lent: node.has_lent,
+                ..LendingOptions::default()
+            },
             hand_back,
             batch_interval: Duration::from_millis(1),
             eager_slots: 4,

@@ -1,8 +1,8 @@
 //! One line for each thing that a replica says.
 
 use paxos::{
-    Batch, Envelope, Event, Extent, Logged, Message, Outcome, Record, Refusal, Release, SnapshotId, Standing, Status,
-    Value, Vote, message,
+    Batch, Envelope, Event, Extent, Logged, Message, Outcome, Record, Refusal, Release, ServedBy, SnapshotId, Standing,
+    Status, Value, Vote, message,
 };
 
 /// Payloads are text, padded with zeros where a script wants them large.
@@ -165,6 +165,7 @@ pub fn message(message: &Message) -> String {
             ..
         }) => format!("{ballot}, {reason:?}, {sequences:?}"),
         Message::ReadIndex(message::ReadIndex { batch, .. }) => format!("#{batch}"),
+        Message::ReadLease(message::ReadLease { span, prefix, .. }) => format!("s{prefix}, {}ms", span.as_millis()),
         Message::ReadIndexReply(message::ReadIndexReply {
             batch,
             result: Ok(prefix),
@@ -250,6 +251,12 @@ pub fn event(event: &Event) -> String {
             let to = to.map_or("any member".to_string(), |to| to.to_string());
             format!("has not handed over to {to}: {reason}")
         }
+        Event::ReadsTaken { by, .. } => match by {
+            ServedBy::Itself => "needs no other node for that",
+            ServedBy::ItselfLater => "waits for the slot of its read lease",
+            ServedBy::Leader => "has no lease for that",
+        }
+        .to_string(),
         Event::PrepareWithheld { ballot, wait } => format!("does not answer {ballot} for {}ms", wait.as_millis()),
         Event::ClockBeyond { node, parts } if *parts < 0 => format!("finds the clock of {node} too slow"),
         Event::ClockBeyond { node, .. } => format!("finds the clock of {node} too fast"),

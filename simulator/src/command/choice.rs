@@ -12,6 +12,9 @@ pub(super) struct Choice {
     /// Give the nodes several keyspaces, each with a log of its own.
     #[arg(long)]
     keyspaces: bool,
+    /// Serve reads at every node in all runs, and not only in a quarter.
+    #[arg(long)]
+    read_everywhere: bool,
     /// Check only the property whose name begins like this (for example I1).
     #[arg(long, value_name = "PROPERTY", value_parser = property)]
     only: Option<Property>,
@@ -28,6 +31,11 @@ impl Choice {
     pub(super) fn plan(&self, seed: u64) -> Plan {
         let plan = Plan::new(seed).with(self.mutant);
         let plan = if self.keyspaces { plan.with_keyspaces() } else { plan };
+        let plan = if self.read_everywhere {
+            plan.reading_everywhere()
+        } else {
+            plan
+        };
         let plan = plan.reduced(&self.reduce);
         let plan = self.only.into_iter().fold(plan, Plan::judging_only);
         self.ignore.iter().fold(plan, |plan, ignored| plan.ignoring(*ignored))
@@ -37,6 +45,7 @@ impl Choice {
     pub(super) fn arguments(&self, reduction: &Reduction) -> String {
         let mutant = self.mutant.iter().map(|mutant| format!(" --mutant {}", mutant.name()));
         let keyspaces = self.keyspaces.then(|| " --keyspaces".to_owned());
+        let everywhere = self.read_everywhere.then(|| " --read-everywhere".to_owned());
         let only = self.only.iter().map(|only| format!(" --only '{}'", only.name()));
         let ignored = self
             .ignore
@@ -50,6 +59,7 @@ impl Choice {
         let reduced = (!words.is_empty()).then(|| format!(" --reduce '{words}'"));
         mutant
             .chain(keyspaces)
+            .chain(everywhere)
             .chain(only)
             .chain(ignored)
             .chain(reduced)

@@ -245,6 +245,12 @@ counted! {
         StalenessJudged = "a node said how old its state is",
         /// A leader that held a lease was frozen until it had passed.
         LeaseRanOut = "a lease ran out in a pause",
+        /// D14: a node served reads at once, without a word from the leader.
+        ReadAlone = "a read was served at once where all nodes read",
+        /// D14: a node with a read lease had not applied its slot.
+        ReadAloneLater = "a read with a read lease waited for a write",
+        /// D14: a node that reads everywhere had no read lease.
+        ReadUnlent = "a read found no read lease",
         /// An acceptor did not answer a candidate for the sake of a lease.
         PrepareWithheld = "a lease held back a candidate",
         /// A leader handed over to the node it meant to.

@@ -7,6 +7,7 @@ use storage::machine::slip::Slip;
 use crate::mutant::Mutant;
 use crate::plan::adversary::Strike;
 use crate::plan::holding::Holding;
+use crate::plan::lending::readers;
 use crate::plan::swarm::Plan;
 use crate::plan::tenure::Tenure;
 use crate::world::workload::Kind;
@@ -35,16 +36,39 @@ pub(crate) enum Favour {
     Users,
     /// Leaders restart while what was sent to them before comes once more, late.
     Stragglers,
+    /// Reads are served at every node.
+    Readers,
+    /// Their leases are long, and leaders give way, hand over, restart or are cut off meanwhile.
+    Lenders,
 }
 
 impl Favour {
     /// The main faults of the runs in which this mutant is hunted. Later ones in the list override earlier ones.
     pub(crate) fn of(mutant: Mutant) -> &'static [Favour] {
-        use Favour::{Changes, Doubt, Holders, LateCalls, Leases, OldDisks, Restarts, Stragglers, Users};
+        use Favour::{
+            Changes, Doubt, Holders, LateCalls, Leases, Lenders, OldDisks, Readers, Restarts, Stragglers, Users,
+        };
         match mutant {
             Mutant::Core(
                 Core::DriftIgnored | Core::GrantForgotten | Core::LeaseFromReceipt | Core::LeaseOfOldConfiguration,
             ) => &[Leases],
+            Mutant::Core(
+                Core::LentShown
+                | Core::ReadLeaseFromArrival
+                | Core::ReadLeaseOfChosen
+                | Core::BorrowedUnapplied
+                | Core::ReadLeaseInherited
+                | Core::LevelOutlived
+                | Core::WitnessWhileLending,
+            ) => &[Readers],
+            Mutant::Core(
+                Core::ReadDriftIgnored
+                | Core::ReadLeaseOutlasts
+                | Core::LenderUnbound
+                | Core::LendingForgotten
+                | Core::HandedOverLending
+                | Core::OwnVotesHeard,
+            ) => &[Leases, Readers, Lenders],
             Mutant::Core(Core::CanvassUntold) => &[Changes],
             Mutant::Core(Core::MemoryIgnored | Core::UntoldVotes | Core::JudgedLate) => &[OldDisks],
             Mutant::Core(Core::ReleaseForEver) => &[Leases, LateCalls],
@@ -79,6 +103,8 @@ impl Favour {
             Favour::OldDisks => old_disks(plan),
             Favour::Stragglers => stragglers(plan),
             Favour::Holders => holders(plan),
+            Favour::Readers => readers(plan),
+            Favour::Lenders => lenders(plan),
             Favour::Users => {
                 plan.load.mix.kind = Kind::Wide;
                 plan.holding.iter_mut().for_each(|holding| holding.users = true);
@@ -152,6 +178,28 @@ fn stragglers(plan: &mut Plan) {
     (plan.weather.repeat, plan.weather.straggle) = (300, 300);
     plan.weather.straggle_mean = timeout;
     plan.load.reads = 100;
+}
+
+fn lenders(plan: &mut Plan) {
+    let timeout = plan.tuning.election_timeout;
+    let strikes = [
+        (Strike::FullDisk, 6),
+        (Strike::HandOver, 6),
+        (Strike::Isolate, 8),
+        (Strike::OneWay, 8),
+        (Strike::Bridge, 8),
+        (Strike::Crash, 8),
+    ];
+    let changes = plan.faults.every.contains_key(&Strike::Change);
+    plan.faults.every = strikes.map(|(strike, every)| (strike, timeout * every)).into();
+    if changes {
+        plan.faults.every.insert(Strike::Change, timeout * 3);
+    }
+    (plan.faults.lasting, plan.faults.aim_at_leader) = (timeout * (1 + plan.seed as u32 % 8) / 2, 700);
+    if let Some(lending) = &mut plan.lending {
+        lending.margin = timeout * 8;
+    }
+    plan.load.timeout = timeout * 24;
 }
 
 fn holders(plan: &mut Plan) {

@@ -15,6 +15,7 @@ use crate::plan::adversary::Strike;
 use crate::plan::electorate::{configuration, members};
 use crate::plan::favour::Favour;
 use crate::plan::holding::Holding;
+use crate::plan::lending::Lending;
 use crate::plan::reduction::Reduction;
 use crate::plan::tenure::Tenure;
 use crate::random::{Concern, Random};
@@ -49,6 +50,8 @@ pub struct Plan {
     pub(crate) drift: u64,
     /// Leases and hand-overs.
     pub(crate) tenure: Tenure,
+    /// Reads at every node.
+    pub(crate) lending: Option<Lending>,
     /// Clients that hold leases.
     pub(crate) holding: Option<Holding>,
     /// How many keyspaces there are besides `default`, each with a log of its own.
@@ -196,6 +199,7 @@ impl Plan {
             },
             drift: *random.pick(&[0, 100, 1_000, 10_000]),
             tenure: Tenure::default(),
+            lending: None,
             holding: None,
             keyspaces: 0,
         };
@@ -204,6 +208,7 @@ impl Plan {
         plan.tenure = Tenure::new(seed, &mut plan.drift, election_timeout, &mut plan.faults);
         // Where clocks are wrong by more than is allowed for, leases end early, and may (K1).
         plan.holding = Holding::new(seed, election_timeout).filter(|_| !plan.tenure.beyond);
+        plan.lending = Lending::of(&plan);
         if [8, 14].contains(&(seed % 16)) {
             Favour::Doubt.shape(&mut plan);
         }
@@ -220,8 +225,8 @@ impl Plan {
         if mutant.is_some() {
             // Also without disks that are put back to earlier contents.
             self.faults.every.remove(&Strike::OldDisk);
-            // Also without leases of clients.
-            self.holding = None;
+            // Also without leases of clients, and without reads at every node.
+            (self.holding, self.lending) = (None, None);
         }
         if mutant.is_some_and(|mutant| mutant.rule() != "E6") {
             self.tuning.max_backlog_bytes = PLENTY;

@@ -84,6 +84,7 @@ pub(crate) fn key(message: &Message) -> String {
         }
         Message::ReadIndex(message::ReadIndex { batch, .. }) => format!("read-index {batch}"),
         Message::ReadIndexReply(message::ReadIndexReply { batch, .. }) => format!("read-index-reply {batch}"),
+        Message::ReadLease(message::ReadLease { prefix, .. }) => format!("read-lease s{prefix}"),
         Message::Ask(message::Ask { number, .. }) => format!("ask {number}"),
         Message::Told(message::Told { number, .. }) => format!("told {number}"),
         Message::Fetch(message::Fetch { from, .. }) => format!("fetch s{from}"),
@@ -182,6 +183,7 @@ pub(crate) fn message(message: &Message) -> String {
             format!("ForwardRefused {}", ballot(*of))
         }
         Message::ReadIndex(_) => "ReadIndex".to_owned(),
+        Message::ReadLease(message::ReadLease { prefix, .. }) => format!("ReadLease: nothing above slot {prefix}"),
         Message::ReadIndexReply(message::ReadIndexReply { result: Ok(prefix), .. }) => {
             format!("ReadIndexReply: slot {prefix}")
         }

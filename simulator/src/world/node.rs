@@ -50,6 +50,8 @@ pub(crate) struct Node {
     pub(crate) copy: Option<DiskCopy>,
     /// Its disk is that copy, and it has not been told yet.
     pub(crate) put_back: bool,
+    /// A process here was told that it reads everywhere (D12).
+    pub(crate) has_lent: bool,
     /// Only for a mutant whose disk forgets: an older content of it.
     pub(crate) old_store: Option<Store>,
 }

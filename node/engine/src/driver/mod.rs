@@ -352,7 +352,7 @@ impl Driver {
         let region = |node| configuration.member(node).map_or("", |member| member.region.as_str());
         self.metrics.record(&event, self.clock.now(), region);
         match &event {
-            Event::ChosenAt { .. } | Event::PhaseOne { .. } | Event::Called(_) => return,
+            Event::ChosenAt { .. } | Event::ReadsTaken { .. } | Event::PhaseOne { .. } | Event::Called(_) => return,
             Event::Misaddressed(from) => debug!(from = %from.node, "a message was not for this node's present life"),
             Event::Canvassing => info!("asking the others whether they miss the leader too"),
             Event::Preparing(ballot) => info!(%ballot, "phase 1 begins"),

@@ -9,13 +9,14 @@ use paxos::{MemberId, MemberProgress, Replica, Standing};
 use quorum::{Configuration, Member, NodeId, Phase, QuorumSystem as _};
 use settings::Settings;
 use status::{
-    Abstention, CORRUPT, ConfigurationStatus, MemberStatus, NO_SPACE, NodeStatus, Queues, Role, Space, TakeOver,
-    short_of_votes,
+    Abstention, Asking, CORRUPT, ConfigurationStatus, MemberStatus, NO_SPACE, NodeStatus, Queues, ReadsStatus, Role,
+    Space, TakeOver, short_of_votes,
 };
 use storage::machine::{Alarm, Alarms, Copied, Reader};
 use storage::tables::RocksTables;
 use tokio::sync::watch;
 use transport::Transport;
+use transport::wire::READS_EVERYWHERE_SINCE;
 
 use super::Contacts;
 use crate::builds::Builds;
@@ -114,6 +115,7 @@ impl Publisher {
             handed_back: self.is_handed_back(),
             lease_ms: status.lease.map(millis),
             stale_ms: status.stale.map(millis),
+            reads: self.reads(&status, transport),
             handing_over: status.handing_over.map(|node| node.0),
             draining: *self.draining.borrow(),
             scrub: self.scrub.now(),
@@ -143,6 +145,25 @@ impl Publisher {
     fn is_handed_back(&self) -> bool {
         let fence = self.reader.copied().and_then(|copied| copied.fence());
         fence.is_some_and(|fence| self.reader.alarms().0.contains(&(fence.alarm, fence.member)))
+    }
+
+    fn reads(&self, status: &paxos::Status, transport: &Transport) -> ReadsStatus {
+        let lending = status.lending;
+        let asking = status.members.iter().filter_map(|progress| {
+            let version = transport.wire_version(progress.member.node);
+            let is_old = version.is_some_and(|version| version < READS_EVERYWHERE_SINCE);
+            let reason = is_old.then_some(Asking::Build).or(progress.unlent.map(Asking::from));
+            Some((progress.member.node.0, reason.filter(|_| lending.is_some())?))
+        });
+        ReadsStatus {
+            everywhere: lending.is_some(),
+            write_within_ms: lending.map_or(0, |lending| millis(lending.write_within)),
+            farthest_ms: Some(millis(self.settings.farthest_reader)),
+            leases: self.settings.lease.is_some(),
+            lent_ms: lending.and_then(|lending| lending.lent).map(millis),
+            borrowed_ms: lending.and_then(|lending| lending.borrowed).map(millis),
+            asking: asking.collect(),
+        }
     }
 
     fn is_connected(&self, member: &Member, transport: &Transport) -> bool {

@@ -7,6 +7,7 @@ use prometheus::{Histogram, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Re
 use status::{NodeStatus, Role};
 
 use super::commits::{Commit, Commits};
+use super::lending::LendingMetrics;
 use super::{counters, gauge, gauges, geo_histograms, registered};
 
 /// Counts the core's events. The driver passes them on.
@@ -19,6 +20,7 @@ pub struct ConsensusMetrics {
     events: IntCounterVec,
     reluctance: IntGauge,
     clocks: IntGaugeVec,
+    lending: LendingMetrics,
     ballots: Mutex<Ballots>,
     commits: Commits,
 }
@@ -74,6 +76,7 @@ impl ConsensusMetrics {
                 "At the leader: by how many parts in a million at least a peer's clock runs faster, or slower if negative.",
                 &["peer"],
             ),
+            lending: LendingMetrics::new(registry),
             ballots: Mutex::default(),
             commits: Commits::default(),
         }
@@ -113,6 +116,7 @@ impl ConsensusMetrics {
                     .inc_by(seconds);
                 return;
             }
+            Event::ReadsTaken { reads, by } => return self.lending.count(*reads, *by),
             Event::PhaseOne { took } => {
                 self.phase1.observe(took.as_secs_f64());
                 return;
@@ -168,6 +172,7 @@ impl ConsensusMetrics {
         let leads = status.role == Role::Leader;
         self.reluctance
             .set(if leads { i64::from(status.reluctance) } else { 0 });
+        self.lending.update(&status.reads);
         self.clocks.reset();
         for member in &status.members {
             if let Some(parts) = member.clock_difference_ppm {

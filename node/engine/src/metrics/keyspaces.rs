@@ -11,7 +11,7 @@ use super::sums::{added_up, family, gauge_of};
 pub const MOST: usize = 100;
 
 /// The families of each keyspace, and the labels over which their series are added up.
-const FAMILIES: [(&str, &[&str]); 28] = [
+const FAMILIES: [(&str, &[&str]); 30] = [
     ("synod_applied_index", &[]),
     ("synod_client_requests_total", &["op"]),
     ("synod_consensus_duration_seconds", &["op", "path"]),
@@ -22,6 +22,7 @@ const FAMILIES: [(&str, &[&str]); 28] = [
     ("synod_leader_info", &[]),
     ("synod_leader_known", &[]),
     ("synod_leader_reluctance", &[]),
+    ("synod_linearizable_reads_total", &[]),
     ("synod_log_last_index", &[]),
     ("synod_probe_requests_total", &[]),
     ("synod_proposals_total", &[]),
@@ -30,6 +31,7 @@ const FAMILIES: [(&str, &[&str]); 28] = [
     ("synod_quorum_reachable", &[]),
     ("synod_quorum_slack", &[]),
     ("synod_quorum_slack_of_all", &[]),
+    ("synod_read_lease_seconds", &[]),
     ("synod_reconfiguration_in_progress", &[]),
     ("synod_revision", &[]),
     ("synod_scrub_faults_total", &[]),

@@ -32,6 +32,7 @@ pub mod etcd;
 mod gauges;
 pub mod keyspaces;
 mod leases;
+mod lending;
 mod names;
 pub mod openmetrics;
 mod quorums;

@@ -18,6 +18,7 @@ mod compacting;
 pub(crate) mod disk;
 mod handles;
 mod janitor;
+mod lending;
 mod log;
 mod moving;
 mod node_parts;

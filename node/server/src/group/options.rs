@@ -52,6 +52,7 @@ pub(super) fn options(settings: &Settings, me: MemberId, boot: u64, home: &str) 
         reluctance: settings.reluctance_at(home),
         founds: settings.founds(home),
         lease: settings.lease,
+        lending: super::lending::options(settings),
         hand_back: settings.hand_back,
         max_batch_bytes: limits.largest_batch(),
         max_inflight_bytes: limits.max_inflight_bytes,

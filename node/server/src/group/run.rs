@@ -27,7 +27,7 @@ use transport::Inbound;
 use super::janitor::Janitor;
 use super::log::Log;
 use super::sweeping::Sweeping;
-use super::{canary, compacting, janitor, moving, options, restoring, sweeping};
+use super::{canary, compacting, janitor, lending, moving, options, restoring, sweeping};
 
 /// Most news that wait for the core; its helpers wait when it is full.
 const NEWS: usize = 4096;
@@ -274,6 +274,7 @@ fn errands(log: &Log, reader: Reader<RocksTables>, core: mpsc::Sender<Input>) ->
     let mut errands = JoinSet::new();
     errands.spawn(tell_space_level(log.space_level.clone(), core.clone()));
     errands.spawn(tell_leaves(node.on_leave.clone(), core.clone()));
+    errands.spawn(lending::run(settings.clone(), reader.clone(), core.clone()).in_current_span());
     let moving = moving::run(settings.clone(), reader.clone(), requests.clone(), core);
     errands.spawn(moving.in_current_span());
     let compacting = compacting::run(

@@ -1,6 +1,7 @@
 //! I15, leases: while a node would serve a read under its lease, no other node leads under a higher ballot in slots that it knows
 //! nothing of (D3, E4). Judged at the true moment at which another begins to lead, or opens a configuration's slots, by what
 //! each clock shows then. And D6: a state has everything that had been seen when it was last as new as its node says.
+//! And D10: while a node holds a read lease, no node applies a slot above it.
 
 use std::time::Duration;
 
@@ -30,6 +31,16 @@ pub(crate) fn on_leading(seat: Seat, ballot: Ballot, opened: Epoch, holders: &[H
         beside.is_none(),
         Lease,
         "{seat} leads under {ballot} in epoch {opened} while {beside:?} still holds a lease"
+    );
+    Ok(())
+}
+
+/// `seat` would serve a read from the state after `prefix`, while some node may have applied `shown`.
+pub(crate) fn on_read_lease(seat: Seat, prefix: Slot, shown: Slot) -> Verdict {
+    ensure!(
+        shown <= prefix,
+        Stale,
+        "{seat} holds a read lease of slot {prefix}, but slot {shown} is applied"
     );
     Ok(())
 }

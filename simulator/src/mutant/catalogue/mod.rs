@@ -11,6 +11,7 @@ mod keyspaces;
 mod leadership;
 mod learning;
 mod leases;
+mod lending;
 mod log;
 mod missing;
 mod phases;
@@ -76,6 +77,7 @@ pub const CATALOGUE: &[Chapter] = &[
     snapshots::SNAPSHOTS,
     reads::READS,
     leases::LEASES,
+    lending::LENDING,
     holders::HOLDERS,
     store::WATCHES,
     clients::CLIENTS,

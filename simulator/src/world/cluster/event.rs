@@ -53,6 +53,8 @@ pub(crate) enum Happening {
     Wish(Wish),
     /// The process looks which leases have ended.
     Look,
+    /// The process learns from its state where reads are served.
+    Reads { everywhere: bool },
 }
 
 /// Something that begins or ends on links.

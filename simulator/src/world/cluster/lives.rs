@@ -141,6 +141,7 @@ impl Cluster {
         if self.plan.tuning.measures {
             self.later_at(self.plan.tuning.heartbeat_interval, seat, Happening::Measure);
         }
+        self.begin_lending(seat);
         if let Some(holding) = self.plan.holding {
             self.later_at(holding.second / 8, seat, Happening::Look);
         }
@@ -168,6 +169,7 @@ impl Cluster {
 
     fn options(&self, seat: Seat, boot: u64) -> Options {
         let tuning = &self.plan.tuning;
+        let brings_leases = self.plan.lending.is_some_and(|lending| lending.brings_leases);
         Options {
             cluster: CLUSTER,
             me: self.member(seat),
@@ -179,7 +181,8 @@ impl Cluster {
             founds: false,
             election_timeout: tuning.election_timeout,
             reluctance: if tuning.reluctant { u32::from(seat.0) } else { 0 },
-            lease: self.plan.tenure.lease,
+            lease: self.plan.tenure.lease.filter(|_| !brings_leases),
+            lending: self.lending_options(seat),
             hand_back: self.plan.tenure.hand_back,
             max_batch_bytes: tuning.max_batch_bytes,
             max_inflight_bytes: tuning.max_inflight_bytes,

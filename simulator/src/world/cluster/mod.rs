@@ -11,6 +11,7 @@ mod calm;
 mod disks;
 pub(crate) mod event;
 pub(crate) mod holders;
+mod lending;
 mod lives;
 pub(crate) mod logs;
 mod network;
@@ -63,6 +64,7 @@ struct Streams {
     faults: Random,
     process: Random,
     holders: Random,
+    lending: Random,
 }
 
 /// The phases of a run.
@@ -111,6 +113,8 @@ pub(crate) struct Cluster {
     pub(crate) spec: Option<SpecTrace>,
     /// The newest state that clients had seen, with times, in runs whose clocks keep to a bound.
     seen: VecDeque<(Moment, Slot)>,
+    /// The highest slot that any node was told to apply.
+    shown: Slot,
     /// Changes of keyspaces that were asked for, by number, and whether they were made.
     told: BTreeMap<u64, bool>,
     /// Only for a mutant: when a process that wakes up read its clock last.
@@ -162,6 +166,7 @@ impl Cluster {
             waiting: VecDeque::new(),
             copy: None,
             put_back: false,
+            has_lent: false,
             old_store: None,
         };
         // They notice what is wrong with watches; recorded seeds of other mutants are of runs without them.
@@ -184,6 +189,7 @@ impl Cluster {
                 faults: stream(Concern::Faults),
                 process: stream(Concern::Process),
                 holders: crate::plan::holding::stream(plan.seed).fork(),
+                lending: stream(Concern::Lending).fork(),
             },
             adversary: Adversary::new(plan.seed, plan.omitted.clone()),
             phase: Phase::Storm,
@@ -197,6 +203,7 @@ impl Cluster {
             trace: Trace::new(lines_from),
             spec: None,
             seen: VecDeque::new(),
+            shown: Slot::ZERO,
             told: BTreeMap::new(),
             read_early: None,
             plan,

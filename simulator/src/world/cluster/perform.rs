@@ -81,6 +81,7 @@ impl Cluster {
             Happening::Broken { peer } => self.step(seat, Input::Broken { node: peer.node() }),
             Happening::Wish(wish) => self.on_wish(seat, wish),
             Happening::Look => self.on_look(seat),
+            Happening::Reads { everywhere } => self.on_reads(seat, everywhere),
         }
         self.drain(seat)
     }
@@ -95,6 +96,7 @@ impl Cluster {
         self.trace
             .line(|| format!("{now:?} {seat} <- {from} {:?}", envelope.message));
         self.step(seat, Input::Receive(envelope));
+        self.judge_read_lease(seat)?;
         self.drain(seat)
     }
 
@@ -316,6 +318,7 @@ impl Cluster {
                 self.trace
                     .line(|| format!("               {seat} is to apply {} {:?}", entry.slot, entry.value));
                 self.oracle.on_apply(seat, &entry)?;
+                self.judge_shown(entry.slot)?;
                 let Some(process) = self.process(seat) else {
                     return Ok(());
                 };

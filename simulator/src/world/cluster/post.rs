@@ -52,6 +52,9 @@ impl Cluster {
     pub(super) fn transmit(&mut self, seat: Seat, envelope: Envelope) -> Verdict {
         self.see_sent(seat, &envelope)?;
         let to = Seat::of(envelope.to.node);
+        if self.is_too_new(&envelope.message, to) {
+            return Ok(());
+        }
         let frame = envelope.encode();
         self.trace.mix(digest(&frame));
         let [first, second] = self.network.carry(self.now, seat, to, &mut self.tally);

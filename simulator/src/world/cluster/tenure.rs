@@ -117,6 +117,7 @@ impl Cluster {
     pub(super) fn note_tenure(&mut self, note: &Note) {
         let seen = match note {
             Note::PrepareWithheld { .. } => Sometimes::PrepareWithheld,
+            Note::ReadsTaken { by, .. } => return self.note_served(*by),
             Note::HandedOver { .. } => Sometimes::HandedOver,
             Note::HandOverFailed { reason, .. } => match reason {
                 Stays::TimedOut | Stays::Overtaken => Sometimes::HandOverFailed,

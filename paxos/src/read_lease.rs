@@ -1,0 +1,141 @@
+//! Read leases as data: those that run, the slot that a leader lends, and the distance of a reader (rules D10, D14, D15).
+//!
+//! `lending` decides when they are sent, and what waits for them.
+
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use crate::ballot::Slot;
+use crate::mutant::{Mutant, mutated};
+use crate::time::Time;
+
+/// The estimate of a round trip rises by at most this part of the time that passes.
+const RISE: u32 = 16;
+
+/// Until a moment of this node's clock, nothing above a slot is applied anywhere.
+#[derive(Copy, Clone, Hash, Debug)]
+pub(crate) struct ReadLease {
+    pub(crate) until: Time,
+    pub(crate) prefix: Slot,
+}
+
+impl ReadLease {
+    fn implies(self, other: ReadLease) -> bool {
+        self.prefix <= other.prefix && self.until >= other.until
+    }
+}
+
+/// The read leases that a node has lent, or holds: at most one for each heartbeat within their length.
+#[derive(Clone, Hash, Debug, Default)]
+pub(crate) struct ReadLeases {
+    /// None implies another, so later ones have higher slots and end later.
+    running: Vec<ReadLease>,
+}
+
+impl ReadLeases {
+    pub(crate) fn add(&mut self, lease: ReadLease, now: Time) {
+        self.running.retain(|known| known.until > now);
+        if lease.until <= now || self.running.iter().any(|known| known.implies(lease)) {
+            return;
+        }
+        self.running.retain(|known| !lease.implies(*known));
+        let place = self.running.partition_point(|known| known.prefix < lease.prefix);
+        self.running.insert(place, lease);
+    }
+
+    /// Of those that run at that moment, the one with the lowest slot.
+    pub(crate) fn first(&self, at: Time) -> Option<ReadLease> {
+        self.running.iter().copied().find(|lease| lease.until > at)
+    }
+
+    /// How long the last one still runs.
+    pub(crate) fn left(&self, now: Time) -> Option<Duration> {
+        let last = self.running.last().filter(|last| last.until > now);
+        last.map(|last| last.until.since(now))
+    }
+}
+
+/// D15: the slot that a leader lends, and since when.
+#[derive(Copy, Clone, Hash, Debug, Default)]
+pub(crate) struct Level(Option<(Slot, Time)>);
+
+impl Level {
+    /// The slot for the next read lease: the same for `rest`, unless slots up to `shown` are beyond it, and then `proposed`.
+    pub(crate) fn level(&mut self, shown: Slot, proposed: Slot, rest: Duration, now: Time) -> Slot {
+        match self.0 {
+            Some((slot, _)) if slot == proposed => slot,
+            Some((slot, since)) if now < since + rest && (slot >= shown || mutated(Mutant::LevelOutlived)) => slot,
+            _ => {
+                self.0 = Some((proposed, now));
+                proposed
+            }
+        }
+    }
+}
+
+/// The round trip of heartbeats to a member. Every write waits for the longest, so one member's late answers must not lengthen it at once.
+#[derive(Copy, Clone, Hash, Debug)]
+pub(crate) struct Distance {
+    pub(crate) round_trip: Duration,
+    /// When the newest answer arrived.
+    pub(crate) arrived: Time,
+}
+
+impl Distance {
+    /// After the answer to a heartbeat that was `sent` then. Heartbeats are `interval` apart.
+    pub(crate) fn after(before: Option<Distance>, sent: Time, arrived: Time, interval: Duration) -> Distance {
+        let most = |before: Distance| before.round_trip + arrived.since(before.arrived).min(interval) / RISE;
+        Distance {
+            round_trip: arrived.since(sent).min(before.map_or(Duration::MAX, most)),
+            arrived,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const HEARTBEAT: Duration = Duration::from_millis(50);
+
+    fn at(millis: u64) -> Time {
+        Time(millis * 1_000_000)
+    }
+
+    #[test]
+    fn the_first_lease_is_the_lowest_that_runs_in_whatever_order_they_came() {
+        let all = [(30, 7), (10, 5), (20, 9), (40, 7), (25, 5), (50, 12), (45, 12), (35, 3)];
+        for turn in 0..all.len() {
+            let mut leases = ReadLeases::default();
+            let came: Vec<(u64, u64)> = all.iter().copied().cycle().skip(turn).take(6).collect();
+            for (until, prefix) in came.iter().map(|(until, prefix)| (at(*until), Slot(*prefix))) {
+                leases.add(ReadLease { until, prefix }, at(0));
+            }
+            for now in 0..60 {
+                let lowest = came
+                    .iter()
+                    .filter(|(until, _)| *until > now)
+                    .map(|(_, slot)| *slot)
+                    .min();
+                assert_eq!(
+                    leases.first(at(now)).map(|lease| lease.prefix.0),
+                    lowest,
+                    "{came:?} at {now}"
+                );
+            }
+        }
+    }
+
+    #[test]
+    fn the_late_answers_of_a_frozen_member_make_it_no_farther_and_a_longer_way_does() {
+        let mut distance = Distance::after(None, at(0), at(100), HEARTBEAT);
+        for sent in (50..4_800).step_by(50) {
+            distance = Distance::after(Some(distance), at(sent), at(5_000), HEARTBEAT);
+            assert!(distance.round_trip < Duration::from_millis(104), "{distance:?}");
+        }
+        for sent in (5_000..7_000).step_by(50) {
+            distance = Distance::after(Some(distance), at(sent), at(sent + 200), HEARTBEAT);
+        }
+        assert_eq!(distance.round_trip, Duration::from_millis(200));
+    }
+}
