@@ -121,6 +121,7 @@ fn wish_among(regions: [&str; 3], sizes: [usize; 3], electing: Losses, committin
         clients: vec![],
         reads: 0,
         leases: false,
+        everywhere: None,
         electing,
         committing,
         commit_within: None,

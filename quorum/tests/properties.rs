@@ -567,6 +567,7 @@ proptest! {
             clients: vec![],
             reads: 0,
             leases: false,
+            everywhere: None,
             electing: quorum::planner::Losses::usual(&members),
             committing: quorum::planner::Losses::default(),
             commit_within: None,

@@ -107,10 +107,23 @@ fn overview(asked: &[(&str, Result<String, String>)], timeout: Duration, rows: &
                 }
             }));
             let keyspaces = keyspaces::lines(&live, timeout);
-            (now.sentence() + &worse_off(&keyspaces), keyspaces)
+            (
+                now.sentence() + &worse_off(&keyspaces) + &reads(&live, &keyspaces),
+                keyspaces,
+            )
         }
         Err(reason) => (reason, Vec::new()),
     }
+}
+
+/// A further line for each keyspace that is read everywhere.
+fn reads(live: &Live, keyspaces: &[Line]) -> String {
+    if keyspaces.is_empty() {
+        let told = live.leader().unwrap_or(&live.nodes[0].1).reads_everywhere();
+        return told.map_or(String::new(), |told| format!("\nreads: {told}"));
+    }
+    let line = |line: &Line| Some(format!("\nreads of {}: {}", line.name, line.reads.as_ref()?));
+    keyspaces.iter().filter_map(line).collect()
 }
 
 /// The end of the first line, which is about `default`, if other keyspaces are worse off.

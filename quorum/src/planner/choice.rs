@@ -3,6 +3,8 @@
 use super::field::{Field, Judge, Seat};
 use super::load::{Capacity, capacity};
 use super::wish::{Losses, Wish};
+use crate::everywhere::{Everywhere, Trade};
+use crate::latency::RoundTrips;
 use crate::resilience::Domain;
 use crate::{Configuration, NodeId, Phase, QuorumSystem, SystemSpec};
 use alloc::format;
@@ -99,9 +101,39 @@ pub(super) fn millis(micros: u64) -> String {
 
 /// A write and a read of a client in `from` with the leader in `to`: the round trip to the leader, and the leader's own wait.
 pub(super) fn waits(wish: &Wish, from: usize, to: usize, commit: u64) -> (u64, u64) {
+    if let Some(everywhere) = wish.everywhere {
+        return waits_everywhere(wish, &everywhere, from, to, commit);
+    }
     let way = wish.round_trips[from][to];
     let write = way.saturating_add(commit);
     (write, if wish.leases { way } else { write })
+}
+
+/// The same if every node answers reads: the client asks the nearest.
+fn waits_everywhere(wish: &Wish, everywhere: &Everywhere, from: usize, to: usize, commit: u64) -> (u64, u64) {
+    let places = || wish.members.iter().map(|member| wish.place(&member.region));
+    let way = |one: usize, other: usize| if one == other { 0 } else { wish.round_trips[one][other] };
+    let node = places().min_by_key(|place| way(from, *place)).unwrap_or(to);
+    let waits = everywhere.waits(way(to, node), commit, places().map(|place| way(to, place)));
+    let hop = way(from, node);
+    (hop.saturating_add(waits.write), hop.saturating_add(waits.read))
+}
+
+impl Choice {
+    /// Its waits with reads at the leader and at every node, if the wish has the latter.
+    #[must_use]
+    pub fn trades(&self, wish: &Wish) -> Option<Vec<Trade>> {
+        let (everywhere, configuration) = (wish.everywhere?, super::checked(wish, self.system.clone()).ok()?);
+        let (members, mut trips) = (configuration.members(), RoundTrips::default());
+        for (from, to) in members.iter().flat_map(|from| members.iter().map(move |to| (from, to))) {
+            trips.note(
+                from,
+                to,
+                wish.round_trips[wish.place(&from.region)][wish.place(&to.region)],
+            );
+        }
+        Some(everywhere.trades(&configuration, configuration.member(self.leader)?, &trips, wish.leases))
+    }
 }
 
 pub(super) fn survived(configuration: &Configuration, phase: Phase) -> Losses {

@@ -1,5 +1,6 @@
 //! The input of a plan: nodes, distances, clients, and the losses to survive.
 
+use crate::everywhere::Everywhere;
 use crate::resilience::Domain;
 use crate::{Configuration, Member};
 use alloc::format;
@@ -28,6 +29,9 @@ pub struct Wish {
     /// Whether the leader answers reads under a lease, without asking a quorum.
     #[serde(default)]
     pub leases: bool,
+    /// Whether every node answers reads, and how it is written then.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub everywhere: Option<Everywhere>,
     /// Losses after which a leader must still be electable.
     pub electing: Losses,
     /// Losses after which commits must still be possible.
@@ -150,6 +154,7 @@ impl Wish {
             clients: Vec::new(),
             reads: 0,
             leases: false,
+            everywhere: None,
             electing: survive,
             committing: survive,
             commit_within: None,

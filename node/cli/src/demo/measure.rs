@@ -84,15 +84,7 @@ pub(super) async fn measure_node(
     samples: usize,
     done: impl Fn(),
 ) -> Result<(Duration, Duration), String> {
-    let endpoint = format!("http://127.0.0.1:{}", node.clients);
-    let sentence = |error: tonic::transport::Error| format!("cannot connect to {endpoint}: {error}");
-    let channel = Endpoint::from_shared(endpoint.clone())
-        .map_err(sentence)?
-        .connect()
-        .await
-        .map_err(sentence)?;
-    let mut client = KvClient::new(channel);
-    let key = format!("demo/{}", node.region);
+    let (mut client, key) = (connect(node).await?, key_of(node));
     let begun = Instant::now();
     while begun.elapsed() < WARM_UP {
         write(&mut client, &key).await?;
@@ -111,6 +103,18 @@ pub(super) async fn measure_node(
         }
     }
     Ok((median(&mut writes.list), median(&mut reads.list)))
+}
+
+pub(super) async fn connect(node: &PlannedNode) -> Result<KvClient<Channel>, String> {
+    let endpoint = format!("http://127.0.0.1:{}", node.clients);
+    let sentence = |error: tonic::transport::Error| format!("cannot connect to {endpoint}: {error}");
+    let channel = Endpoint::from_shared(endpoint.clone()).map_err(sentence)?;
+    Ok(KvClient::new(channel.connect().await.map_err(sentence)?))
+}
+
+/// The key of the clients beside a node.
+pub(super) fn key_of(node: &PlannedNode) -> String {
+    format!("demo/{}", node.region)
 }
 
 /// Durations of requests.
@@ -140,7 +144,7 @@ impl Times {
     }
 }
 
-async fn write(client: &mut KvClient<Channel>, key: &str) -> Result<Duration, String> {
+pub(super) async fn write(client: &mut KvClient<Channel>, key: &str) -> Result<Duration, String> {
     let put = PutRequest {
         key: key.to_owned().into(),
         value: vec![b'x'; VALUE_BYTES].into(),
@@ -153,7 +157,7 @@ async fn write(client: &mut KvClient<Channel>, key: &str) -> Result<Duration, St
     Ok(took)
 }
 
-async fn read(client: &mut KvClient<Channel>, key: &str) -> Result<Duration, String> {
+pub(super) async fn read(client: &mut KvClient<Channel>, key: &str) -> Result<Duration, String> {
     let range = RangeRequest {
         key: key.to_owned().into(),
         ..RangeRequest::default()
@@ -168,7 +172,7 @@ async fn read(client: &mut KvClient<Channel>, key: &str) -> Result<Duration, Str
     }
 }
 
-fn median(times: &mut [Duration]) -> Duration {
+pub(super) fn median(times: &mut [Duration]) -> Duration {
     times.sort_unstable();
     times.get(times.len() / 2).copied().unwrap_or_default()
 }

@@ -9,10 +9,12 @@
 //! * [`cluster`]: the processes
 //! * [`mod@measure`]: the clients
 //! * [`homes`]: a keyspace for each region
+//! * [`everywhere`]: reads at every node
 //! * [`mod@report`]: the table
 //! * [`prediction`]: the planner's figures beside the measured ones
 
 mod cluster;
+mod everywhere;
 mod homes;
 mod measure;
 mod plan;
@@ -94,7 +96,8 @@ pub struct Args {
     /// Measures every quorum system that `synod quorum plan` names for these nodes, with the planned leader, and ends
     #[arg(long, conflicts_with_all = ["quorum", "no_wan", "no_compare"])]
     planned: bool,
-    /// Creates a keyspace for each region, led from there, and measures clients that write in their own region
+    /// Creates a keyspace for each region, led from there, and measures clients that write in their own region; then
+    /// measures reads at every node
     #[arg(long, conflicts_with_all = ["planned", "quorum"])]
     homes: bool,
     /// Leaves out the run under majority
@@ -184,8 +187,13 @@ async fn play(args: &Args, plan: &Plan, dir: &Path) -> Result<(), String> {
         return Ok(());
     }
     if let (true, [shared], [system]) = (args.homes, &measured[..], &plan.systems[..]) {
+        // The keyspaces at home are measured beside a log that is read everywhere, which must not slow them.
+        everywhere::switch(&shared.leader, true).await?;
         let homes = homes::play(plan, system, samples).await?;
         println!("{}", homes::report(plan, &shared.samples, &homes, samples));
+        let figures = everywhere::play(plan, system, &shared.leader, samples).await?;
+        everywhere::switch(&shared.leader, false).await?;
+        println!("{}", everywhere::report(plan, shared, &figures));
     } else {
         println!("{}", report(plan, &measured, samples));
     }

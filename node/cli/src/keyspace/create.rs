@@ -6,9 +6,11 @@ use client::survey::now::Now;
 use quorum::planner::at_home;
 use quorum::{Configuration, Proposal};
 use server::http::keyspaces::KeyspaceRequest;
+use settings::keyspace::DEFAULT;
 use status::KeyspaceStatus;
 
 use super::Whom;
+use super::reads::{self, ASSUMED_WRITES, Writes};
 use crate::quorum::apply::object;
 use crate::quorum::comparison::Comparison;
 use crate::quorum::danger::Accepted;
@@ -25,6 +27,11 @@ pub(super) struct Create {
     /// node, and of a region if there are three]
     #[arg(long, value_name = "SYSTEM")]
     system: Option<String>,
+    /// Every node serves its reads by itself; each write waits about a round trip to the farthest node
+    #[arg(long = "read-everywhere")]
+    everywhere: bool,
+    #[command(flatten)]
+    writes: Writes,
     /// Shows what it costs and survives, and creates nothing
     #[arg(long)]
     dry_run: bool,
@@ -44,8 +51,19 @@ impl Create {
             accept: &self.accept,
             dry_run: self.dry_run,
             for_restore: false,
+            everywhere: self.everywhere.then_some(&self.writes),
         };
-        wanted.create(&self.whom)
+        if !self.everywhere {
+            return wanted.create(&self.whom);
+        }
+        let (nodes, write_within) = (self.whom.nodes(), Some(self.writes.write_within.unwrap_or_default()));
+        // What the cluster would refuse, it refuses before anything is created.
+        nodes.ask(&reads::request(DEFAULT, write_within, true))?;
+        wanted.create(&self.whom)?;
+        if self.dry_run {
+            return Ok(());
+        }
+        reads::place(&nodes, &self.name, write_within)
     }
 }
 
@@ -61,6 +79,8 @@ pub(crate) struct Wanted<'a> {
     pub(crate) dry_run: bool,
     /// A new keyspace refuses clients until a backup or a live etcd is copied into it.
     pub(crate) for_restore: bool,
+    /// Shows the price of reads at every node, too.
+    pub(crate) everywhere: Option<&'a Writes>,
 }
 
 impl Wanted<'_> {
@@ -79,7 +99,7 @@ impl Wanted<'_> {
             let configuration = self.configuration(&live, home)?;
             // If the name is taken, the nodes create nothing, and say what to do.
             if present.is_none() || self.dry_run {
-                self.show(&live, &configuration)?;
+                self.show(&live, &configuration, home)?;
             }
             let wish = KeyspaceRequest::Create {
                 name: name.to_owned(),
@@ -138,7 +158,7 @@ impl Wanted<'_> {
     }
 
     /// Beside the keyspace `default`, with the risks that are to be accepted.
-    fn show(&self, live: &Live, wanted: &Configuration) -> Result<(), String> {
+    fn show(&self, live: &Live, wanted: &Configuration, home: &str) -> Result<(), String> {
         let round_trips = live.round_trips();
         let comparison = Comparison {
             before: live.newest(),
@@ -147,6 +167,18 @@ impl Wanted<'_> {
             down: &Now::of(live).away(),
         };
         self.say(comparison.table_of(["default", self.name]).trim_end());
+        let mut members = wanted.members().iter();
+        if let Some(writes) = self.everywhere
+            && let Some(leader) = members.find(|member| member.role.leads() && member.region == home)
+        {
+            let (known, rate) = (
+                &live.nodes[0].1.reads,
+                writes.writes_per_second.unwrap_or(ASSUMED_WRITES),
+            );
+            let planned = known.planned(rate, Some(writes.write_within.unwrap_or_default()));
+            let trades = planned.trades(wanted, leader, &round_trips, known.leases);
+            self.say(&reads::table(&trades, &planned));
+        }
         object(&comparison, self.accept, self.dry_run)
     }
 }

@@ -82,8 +82,10 @@ fn remark(shown: &KeyspaceStatus) -> String {
         Some(take_over) => take_over.to_string(),
         None => "being restored; if that has stopped, repeat its command".to_owned(),
     });
+    let reads = shown.read_everywhere.then(|| "read everywhere".to_owned());
     fault
         .into_iter()
+        .chain(reads)
         .chain(restoring)
         .chain(
             shown

@@ -4,6 +4,7 @@ mod create;
 mod following;
 mod list;
 mod nodes;
+pub(crate) mod reads;
 
 use std::process::ExitCode;
 
@@ -21,6 +22,7 @@ use super::quorum::live::Endpoints;
 use create::Create;
 use list::List;
 use nodes::Nodes;
+use reads::Reads;
 
 /// Shows, creates, moves and deletes keyspaces: many etcds in one cluster, each at home in its region
 #[derive(Debug, Args)]
@@ -31,6 +33,7 @@ Commands about one log take --keyspace orders, or the endpoint 127.0.0.1:7480/ke
 
 Examples:
   synod keyspace create orders --home eu-west-1 --system 'counts 5/2' --accept-risk one-region
+  synod keyspace create flags --home us-east-1 --read-everywhere
   synod keyspace list
   synod keyspace move orders --home us-east-1
   synod keyspace delete orders
@@ -51,6 +54,8 @@ enum Command {
     List(List),
     /// Has a keyspace led from another region
     Move(Move),
+    /// Has a keyspace read at every node, or at its leader, after showing what reads save and writes pay
+    Reads(Reads),
     /// Deletes a keyspace: at once for clients, and for good after a day
     Delete(Delete),
     /// Has a deleted keyspace back
@@ -115,6 +120,7 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
         }
         Command::List(list) => list.run(),
         Command::Move(moved) => moved.run(),
+        Command::Reads(reads) => reads.run(),
         Command::Delete(delete) => delete.run(),
         Command::Undelete(named) => named.undelete(),
         Command::Purge(named) => named.purge(),

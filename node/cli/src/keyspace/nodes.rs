@@ -2,8 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use client::survey::get::{Operator, fetch, parted, post};
-use client::survey::live::Endpoints;
+use client::survey::get::{Operator, fetch, in_keyspace, parted, post};
+use client::survey::live::{Endpoints, Live};
 use serde_json::Value;
 use server::http::keyspaces::{KeyspaceRequest, without_quorum};
 use status::KeyspaceStatus;
@@ -60,6 +60,15 @@ impl<'a> Nodes<'a> {
             }
         }
         Err(reasons.join("\n"))
+    }
+
+    /// The status of a keyspace at all its members that are found.
+    pub(super) fn live(&self, name: &str) -> Result<Live, String> {
+        let mut whom = self.whom.clone();
+        for endpoint in &mut whom.endpoints {
+            *endpoint = in_keyspace(endpoint, name)?;
+        }
+        Live::ask_all(&whom)
     }
 
     /// A keyspace as each node that answers sees it; nothing from one that does not know it.

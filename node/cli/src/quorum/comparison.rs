@@ -173,7 +173,7 @@ fn survives(configuration: &Configuration, phase: Phase, domain: Domain) -> Stri
 }
 
 /// Microseconds as milliseconds.
-pub(super) fn millis(micros: u64) -> String {
+pub(crate) fn millis(micros: u64) -> String {
     format!("{:.1} ms", micros as f64 / 1000.0)
 }
 

@@ -7,16 +7,19 @@ use std::time::Duration;
 use clap::Args;
 use client::survey::get::keyspace_of;
 use client::survey::one_log::OneLog;
+use client::survey::reads::writes_per_second;
 use quorum::latency::RoundTrips;
 use quorum::planner::{Choice, Clients, Losses, Plan as Planned, Wish, appraise, plan};
 use quorum::{Configuration, Incarnation, Member, NodeId, Role, SystemSpec};
 use relay::rtt::RttTable;
 use serde_json::json;
 use settings::{document, genesis, parse_duration};
+use status::ReadsStatus;
 
 use super::live::Live;
 use super::plan_table::{commands, table};
 use crate::Format;
+use crate::keyspace::reads::{ASSUMED_WRITES, Writes};
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -50,12 +53,17 @@ pub(super) struct Plan {
     /// Regions of the clients, with their shares of the requests [default: all regions, equal shares]
     #[arg(long, value_delimiter = ',', value_name = "REGION=PART,…", value_parser = clients)]
     clients: Vec<Clients>,
-    /// Percentage of reads among the requests; matters with --leases, otherwise a read takes as long as a write
+    /// Percentage of reads among the requests; matters with --leases and --read-everywhere, otherwise a read takes as long as a write
     #[arg(long, value_name = "PERCENT", default_value_t = 0, value_parser = clap::value_parser!(u32).range(0..=100))]
     reads: u32,
     /// The leader answers reads under a lease, without other nodes
     #[arg(long)]
     leases: bool,
+    /// Every node serves reads by itself, and writes wait for that [default: as in the running keyspace]
+    #[arg(long = "read-everywhere")]
+    everywhere: bool,
+    #[command(flatten)]
+    writes: Writes,
     /// Losses to survive, electing and committing [default: a region and a node if there are three regions, otherwise a node]
     #[arg(long, value_name = "LOSSES")]
     survive: Option<Losses>,
@@ -88,6 +96,24 @@ pub(super) struct Ground {
     pub(super) led_from: Option<String>,
     /// The keyspace, if it is not `default`.
     pub(super) keyspace: Option<String>,
+    /// Where its reads are served now.
+    pub(super) reads: ReadsStatus,
+    writes_per_second: f64,
+}
+
+impl Ground {
+    /// Without a cluster.
+    fn planned(members: Vec<Member>) -> Ground {
+        Ground {
+            members,
+            measured: None,
+            now: None,
+            led_from: None,
+            keyspace: None,
+            reads: ReadsStatus::default(),
+            writes_per_second: ASSUMED_WRITES,
+        }
+    }
 }
 
 pub(super) fn run(plan: &Plan) -> ExitCode {
@@ -97,7 +123,7 @@ pub(super) fn run(plan: &Plan) -> ExitCode {
                 Format::Table => print!("{}", table(&ground, &wish, &planned)),
                 Format::Json => println!(
                     "{:#}",
-                    json!({ "wish": wish, "plan": planned, "apply": commands(&ground, &planned) })
+                    json!({ "wish": wish, "plan": planned, "apply": commands(&ground, &wish, &planned) })
                 ),
             }
             ExitCode::SUCCESS
@@ -133,22 +159,10 @@ impl Plan {
 
     fn ground(&self) -> Result<Ground, String> {
         if !self.regions.is_empty() {
-            return Ok(Ground {
-                members: on_paper(&self.regions, &self.nodes)?,
-                measured: None,
-                now: None,
-                led_from: None,
-                keyspace: None,
-            });
+            return Ok(Ground::planned(on_paper(&self.regions, &self.nodes)?));
         }
         if let Some(file) = &self.file {
-            return Ok(Ground {
-                members: in_file(file)?,
-                measured: None,
-                now: None,
-                led_from: None,
-                keyspace: None,
-            });
+            return Ok(Ground::planned(in_file(file)?));
         }
         let live = Live::ask(&self.whom).map_err(|reason| {
             format!("{reason}\nWithout a cluster, say which nodes there will be: --regions us-east-1,eu-west-1,ap-northeast-1 --nodes 2,2,1")
@@ -162,6 +176,8 @@ impl Plan {
             measured: Some(live.round_trips()),
             now: Some(live.newest().clone()),
             keyspace: keyspace_of(&live.nodes[0].0).map(str::to_owned),
+            reads: live.nodes[0].1.reads.clone(),
+            writes_per_second: writes_per_second(&live, self.whom.timeout).unwrap_or(ASSUMED_WRITES),
         })
     }
 
@@ -178,6 +194,8 @@ impl Plan {
             (named, _) => trips_of_table(named.as_deref().unwrap_or("aws"), &regions)?,
         };
         let survive = self.survive.unwrap_or_else(|| Losses::usual(&ground.members));
+        let rate = self.writes.writes_per_second.unwrap_or(ground.writes_per_second);
+        let everywhere = self.everywhere || ground.reads.everywhere;
         Ok(Wish {
             members: ground.members.clone(),
             regions,
@@ -185,6 +203,7 @@ impl Plan {
             clients: self.clients.clone(),
             reads: self.reads,
             leases: self.leases,
+            everywhere: everywhere.then(|| ground.reads.planned(rate, self.writes.write_within)),
             electing: self.electing.unwrap_or(survive),
             committing: self.committing.unwrap_or(survive),
             commit_within: self
@@ -349,7 +368,7 @@ mod tests {
         assert_eq!((wish.electing.regions, wish.electing.nodes), (1, 1));
         let text = table(&ground, &wish, &plan);
         assert!(text.contains("a commit waits for eu-west-1-1, 70.5 ms"), "{text}");
-        let lines = commands(&ground, &plan);
+        let lines = commands(&ground, &wish, &plan);
         assert!(
             lines.iter().any(|line| line.starts_with("synod quorum apply --system")),
             "{lines:?}"
@@ -364,12 +383,16 @@ mod tests {
         ]);
         let (ground, _, near) = near.expect("possible");
         assert!(near.choices[0].commit < 1_000);
-        assert!(commands(&ground, &near).concat().contains("--accept-risk one-zone"));
+        assert!(
+            commands(&ground, &wish, &near)
+                .concat()
+                .contains("--accept-risk one-zone")
+        );
         let orders = Ground {
             keyspace: Some("orders".to_owned()),
             ..ground
         };
-        let lines = commands(&orders, &near);
+        let lines = commands(&orders, &wish, &near);
         assert!(
             lines[0].starts_with("synod quorum apply --keyspace orders --system"),
             "{lines:?}"
@@ -395,8 +418,25 @@ mod tests {
             told.contains("warning: phase 2 quorum {n1, n2} lies within one region: losing us-east-1"),
             "{told}"
         );
-        let lines = commands(&ground, &plan);
+        let lines = commands(&ground, &wish, &plan);
         assert!(lines[0].ends_with(" --accept-risk one-region"), "{lines:?}");
+    }
+
+    #[test]
+    fn reads_everywhere_are_shown_beside_reads_at_the_leader() {
+        let three = ["--regions", "us-east-1,eu-west-1,ap-northeast-1", "--nodes", "2,2,1"];
+        let more = ["--read-everywhere", "--writes-per-second", "3", "--write-within", "1s"];
+        let (ground, wish, plan) = planned(&[&three[..], &more].concat()).expect("possible");
+        let text = table(&ground, &wish, &plan);
+        let squeezed = text.split_whitespace().collect::<Vec<_>>().join(" ").replace("│ ", "");
+        for part in [
+            "ap-northeast-1 222.9 ms 14.3 ms",
+            "writes at 3/s",
+            "synod keyspace reads default --everywhere --write-within 1000ms",
+        ] {
+            assert!(squeezed.contains(part), "{part} is missing in\n{text}");
+        }
+        assert!(planned(&[&three[..], &more[1..]].concat()).is_err());
     }
 
     #[test]

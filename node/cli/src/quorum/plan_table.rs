@@ -5,12 +5,14 @@ use std::fmt::Write;
 use quorum::Proposal;
 use quorum::planner::{Choice, Losses, Plan, Reason, Wish};
 use quorum::resilience::Domain;
+use settings::keyspace::DEFAULT;
 use tabled::builder::Builder;
 use tabled::settings::Style;
 
 use super::comparison::millis;
 use super::danger::dangers;
 use super::plan::Ground;
+use crate::keyspace::reads;
 
 /// The kinds of losses in the order of the text.
 const KINDS: [Domain; 3] = [Domain::Region, Domain::Zone, Domain::Node];
@@ -48,16 +50,19 @@ fn write(ground: &Ground, wish: &Wish, plan: &Plan, out: &mut String) -> std::fm
     for (number, choice) in (1..).zip(&plan.choices) {
         writeln!(out, "{number}: {}: {}", reason(ground, choice), choice.why)?;
     }
-    let what = if wish.leases {
+    let what = if tells_reads_apart(wish) {
         "a write / a read"
     } else {
         "a write, or a linearizable read"
     };
     writeln!(out, "\nclients wait for {what}:\n{}", waits(wish, plan))?;
+    if let Some((planned, trades)) = wish.everywhere.zip(best.trades(wish)) {
+        writeln!(out, "\nwith 1, in both ways:\n{}", reads::table(&trades, &planned))?;
+    }
     for hazard in &best.hazards {
         writeln!(out, "\nwarning: {hazard}")?;
     }
-    let commands = commands(ground, plan);
+    let commands = commands(ground, wish, plan);
     let heading = match &ground.now {
         Some(_) if commands.is_empty() => "the cluster already has this system",
         Some(_) => "to have it:",
@@ -75,6 +80,10 @@ fn write(ground: &Ground, wish: &Wish, plan: &Plan, out: &mut String) -> std::fm
         )?;
     }
     Ok(())
+}
+
+fn tells_reads_apart(wish: &Wish) -> bool {
+    wish.leases || wish.everywhere.is_some()
 }
 
 /// `nodes: 2 in us-east-1, 1 in eu-west-1`.
@@ -142,7 +151,7 @@ fn waits(wish: &Wish, plan: &Plan) -> String {
     for (number, choice) in (1..).zip(&plan.choices) {
         let waits = choice.clients.iter().map(|wait| {
             let write = millis(wait.write);
-            if wish.leases {
+            if tells_reads_apart(wish) {
                 format!("{write} / {}", millis(wait.read))
             } else {
                 write
@@ -194,7 +203,7 @@ fn reason(ground: &Ground, choice: &Choice) -> String {
 }
 
 /// The commands that bring a running cluster to the recommended choice.
-pub(super) fn commands(ground: &Ground, plan: &Plan) -> Vec<String> {
+pub(super) fn commands(ground: &Ground, wish: &Wish, plan: &Plan) -> Vec<String> {
     let best = &plan.choices[0];
     let mut commands = Vec::new();
     let keyspace = ground.keyspace.as_ref();
@@ -216,6 +225,15 @@ pub(super) fn commands(ground: &Ground, plan: &Plan) -> Vec<String> {
             Some(name) => format!("synod keyspace move {name} --home {}", best.region),
             None => format!("synod move-leader --to {}", best.leader),
         });
+    }
+    let within = wish.everywhere.map(|planned| planned.write_within / 1000);
+    if let Some(within) = within.filter(|within| !ground.reads.everywhere || *within != ground.reads.write_within_ms) {
+        let name = keyspace.map_or(DEFAULT, String::as_str);
+        let within = (within > 0).then(|| format!(" --write-within {within}ms"));
+        commands.push(format!(
+            "synod keyspace reads {name} --everywhere{}",
+            within.unwrap_or_default()
+        ));
     }
     commands
 }

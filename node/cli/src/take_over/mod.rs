@@ -174,6 +174,7 @@ impl<'a> Move<'a> {
             accept: &self.arguments.accept,
             dry_run: self.arguments.dry_run,
             for_restore: true,
+            everywhere: None,
         }
     }
 

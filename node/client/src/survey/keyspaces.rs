@@ -33,6 +33,8 @@ pub struct Line {
     pub survives: String,
     /// Whether the leader's region commits alone: its loss takes the newest writes along.
     pub decided_at_home: bool,
+    /// How reads are served, if it is read everywhere.
+    pub reads: Option<String>,
 }
 
 /// How a keyspace is, from good to bad.
@@ -121,6 +123,7 @@ fn line(name: &str, words: &[Word<'_>], timeout: Duration) -> Line {
             condition: Condition::Stopped,
             survives: String::new(),
             decided_at_home: false,
+            reads: None,
         };
     };
     // Nodes of older builds do not tell their leader.
@@ -152,6 +155,7 @@ fn of(name: &str, mut status: NodeStatus, recent: &Summary, closed: &[&NodeStatu
         condition: Condition::Stopped,
         survives: String::new(),
         decided_at_home: false,
+        reads: status.reads_everywhere(),
     };
     status
         .abstaining

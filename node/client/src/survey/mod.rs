@@ -6,6 +6,7 @@
 //! * [`keyspaces`]: a line for each keyspace
 //! * [`now`]: whether writes and elections work with the members that vote
 //! * [`estimate`]: the latency of commits and elections, from measured round trips
+//! * [`reads`]: what reads at every node would save, and writes pay
 //! * [`around`]: the addresses of members that the caller did not name
 //! * [`region`]: whether the loss of one region could lose acknowledged writes
 
@@ -16,4 +17,5 @@ pub mod keyspaces;
 pub mod live;
 pub mod now;
 pub mod one_log;
+pub mod reads;
 pub mod region;

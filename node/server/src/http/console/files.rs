@@ -12,7 +12,7 @@ const SCRIPT: &str = "text/javascript; charset=utf-8";
 const PICTURE: &str = "image/svg+xml";
 
 /// Name, type and text.
-const FILES: [(&str, &str, &str); 21] = [
+const FILES: [(&str, &str, &str); 22] = [
     ("", HTML, include_str!("page/index.html")),
     ("base.css", STYLE, include_str!("page/base.css")),
     ("parts.css", STYLE, include_str!("page/parts.css")),
@@ -29,6 +29,7 @@ const FILES: [(&str, &str, &str); 21] = [
     ("nodes.js", SCRIPT, include_str!("page/nodes.js")),
     ("outage.js", SCRIPT, include_str!("page/outage.js")),
     ("places.js", SCRIPT, include_str!("page/places.js")),
+    ("reads.js", SCRIPT, include_str!("page/reads.js")),
     ("systems.js", SCRIPT, include_str!("page/systems.js")),
     ("verdict.js", SCRIPT, include_str!("page/verdict.js")),
     ("versions.js", SCRIPT, include_str!("page/versions.js")),

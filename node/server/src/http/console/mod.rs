@@ -15,6 +15,7 @@ mod files;
 mod keys;
 mod keyspaces;
 mod peers;
+mod reads;
 mod view;
 mod what_if;
 

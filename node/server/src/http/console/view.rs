@@ -9,6 +9,7 @@ use axum::response::{IntoResponse, Response};
 use client::survey::live::Live;
 use client::survey::now::Now;
 use engine::metrics::LastCommit;
+use quorum::everywhere::Everywhere;
 use quorum::{Member, NodeId, Role as Part};
 use serde::Serialize;
 use serde_json::Value;
@@ -16,6 +17,7 @@ use status::{CatchingUp, NodeStatus, Quantiles, Role, Space};
 
 use super::keyspaces::{self, Keyspace};
 use super::peers::Page;
+use super::reads::{self, Reads};
 use crate::http::Pages;
 
 /// The cluster.
@@ -41,6 +43,8 @@ struct View {
     members: Vec<Seen>,
     /// `default` and the others; none if there are no others.
     keyspaces: Vec<Keyspace>,
+    /// Of `default` and the others.
+    reads: Vec<Reads>,
 }
 
 /// A member, from the configuration and from its own status.
@@ -129,6 +133,13 @@ impl Scene {
         regions.iter().map(row).collect()
     }
 
+    /// The reads of `default`, if every node serves them.
+    pub(super) fn everywhere(&self) -> Option<Everywhere> {
+        let Page { status, recent, .. } = &self.pages[0];
+        let planned = status.reads.planned(recent.writes_per_second, None);
+        status.reads.everywhere.then_some(planned)
+    }
+
     /// The leader, according to the nodes with the highest ballot.
     pub(super) fn leader(&self) -> Option<NodeId> {
         let statuses = self.pages.iter().map(|page| &page.status);
@@ -138,7 +149,7 @@ impl Scene {
         newest.and_then(|status| status.leader).map(NodeId)
     }
 
-    fn view(self, keyspaces: Vec<Keyspace>) -> View {
+    fn view(self, pages: &Pages) -> View {
         let now = Now::of(&self.live);
         let own = &self.pages[0].status;
         let regions = self.regions();
@@ -181,7 +192,8 @@ impl Scene {
                 .collect(),
             regions,
             now: now.json(),
-            keyspaces,
+            keyspaces: keyspaces::list(pages),
+            reads: reads::list(pages, &self.live.round_trips()),
         }
     }
 }
@@ -211,7 +223,7 @@ pub(super) async fn cluster(State(pages): State<Arc<Pages>>) -> Response {
     };
     // The survivable losses of a large system take long to compute.
     let asked = pages.clone();
-    let view = move || scene.view(keyspaces::list(&asked));
+    let view = move || scene.view(&asked);
     match pages.console.compute.run(view).await {
         Ok(view) => Json(view).into_response(),
         Err(unanswered) => unanswered.into_response(),

@@ -160,7 +160,10 @@ impl Layout {
             let row = |row: &Vec<Option<u64>>| row.iter().map(|trip| trip.unwrap_or(unknown)).collect();
             measured.iter().map(row).collect::<Vec<Vec<u64>>>()
         };
-        let least = Wish::usual(members, regions.clone(), filled(0));
+        let least = Wish {
+            everywhere: scene.everywhere(),
+            ..Wish::usual(members, regions.clone(), filled(0))
+        };
         let most = Wish {
             round_trips: filled(FOR_EVER),
             ..least.clone()
@@ -268,6 +271,7 @@ mod tests {
             clients: Vec::new(),
             reads: 0,
             leases: false,
+            everywhere: None,
             electing: Losses::default(),
             committing: Losses::default(),
             commit_within: None,

@@ -11,7 +11,7 @@ use status::NodeStatus;
 use storage::machine::{Keyspace, KeyspaceChange, Keyspaces};
 use transport::wire::KEYSPACES_SINCE;
 
-use super::{Desk, Refused, row_in};
+use super::{Desk, Refused};
 
 impl Desk {
     pub(super) async fn create(
@@ -46,17 +46,10 @@ impl Desk {
 
     /// Needs no quorum of `default`, unless that is the one to move.
     pub(super) async fn move_home(&self, name: &str, home: String) -> Result<(), Refused> {
-        let known = self.known();
-        let log = if name == DEFAULT {
-            self.check_builds(&known)?;
-            self.pages.requests.clone()
-        } else {
-            let row = row_in(&known, name)?;
-            if row.deleted.is_some() {
-                return Err(Refused::deleted(name));
-            }
-            self.log_of(row).map_err(|reason| Refused::unserved(name, &reason))?
-        };
+        if name == DEFAULT {
+            self.check_builds(&self.known())?;
+        }
+        let log = self.log_named(name)?;
         check_home(members_of(&log.status())?, &home)?;
         self.write(name, &log, KeyspaceChange::Home { region: home }).await
     }

@@ -1,15 +1,18 @@
 //! Keyspaces, for operators.
 //!
 //! * `GET /v1/keyspaces`: which there are, and how each is ([`KeyspaceStatus`](status::KeyspaceStatus))
-//! * `POST /v1/keyspaces`: a [`KeyspaceRequest`]; twice is once. `home` creates and moves, `deletion` deletes, undeletes and purges
+//! * `POST /v1/keyspaces`: a [`KeyspaceRequest`]; twice is once. `home` creates and moves, `reads` places reads,
+//!   `deletion` deletes, undeletes and purges
 //! * `refused`: why not, and the next step
 
 mod deletion;
 mod home;
+mod reads;
 mod refused;
 mod shown;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
@@ -61,6 +64,19 @@ pub enum KeyspaceRequest {
         name: String,
         /// The region.
         home: String,
+    },
+    /// Has the linearizable reads of a keyspace served at every node, or at its leader.
+    Reads {
+        /// Its name.
+        name: String,
+        /// Whether at every node.
+        everywhere: bool,
+        /// For how long a write may wait then, so that several show together.
+        #[serde(default)]
+        write_within_ms: u64,
+        /// Only checks that it would be granted.
+        #[serde(default)]
+        dry_run: bool,
     },
     /// Deletes a keyspace: at once for clients, and for good a day later.
     Delete {
@@ -116,6 +132,15 @@ async fn change(State(desk): State<Arc<Desk>>, Json(wish): Json<KeyspaceRequest>
             for_restore,
         } => desk.create(name, home, configuration, for_restore).await.map(|()| None),
         KeyspaceRequest::Move { name, home } => desk.move_home(&name, home).await.map(|()| None),
+        KeyspaceRequest::Reads {
+            name,
+            everywhere,
+            write_within_ms,
+            dry_run,
+        } => {
+            let write_within = everywhere.then(|| Duration::from_millis(write_within_ms));
+            desk.place_reads(&name, write_within, dry_run).await.map(|()| None)
+        }
         KeyspaceRequest::Delete { name, accept } => desk.delete(&name, &accept).await,
         KeyspaceRequest::Undelete { name } => desk.undelete(&name).await.map(|()| None),
         KeyspaceRequest::Purge { name } => desk.purge(&name).await,
@@ -150,6 +175,19 @@ impl Desk {
             Some(Ok(_)) | None => Unserved::Opening,
         };
         Err(format!("this node does not serve the keyspace {}: {reason}", row.name))
+    }
+
+    /// The same for `default`, or a keyspace that is not deleted.
+    fn log_named(&self, name: &str) -> Result<Requests, Refused> {
+        if name == DEFAULT {
+            return Ok(self.pages.requests.clone());
+        }
+        let known = self.known();
+        let row = row_in(&known, name)?;
+        if row.deleted.is_some() {
+            return Err(Refused::deleted(name));
+        }
+        self.log_of(row).map_err(|reason| Refused::unserved(name, &reason))
     }
 
     /// The inner error is the objection of the state machine.

@@ -7,6 +7,7 @@ import { showKeyspaces } from "./keyspaces.js";
 import { showMap } from "./map.js";
 import { showNodes } from "./nodes.js";
 import { showOutage } from "./outage.js";
+import { showReads } from "./reads.js";
 import { showSystems } from "./systems.js";
 import { showSilence, showVerdict } from "./verdict.js";
 import { showWaits } from "./waits.js";
@@ -39,6 +40,7 @@ function show() {
   showWaits(element("waits"), scene);
   showSystems(element("systems"), scene);
   showKeyspaces(element("keyspaces"), element("keyspace-list"), view);
+  showReads(element("reads"), element("read-list"), view);
   showNodes(element("nodes"), view);
   offerKeyspaces(view);
 }

@@ -24,7 +24,7 @@ function measured(view, region) {
 export function showWaits(root, { view, gone, told }) {
   const rows = (told?.clients ?? []).map(({ region, write }) => ({ region, write, way: write === null || told.commit === null ? null : write - told.commit, seen: gone.size ? null : measured(view, region) }));
   const rounded = rows.map(({ region, write, seen }) => [region, micros(write), seen && Math.round(Math.log(seen) * 10)]);
-  draw(root, [reason(view, gone, told), rounded, gone.size > 0], () => {
+  draw(root, [reason(view, gone, told), rounded, gone.size > 0, view.reads[0].everywhere], () => {
     const longest = Math.max(...rows.map((row) => row.write ?? 0), 1);
     const bar = ({ region, write, way, seen }) => [
       html("dt", null, region),
@@ -40,7 +40,7 @@ export function showWaits(root, { view, gone, told }) {
       html("h2", null, gone.size ? "Latency of a write without these nodes" : "Latency of a write"),
       html("p", null, reason(view, gone, told)),
       rows.length ? html("dl", { class: "waits" }, ...rows.flatMap(bar)) : null,
-      rows.length ? html("p", { class: "quiet" }, html("span", { class: "key way" }, "to the leader and back"), html("span", { class: "key quorum" }, "until a quorum has it")) : null,
+      rows.length ? html("p", { class: "quiet" }, html("span", { class: "key way" }, view.reads[0].everywhere ? "to the leader and back, and read leases" : "to the leader and back"), html("span", { class: "key quorum" }, "until a quorum has it")) : null,
     );
   });
 }

@@ -1,0 +1,174 @@
+//! `synod demo --homes`: the log of `default` while it is read everywhere, without writes and with one a second in each region.
+
+use std::hash::{BuildHasher, RandomState};
+use std::time::Duration;
+
+use client::survey::get::{Operator, get, post};
+use quorum::everywhere::{Everywhere, FARTHEST};
+use status::NodeStatus;
+use tabled::builder::Builder;
+use tabled::settings::object::Columns;
+use tabled::settings::{Alignment, Style};
+use tokio::task::{JoinSet, spawn_blocking};
+use tokio::time::{Instant, sleep, sleep_until};
+
+use super::measure::{connect, key_of, median, read, write};
+use super::plan::{Plan, PlannedNode, PlannedSystem};
+use super::report::{Measured, cell};
+use crate::keyspace::reads::request;
+
+/// Timeout until the leader lends reads to all.
+const PATIENCE: Duration = Duration::from_secs(60);
+const POLL: Duration = Duration::from_millis(100);
+/// Reads begin at this interval, whether or not the last one has ended: otherwise slow ones would be too few.
+const READ_EVERY: Duration = Duration::from_millis(20);
+/// The time with reads only, in seconds.
+const QUIET: usize = 2;
+
+/// The latency of one region's clients, each with its prediction.
+pub(super) struct Figures {
+    /// The median while nothing is written.
+    quiet_read: [Duration; 2],
+    /// The means while all regions write.
+    read: [Duration; 2],
+    write: [Duration; 2],
+}
+
+/// Has `default` read everywhere, or at its leader, and waits until it is.
+pub(super) async fn switch(leader: &PlannedNode, everywhere: bool) -> Result<(), String> {
+    let endpoint = format!("127.0.0.1:{}", leader.http);
+    let request = request("default", everywhere.then_some(Duration::ZERO), false);
+    let json = serde_json::to_string(&request).map_err(|error| error.to_string())?;
+    let begun = Instant::now();
+    loop {
+        let (endpoint, json) = (endpoint.clone(), json.clone());
+        let asked = spawn_blocking(move || {
+            let text = get(&endpoint, "/v1/status", PATIENCE)?;
+            let status: NodeStatus = serde_json::from_str(&text).map_err(|error| error.to_string())?;
+            if status.reads.everywhere != everywhere {
+                let (_, answer) = post(&endpoint, "/v1/keyspaces", &json, &Operator::default(), PATIENCE)?;
+                return Err(answer);
+            }
+            let waiting = status.reads_everywhere().filter(|_| status.reads.lent_ms.is_none());
+            waiting.map_or(Ok(()), Err)
+        });
+        match asked.await.map_err(|error| error.to_string())? {
+            Err(reason) if begun.elapsed() > PATIENCE => {
+                return Err(format!("the reads of default do not move: {reason}"));
+            }
+            Err(_) => sleep(POLL).await,
+            Ok(()) => return Ok(()),
+        }
+    }
+}
+
+/// Measures all regions at once, with `writes` writes in each.
+pub(super) async fn play(
+    plan: &Plan,
+    system: &PlannedSystem,
+    leader: &PlannedNode,
+    writes: usize,
+) -> Result<Vec<Figures>, String> {
+    let nodes: Vec<&PlannedNode> = plan.regions.iter().map(|region| plan.nearest(region, leader)).collect();
+    let quiet = load_all(&nodes, QUIET, 0).await?;
+    let busy = load_all(&nodes, writes, writes).await?;
+    let micros = |span: Duration| span.as_micros() as u64;
+    let way = |node: &PlannedNode| micros(plan.round_trip(leader, node));
+    let commit = micros(plan.commit_cost(system, leader));
+    let predict = |node, writes_per_second: usize| {
+        let planned = Everywhere::new(writes_per_second as f64, Duration::ZERO, FARTHEST);
+        planned.waits(way(node), commit, plan.nodes.iter().map(way))
+    };
+    let figures = nodes.iter().zip(quiet).zip(busy).map(|((node, mut quiet), busy)| {
+        let predicted = predict(node, nodes.len());
+        Figures {
+            quiet_read: [median(&mut quiet.reads), Duration::from_micros(predict(node, 0).read)],
+            read: [mean(&busy.reads), Duration::from_micros(predicted.read)],
+            write: [mean(&busy.writes), Duration::from_micros(predicted.write)],
+        }
+    });
+    Ok(figures.collect())
+}
+
+/// Durations of requests.
+struct Times {
+    reads: Vec<Duration>,
+    writes: Vec<Duration>,
+}
+
+async fn load_all(nodes: &[&PlannedNode], seconds: usize, writes: usize) -> Result<Vec<Times>, String> {
+    let length = Duration::from_secs(seconds as u64);
+    let loads = nodes
+        .iter()
+        .map(|node| tokio::spawn(load((*node).clone(), length, writes)));
+    let mut all = Vec::new();
+    for load in loads.collect::<Vec<_>>() {
+        all.push(load.await.map_err(|error| format!("a measurement failed: {error}"))??);
+    }
+    Ok(all)
+}
+
+/// Reads all the time, and writes at random moments.
+async fn load(node: PlannedNode, length: Duration, writes: usize) -> Result<Times, String> {
+    let (client, key) = (connect(&node).await?, key_of(&node));
+    let (begun, random) = (Instant::now(), RandomState::new());
+    let mut writing = JoinSet::new();
+    for number in 0..writes {
+        let moment = begun + length.mul_f64(random.hash_one(number) as f64 / u64::MAX as f64);
+        let (mut client, key) = (client.clone(), key.clone());
+        writing.spawn(async move {
+            sleep_until(moment).await;
+            write(&mut client, &key).await
+        });
+    }
+    let mut reading = JoinSet::new();
+    let mut moment = begun;
+    while moment < begun + length {
+        let (mut client, key) = (client.clone(), key.clone());
+        reading.spawn(async move { read(&mut client, &key).await });
+        moment += READ_EVERY;
+        sleep_until(moment).await;
+    }
+    Ok(Times {
+        reads: reading.join_all().await.into_iter().collect::<Result<_, _>>()?,
+        writes: writing.join_all().await.into_iter().collect::<Result<_, _>>()?,
+    })
+}
+
+fn mean(times: &[Duration]) -> Duration {
+    times.iter().sum::<Duration>().div_f64(times.len().max(1) as f64)
+}
+
+/// One log for all in both ways.
+pub(super) fn report(plan: &Plan, at_leader: &Measured, everywhere: &[Figures]) -> String {
+    let mut table = Builder::default();
+    table.push_record(
+        ["one log for all, ms".to_owned()]
+            .into_iter()
+            .chain(plan.regions.clone()),
+    );
+    let mut row = |name: &str, times: Vec<[Duration; 2]>| {
+        let cells = times.into_iter().map(|[measured, predicted]| cell(measured, predicted));
+        table.push_record([name.to_owned()].into_iter().chain(cells));
+    };
+    let asking = at_leader.samples.iter();
+    let of = |times: fn(&Figures) -> [Duration; 2]| everywhere.iter().map(times).collect();
+    row(
+        "read, at the leader",
+        asking.clone().map(|one| [one.read, one.predicted[1]]).collect(),
+    );
+    row("read, everywhere", of(|figures| figures.quiet_read));
+    row("read, everywhere, during writes", of(|figures| figures.read));
+    row(
+        "write, at the leader",
+        asking.map(|one| [one.write, one.predicted[0]]).collect(),
+    );
+    row("write, everywhere", of(|figures| figures.write));
+    let mut table = table.build();
+    table.with(Style::sharp()).modify(Columns::new(1..), Alignment::right());
+    format!(
+        "{table}\nIn brackets the prediction. During writes each region writes once a second, at random moments; that row and the last \
+         are means.\nTo read everywhere: synod keyspace reads default --everywhere --endpoint 127.0.0.1:{}\n",
+        at_leader.leader.http
+    )
+}

@@ -1,0 +1,157 @@
+//! `synod keyspace reads`, and the options and the table that other commands share with it.
+
+use std::time::{Duration, Instant};
+
+use clap::Args;
+use client::survey::live::Live;
+use client::survey::reads::{trades, writes_per_second};
+use quorum::everywhere::{Everywhere, Trade, Waits};
+use server::http::keyspaces::KeyspaceRequest;
+use settings::parse_duration;
+use status::{Asking, NodeStatus};
+use tabled::builder::Builder;
+use tabled::settings::object::Columns;
+use tabled::settings::{Alignment, Style};
+
+use super::Whom;
+use super::nodes::Nodes;
+use crate::quorum::comparison::millis;
+
+/// The rate of writes that is assumed where none was counted.
+pub(crate) const ASSUMED_WRITES: f64 = 1.0;
+
+/// How long the command waits for the leader to act on a change, and how often it looks.
+const SETTLING: Duration = Duration::from_secs(10);
+const POLL: Duration = Duration::from_millis(200);
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Without --everywhere or --at-leader, it shows both ways and changes nothing. Reads are linearizable in both.
+
+Examples:
+  synod keyspace reads default
+  synod keyspace reads flags --everywhere
+  synod keyspace reads services --everywhere --write-within 1s --dry-run
+  synod keyspace reads flags --at-leader")]
+pub(super) struct Reads {
+    /// Which; also `default`
+    name: String,
+    /// Every node serves reads by itself; each write waits about a round trip to the farthest node
+    #[arg(long)]
+    everywhere: bool,
+    /// Every node asks the leader, as in a new keyspace
+    #[arg(long, conflicts_with = "everywhere")]
+    at_leader: bool,
+    #[command(flatten)]
+    writes: Writes,
+    /// Shows what reads save and writes pay, and changes nothing
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    whom: Whom,
+}
+
+/// The writes of a keyspace that is read everywhere.
+#[derive(Debug, Args)]
+pub(crate) struct Writes {
+    /// Lets a write wait so long, so that many show together and reads wait less often
+    #[arg(long, value_name = "TIME", value_parser = parse_duration, requires = "everywhere")]
+    pub(crate) write_within: Option<Duration>,
+    /// Predicts for so many writes of all clients [default: as in the last minute; 1 for a new keyspace]
+    #[arg(long, value_name = "N", value_parser = rate, requires = "everywhere")]
+    pub(crate) writes_per_second: Option<f64>,
+}
+
+fn rate(text: &str) -> Result<f64, String> {
+    let rate = text.parse().ok().filter(|rate| (0.0..=1e6).contains(rate));
+    rate.ok_or_else(|| "write a number from 0 to a million, such as 0.5".to_owned())
+}
+
+impl Reads {
+    pub(super) fn run(&self) -> Result<(), String> {
+        let (name, nodes) = (self.name.as_str(), self.whom.nodes());
+        let write_within = self.everywhere.then(|| self.writes.write_within.unwrap_or_default());
+        let changes = self.everywhere || self.at_leader;
+        if changes {
+            // A refusal comes first, with its own words.
+            nodes.ask(&request(name, write_within, true))?;
+        }
+        let live = nodes.live(name)?;
+        let status = best_informed(&live);
+        let counted = || writes_per_second(&live, nodes.whom.timeout);
+        let rate = self.writes.writes_per_second.or_else(counted).unwrap_or(ASSUMED_WRITES);
+        let planned = status.reads.planned(rate, write_within);
+        if let Some(trades) = trades(status, &planned, &live.round_trips()) {
+            println!("{}", table(&trades, &planned));
+        }
+        if changes && !self.dry_run {
+            return place(&nodes, name, write_within);
+        }
+        println!("{}", sentence(name, status));
+        Ok(())
+    }
+}
+
+pub(crate) fn request(name: &str, write_within: Option<Duration>, dry_run: bool) -> KeyspaceRequest {
+    KeyspaceRequest::Reads {
+        name: name.to_owned(),
+        everywhere: write_within.is_some(),
+        write_within_ms: write_within.map_or(0, |wait| u64::try_from(wait.as_millis()).unwrap_or(u64::MAX)),
+        dry_run,
+    }
+}
+
+/// With `write_within` at every node, otherwise at the leader. Waits until the leader does so, and says how reads are served.
+pub(super) fn place(nodes: &Nodes<'_>, name: &str, write_within: Option<Duration>) -> Result<(), String> {
+    nodes.ask(&request(name, write_within, false))?;
+    let is_settled = |status: &NodeStatus| {
+        let reads = &status.reads;
+        let told = reads.everywhere.then_some(u128::from(reads.write_within_ms));
+        told == write_within.map(|wait| wait.as_millis()) && reads.asking.values().all(|why| *why != Asking::NoLease)
+    };
+    let begun = Instant::now();
+    loop {
+        let live = nodes.live(name)?;
+        let status = best_informed(&live);
+        if is_settled(status) || begun.elapsed() > SETTLING {
+            println!("{}", sentence(name, status));
+            return Ok(());
+        }
+        std::thread::sleep(POLL);
+    }
+}
+
+fn best_informed(live: &Live) -> &NodeStatus {
+    live.leader().unwrap_or(&live.nodes[0].1)
+}
+
+fn sentence(name: &str, status: &NodeStatus) -> String {
+    let place = status.reads_everywhere();
+    format!("{name} is read {}", place.as_deref().unwrap_or("at its leader"))
+}
+
+/// Both ways side by side.
+pub(crate) fn table(trades: &[Trade], planned: &Everywhere) -> String {
+    let mut table = Builder::default();
+    table.push_record([
+        "clients in",
+        "read\nat the leader",
+        "read\neverywhere",
+        "write, if read\nat the leader",
+        "write, if read\neverywhere",
+    ]);
+    for trade in trades {
+        let both = |wait: fn(Waits) -> u64| {
+            [trade.at_leader, trade.everywhere]
+                .map(|waits| waits.map_or("not known".to_owned(), |waits| millis(wait(waits))))
+        };
+        let cells = [both(|waits| waits.read), both(|waits| waits.write)];
+        table.push_record([trade.region.clone()].into_iter().chain(cells.concat()));
+    }
+    let mut table = table.build();
+    table.with(Style::sharp()).modify(Columns::new(1..), Alignment::right());
+    let rate = planned
+        .write_every
+        .map_or(0.0, |every| (1e8 / every as f64).round() / 100.0);
+    format!("{table}\nMean waits for the network, with writes at {rate}/s (--writes-per-second).")
+}

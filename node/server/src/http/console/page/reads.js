@@ -1,0 +1,34 @@
+// What reads at every node save in each region, and what writes pay for them.
+
+import { draw, html } from "./dom.js";
+import { micros, rate } from "./words.js";
+
+/** The waits as they are, and in small print as they would be the other way. */
+function waits(region, everywhere, trade) {
+  const ways = [trade?.at_leader, trade?.everywhere];
+  const [now, other] = everywhere ? ways.reverse() : ways;
+  const told = (way) => `read ${micros(way?.read)}, write ${micros(way?.write)}`;
+  return html("td", { "data-name": region }, told(now), html("small", null, `${everywhere ? "at the leader" : "everywhere"}: ${told(other)}`));
+}
+
+function row({ keyspace, everywhere, writes_per_second, regions: trades }, regions) {
+  return html(
+    "tr", null,
+    html("th", { scope: "row" }, keyspace, html("small", null, `writes: ${rate(writes_per_second)}`)),
+    html("td", { "data-name": "read" }, everywhere ? "everywhere" : "at the leader"),
+    ...regions.map((region) => waits(region, everywhere, trades.find((trade) => trade.region === region))),
+  );
+}
+
+/** Hidden in a single region, unless a keyspace is read everywhere all the same. */
+export function showReads(section, root, { reads, regions }) {
+  section.hidden = regions.length < 2 && !reads.some((keyspace) => keyspace.everywhere);
+  const rows = reads.map((keyspace) => row(keyspace, regions));
+  const heads = ["keyspace", "read", ...regions].map((head) => html("th", { scope: "col" }, head));
+  draw(root, rows.map((line) => line.textContent), () =>
+    html(
+      "div", { class: "wide", tabindex: 0, role: "region", "aria-label": "Reads" },
+      html("table", null, html("thead", null, html("tr", null, ...heads)), html("tbody", null, rows)),
+    ),
+  );
+}

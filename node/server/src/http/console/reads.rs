@@ -1,0 +1,44 @@
+//! For each keyspace and region: what reads at every node save, and what writes pay.
+
+use quorum::everywhere::Trade;
+use quorum::latency::RoundTrips;
+use serde::Serialize;
+use settings::keyspace::DEFAULT;
+
+use crate::http::Pages;
+
+/// The reads of a keyspace.
+#[derive(Serialize)]
+pub(super) struct Reads {
+    keyspace: String,
+    /// Whether every node serves them.
+    everywhere: bool,
+    /// Of all clients; the predictions are for this rate.
+    writes_per_second: f64,
+    /// In microseconds; none without a leader.
+    regions: Vec<Trade>,
+}
+
+/// Those of all keyspaces that this node serves, `default` first.
+pub(super) fn list(pages: &Pages, round_trips: &RoundTrips) -> Vec<Reads> {
+    let others = pages.others.as_ref().map(|others| others.list()).unwrap_or_default();
+    let others = others
+        .into_iter()
+        .filter_map(|other| Some(Reads::of(&other.name, &other.entry.ok()?.shown, round_trips)));
+    std::iter::once(Reads::of(DEFAULT, pages, round_trips))
+        .chain(others)
+        .collect()
+}
+
+impl Reads {
+    fn of(keyspace: &str, pages: &Pages, round_trips: &RoundTrips) -> Reads {
+        let (status, writes_per_second) = (pages.requests.status(), pages.recent.summary().writes_per_second);
+        let planned = status.reads.planned(writes_per_second, None);
+        Reads {
+            keyspace: keyspace.to_owned(),
+            everywhere: status.reads.everywhere,
+            writes_per_second,
+            regions: client::survey::reads::trades(&status, &planned, round_trips).unwrap_or_default(),
+        }
+    }
+}
