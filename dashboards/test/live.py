@@ -83,7 +83,7 @@ class Stage:
         # The demo has a port for a keyspace of the region's name at each node, three after the first.
         home = self.nodes[2]
         create = [self.synod, "keyspace", "create", home["region"], "--home", home["region"], "--endpoint", f"127.0.0.1:{home['http']}"]
-        subprocess.run(create, check=True, capture_output=True, timeout=60)
+        subprocess.run([*create, "--read-everywhere"], check=True, capture_output=True, timeout=60)
         served = {node["name"]: node["clients"] for node in (self.nodes[0], self.nodes[2], self.nodes[4])}
         for name, port in (served | {"keyspace": home["clients"] + 3}).items():
             bench = [self.synod, "bench", "mixed", "--endpoints", f"127.0.0.1:{port}", "--clients", "2", "--rate", "40", "--duration", "10m"]

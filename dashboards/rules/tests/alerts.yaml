@@ -1156,6 +1156,78 @@ tests:
         exp_samples:
           - value: 0
             labels: '{}'
+  - name: SynodReadsAskLeader fires
+    interval: 1m
+    input_series:
+      - series: "synod_linearizable_reads_total{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",by=\"leader\"}"
+        values: "0+600x60"
+      - series: "synod_linearizable_reads_total{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",by=\"itself\"}"
+        values: "0+60x60"
+      - series: "synod_linearizable_reads_total{job=\"synod\",cluster=\"c\",region=\"eu\",node=\"n3\",by=\"itself\"}"
+        values: "0+60000x60"
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="SynodReadsAskLeader",alertstate="firing"}) > bool 0 or vector(0)'
+        eval_time: 26m
+        exp_samples:
+          - value: 1
+            labels: '{}'
+  - name: SynodReadsAskLeader silent
+    interval: 1m
+    input_series:
+      - series: "synod_linearizable_reads_total{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",by=\"leader\"}"
+        values: "0+60x60"
+      - series: "synod_linearizable_reads_total{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",by=\"itself\"}"
+        values: "0+600x60"
+      - series: "synod_linearizable_reads_total{job=\"synod\",cluster=\"c\",region=\"eu\",node=\"n3\",by=\"leader\"}"
+        values: "0x60"
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="SynodReadsAskLeader",alertstate="firing"}) > bool 0 or vector(0)'
+        eval_time: 26m
+        exp_samples:
+          - value: 0
+            labels: '{}'
+  - name: SynodReadsAskLeader fires beside a keyspace that is well
+    interval: 1m
+    input_series:
+      - series: "synod_linearizable_reads_total{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",by=\"leader\"}"
+        values: "0+600x60"
+      - series: "synod_linearizable_reads_total{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",by=\"itself\"}"
+        values: "0+60x60"
+      - series: "synod_linearizable_reads_total{job=\"synod\",cluster=\"c\",region=\"eu\",node=\"n3\",by=\"itself\"}"
+        values: "0+60000x60"
+      - series: "synod_linearizable_reads_total{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",by=\"leader\",keyspace=\"orders\"}"
+        values: "0+60x60"
+      - series: "synod_linearizable_reads_total{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",by=\"itself\",keyspace=\"orders\"}"
+        values: "0+600x60"
+      - series: "synod_linearizable_reads_total{job=\"synod\",cluster=\"c\",region=\"eu\",node=\"n3\",by=\"leader\",keyspace=\"orders\"}"
+        values: "0x60"
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="SynodReadsAskLeader",alertstate="firing",keyspace=""}) > bool 0 unless on () ALERTS{alertname="SynodReadsAskLeader",alertstate="firing",keyspace="orders"} or vector(0)'
+        eval_time: 26m
+        exp_samples:
+          - value: 1
+            labels: '{}'
+  - name: SynodReadsAskLeader fires for a keyspace alone
+    interval: 1m
+    input_series:
+      - series: "synod_linearizable_reads_total{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",by=\"leader\"}"
+        values: "0+60x60"
+      - series: "synod_linearizable_reads_total{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",by=\"itself\"}"
+        values: "0+600x60"
+      - series: "synod_linearizable_reads_total{job=\"synod\",cluster=\"c\",region=\"eu\",node=\"n3\",by=\"leader\"}"
+        values: "0x60"
+      - series: "synod_linearizable_reads_total{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",by=\"leader\",keyspace=\"orders\"}"
+        values: "0+600x60"
+      - series: "synod_linearizable_reads_total{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\",by=\"itself\",keyspace=\"orders\"}"
+        values: "0+60x60"
+      - series: "synod_linearizable_reads_total{job=\"synod\",cluster=\"c\",region=\"eu\",node=\"n3\",by=\"itself\",keyspace=\"orders\"}"
+        values: "0+60000x60"
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="SynodReadsAskLeader",alertstate="firing",keyspace="orders"}) > bool 0 unless on () ALERTS{alertname="SynodReadsAskLeader",alertstate="firing",keyspace=""} or vector(0)'
+        eval_time: 26m
+        exp_samples:
+          - value: 1
+            labels: '{}'
   - name: SynodRestarts fires
     interval: 1m
     input_series:

@@ -219,6 +219,14 @@ spec:
           annotations:
             summary: "The clocks of {{ $labels.node }} and of node {{ $labels.peer }} differ by {{ $value }} millionths: its leases are not used for reads."
             runbook_url: https://synod.example.com/runbooks/SynodClockWrong.md
+        - alert: SynodReadsAskLeader
+          expr: "sum by (cluster, keyspace, node) (rate(synod_linearizable_reads_total{by=\"leader\"}[5m])) / sum by (cluster, keyspace, node) (rate(synod_linearizable_reads_total[5m])) > 0.5"
+          for: 10m
+          labels:
+            severity: warning
+          annotations:
+            summary: "{{ $value | humanizePercentage }} of the linearizable reads at {{ $labels.node }} ask the leader, although {{ with $labels.keyspace }}keyspace {{ . }} of {{ end }}{{ $labels.cluster }} is read everywhere."
+            runbook_url: https://synod.example.com/runbooks/SynodReadsAskLeader.md
         - alert: SynodRestarts
           expr: "changes(process_start_time_seconds{job=\"synod\"}[30m]) >= 3"
           for: 0s
