@@ -60,6 +60,9 @@ pub(crate) struct Arguments {
     /// The binary to test [default: synod, beside this one]
     #[arg(long, value_name = "FILE")]
     synod: Option<PathBuf>,
+    /// Serves reads at every node in all rounds, and not only in half of them
+    #[arg(long)]
+    read_everywhere: bool,
     /// How to report
     #[arg(short, long, value_name = "FORMAT", default_value = "text")]
     output: Output,
@@ -102,16 +105,18 @@ impl Arguments {
             // Shorter rounds would have no faults.
             let storm = if left < STORM * 3 / 2 { left } else { STORM };
             left -= storm;
-            let plan = Plan::of(first.wrapping_add(round));
+            let mut plan = Plan::of(first.wrapping_add(round));
+            plan.read_everywhere |= self.read_everywhere;
             eprintln!(
-                "round {}, seed {}: {} nodes, {}, leases {}, {} clients",
+                "round {}, seed {}: {} nodes, {}, leases {}, {} clients{}",
                 round + 1,
                 plan.seed,
                 plan.founders,
                 plan.system,
                 plan.lease
                     .map_or("off".to_owned(), |lease| format!("{} ms", lease.as_millis())),
-                plan.clients
+                plan.clients,
+                if plan.read_everywhere { ", read everywhere" } else { "" }
             );
             self.round(&mut report, plan, storm, &synod, interrupted.clone())
                 .await?;

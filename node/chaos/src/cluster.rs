@@ -171,6 +171,20 @@ impl Cluster {
         Ok(())
     }
 
+    /// Has the clients' keyspace read at every node, if the plan says so. That is refused until a node has reached all others.
+    pub(crate) async fn place_reads(&self) -> Result<(), String> {
+        let begun = Instant::now();
+        while self.plan.read_everywhere
+            && let Err(reason) = self.synod(&self.plan.reads(&["--everywhere"]), FIRST_LEADER).await
+        {
+            if begun.elapsed() > FIRST_LEADER {
+                return Err(reason);
+            }
+            tokio::time::sleep(POLL).await;
+        }
+        Ok(())
+    }
+
     /// Waits for the first leader.
     pub(crate) async fn first_leader(&self) -> Result<(), String> {
         let begun = Instant::now();

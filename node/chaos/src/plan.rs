@@ -33,6 +33,8 @@ pub(crate) struct Plan {
     /// Whether clients use a keyspace beside `default`: its members follow those of the cluster, its home moves, its folders get lost, and
     /// there are [`TENANTS`].
     pub(crate) in_keyspace: bool,
+    /// Whether the clients' keyspace is read at every node, most of the time.
+    pub(crate) read_everywhere: bool,
     round_trips: [[Duration; REGIONS.len()]; REGIONS.len()],
     reluctance: [u32; REGIONS.len()],
 }
@@ -56,9 +58,16 @@ impl Plan {
             keep_slots: *random.pick(&[50, 500, 5000]),
             clients: random.between(6, 12),
             in_keyspace: !seed.is_multiple_of(2),
+            read_everywhere: matches!(seed % 4, 0 | 3),
             round_trips,
             reluctance: [0, 1, 2].map(|region| if random.chance(500) { region } else { 0 }),
         }
+    }
+
+    /// The command that has the clients' keyspace read in this way.
+    pub(crate) fn reads(&self, how: &[&str]) -> Vec<String> {
+        let command = ["keyspace", "reads", if self.in_keyspace { KEYSPACE } else { "default" }];
+        command.iter().chain(how).map(|word| (*word).to_owned()).collect()
     }
 
     /// All nodes that there can be.

@@ -47,6 +47,7 @@ pub(crate) async fn play(game: Game<'_>) -> Result<Round, String> {
     let cluster = Arc::new(Cluster::start(game.plan.clone(), game.folder, game.synod)?);
     cluster.first_leader().await?;
     cluster.create_keyspaces().await?;
+    cluster.place_reads().await?;
     let score = Arc::new(Score::default());
     let (storm_over, over) = watch::channel(false);
     let (round_over, ended) = watch::channel(false);

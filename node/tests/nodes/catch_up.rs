@@ -58,7 +58,7 @@ pub(crate) async fn fill(cluster: &Cluster, through: usize, mebibytes: u64) {
 }
 
 /// The status when all these members have trimmed the slots that a new member would need.
-async fn trimmed_everywhere(cluster: &Cluster, members: &[usize]) {
+pub(crate) async fn trimmed_everywhere(cluster: &Cluster, members: &[usize]) {
     for member in members {
         eventually!(cluster, format!("member {member} trims its journal"), {
             let status = cluster.members[*member].status().await;

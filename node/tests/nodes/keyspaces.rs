@@ -3,6 +3,7 @@
 mod burial;
 mod caller;
 mod commands;
+mod everywhere;
 mod folders;
 mod restore;
 mod start;

@@ -96,6 +96,9 @@ impl Operator {
         if self.repair().await? {
             return Ok(());
         }
+        if self.scene.cluster.plan.read_everywhere && self.random.chance(100) {
+            self.move_reads().await;
+        }
         let Some(newest) = self.settled().await else {
             // There may be a leader, with a change under way: also a good moment.
             if self.random.chance(300) {
@@ -307,6 +310,15 @@ impl Operator {
         let home = *self.random.pick(&REGIONS);
         let arguments = ["keyspace", "move", KEYSPACE, "--home", home].map(str::to_owned);
         self.scene.command("another home", &arguments, LIMIT).await;
+    }
+
+    /// Reads are served at the leader for a moment, and then everywhere again.
+    async fn move_reads(&mut self) {
+        let within = *self.random.pick(&["0", "0", "300ms"]);
+        for how in [&["--at-leader"][..], &["--everywhere", "--write-within", within]] {
+            let arguments = self.scene.cluster.plan.reads(&[how, &["--timeout", "700ms"]].concat());
+            self.scene.command("reads moved", &arguments, LIMIT).await;
+        }
     }
 
     async fn move_leader(&mut self) {

@@ -1,0 +1,243 @@
+//! Keyspaces that are read at every node: an older build, readers that fail, restarts and snapshots, hand-overs, and the way back.
+//!
+//! The older build is simulated by this one with the older wire version; `UPGRADE_FROM` names a real one to use instead.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use quorum::NodeId;
+use rustix::process::Signal;
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+use tonic::Status;
+use transport::wire::{READS_EVERYWHERE_SINCE, VERSIONS};
+
+use super::{name_keyspaces, put_soon, soon, value, value_soon};
+use crate::catch_up::{SETTINGS, fill, trimmed_everywhere};
+use crate::support::operator::{done, move_leader, refused, synod};
+use crate::support::{Cluster, Member, free_tcp_port, put};
+
+/// The index of the node that only reads, and fails.
+const READER: usize = 2;
+
+/// Counts in one key of a keyspace, while a client at every node checks that no read is older than the last acknowledged write.
+struct Counter {
+    name: &'static str,
+    ports: Vec<u16>,
+    acknowledged: Arc<AtomicU64>,
+    readers: JoinSet<()>,
+}
+
+impl Counter {
+    fn start(name: &'static str, ports: Vec<u16>) -> Counter {
+        let (acknowledged, mut readers) = (Arc::new(AtomicU64::new(0)), JoinSet::new());
+        for port in ports.iter().copied() {
+            let acknowledged = acknowledged.clone();
+            readers.spawn(async move {
+                loop {
+                    let least = acknowledged.load(Ordering::SeqCst);
+                    if let Ok(Ok(read)) = timeout(Duration::from_secs(10), value(port, "count")).await {
+                        let read: u64 = read.parse().unwrap_or_default();
+                        assert!(read >= least, "{name} at port {port}: {read} after {least} was written");
+                    }
+                    tokio::time::sleep(Duration::from_millis(25)).await;
+                }
+            });
+        }
+        Counter {
+            name,
+            ports,
+            acknowledged,
+            readers,
+        }
+    }
+
+    /// Writes through one node, and reads at once at each of these.
+    async fn count(&mut self, cluster: &Cluster, through: usize, at: &[usize]) {
+        let next = (self.acknowledged.load(Ordering::SeqCst) + 1).to_string();
+        put_soon(cluster, self.ports[through], put("count", &next)).await;
+        self.acknowledged.fetch_add(1, Ordering::SeqCst);
+        for index in at {
+            assert_eq!(value_soon(cluster, self.ports[*index], "count").await, next);
+        }
+        if let Some(ended) = self.readers.try_join_next() {
+            panic!("{ended:?}\n{}", cluster.logs());
+        }
+    }
+
+    /// Waits until each node has served further reads by itself.
+    async fn await_local_reads(&self, cluster: &Cluster) {
+        for member in &cluster.members {
+            let before = self.served_alone(member).await;
+            let more = async || match self.served_alone(member).await {
+                now if now > before => Ok(()),
+                _ => Err(Status::unavailable(format!(
+                    "node {} asks the leader of {}",
+                    member.node, self.name
+                ))),
+            };
+            soon(cluster, more).await;
+        }
+    }
+
+    async fn served_alone(&self, member: &Member) -> u64 {
+        let series = match self.name {
+            "default" => "synod_linearizable_reads_total{by=\"itself\"} ".to_owned(),
+            name => format!("synod_linearizable_reads_total{{by=\"itself\",keyspace=\"{name}\"}} "),
+        };
+        let page = member.get("/metrics").await.unwrap_or_default();
+        let count = page.lines().find_map(|line| line.strip_prefix(&series)?.parse().ok());
+        count.unwrap_or_default()
+    }
+}
+
+/// Each keyspace gets a write, which these nodes show at once.
+async fn count(counters: &mut [Counter], cluster: &Cluster, through: usize, at: &[usize]) {
+    for counter in counters {
+        counter.count(cluster, through, at).await;
+    }
+}
+
+/// All nodes read by themselves, and the newest.
+async fn all_read(counters: &mut [Counter], cluster: &Cluster) {
+    for counter in counters {
+        counter.await_local_reads(cluster).await;
+        counter.count(cluster, READER, &[0, 1, 2]).await;
+    }
+}
+
+async fn await_status(cluster: &Cluster, part: &str) {
+    let says = async || match String::from_utf8_lossy(&synod(cluster, &["status", "--timeout", "1s"]).await.stdout) {
+        told if told.contains(part) => Ok(()),
+        told => Err(Status::unavailable(format!("{part} is not in\n{told}"))),
+    };
+    soon(cluster, says).await;
+}
+
+/// From older builds to this one, node by node; until the last, no keyspace can be read everywhere.
+async fn upgrade(cluster: &mut Cluster, counters: &mut [Counter]) {
+    for index in 0..cluster.members.len() {
+        if index == READER {
+            let create = ["keyspace", "create", "flags", "--home", "region-1", "--read-everywhere"];
+            for command in [&create[..], &["keyspace", "reads", "default", "--everywhere"]] {
+                let told = refused(cluster, command).await;
+                assert!(told.contains("n3 speaks wire version 9"), "{told}");
+            }
+            done(cluster, &["keyspace", "reads", "default", "--at-leader"]).await;
+            assert!(!done(cluster, &["keyspace", "list"]).await.contains("flags"));
+        }
+        let member = &mut cluster.members[index];
+        member.stop();
+        member.binary = env!("CARGO_BIN_EXE_synod").into();
+        member
+            .arguments
+            .retain(|argument| !argument.starts_with("--wire-versions"));
+        member.start(false);
+        count(counters, cluster, index, &[0, 1, 2]).await;
+    }
+}
+
+async fn switch_on(cluster: &Cluster) {
+    let accepted = async || {
+        let asked = synod(cluster, &["keyspace", "reads", "default", "--everywhere"]).await;
+        let told = String::from_utf8_lossy(&[asked.stdout, asked.stderr].concat()).into_owned();
+        if asked.status.success() {
+            Ok(told)
+        } else {
+            Err(Status::unavailable(told))
+        }
+    };
+    let told = soon(cluster, accepted).await;
+    assert!(
+        told.contains("region-3") && told.contains("default is read at every node"),
+        "{told}"
+    );
+    let create = [
+        "keyspace",
+        "create",
+        "orders",
+        "--home",
+        "region-1",
+        "--read-everywhere",
+        "--write-within",
+    ];
+    let told = refused(cluster, &[&create[..], &["1m"]].concat()).await;
+    assert!(told.contains("writes would time out"), "{told}");
+    let told = done(cluster, &[&create[..], &["200ms"]].concat()).await;
+    assert!(told.contains("orders is read at every node"), "{told}");
+    let told = refused(cluster, &["keyspace", "reads", "odrers", "--everywhere"]).await;
+    assert!(told.contains("there is no keyspace \"odrers\""), "{told}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_node_serves_fresh_reads_and_no_write_needs_a_reader() {
+    let mut cluster = Cluster::prepare_with(3, "majority", &[], SETTINGS);
+    let relay = cluster.spread(&[], |_, _| Duration::from_millis(20));
+    let ports: Vec<u16> = cluster.members.iter().map(|_| free_tcp_port()).collect();
+    for (member, port) in cluster.members.iter_mut().zip(&ports) {
+        name_keyspaces(member, *port);
+        match std::env::var_os("UPGRADE_FROM") {
+            Some(binary) => member.binary = binary.into(),
+            None => member.arguments.push(format!(
+                "--wire-versions={}-{}",
+                VERSIONS.oldest,
+                READS_EVERYWHERE_SINCE - 1
+            )),
+        }
+        member.start(true);
+    }
+    cluster.leader().await;
+    done(&cluster, &["keyspace", "create", "orders", "--home", "region-1"]).await;
+    let clients = cluster.members.iter().map(|member| member.clients).collect();
+    let counters = &mut [Counter::start("default", clients), Counter::start("orders", ports)];
+    count(counters, &cluster, 0, &[0, 1, 2]).await;
+    upgrade(&mut cluster, counters).await;
+    switch_on(&cluster).await;
+
+    // A hand-over, which also makes sure that the reader leads nothing.
+    move_leader(&cluster, if cluster.leader().await == 0 { 2 } else { 1 }).await;
+    done(&cluster, &["keyspace", "move", "orders", "--home", "region-2"]).await;
+    all_read(counters, &cluster).await;
+
+    cluster.members[READER].signal(Signal::STOP);
+    count(counters, &cluster, 0, &[0, 1]).await;
+    cluster.members[READER].signal(Signal::CONT);
+    count(counters, &cluster, 1, &[READER]).await;
+    all_read(counters, &cluster).await;
+
+    let links = [(1, 3), (2, 3), (3, 1), (3, 2)].map(|(from, to)| (NodeId(from), NodeId(to)));
+    links.iter().for_each(|(from, to)| relay.cut(*from, *to));
+    count(counters, &cluster, 0, &[0, 1]).await;
+    await_status(&cluster, "n3 asks the leader (silent)").await;
+    links.iter().for_each(|(from, to)| relay.heal(*from, *to));
+    all_read(counters, &cluster).await;
+
+    // It comes back without its state, and learns from a snapshot that it reads.
+    cluster.members[READER].kill();
+    count(counters, &cluster, 0, &[0, 1]).await;
+    fill(&cluster, 0, 7).await;
+    // A node that stops flushes its state, and may trim its journal then.
+    for member in &mut cluster.members[..READER] {
+        member.stop();
+        member.start(false);
+    }
+    trimmed_everywhere(&cluster, &[0, 1]).await;
+    assert!(cluster.members[READER].data().join("LEASES").exists());
+    std::fs::remove_dir_all(cluster.members[READER].data().join("state")).expect("it has one");
+    cluster.members[READER].start(false);
+    all_read(counters, &cluster).await;
+    assert!(
+        cluster.members[READER]
+            .logged()
+            .contains("goes on with the peer's state"),
+        "{}",
+        cluster.logs()
+    );
+
+    for name in ["default", "orders"] {
+        let told = done(&cluster, &["keyspace", "reads", name, "--at-leader"]).await;
+        assert!(told.contains(&format!("{name} is read at its leader")), "{told}");
+        count(counters, &cluster, READER, &[0, 1, 2]).await;
+    }
+}
