@@ -8,6 +8,7 @@ import ssl
 import subprocess
 import threading
 import time
+import urllib.request
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any, TypeVar
@@ -70,6 +71,7 @@ class Store:
             certificates = {{ authority = "{folder}/ca.pem", certificate = "{folder}/node-1.pem", key = "{folder}/node-1.key" }}
         """)
         self.process = start(folder, "synod", synod, "start", "--settings=synod.toml", "--bootstrap")
+        wait_for("the store", lambda: self.process.poll() is not None or urllib.request.urlopen(f"{self.url}/health", timeout=5).read())
 
 
 class Kubernetes:

@@ -18,8 +18,9 @@ pub(crate) fn set_image(spec: &Spec, seen: &Seen, ledger: Option<&Ledger>, plan:
     let Some(image) = spec.image.as_ref().filter(|image| **image != seen.image) else {
         return false;
     };
-    // An unfinished upgrade may have failed. Then it holds up the regions that would come first, or has cost the quorum.
-    if seen.runs().is_none_or(|runs| runs == seen.image) {
+    // An image with which the pods have not all been ready may be broken. Then it holds up the regions that would come first, or has
+    // cost the quorum.
+    if seen.runs() == Some(&seen.image) {
         let Some(ledger) = ledger.filter(|_| spec.nodes(&seen.region).is_some()) else {
             return false;
         };

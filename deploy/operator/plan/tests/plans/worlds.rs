@@ -222,7 +222,8 @@ impl Run {
 
     fn judge_order(&mut self, region: usize, image: &str) {
         let mut pods = self.world.sets[..region].iter().flat_map(|set| set.pods.values());
-        if pods.any(|pod| pod.template.0 != image) {
+        // A region that its operator has never seen whole does not wait.
+        if self.world.sets[region].ran.is_some() && pods.any(|pod| pod.template.0 != image) {
             self.world
                 .harm
                 .push(format!("{} gets {image} too early", REGIONS[region]));
