@@ -99,8 +99,8 @@ groups:
           summary: "A change of the members or quorums of {{ with $labels.keyspace }}keyspace {{ . }} of {{ end }}{{ $labels.cluster }} is not finished."
           runbook_url: https://synod.example.com/runbooks/SynodReconfigurationStuck.md
       - alert: SynodLeaveRefused
-        expr: "synod_leave_wait_seconds > 1200"
-        for: 1m
+        expr: "synod_leave_wait_seconds > 600"
+        for: 10m
         labels:
           severity: warning
         annotations:

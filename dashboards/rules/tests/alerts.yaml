@@ -869,7 +869,7 @@ tests:
         values: "0+60x60"
     promql_expr_test:
       - expr: 'count(ALERTS{alertname="SynodLeaveRefused",alertstate="firing"}) > bool 0 or vector(0)'
-        eval_time: 17m
+        eval_time: 26m
         exp_samples:
           - value: 1
             labels: '{}'
@@ -877,10 +877,10 @@ tests:
     interval: 1m
     input_series:
       - series: "synod_leave_wait_seconds{job=\"synod\",cluster=\"c\",region=\"us\",node=\"n1\"}"
-        values: "0+60x10 0x50"
+        values: "0x10 0+60x15 0x35"
     promql_expr_test:
       - expr: 'count(ALERTS{alertname="SynodLeaveRefused",alertstate="firing"}) > bool 0 or vector(0)'
-        eval_time: 17m
+        eval_time: 26m
         exp_samples:
           - value: 0
             labels: '{}'

@@ -772,8 +772,8 @@ spec:
         runbook_url: https://synod.example.com/runbooks/SynodLeaveRefused.md
         summary: A node of {{ $labels.cluster }} is to stop, and has been asking {{
           $labels.node }} for leave for {{ $value | humanizeDuration }}.
-      expr: synod_leave_wait_seconds > 1200
-      for: 1m
+      expr: synod_leave_wait_seconds > 600
+      for: 10m
       labels:
         severity: warning
     - alert: SynodEpochSkew
@@ -833,6 +833,18 @@ spec:
       expr: max by (cluster, node, peer) (abs(synod_peer_clock_difference_ppm)) >
         2000
       for: 1m
+      labels:
+        severity: warning
+    - alert: SynodReadsAskLeader
+      annotations:
+        runbook_url: https://synod.example.com/runbooks/SynodReadsAskLeader.md
+        summary: '{{ $value | humanizePercentage }} of the linearizable reads at {{
+          $labels.node }} ask the leader, although {{ with $labels.keyspace }}keyspace
+          {{ . }} of {{ end }}{{ $labels.cluster }} is read everywhere.'
+      expr: sum by (cluster, keyspace, node) (rate(synod_linearizable_reads_total{by="leader"}[5m]))
+        / sum by (cluster, keyspace, node) (rate(synod_linearizable_reads_total[5m]))
+        > 0.5
+      for: 10m
       labels:
         severity: warning
     - alert: SynodRestarts
