@@ -13,7 +13,7 @@ use super::fault::Fault;
 use super::spelling::{host_and_port, trimmed};
 
 /// Keys with a single text or number, which the environment or a flag may set, too.
-pub(super) const SCALARS: [&str; 69] = [
+pub(super) const SCALARS: [&str; 70] = [
     "cluster",
     "node",
     "data_dir",
@@ -70,6 +70,7 @@ pub(super) const SCALARS: [&str; 69] = [
     "limits.max_log_bytes",
     "limits.max_log_slots",
     "limits.ready_lag",
+    "limits.shares",
     "compaction.mode",
     "compaction.keep",
     "compaction.interval",

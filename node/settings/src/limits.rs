@@ -36,6 +36,8 @@ pub struct Limits {
     pub max_log_slots: u64,
     /// Maximum lag in slots of a node that is ready for clients.
     pub ready_lag: u64,
+    /// Whether a busy keyspace takes turns beside a quiet one.
+    pub fair_shares: bool,
 }
 
 /// The largest value of a slot: two mebibytes of a frame between nodes are for what comes with it.
@@ -75,6 +77,11 @@ impl Limits {
         let keep_slots = count("limits.keep_slots", 1_000, 0);
         let max_log_slots = count("limits.max_log_slots", 10_000_000, 1_000);
         let ready_lag = count("limits.ready_lag", 10_000, 0);
+        let fair_shares = keys.or("limits.shares", true, |text| match text {
+            "fair" => Ok(true),
+            "off" => Ok(false),
+            _ => Err(format!("\"{text}\" is neither fair nor off")),
+        });
         let limits = Limits {
             max_request_bytes: max_request_bytes?,
             max_txn_ops: max_txn_ops? as usize,
@@ -90,6 +97,7 @@ impl Limits {
             max_log_bytes: max_log_bytes?,
             max_log_slots: max_log_slots?,
             ready_lag: ready_lag?,
+            fair_shares: fair_shares?,
         };
         for (key, value) in [
             ("limits.max_batch_bytes", limits.max_batch_bytes),

@@ -27,6 +27,9 @@ pub struct KeyspaceStatus {
     /// Whether every node serves its linearizable reads by itself.
     #[serde(default)]
     pub read_everywhere: bool,
+    /// Its limit of writes a second.
+    #[serde(default)]
+    pub write_limit: Option<u32>,
     /// When it was deleted, in seconds since 1970.
     pub deleted: Option<u64>,
     /// Why this node does not serve it.
@@ -84,6 +87,7 @@ impl KeyspaceStatus {
             handed_back: status.handed_back,
             quorum_system: status.quorum_system.clone(),
             read_everywhere: status.reads.everywhere,
+            write_limit: status.write_limit,
             ..KeyspaceStatus::default()
         }
     }

@@ -137,6 +137,9 @@ pub struct NodeStatus {
     /// Where linearizable reads are served.
     #[serde(default)]
     pub reads: ReadsStatus,
+    /// The limit of writes a second.
+    #[serde(default)]
+    pub write_limit: Option<u32>,
     /// The node to which this one is handing leadership over.
     #[serde(default)]
     pub handing_over: Option<u64>,

@@ -5,6 +5,7 @@ mod caller;
 mod commands;
 mod everywhere;
 mod folders;
+mod limits;
 mod restore;
 mod start;
 mod take_over;

@@ -32,6 +32,8 @@ pub const KEYSPACES_SINCE: u16 = 9;
 pub const COPIES_SINCE: u16 = 10;
 /// The first version of builds that know leaves of absence.
 pub const LEAVES_SINCE: u16 = 10;
+/// The first version of builds that know limits of writes.
+pub const LIMITS_SINCE: u16 = 10;
 /// The first version of builds that read files of values.
 pub const VALUE_FILES_SINCE: u16 = 10;
 /// The first version whose builds can read a keyspace at every node.

@@ -36,7 +36,9 @@ pub(super) async fn write(link: Arc<Link>, class: Class, mut stream: SendStream,
         }
         batch.drain(..).for_each(|frame| encoder.push(frame));
         // The shortest round trip is that of the network; longer ones include busy machines.
-        way = way.min(connection.rtt());
+        if way >= FAR {
+            way = connection.stats().path.min_rtt;
+        }
         if packs && way >= FAR {
             let saved = encoder.pack(packer.get_or_insert_with(Packer::default));
             link.metrics.saved.inc_by(saved as u64);

@@ -322,7 +322,7 @@ impl<T: Tables> Machine<T> {
 
     /// The row with the progress, in the oldest layout that has everything in this state.
     fn encode(&self, progress: Progress) -> [u8; LEN] {
-        if self.copying.copied.is_some() || self.known.reads_everywhere() || self.absent.ever() {
+        if self.copying.copied.is_some() || self.known.is_tuned() || self.absent.ever() {
             progress.encode_with_copy()
         } else if self.known.ever() {
             progress.encode_with_keyspaces()

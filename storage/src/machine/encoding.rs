@@ -71,7 +71,7 @@ impl Command {
             Command::Leave(_) => 5,
             // A build that cannot read the inner command must stop, too.
             Command::Guarded(guarded) => guarded.payload.first().map_or(3, |format| (*format).max(3)),
-            Command::Keyspace(KeyspaceChange::Reads(_)) | Command::Copy(_) => 5,
+            Command::Keyspace(KeyspaceChange::Reads(_) | KeyspaceChange::Limit(_)) | Command::Copy(_) => 5,
             Command::Keyspace(_) => 4,
         }
     }

@@ -86,6 +86,11 @@ fn remark(shown: &KeyspaceStatus) -> String {
     fault
         .into_iter()
         .chain(reads)
+        .chain(
+            shown
+                .write_limit
+                .map(|writes| format!("at most {writes} writes a second")),
+        )
         .chain(restoring)
         .chain(
             shown

@@ -2,6 +2,7 @@
 
 mod create;
 mod following;
+mod limit;
 mod list;
 mod nodes;
 pub(crate) mod reads;
@@ -20,6 +21,7 @@ use settings::keyspace::check_name;
 
 use super::quorum::live::Endpoints;
 use create::Create;
+use limit::Limit;
 use list::List;
 use nodes::Nodes;
 use reads::Reads;
@@ -56,6 +58,8 @@ enum Command {
     Move(Move),
     /// Has a keyspace read at every node, or at its leader, after showing what reads save and writes pay
     Reads(Reads),
+    /// Limits the writes a second of a keyspace
+    Limit(Limit),
     /// Deletes a keyspace: at once for clients, and for good after a day
     Delete(Delete),
     /// Has a deleted keyspace back
@@ -121,6 +125,7 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
         Command::List(list) => list.run(),
         Command::Move(moved) => moved.run(),
         Command::Reads(reads) => reads.run(),
+        Command::Limit(limit) => limit.run(),
         Command::Delete(delete) => delete.run(),
         Command::Undelete(named) => named.undelete(),
         Command::Purge(named) => named.purge(),

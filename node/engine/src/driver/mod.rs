@@ -341,6 +341,7 @@ impl Driver {
             .publish(&self.replica, &self.transport, &self.contacts, unwritten);
         let status = self.publisher.status.borrow();
         self.metrics.update(&status);
+        self.share.limit_writes(status.write_limit);
         // Until all are upgraded, a node can go back to a build that knows no files of values.
         if !self.journal.allows_value_files() && builds::check(&status, VALUE_FILES_SINCE, "files of values").is_ok() {
             self.journal.allow_value_files();

@@ -116,6 +116,7 @@ impl Publisher {
             lease_ms: status.lease.map(millis),
             stale_ms: status.stale.map(millis),
             reads: self.reads(&status, transport),
+            write_limit: self.reader.keyspaces().write_limit.map(Into::into),
             handing_over: status.handing_over.map(|node| node.0),
             draining: *self.draining.borrow(),
             scrub: self.scrub.now(),

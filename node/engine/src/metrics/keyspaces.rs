@@ -11,7 +11,7 @@ use super::sums::{added_up, family, gauge_of};
 pub const MOST: usize = 100;
 
 /// The families of each keyspace, and the labels over which their series are added up.
-const FAMILIES: [(&str, &[&str]); 30] = [
+const FAMILIES: [(&str, &[&str]); 32] = [
     ("synod_applied_index", &[]),
     ("synod_client_requests_total", &["op"]),
     ("synod_consensus_duration_seconds", &["op", "path"]),
@@ -33,6 +33,7 @@ const FAMILIES: [(&str, &[&str]); 30] = [
     ("synod_quorum_slack_of_all", &[]),
     ("synod_read_lease_seconds", &[]),
     ("synod_reconfiguration_in_progress", &[]),
+    ("synod_requests_held_seconds_total", &[]),
     ("synod_revision", &[]),
     ("synod_scrub_faults_total", &[]),
     ("synod_snapshot_fetched_ratio", &[]),
@@ -42,6 +43,7 @@ const FAMILIES: [(&str, &[&str]); 30] = [
     ("synod_take_over_behind_revisions", &[]),
     ("synod_take_over_equal_timestamp_seconds", &[]),
     ("synod_take_over_seen_timestamp_seconds", &[]),
+    ("synod_writes_over_limit_total", &[]),
 ];
 
 /// Adds keyspaces to the page of `default`, each with all of its own metrics, or nothing if this node is to serve it and does not.

@@ -116,8 +116,8 @@ impl Share {
     }
 
     /// Sets the keyspace's limit of writes a second.
-    pub fn limit_writes(&self, limit: Option<NonZeroU32>) {
-        self.0.limit.store(limit.map_or(0, NonZeroU32::get), Ordering::Relaxed);
+    pub fn limit_writes(&self, limit: Option<u32>) {
+        self.0.limit.store(limit.unwrap_or(0), Ordering::Relaxed);
     }
 
     /// A slot is chosen. The writes that others than this node have admitted count against the limit here, too.

@@ -62,7 +62,9 @@ impl Group {
         let members = newest.unwrap_or(&settings.genesis).members().len();
         let shut = node.shut.clone();
         let handles = Handles::new(&settings, node.clock, members, shut, failed.clone(), registry);
-        node.neighbours.shares.join(settings.cluster_id(), &handles.share);
+        if settings.limits.fair_shares {
+            node.neighbours.shares.join(settings.cluster_id(), &handles.share);
+        }
         let (sender, space) = watch::channel(Space::default());
         let (levels, space_level) = watch::channel(DiskSpace::Ample);
         let watchman = watchman(&settings, &handles, sender, levels)?;

@@ -112,7 +112,7 @@ async fn large_values_pass_through_an_upgrade_kills_copies_and_compactions() {
     alike(&cluster).await;
 
     let source = cluster.members[0].endpoint();
-    done(&cluster, &["snapshot", "save", "default.snap", "--endpoint", &source]).await;
+    done(&cluster, &["snapshot", "save", "default.snap", "--endpoints", &source]).await;
     logs[1].put(&cluster, "later").await;
     done(&cluster, &["keyspace", "delete", "orders"]).await;
     done(&cluster, &["keyspace", "purge", "orders"]).await;

@@ -16,6 +16,7 @@ mod place;
 pub(super) mod testing;
 
 use std::collections::BTreeMap;
+use std::num::NonZeroU32;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -51,6 +52,9 @@ pub struct Keyspaces {
     /// Where linearizable reads of this one are served. Only the second format of the row has it.
     #[serde(skip)]
     pub reads: Reads,
+    /// The writes a second that nodes admit for this one. Only the second format of the row has it.
+    #[serde(skip)]
+    pub write_limit: Option<NonZeroU32>,
 }
 
 /// Where the linearizable reads of a keyspace are served.
@@ -144,6 +148,8 @@ pub enum KeyspaceChange {
     },
     /// In a keyspace's own log: where it is read. Since format 5.
     Reads(Reads),
+    /// In a keyspace's own log: how many writes a second nodes admit. Since format 5.
+    Limit(Option<NonZeroU32>),
 }
 
 impl KeyspaceChange {
@@ -169,8 +175,8 @@ impl KeyspaceChange {
 
 /// The first byte of the row.
 const FORMAT: u8 = 1;
-/// The same while the keyspace is read everywhere: [`Reads`] follows the other fields.
-const FORMAT_READS: u8 = 2;
+/// The same while the keyspace is read everywhere or has a limit: these follow the other fields.
+const FORMAT_TUNED: u8 = 2;
 
 /// What is said about keyspaces, and whether the tables have it yet.
 #[derive(Default)]
@@ -200,8 +206,8 @@ impl Known {
     }
 
     /// Whether the row has its second format, which needs the layout 7 of the tables.
-    pub(super) fn reads_everywhere(&self) -> bool {
-        self.keyspaces.reads != Reads::AtLeader
+    pub(super) fn is_tuned(&self) -> bool {
+        is_tuned(&self.keyspaces)
     }
 
     /// Adds to a batch what the tables do not have yet.
@@ -212,10 +218,15 @@ impl Known {
     }
 }
 
+fn is_tuned(keyspaces: &Keyspaces) -> bool {
+    keyspaces.reads != Reads::AtLeader || keyspaces.write_limit.is_some()
+}
+
 fn encode(keyspaces: &Keyspaces) -> Vec<u8> {
-    let row = match keyspaces.reads {
-        Reads::AtLeader => postcard::to_extend(keyspaces, vec![FORMAT]),
-        reads @ Reads::Everywhere { .. } => postcard::to_extend(&(keyspaces, reads), vec![FORMAT_READS]),
+    let row = if is_tuned(keyspaces) {
+        postcard::to_extend(&(keyspaces, keyspaces.reads, keyspaces.write_limit), vec![FORMAT_TUNED])
+    } else {
+        postcard::to_extend(keyspaces, vec![FORMAT])
     };
     row.expect("writing to a vector does not fail")
 }
@@ -223,9 +234,13 @@ fn encode(keyspaces: &Keyspaces) -> Vec<u8> {
 fn decode(row: &[u8]) -> Option<Keyspaces> {
     match row.split_first()? {
         (&FORMAT, rest) => postcard::from_bytes(rest).ok(),
-        (&FORMAT_READS, rest) => {
-            let (keyspaces, reads) = postcard::from_bytes(rest).ok()?;
-            Some(Keyspaces { reads, ..keyspaces })
+        (&FORMAT_TUNED, rest) => {
+            let (keyspaces, reads, write_limit) = postcard::from_bytes(rest).ok()?;
+            Some(Keyspaces {
+                reads,
+                write_limit,
+                ..keyspaces
+            })
         }
         _ => None,
     }
@@ -309,6 +324,10 @@ impl<T: Tables> Machine<T> {
             }
             KeyspaceChange::Reads(reads) => {
                 after.reads = reads;
+                None
+            }
+            KeyspaceChange::Limit(writes) => {
+                after.write_limit = writes;
                 None
             }
         };

@@ -1,16 +1,18 @@
 //! Keyspaces, for operators.
 //!
 //! * `GET /v1/keyspaces`: which there are, and how each is ([`KeyspaceStatus`](status::KeyspaceStatus))
-//! * `POST /v1/keyspaces`: a [`KeyspaceRequest`]; twice is once. `home` creates and moves, `reads` places reads,
+//! * `POST /v1/keyspaces`: a [`KeyspaceRequest`]; twice is once. `home` creates and moves, `reads` places reads, `limit` limits writes,
 //!   `deletion` deletes, undeletes and purges
 //! * `refused`: why not, and the next step
 
 mod deletion;
 mod home;
+mod limit;
 mod reads;
 mod refused;
 mod shown;
 
+use std::num::NonZeroU32;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -27,6 +29,7 @@ use tracing::info;
 
 pub use refused::without_quorum;
 
+use engine::builds;
 use engine::present::Present;
 use engine::requests::{Failure, Requests};
 use settings::keyspace::DEFAULT;
@@ -77,6 +80,14 @@ pub enum KeyspaceRequest {
         /// Only checks that it would be granted.
         #[serde(default)]
         dry_run: bool,
+    },
+    /// Limits the writes of a keyspace.
+    Limit {
+        /// Its name.
+        name: String,
+        /// Writes a second; without it there is no limit.
+        #[serde(default)]
+        writes: Option<NonZeroU32>,
     },
     /// Deletes a keyspace: at once for clients, and for good a day later.
     Delete {
@@ -141,6 +152,7 @@ async fn change(State(desk): State<Arc<Desk>>, Json(wish): Json<KeyspaceRequest>
             let write_within = everywhere.then(|| Duration::from_millis(write_within_ms));
             desk.place_reads(&name, write_within, dry_run).await.map(|()| None)
         }
+        KeyspaceRequest::Limit { name, writes } => desk.limit(&name, writes).await.map(|()| None),
         KeyspaceRequest::Delete { name, accept } => desk.delete(&name, &accept).await,
         KeyspaceRequest::Undelete { name } => desk.undelete(&name).await.map(|()| None),
         KeyspaceRequest::Purge { name } => desk.purge(&name).await,
@@ -188,6 +200,14 @@ impl Desk {
             return Err(Refused::deleted(name));
         }
         self.log_of(row).map_err(|reason| Refused::unserved(name, &reason))
+    }
+
+    /// [`builds::check`] for the members of a log, and for those of the cluster, which become members of every keyspace.
+    fn check_all_builds(&self, log: &Requests, since: u16, what: &str) -> Result<(), String> {
+        let statuses = [log.status(), self.pages.requests.status()];
+        statuses
+            .iter()
+            .try_for_each(|status| builds::check(status, since, what))
     }
 
     /// The inner error is the objection of the state machine.

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use engine::builds;
 use storage::machine::{KeyspaceChange, Reads};
 use transport::wire::READS_EVERYWHERE_SINCE;
 
@@ -27,10 +26,7 @@ impl Desk {
                 longest.as_millis()
             )));
         }
-        // Members of the cluster become members of every keyspace.
-        let upgraded = [log.status(), self.pages.requests.status()]
-            .iter()
-            .try_for_each(|status| builds::check(status, READS_EVERYWHERE_SINCE, "reads at every node"));
+        let upgraded = self.check_all_builds(&log, READS_EVERYWHERE_SINCE, "reads at every node");
         match (upgraded, write_within) {
             (Err(reason), Some(_)) if !log.status().reads.everywhere => Err(Refused::for_now(reason)),
             // It is read at its leader, and an older build could not read the entry that says so.

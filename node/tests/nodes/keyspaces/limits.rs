@@ -1,0 +1,74 @@
+//! `synod keyspace limit`: every node keeps to it, for that keyspace and its writes only, until it is lifted.
+
+use futures_util::future::join_all;
+use tonic::{Code, Status};
+
+use super::{prepare, put_at, put_soon, shown, soon, value_soon};
+use crate::support::operator::{done, refused, synod};
+use crate::support::{Cluster, put};
+
+/// How many of twenty writes at once are refused for the limit.
+async fn too_many(port: u16) -> usize {
+    let answers = join_all((0..20).map(|_| put_at(port, put("k", "v")))).await;
+    let is_over = |status: &Status| {
+        (status.code(), status.message()) == (Code::ResourceExhausted, "etcdserver: too many requests")
+    };
+    answers
+        .iter()
+        .filter(|answer| answer.as_ref().is_err_and(is_over))
+        .count()
+}
+
+async fn await_limit(cluster: &Cluster, port: u16, limited: bool) {
+    soon(cluster, async || match too_many(port).await {
+        refused if (refused > 0) == limited => Ok(()),
+        refused => Err(Status::unavailable(format!("{refused} are refused"))),
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_limit_holds_at_every_node_over_a_restart_until_it_is_lifted() {
+    let (mut cluster, ports) = prepare();
+    let upgraded = cluster.members[2].arguments.clone();
+    cluster.members[2]
+        .arguments
+        .extend(["--wire-versions", "5-9"].map(str::to_owned));
+    cluster.members.iter_mut().for_each(|member| member.start(true));
+    cluster.leader().await;
+    done(&cluster, &["keyspace", "create", "orders", "--home", "region-1"]).await;
+    put_soon(&cluster, ports[0], put("k", "v")).await;
+    let limit = ["keyspace", "limit", "orders", "--writes", "2"];
+    let reason = refused(&cluster, &limit).await;
+    assert!(reason.contains("Upgrade every node first"), "{reason}");
+    done(&cluster, &["keyspace", "limit", "orders", "--none"]).await;
+    cluster.members[2].stop();
+    cluster.members[2].arguments = upgraded;
+    cluster.members[2].start(false);
+    value_soon(&cluster, ports[2], "k").await;
+
+    soon(&cluster, async || {
+        let told = synod(&cluster, &limit).await;
+        told.status
+            .success()
+            .then_some(())
+            .ok_or(Status::unavailable(format!("{told:?}")))
+    })
+    .await;
+    cluster.members[1].kill();
+    cluster.members[1].start(false);
+    for (member, port) in cluster.members.iter().zip(&ports) {
+        await_limit(&cluster, *port, true).await;
+        assert_eq!(value_soon(&cluster, *port, "k").await, "v");
+        assert_eq!(too_many(member.clients).await, 0, "other keyspaces have none");
+    }
+    assert_eq!(shown(&cluster, "orders").await.write_limit, Some(2));
+    let list = done(&cluster, &["keyspace", "list"]).await;
+    assert!(list.contains("at most 2 writes a second"), "{list}");
+    done(&cluster, &["keyspace", "limit", "orders", "--none"]).await;
+    done(&cluster, &["keyspace", "limit", "default", "--writes", "2"]).await;
+    await_limit(&cluster, ports[2], false).await;
+    await_limit(&cluster, cluster.members[2].clients, true).await;
+    let reason = refused(&cluster, &["keyspace", "limit", "odrers", "--writes", "2"]).await;
+    assert!(reason.contains("synod keyspace list"), "{reason}");
+}
