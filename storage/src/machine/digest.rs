@@ -34,7 +34,7 @@ impl Digest {
     pub(crate) fn joined(&mut self, head: &[u8], rest: &[u8]) {
         let mut hash = self.0 ^ (head.len() + rest.len()) as u64;
         let (chunks, over) = head.as_chunks::<CHUNK>();
-        hash = chunks.iter().fold(hash, |hash, chunk| mix(hash, chunk));
+        hash = chunks.iter().fold(hash, mix);
         let mut seam = [0; CHUNK];
         let mut rest = rest;
         if !over.is_empty() {
@@ -48,7 +48,7 @@ impl Digest {
             (hash, seam, rest) = (mix(hash, &seam), [0; CHUNK], behind);
         }
         let (chunks, over) = rest.as_chunks::<CHUNK>();
-        hash = chunks.iter().fold(hash, |hash, chunk| mix(hash, chunk));
+        hash = chunks.iter().fold(hash, mix);
         seam[..over.len()].copy_from_slice(over);
         self.0 = mix(hash, &seam);
     }
