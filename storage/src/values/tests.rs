@@ -20,6 +20,8 @@ const VALUE: usize = 10_000;
 /// A file has this many values.
 const FILE: u64 = 10;
 
+type Rows = Vec<(Vec<u8>, Vec<u8>)>;
+
 struct Node {
     store: Store,
     persisted: Receiver<WriteId>,
@@ -84,7 +86,7 @@ fn change(file: &Path, change: impl FnOnce(&mut Vec<u8>)) {
 }
 
 /// The rows of the state, without the local ones.
-fn rows(frozen: &impl Frozen) -> Result<Vec<(Vec<u8>, Vec<u8>)>, TablesError> {
+fn rows(frozen: &impl Frozen) -> Result<Rows, TablesError> {
     let mut rows = Vec::new();
     frozen.scan(b"", None, &mut |key, row| {
         rows.extend((key[0] != LOCAL).then(|| (key.to_vec(), row.to_vec())));
@@ -180,7 +182,7 @@ impl Node {
         while self.store.machine.tables().collect().expect("a healthy disk") {}
     }
 
-    fn rows(&self) -> Vec<(Vec<u8>, Vec<u8>)> {
+    fn rows(&self) -> Rows {
         rows(&self.store.machine.tables().freeze()).expect("a healthy disk")
     }
 
