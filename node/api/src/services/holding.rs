@@ -60,7 +60,8 @@ impl Api {
         let needs_open = path != STATUS;
         let is_elsewhere = (needs_open && status.take_over.is_some())
             || (status.handed_back && path != LOGIN && !path.starts_with(MAINTENANCE));
-        if !lacks_leader && !is_elsewhere && self.is_restored() && !(needs_open && status.restoring) {
+        let is_closed = needs_open && status.restoring;
+        if !lacks_leader && !is_elsewhere && !is_closed && self.is_restored() {
             return None;
         }
         let (api, is_lasting) = (self.clone(), path == LOGIN || STREAMS.contains(&path));
