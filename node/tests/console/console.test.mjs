@@ -235,6 +235,9 @@ test("keyspaces are listed with their leaders, once there are others than defaul
   assert.equal(await row.getByRole("link").getAttribute("href"), "/keyspaces/orders/v1/status");
   await page.locator("#keyspaces").scrollIntoViewIfNeeded();
   await picture(page, "keyspaces");
+  // Without writes, a read far from home would not wait at all.
+  const far = page.locator("#reads tbody tr", { hasText: "orders" }).locator('td[data-name="ap-northeast-1"]');
+  await far.getByText(/^read 0\.0 ms, write \d+ ms$/).waitFor();
   await page.context().close();
 });
 
