@@ -9,7 +9,6 @@ import shutil
 import socket
 import ssl
 import subprocess
-import sys
 import threading
 import time
 import urllib.request
@@ -68,7 +67,8 @@ class Client(Program):
     def begin(self, store: Store) -> None:
         self.revision = store.put("begun", timeout=10)
         endpoints = ",".join(self.urls)
-        self.spawn([self.arguments.etcd, "grpc-proxy", "start", "--endpoints", endpoints, "--listen-addr", f"127.0.0.1:{self.port}"])
+        own = f"127.0.0.1:{self.port}"
+        self.spawn([self.arguments.etcd, "grpc-proxy", "start", "--endpoints", endpoints, "--listen-addr", own, "--advertise-client-url", own])
         lease = int(store.call("lease/grant", {"TTL": TTL})["ID"])
         store.put("held", lease=lease, timeout=10)
         self.spawn(["etcdctl", "--endpoints", endpoints, "lease", "keep-alive", f"{lease:x}"])
@@ -152,12 +152,12 @@ class Patroni(Program):
         }
         with open(os.path.join(home, "patroni.yml"), "w") as file:
             json.dump(settings, file)
-        # PostgreSQL does not run as root.
+        # PostgreSQL does not run as root, and its user may not reach another Python than the system's.
         user = "postgres" if os.geteuid() == 0 else None
         if user:
             os.chmod(self.folder, 0o755)
             shutil.chown(home, user)
-        words = [sys.executable, "-m", "patroni", "patroni.yml"]
+        words = ["/usr/bin/python3", "-m", "patroni", "patroni.yml"]
         process = self.spawn(words, cwd=home, user=user, env={"PYTHONPATH": f"{home}/packages", "PATH": os.defpath})
         # It stops its PostgreSQL.
         self.stack.callback(process.wait, 60)

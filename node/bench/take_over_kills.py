@@ -13,7 +13,10 @@ from collections.abc import Callable
 from contextlib import ExitStack, suppress
 
 from clusters import free_port
-from take_over_stage import DOMAIN, New, Old, Store, Writer, require, running, succeeds, take_over, wait_for
+from take_over_stage import New, Old, Store, Writer, require, running, take_over, wait_for
+
+# Each case has a keyspace, which the header `Host` names.
+DOMAIN = "synod.example"
 
 # The switch stands before the request of this name; at "opened", before the answer to its last one.
 MOMENTS = ["fence", "leases", "open", "opened"]
@@ -169,6 +172,7 @@ class Stage:
 
 
 def run(arguments: argparse.Namespace) -> None:
+    arguments.set = [f"listen.domain={DOMAIN}"]
     with Old(arguments) as old, New(arguments) as new:
         stage = Stage(arguments, old, new)
         for number, (moment, fault, ending) in enumerate(itertools.product(MOMENTS, FAULTS, ENDINGS)):

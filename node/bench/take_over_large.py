@@ -37,7 +37,7 @@ def on_half(half: int) -> Iterator[None]:
 def make_backup(arguments: argparse.Namespace, path: str) -> None:
     """One node of Synod takes the keys many times faster than etcd."""
     with Synod(arguments, members=1) as node:
-        fill = ["put", "--prefill", "--key-space", str(arguments.keys), "--value-size", str(VALUE), "--clients", "256", "--total", "1"]
+        fill = ["put", "--prefill", "--key-space", str(arguments.keys), "--value-size", str(VALUE), "--clients", "256"]
         generator.report(node, generator.begin(arguments.synod, node, fill, 1))
         subprocess.run(["etcdctl", "--endpoints", node.url(0), "snapshot", "save", path], check=True, capture_output=True)
 
@@ -82,7 +82,8 @@ def copy(arguments: argparse.Namespace, etcd: Old, synod: New) -> None:
     with on_half(1):
         command = take_over(arguments, etcd.clients, synod.pages, "orders", *(["--rate", arguments.rate] if arguments.rate else []))
     with running(command):
-        begun, runs = time.monotonic(), []
+        begun = time.monotonic()
+        runs: list[tuple[Any, Any]] = []
         while not runs or not synod.keyspace("orders")["take_over"]["copied"]:
             require(command.poll() is None, "the command has ended")
             runs.append(measure(arguments, etcd, synod))

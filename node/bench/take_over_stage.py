@@ -19,7 +19,6 @@ from typing import Any
 
 from clusters import Etcd, Failed, Synod, fetch, free_port
 
-DOMAIN = "synod.example"
 # What a server that is down, or refuses, causes.
 UNANSWERED = (OSError, ValueError, http.client.HTTPException)
 
@@ -73,6 +72,13 @@ class Store:
 
 
 class Old(Etcd):
+    def is_well(self, index: int) -> bool:
+        """Under a fence `/health` fails."""
+        try:
+            return bool(self.status(index).get("leader"))
+        except UNANSWERED:
+            return False
+
     def kill(self) -> None:
         for process in self.processes:
             process.kill()
@@ -96,14 +102,14 @@ class Old(Etcd):
 
 
 class New(Synod):
-    """Nodes with a port for the keyspace `orders`, and host names for all."""
+    """Nodes with a port for the keyspace `orders`."""
 
     def start(self) -> None:
         self.orders = [free_port(socket.SOCK_STREAM) for _ in range(self.members)]
         super().start()
 
     def more(self, index: int) -> list[str]:
-        return ["--set", f"listen.keyspaces=orders=127.0.0.1:{self.orders[index]}", "--set", f"listen.domain={DOMAIN}"]
+        return ["--set", f"listen.keyspaces=orders=127.0.0.1:{self.orders[index]}"]
 
     def keyspace(self, name: str) -> Any:
         return fetch(f"http://127.0.0.1:{self.pages[0]}/keyspaces/{name}/v1/status")
