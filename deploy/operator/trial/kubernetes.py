@@ -102,7 +102,7 @@ class Kubernetes:
 
     def wait(self) -> None:
         server = self.processes[0]
-        wait_for(f"the API server in {self.folder}", lambda: server.poll() is not None or self.call("GET", "/api/v1/namespaces/default"))
+        wait_for(f"the API server in {self.folder}", lambda: server.poll() is not None or self.call("GET", "/readyz"))
         assert server.poll() is None, (self.folder / "apiserver.log").read_text()[-1000:]
 
     def start_controllers(self) -> None:
@@ -127,9 +127,10 @@ class Kubernetes:
         except (OSError, http.client.HTTPException) as error:
             self.connections.good_until = 0
             raise OSError(f"{self.name}: {error!r}") from error
+        said: Object = json.loads(text) if text.startswith(b"{") else {"message": text.decode()}
         if answer.status >= 300:
-            raise Refused(answer.status, json.loads(text)["message"] if text.startswith(b"{") else text.decode())
-        return dict(json.loads(text))
+            raise Refused(answer.status, said["message"])
+        return said
 
     def find(self, path: str) -> Object | None:
         try:
