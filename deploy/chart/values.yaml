@@ -23,7 +23,7 @@ turn: null
 # The node numbers of the pods that were added after the founding, in the order of the pods.
 joined: []
 
-# With a tag or a digest: registry.example.com/synod:0.1.0
+# With a tag or a digest: registry.example.com/synod:0.2.0
 image: ""
 # Names of Secrets.
 imagePullSecrets: []

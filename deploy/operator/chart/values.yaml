@@ -1,7 +1,7 @@
 # Install it into the namespace of the nodes. docs/operator.md is the manual.
 
 # With a tag or a digest.
-image: registry.example.com/synod-operator:0.1.0
+image: registry.example.com/synod-operator:0.2.0
 # Names of Secrets.
 imagePullSecrets: []
 

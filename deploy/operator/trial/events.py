@@ -9,7 +9,7 @@ from contextlib import contextmanager
 import writers
 from kubelet import CLAIMS, REGIONS
 from kubernetes import Object, wait_for
-from world import CLUSTER, NEW, OLD, RESOURCES, ROOT, World, block
+from world import ADOPTED, CLUSTER, NEW, RESOURCES, ROOT, World, block
 
 RELEASE = "3a7ed714"
 SET = "/apis/apps/v1/namespaces/synod/statefulsets/synod"
@@ -70,7 +70,7 @@ def install(world: World) -> str:
 def upgrade(world: World) -> str:
     begun = time.monotonic()
     with absences(world) as away:
-        world.type(block("synod:0.2.0"))
+        world.type(block("synod:0.2.1"))
     made = world.made_since(begun)
     assert [(region, image) for region, _, image in made] == [(region, NEW) for region in ORDER for _ in range(3)], made
     assert max(map(len, away)) == 1, away
@@ -252,7 +252,7 @@ def adopt(world: World) -> str:
     world.type(block("--take-ownership"))
     world.settle()
     pods = [pod for kubelet in world.kubelets.values() for pod in kubelet.nodes().values()]
-    assert [image for _, _, image in world.made_since(0)] == [OLD] * 9 and all(pod.starts == 1 for pod in pods), world.made_since(0)
+    assert [image for _, _, image in world.made_since(0)] == [ADOPTED] * 9 and all(pod.starts == 1 for pod in pods), world.made_since(0)
     assert all(kubernetes.call("GET", SET)["spec"]["updateStrategy"] == {"type": "OnDelete"} for kubernetes in world.regions.values())
     return "the released manifests belong to chart and operator, and no pod has restarted"
 

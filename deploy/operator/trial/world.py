@@ -19,7 +19,8 @@ from writers import Writers
 
 ROOT = Path(__file__).resolve().parents[3]
 MANUAL = "docs/operator.md"
-OLD, NEW = "registry.example.com/synod:0.1.0", "registry.example.com/synod:0.2.0"
+# The image of the manifests that are adopted, that of the manual's installation, and that of its upgrade.
+ADOPTED, OLD, NEW = (f"registry.example.com/synod:{tag}" for tag in ("0.1.0", "0.2.0", "0.2.1"))
 RESOURCES = "/apis/synod.dev/v1alpha1/namespaces"
 CLUSTER = f"{RESOURCES}/synod/synodclusters/main"
 
@@ -38,9 +39,10 @@ class World:
         tools.mkdir()
         synod, old, operator = (Path(shutil.copy(path, tools / name)) for path, name in ((synod, "synod"), (old, "old"), (operator, "operator")))
         images = {
+            ADOPTED: Image({"synod": old}),
             OLD: Image({"synod": old}),
             NEW: Image({"synod": synod}),
-            "registry.example.com/synod-operator:0.1.0": Image({"synod-operator": operator, "synod": synod}),
+            "registry.example.com/synod-operator:0.2.0": Image({"synod-operator": operator, "synod": synod}),
         }
         hosts = {region: address_of(region, 99) for region in REGIONS}
         sandbox.build_network(list(hosts.values()))

@@ -224,7 +224,7 @@ spec:
           value: /etc/synod/join
         - name: SYNOD_SELF_JOIN_ROLE
           value: voter
-        image: registry.example.com/synod:0.1.0
+        image: registry.example.com/synod:0.2.0
         imagePullPolicy: IfNotPresent
         lifecycle:
           preStop:

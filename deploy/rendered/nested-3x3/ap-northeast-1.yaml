@@ -269,7 +269,7 @@ spec:
           value: /etc/synod/join
         - name: SYNOD_SELF_JOIN_ROLE
           value: voter
-        image: registry.example.com/synod:0.1.0
+        image: registry.example.com/synod:0.2.0
         imagePullPolicy: IfNotPresent
         lifecycle:
           preStop:
@@ -454,7 +454,7 @@ spec:
             - status
             - /backups
             - --output=json
-            image: registry.example.com/synod:0.1.0
+            image: registry.example.com/synod:0.2.0
             imagePullPolicy: IfNotPresent
             name: verify
             resources:
@@ -488,7 +488,7 @@ spec:
                   key: user
                   name: synod-backup-user
                   optional: true
-            image: registry.example.com/synod:0.1.0
+            image: registry.example.com/synod:0.2.0
             imagePullPolicy: IfNotPresent
             name: save
             resources:
