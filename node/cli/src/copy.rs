@@ -53,14 +53,17 @@ pub(crate) fn until<A>(deadline: Instant, mut attempt: impl FnMut() -> Result<A,
 pub(crate) fn terms(endpoints: &[String], timeout: Duration) -> Result<Terms, String> {
     let mut reasons = Vec::new();
     for node in endpoints {
-        reasons.push(match fetch(node, PATH, timeout) {
+        let reason = match fetch(node, PATH, timeout) {
             Ok((200, text)) => return serde_json::from_str(&text).map_err(|error| format!("{node}: {error}")),
             Ok((404, text)) if text.is_empty() => {
                 format!("{node} is of an older build, which cannot copy into a keyspace: upgrade every node first")
             }
+            // Each node would say the same about the builds of the others.
+            Ok((_, text)) if reasons.iter().any(|reason: &String| reason.ends_with(text.trim())) => continue,
             Ok((_, text)) => format!("{node}: {}", text.trim()),
             Err(reason) => reason,
-        });
+        };
+        reasons.push(reason);
     }
     Err(reasons.join("; "))
 }

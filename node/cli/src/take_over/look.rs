@@ -104,6 +104,8 @@ pub(super) fn advised(reason: &str) -> String {
         "Check --user and its password"
     } else if has(&["permission denied", "user name"]) {
         "The old etcd has users, and the command needs one with the role root: give --user, or a certificate with such a name"
+    } else if has(&["broken pipe", "connection closed", "connection reset", "Certificate"]) {
+        "The old etcd may want TLS (https://), or a client's certificate (--cert, --key)"
     } else if has(&["not supported", "not implemented", "unknown service"]) {
         "This server lacks alarms, leases or users, as kine does, so it cannot be fenced. Stop its clients, and copy its keys with `etcdctl make-mirror`"
     } else {
