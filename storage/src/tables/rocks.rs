@@ -1,11 +1,17 @@
 //! Tables in RocksDB, without its write-ahead log.
 
 mod collector;
+mod frozen;
 mod links;
+mod options;
 mod references;
 mod walk;
 
+pub use frozen::FrozenRocks;
 pub use links::RocksBatch;
+pub use options::StateSettings;
+pub(super) use options::group;
+pub(crate) use options::options;
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -13,42 +19,17 @@ use std::sync::{Mutex, OnceLock};
 
 use prometheus::Histogram;
 use rocksdb::{
-    BlockBasedIndexType, BlockBasedOptions, BottommostLevelCompaction, Cache, CompactOptions, DB, DBCompressionType,
-    DBRawIterator, FlushOptions, IngestExternalFileOptions, Options, ReadOptions, SliceTransform, Snapshot, WriteBatch,
-    WriteOptions,
+    BottommostLevelCompaction, CompactOptions, DB, DBRawIterator, FlushOptions, IngestExternalFileOptions, ReadOptions,
+    WriteBatch, WriteOptions,
 };
 
 use self::links::Links;
-use self::references::{Pin, Reference, Resolver};
+use self::options::filter;
+use self::references::Reference;
 use super::unwritten::{Level, Row, Unwritten};
-use super::{Caching, Finder, Frozen, SUFFIX, Step, Stored, Tables, TablesError};
+use super::{Caching, Finder, Step, Stored, Tables, TablesError};
 use crate::manifest::StandIn;
 use crate::{background, manifest};
-
-/// The memory limits of the state's tables.
-#[derive(Copy, Clone, PartialEq, Eq, Debug)]
-pub struct StateSettings {
-    /// Size of a memtable; up to three times as much is in memory during flushes.
-    pub memtable_bytes: usize,
-    /// Bytes of blocks, indexes and filters kept in memory.
-    pub block_cache_bytes: usize,
-    /// Rows from this size on are in separate blob files. So compactions do not write them again; but reads use the disk or the
-    /// system's cache, not the block cache.
-    pub large_value_bytes: usize,
-}
-
-impl Default for StateSettings {
-    fn default() -> StateSettings {
-        StateSettings {
-            memtable_bytes: 64 << 20,
-            block_cache_bytes: 64 << 20,
-            large_value_bytes: 16 << 10,
-        }
-    }
-}
-
-/// A file is compacted if half of this number of consecutive entries are removals.
-const REMOVALS_WINDOW: usize = 1024;
 
 /// During garbage collection, compactions rewrite the live values in this share of the blob files, from the oldest on.
 const COLLECTED: f64 = 0.5;
@@ -57,12 +38,6 @@ const COLLECTED: f64 = 0.5;
 const MUCH_GARBAGE: u64 = 25;
 /// … and stops below this one.
 const LITTLE_GARBAGE: u64 = 12;
-
-/// A memtable's filter has this part of its size.
-const FILTER: u32 = 64;
-
-/// Read-ahead size for a frozen state.
-const READ_AHEAD: usize = 1 << 20;
 
 /// Tables in a RocksDB folder: one column family, no write-ahead log.
 ///
@@ -331,102 +306,6 @@ pub(crate) fn failed(place: &Path, verb: &'static str, error: &rocksdb::Error) -
     }
 }
 
-/// The part before the version: the filters contain groups, so a missing key needs no disk access.
-pub(super) fn group(key: &[u8]) -> &[u8] {
-    &key[..key.len() - SUFFIX]
-}
-
-fn has_group(key: &[u8]) -> bool {
-    key.len() > SUFFIX
-}
-
-fn filter(settings: StateSettings) -> u64 {
-    settings.memtable_bytes as u64 / u64::from(FILTER)
-}
-
-pub(crate) fn options(settings: StateSettings) -> Options {
-    let mut blocks = BlockBasedOptions::default();
-    blocks.set_bloom_filter(10.0, false);
-    blocks.set_whole_key_filtering(false);
-    blocks.set_format_version(6);
-    blocks.set_block_cache(&Cache::new_lru_cache(settings.block_cache_bytes));
-    blocks.set_cache_index_and_filter_blocks(true);
-    blocks.set_pin_l0_filter_and_index_blocks_in_cache(true);
-    // Indexes and filters in small blocks: otherwise a search in ten million keys would read a complete one, some hundred kilobytes.
-    blocks.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
-    blocks.set_partition_filters(true);
-
-    // One hint for each kind of row: rows that are written in order find their places near each other.
-    let mut options = Options::default()
-        .get_options_from_string("memtable_insert_with_hint_prefix_extractor=fixed:1")
-        .expect("RocksDB has this option");
-    background::set_common_options(&mut options);
-    options.set_block_based_table_factory(&blocks);
-    options.set_prefix_extractor(SliceTransform::create("synod.group", group, Some(has_group)));
-    options.set_memtable_prefix_bloom_ratio(1.0 / f64::from(FILTER));
-    options.set_write_buffer_size(settings.memtable_bytes);
-    options.set_max_write_buffer_number(3);
-    // The reported size counts whole blocks.
-    options.set_arena_block_size(64 << 10);
-    // The janitor flushes before memtables are full, so there are more files, and each compaction includes more of them.
-    options.set_level_zero_file_num_compaction_trigger(8);
-    // Sweeps leave files that are mostly removals; such a file is compacted even if its level is not full.
-    options.add_compact_on_deletion_collector_factory(REMOVALS_WINDOW, REMOVALS_WINDOW / 2, 0.25);
-    options.set_compression_type(DBCompressionType::Lz4);
-    options.set_enable_blob_files(true);
-    options.set_min_blob_size(settings.large_value_bytes as u64);
-    options.set_blob_file_size(settings.memtable_bytes as u64);
-    options.set_blob_compression_type(DBCompressionType::Lz4);
-    options.set_enable_blob_gc(true);
-    options.set_blob_gc_age_cutoff(0.0);
-    options.set_blob_gc_force_threshold(0.5);
-    options
-}
-
-/// A state of [`RocksTables`] that RocksDB keeps until this is dropped.
-pub struct FrozenRocks<'t> {
-    snapshot: Snapshot<'t>,
-    tables: &'t RocksTables,
-    pin: Pin,
-}
-
-/// Shows `visit` the rows that `walk` finds, whole.
-fn resolving(
-    mut resolver: Resolver<'_>,
-    visit: &mut dyn FnMut(&[u8], &[u8]) -> Step,
-    walk: impl FnOnce(&mut dyn FnMut(&[u8], &[u8]) -> Step) -> Result<(), TablesError>,
-) -> Result<(), TablesError> {
-    let mut unread = Ok(());
-    walk(&mut |key, row| {
-        let whole = Reference::decode(key, row).map_or(Ok(row), |reference| resolver.resolve(reference));
-        whole.map(|row| visit(key, row)).unwrap_or_else(|error| {
-            unread = Err(error);
-            Step::Stop
-        })
-    })?;
-    unread
-}
-
-impl Frozen for FrozenRocks<'_> {
-    fn scan(
-        &self,
-        from: &[u8],
-        to: Option<&[u8]>,
-        visit: &mut dyn FnMut(&[u8], &[u8]) -> Step,
-    ) -> Result<(), TablesError> {
-        if to.is_some_and(|to| from >= to) {
-            return Ok(());
-        }
-        let mut options = walk::options(to);
-        // Clients' data stay in the cache, and the disk is read in large pieces.
-        options.fill_cache(false);
-        options.set_readahead_size(READ_AHEAD);
-        let cursor = self.snapshot.raw_iterator_opt(options);
-        let resolver = Resolver::new(&self.tables.place, self.pin.clone());
-        resolving(resolver, visit, |visit| self.tables.walk(cursor, &[], from, visit))
-    }
-}
-
 impl Tables for RocksTables {
     type Batch = RocksBatch;
     type Frozen<'t> = FrozenRocks<'t>;
@@ -471,9 +350,8 @@ impl Tables for RocksTables {
         to: Option<&[u8]>,
         visit: &mut dyn FnMut(&[u8], &[u8]) -> Step,
     ) -> Result<(), TablesError> {
-        resolving(self.resolver(), visit, |visit| {
-            self.walk_present(from, to, Caching::Again, visit)
-        })
+        self.resolver()
+            .scan(visit, |visit| self.walk_present(from, to, Caching::Again, visit))
     }
 
     fn skim(
@@ -497,14 +375,7 @@ impl Tables for RocksTables {
     }
 
     fn freeze(&self) -> FrozenRocks<'_> {
-        let pin = self.links.pin();
-        // If it fails, the state is an earlier one, and nothing can be written any more.
-        let _ = self.settle();
-        FrozenRocks {
-            snapshot: self.db.snapshot(),
-            tables: self,
-            pin,
-        }
+        FrozenRocks::of(self)
     }
 
     fn write(&self, batch: RocksBatch) -> Result<(), TablesError> {

@@ -11,7 +11,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use crate::machine::keys;
-use crate::tables::{Stored, TablesError};
+use crate::tables::{Step, Stored, TablesError};
 use crate::values::slip::{Slip, slips};
 use crate::values::{self, Fault, Place, PlaceReader};
 
@@ -115,6 +115,23 @@ impl<'t> Resolver<'t> {
             }),
             None => visit(&mut row),
         }
+    }
+
+    /// Shows `visit` the rows that `walk` finds, whole.
+    pub(super) fn scan(
+        mut self,
+        visit: &mut dyn FnMut(&[u8], &[u8]) -> Step,
+        walk: impl FnOnce(&mut dyn FnMut(&[u8], &[u8]) -> Step) -> Result<(), TablesError>,
+    ) -> Result<(), TablesError> {
+        let mut unread = Ok(());
+        walk(&mut |key, row| {
+            let whole = Reference::decode(key, row).map_or(Ok(row), |reference| self.resolve(reference));
+            whole.map(|row| visit(key, row)).unwrap_or_else(|error| {
+                unread = Err(error);
+                Step::Stop
+            })
+        })?;
+        unread
     }
 
     /// The whole row.

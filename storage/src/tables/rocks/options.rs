@@ -1,0 +1,87 @@
+//! How RocksDB is set up for the state.
+
+use rocksdb::{BlockBasedIndexType, BlockBasedOptions, Cache, DBCompressionType, Options, SliceTransform};
+
+use crate::background;
+use crate::tables::SUFFIX;
+
+/// The memory limits of the state's tables.
+#[derive(Copy, Clone, PartialEq, Eq, Debug)]
+pub struct StateSettings {
+    /// Size of a memtable; up to three times as much is in memory during flushes.
+    pub memtable_bytes: usize,
+    /// Bytes of blocks, indexes and filters kept in memory.
+    pub block_cache_bytes: usize,
+    /// Rows from this size on are in separate blob files. So compactions do not write them again; but reads use the disk or the
+    /// system's cache, not the block cache.
+    pub large_value_bytes: usize,
+}
+
+impl Default for StateSettings {
+    fn default() -> StateSettings {
+        StateSettings {
+            memtable_bytes: 64 << 20,
+            block_cache_bytes: 64 << 20,
+            large_value_bytes: 16 << 10,
+        }
+    }
+}
+
+/// A file is compacted if half of this number of consecutive entries are removals.
+const REMOVALS_WINDOW: usize = 1024;
+
+/// A memtable's filter has this part of its size.
+const FILTER: u32 = 64;
+
+/// The part before the version: the filters contain groups, so a missing key needs no disk access.
+pub(in crate::tables) fn group(key: &[u8]) -> &[u8] {
+    &key[..key.len() - SUFFIX]
+}
+
+fn has_group(key: &[u8]) -> bool {
+    key.len() > SUFFIX
+}
+
+/// Bytes of a memtable's filter.
+pub(super) fn filter(settings: StateSettings) -> u64 {
+    settings.memtable_bytes as u64 / u64::from(FILTER)
+}
+
+pub(crate) fn options(settings: StateSettings) -> Options {
+    let mut blocks = BlockBasedOptions::default();
+    blocks.set_bloom_filter(10.0, false);
+    blocks.set_whole_key_filtering(false);
+    blocks.set_format_version(6);
+    blocks.set_block_cache(&Cache::new_lru_cache(settings.block_cache_bytes));
+    blocks.set_cache_index_and_filter_blocks(true);
+    blocks.set_pin_l0_filter_and_index_blocks_in_cache(true);
+    // Indexes and filters in small blocks: otherwise a search in ten million keys would read a complete one, some hundred kilobytes.
+    blocks.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
+    blocks.set_partition_filters(true);
+
+    // One hint for each kind of row: rows that are written in order find their places near each other.
+    let mut options = Options::default()
+        .get_options_from_string("memtable_insert_with_hint_prefix_extractor=fixed:1")
+        .expect("RocksDB has this option");
+    background::set_common_options(&mut options);
+    options.set_block_based_table_factory(&blocks);
+    options.set_prefix_extractor(SliceTransform::create("synod.group", group, Some(has_group)));
+    options.set_memtable_prefix_bloom_ratio(1.0 / f64::from(FILTER));
+    options.set_write_buffer_size(settings.memtable_bytes);
+    options.set_max_write_buffer_number(3);
+    // The reported size counts whole blocks.
+    options.set_arena_block_size(64 << 10);
+    // The janitor flushes before memtables are full, so there are more files, and each compaction includes more of them.
+    options.set_level_zero_file_num_compaction_trigger(8);
+    // Sweeps leave files that are mostly removals; such a file is compacted even if its level is not full.
+    options.add_compact_on_deletion_collector_factory(REMOVALS_WINDOW, REMOVALS_WINDOW / 2, 0.25);
+    options.set_compression_type(DBCompressionType::Lz4);
+    options.set_enable_blob_files(true);
+    options.set_min_blob_size(settings.large_value_bytes as u64);
+    options.set_blob_file_size(settings.memtable_bytes as u64);
+    options.set_blob_compression_type(DBCompressionType::Lz4);
+    options.set_enable_blob_gc(true);
+    options.set_blob_gc_age_cutoff(0.0);
+    options.set_blob_gc_force_threshold(0.5);
+    options
+}
