@@ -111,7 +111,8 @@ async fn an_error_of_the_disk_ends_the_node_at_once_and_loses_nothing() {
         ("fail write journal/0*.log 3 1 5", "the journal failed"),
         ("fail write journal/0*.log 3 1 28", "the journal failed"),
         ("fail sync journal/0*.values 3 1 5", "the journal failed"),
-        ("fail write journal/0*.values 3 1 28", "the journal failed"),
+        // The system reports a failure in the middle of a long write as a short one.
+        ("fail write journal/0*.values 3 * 28", "the journal failed"),
         ("fail sync state/0*.sst 0 * 5", "the state"),
         ("fail write state/0*.sst 0 * 5", "the state"),
     ] {
