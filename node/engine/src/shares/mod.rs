@@ -2,7 +2,7 @@
 //!
 //! Each keyspace has its own driver, journal and applier, but all share the processors. What a quiet keyspace waits for is the busy one's work
 //! that has been admitted already, in long batches, at every hand-over. So the queue must stand at the edge: requests of a busy keyspace are
-//! admitted at a [pace](pace) that leaves the node's threads free most of the time. Nothing is paced while no quieter keyspace has clients, or while
+//! admitted at a [`pace`] that leaves the node's threads free most of the time. Nothing is paced while no quieter keyspace has clients, or while
 //! the processors have room.
 //!
 //! ```text
