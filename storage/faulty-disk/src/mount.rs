@@ -87,7 +87,11 @@ fn attributes(disk: &Disk, number: u64) -> Done<FileAttr> {
             FileType::Directory
         },
         perm: node.mode,
-        nlink: if node.file.is_some() { disk.names_of(number).max(1) } else { 2 },
+        nlink: if node.file.is_some() {
+            disk.names_of(number).max(1)
+        } else {
+            2
+        },
         uid: 0,
         gid: 0,
         rdev: 0,
