@@ -47,6 +47,25 @@ fn name_keyspaces(member: &mut Member, port: u16) {
     member.arguments.extend(settings.map(str::to_owned));
 }
 
+/// The arguments with which a node speaks as the last released build.
+const RELEASED: [&str; 2] = ["--wire-versions", "5-9"];
+
+/// Starts the nodes, the third as one of that build, and creates `orders`.
+async fn start_mixed(cluster: &mut Cluster) {
+    cluster.members[2].arguments.extend(RELEASED.map(str::to_owned));
+    cluster.members.iter_mut().for_each(|member| member.start(true));
+    cluster.leader().await;
+    done(cluster, &["keyspace", "create", "orders", "--home", "region-1"]).await;
+}
+
+/// Ends what [`start_mixed`] began.
+fn upgrade_third(cluster: &mut Cluster) {
+    let third = &mut cluster.members[2];
+    third.stop();
+    third.arguments.retain(|word| !RELEASED.contains(&word.as_str()));
+    third.start(false);
+}
+
 async fn shown(cluster: &Cluster, name: &str) -> KeyspaceStatus {
     let text = done(cluster, &["keyspace", "list", "-o", "json"]).await;
     let all: Vec<KeyspaceStatus> = serde_json::from_str(&text).expect("a list");

@@ -3,7 +3,7 @@
 use futures_util::future::join_all;
 use tonic::{Code, Status};
 
-use super::{prepare, put_at, put_soon, shown, soon, value_soon};
+use super::{prepare, put_at, put_soon, shown, soon, start_mixed, upgrade_third, value_soon};
 use crate::support::operator::{done, refused, synod};
 use crate::support::{Cluster, put};
 
@@ -30,21 +30,13 @@ async fn await_limit(cluster: &Cluster, port: u16, limited: bool) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_limit_holds_at_every_node_over_a_restart_until_it_is_lifted() {
     let (mut cluster, ports) = prepare();
-    let upgraded = cluster.members[2].arguments.clone();
-    cluster.members[2]
-        .arguments
-        .extend(["--wire-versions", "5-9"].map(str::to_owned));
-    cluster.members.iter_mut().for_each(|member| member.start(true));
-    cluster.leader().await;
-    done(&cluster, &["keyspace", "create", "orders", "--home", "region-1"]).await;
+    start_mixed(&mut cluster).await;
     put_soon(&cluster, ports[0], put("k", "v")).await;
     let limit = ["keyspace", "limit", "orders", "--writes", "2"];
     let reason = refused(&cluster, &limit).await;
     assert!(reason.contains("Upgrade every node first"), "{reason}");
     done(&cluster, &["keyspace", "limit", "orders", "--none"]).await;
-    cluster.members[2].stop();
-    cluster.members[2].arguments = upgraded;
-    cluster.members[2].start(false);
+    upgrade_third(&mut cluster);
     value_soon(&cluster, ports[2], "k").await;
 
     soon(&cluster, async || {

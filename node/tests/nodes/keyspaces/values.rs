@@ -7,7 +7,7 @@ use proto::etcdserverpb::CompactionRequest;
 use proto::mvccpb::Event;
 use tonic::Status;
 
-use super::{client, prepare, put_soon, soon, value_soon};
+use super::{client, prepare, put_soon, soon, start_mixed, upgrade_third, value_soon};
 use crate::catch_up::alike;
 use crate::support::operator::done;
 use crate::support::{Cluster, put};
@@ -57,13 +57,7 @@ async fn large_values_pass_through_an_upgrade_kills_copies_and_compactions() {
     let (mut cluster, ports) = prepare();
     let clients = cluster.members.iter().map(|member| member.clients).collect();
     let logs = [(clients, ""), (ports, "keyspaces/1")].map(|(ports, folder)| Log { ports, folder });
-    let upgraded = cluster.members[2].arguments.clone();
-    cluster.members[2]
-        .arguments
-        .extend(["--wire-versions", "5-9"].map(str::to_owned));
-    cluster.members.iter_mut().for_each(|member| member.start(true));
-    cluster.leader().await;
-    done(&cluster, &["keyspace", "create", "orders", "--home", "region-1"]).await;
+    start_mixed(&mut cluster).await;
 
     // While one node is old, every node can go back.
     for log in &logs {
@@ -71,9 +65,7 @@ async fn large_values_pass_through_an_upgrade_kills_copies_and_compactions() {
         log.assert_everywhere(&cluster, &["mixed"]).await;
         assert!((0..3).all(|index| log.files(&cluster, index, "journal").is_empty()));
     }
-    cluster.members[2].stop();
-    cluster.members[2].arguments = upgraded;
-    cluster.members[2].start(false);
+    upgrade_third(&mut cluster);
     let mut first = Vec::new();
     for log in &logs {
         first.push(written_once(&cluster, log).await);
