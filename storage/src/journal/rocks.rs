@@ -130,7 +130,8 @@ impl RocksEngine {
         let mut options = options(settings);
         options.create_if_missing(false);
         if !reached || tail.loose.is_some() || ValueLog::is_in(dir) {
-            // The log files alone are not enough, or must be shortened. Open the journal read-only first.
+            // The log files alone are not enough, or must be shortened, or files of values must be checked against RocksDB's rows. Open the
+            // journal read-only first, so that a damaged one is not changed.
             let db = open_to_look(dir)?;
             let format = identify(&db, dir, expected)?;
             judge(dir, format, &mark, owner, db.latest_sequence_number())?;

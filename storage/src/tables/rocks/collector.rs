@@ -31,6 +31,16 @@ impl Linked {
     }
 }
 
+impl Files {
+    /// The files whose values are being moved; those that cost least come first.
+    fn moving(&self) -> Vec<u64> {
+        let moving = self.linked.iter().filter(|(_, file)| file.moving);
+        let mut moving: Vec<u64> = moving.map(|(number, _)| *number).collect();
+        moving.sort_by_key(|number| self.linked[number].live);
+        moving
+    }
+}
+
 impl RocksTables {
     /// One step; returns whether there was anything to do.
     pub(super) fn collect_files(&self) -> Result<bool, TablesError> {
@@ -41,20 +51,9 @@ impl RocksTables {
     /// Empties all files that the journal has left so far.
     pub(super) fn collect_all_files(&self) -> Result<(), TablesError> {
         self.judge_files(Duration::ZERO)?;
-        let newest = self
-            .links
-            .files()
-            .linked
-            .iter()
-            .rfind(|(_, file)| file.moving)
-            .map(|(number, _)| *number);
-        let is_left = || {
-            self.links
-                .files()
-                .linked
-                .iter()
-                .any(|(number, file)| file.moving && Some(*number) <= newest)
-        };
+        // Files that become due meanwhile must not keep this going.
+        let due = self.links.files().moving();
+        let is_left = || self.links.files().moving().iter().any(|file| due.contains(file));
         while self.empty_due_files()? && is_left() {}
         Ok(())
     }
@@ -67,7 +66,8 @@ impl RocksTables {
             self.links.count(&files);
             emptied?
         };
-        if let Some(emptied) = emptied.clone().filter(|emptied| !emptied.is_empty()) {
+        let was_due = emptied.is_some();
+        if let Some(emptied) = emptied.filter(|emptied| !emptied.is_empty()) {
             reached(step::Step::Moved);
             // C6.
             if !slips(Slip::RemovedUnflushed) {
@@ -77,7 +77,7 @@ impl RocksTables {
             files.retired.push_back((self.links.readers(), emptied));
         }
         self.remove_retired()?;
-        Ok(emptied.is_some())
+        Ok(was_due)
     }
 
     /// Marks the files that are half garbage, or have this age.
@@ -96,16 +96,13 @@ impl RocksTables {
 
     /// Moves some values; returns the files that have none left, or `None` if no file is due.
     fn empty_files(&self, files: &mut Files) -> Result<Option<Vec<u64>>, TablesError> {
-        let due = files.linked.iter().filter(|(_, file)| file.moving);
-        let mut due: Vec<(u64, u64)> = due.map(|(number, file)| (file.live, *number)).collect();
+        let due = files.moving();
         if due.is_empty() {
             return Ok(None);
         }
-        // Those that cost nothing come first.
-        due.sort_unstable();
         let mut emptied = Vec::new();
         let mut room = STRIDE;
-        for (_, number) in due {
+        for number in due {
             if !self.move_values(files, number, &mut room)? {
                 break;
             }
