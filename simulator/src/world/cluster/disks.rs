@@ -134,9 +134,11 @@ impl Cluster {
         Ok(())
     }
 
-    /// The disk of a node that is down has its earlier content again.
+    /// The disk of a node that is down has its earlier content again. No message to it outlasts that, as no connection does: one that
+    /// is as old as the copy would vouch for it (A10).
     pub(super) fn restore_disk(&mut self, seat: Seat, copy: DiskCopy) {
         self.tally.faults.hit(Fault::OldDisk);
+        Seat::all(self.nodes.len()).for_each(|from| self.network.reset(from, seat));
         let node = &mut self.nodes[seat.index()];
         node.once_kept = node.ever_kept();
         (node.tables, node.flushed) = (copy.tables, copy.flushed);
