@@ -91,7 +91,7 @@ impl ClockRate {
 impl Leading {
     /// A member's clock was read: says so if that changes whether it is good enough for leases.
     pub(crate) fn note_reading(&mut self, cx: &mut Context, from: MemberId, echo: &Echo) {
-        let Some(follower) = self.follower_mut(from) else {
+        let Some(follower) = self.followers.get_mut(from) else {
             return;
         };
         let rate = &mut follower.clock_rate;

@@ -1,12 +1,12 @@
 //! A leader's knowledge of each member.
 
+use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::time::Duration;
 
 use crate::ballot::Slot;
 use crate::clock_rate::ClockRate;
 use crate::context::Context;
-use crate::leader::Leading;
 use crate::lease::Contact;
 use crate::message::{HeartbeatAck, MemberId};
 use crate::relay::Sharing;
@@ -93,43 +93,60 @@ impl Follower {
     }
 }
 
-impl Leading {
-    /// How far each member has come, for the operator.
-    pub(crate) fn progress_of_members(&self, replica: &Replica) -> Vec<MemberProgress> {
-        let Replica { cx, extents, .. } = replica;
-        let progress = |(member, follower): (&MemberId, &Follower)| MemberProgress {
-            member: *member,
-            heard: cx.now.since(follower.heard),
-            chosen: follower.chosen,
-            kept: extents.remembered(*member).chosen,
-            flushed: follower.flushed,
-            clock: follower.clock_rate.difference(),
-            unlent: replica.unlent(*member),
-        };
-        self.followers.iter().map(progress).collect()
+/// A leader's knowledge of its peers.
+#[derive(Clone, Hash, Debug, Default)]
+pub(crate) struct Followers(BTreeMap<MemberId, Follower>);
+
+impl Followers {
+    pub(crate) fn get(&self, member: MemberId) -> Option<&Follower> {
+        self.0.get(&member)
     }
 
-    /// This leader's knowledge of a member.
-    pub(crate) fn follower(&self, member: MemberId) -> Option<&Follower> {
-        self.followers.get(&member)
+    pub(crate) fn get_mut(&mut self, member: MemberId) -> Option<&mut Follower> {
+        self.0.get_mut(&member)
     }
 
-    pub(crate) fn follower_mut(&mut self, member: MemberId) -> Option<&mut Follower> {
-        self.followers.get_mut(&member)
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (MemberId, &Follower)> {
+        self.0.iter().map(|(member, follower)| (*member, follower))
+    }
+
+    /// The members whose followers pass this test.
+    pub(crate) fn those(&self, passes: impl Fn(&Follower) -> bool) -> impl Iterator<Item = MemberId> {
+        self.iter()
+            .filter_map(move |(member, follower)| passes(follower).then_some(member))
     }
 
     /// Keeps one follower for each peer, and no others.
     pub(crate) fn meet_peers(&mut self, cx: &Context) {
         let peers = cx.peers();
-        self.followers.retain(|member, _| peers.contains(member));
+        self.0.retain(|member, _| peers.contains(member));
         for peer in peers {
-            self.followers.entry(peer).or_insert_with(|| Follower::new(cx.now));
+            self.0.entry(peer).or_insert_with(|| Follower::new(cx.now));
         }
+    }
+
+    pub(crate) fn forget(&mut self, members: &[MemberId]) {
+        self.0.retain(|member, _| !members.contains(member));
     }
 
     /// C4: the prefix that the state machines of all members hold durably.
     pub(crate) fn everywhere(&self, cx: &Context) -> Slot {
-        let flushed = self.followers.values().map(|follower| follower.flushed);
+        let flushed = self.0.values().map(|follower| follower.flushed);
         flushed.fold(cx.spare(), Slot::min)
+    }
+
+    /// How far each member has come, for the operator.
+    pub(crate) fn progress(&self, replica: &Replica) -> Vec<MemberProgress> {
+        let Replica { cx, extents, .. } = replica;
+        let progress = |(member, follower): (MemberId, &Follower)| MemberProgress {
+            member,
+            heard: cx.now.since(follower.heard),
+            chosen: follower.chosen,
+            kept: extents.remembered(member).chosen,
+            flushed: follower.flushed,
+            clock: follower.clock_rate.difference(),
+            unlent: replica.unlent(member),
+        };
+        self.iter().map(progress).collect()
     }
 }

@@ -184,7 +184,7 @@ impl Leading {
         if !may_lead(cx.configurations.newest(), member) {
             return Err(Stays::CannotLead);
         }
-        let follower = self.followers.get(&member).ok_or(Stays::Unheard)?;
+        let follower = self.followers.get(member).ok_or(Stays::Unheard)?;
         if !self.hears(cx, member) {
             return Err(Stays::Unheard);
         }
@@ -324,7 +324,7 @@ impl Reign<'_> {
             return;
         };
         let (to, stage) = (handing.to, handing.stage);
-        let Some(follower) = self.leading.followers.get(&to) else {
+        let Some(follower) = self.leading.followers.get(to) else {
             return self.stay(Stays::NoSuchMember);
         };
         if follower.contact.reluctance().is_none() {

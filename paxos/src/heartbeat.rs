@@ -61,14 +61,18 @@ impl Leading {
 
     /// Whether the members that this leader has heard lately are a quorum, together with `other`.
     pub(crate) fn hears_quorum(&self, cx: &Context, phase: Phase, other: Option<MemberId>) -> bool {
-        let heard = self.followers.keys().copied().filter(|member| self.hears(cx, *member));
+        let heard = self
+            .followers
+            .iter()
+            .map(|(member, _)| member)
+            .filter(|member| self.hears(cx, *member));
         let heard: Vec<MemberId> = heard.chain(other).collect();
         cx.have_quorum(phase, &heard)
     }
 
     /// Whether a member has answered this leader lately.
     pub(crate) fn hears(&self, cx: &Context, member: MemberId) -> bool {
-        let follower = self.follower(member);
+        let follower = self.followers.get(member);
         follower.is_some_and(|follower| follower.silent_for(cx.now) < cx.silence())
     }
 }
@@ -108,7 +112,7 @@ impl Reign<'_> {
             .confirmed(self.cx)
             .filter(|_| self.leading.knows_horizon() || mutated(Mutant::HorizonClaimed));
         self.leading.beat.round += 1;
-        let everywhere = self.leading.everywhere(self.cx);
+        let everywhere = self.leading.followers.everywhere(self.cx);
         let (ballot, round, horizon, healthy) = (
             self.leading.ballot(),
             self.leading.beat.round,
@@ -128,7 +132,8 @@ impl Reign<'_> {
                 confirmed,
                 heard: self
                     .leading
-                    .follower(peer)
+                    .followers
+                    .get(peer)
                     .and_then(|follower| follower.contact.heard()),
             };
             let heartbeat = Message::Heartbeat(message::Heartbeat {
@@ -155,7 +160,7 @@ impl Reign<'_> {
 
     /// A follower has answered a heartbeat of this ballot.
     fn note_ack(&mut self, from: MemberId, ack: &message::HeartbeatAck) {
-        if let Some(follower) = self.leading.follower_mut(from) {
+        if let Some(follower) = self.leading.followers.get_mut(from) {
             follower.note_ack(self.cx, ack);
         }
         self.leading.note_reading(self.cx, from, &ack.echo);

@@ -1,7 +1,7 @@
 //! The leader: proposing, counting votes, announcing (rules L3, L4, L5, L6, L8, C1, D2, E3). Heartbeats are in `heartbeat`.
 
 use alloc::boxed::Box;
-use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::collections::{BTreeSet, VecDeque};
 use alloc::vec::Vec;
 
 use quorum::{NodeSet, Phase, QuorumSystem};
@@ -12,7 +12,7 @@ use crate::context::Context;
 use crate::effect::{Logged, Record};
 use crate::election::Role;
 use crate::event::Event;
-use crate::follower::Follower;
+use crate::follower::Followers;
 use crate::hand_over::Handing;
 use crate::harm::invent_vote;
 use crate::heartbeat::Beat;
@@ -66,7 +66,7 @@ pub(crate) struct Leading {
     last_opened: Option<Time>,
     /// The chosen prefix that was last announced to all.
     announced: Slot,
-    pub(crate) followers: BTreeMap<MemberId, Follower>,
+    pub(crate) followers: Followers,
     /// N8: the members that get copies from another region than this one.
     pub(crate) onward: Onward,
     pub(crate) beat: Beat,
@@ -91,13 +91,13 @@ impl Leading {
             unchosen: 0,
             last_opened: None,
             announced: Slot::ZERO,
-            followers: BTreeMap::new(),
+            followers: Followers::default(),
             onward: Onward::default(),
             beat: Beat::new(cx),
             rounds: Rounds::default(),
             handing: Handing::default(),
         };
-        leading.meet_peers(cx);
+        leading.followers.meet_peers(cx);
         leading.adopt();
         wrong!(HolesLeft if leading.horizon > chosen => leading.first = leading.horizon.next());
         leading
@@ -203,7 +203,7 @@ impl Leading {
         if slot >= self.next() || (self.ballot != ballot && !mutated(Mutant::BallotsSummed)) {
             return false;
         }
-        if let Some(follower) = self.follower_mut(from) {
+        if let Some(follower) = self.followers.get_mut(from) {
             follower.note_vote(slot, cx.now);
         }
         let configuration = cx.configurations.of(slot);
@@ -451,7 +451,7 @@ impl Replica {
         let message::Decided { ballot, chosen } = decided;
         if let Role::Leading(leading) = &mut self.role
             && leading.ballot == ballot
-            && let Some(follower) = leading.followers.get_mut(&from)
+            && let Some(follower) = leading.followers.get_mut(from)
         {
             follower.note_chosen(chosen, self.cx.now);
         }

@@ -222,8 +222,7 @@ impl Leading {
             since.is_some_and(|since| since + span > at) && follower.clock_rate.keeps_time(cx)
         };
         let grantors = |configuration: &Configuration| {
-            let granted = self.followers.iter().filter(|(_, follower)| counts(follower));
-            let members = members(configuration, granted.map(|(member, _)| *member).chain([me]));
+            let members = members(configuration, self.followers.those(counts).chain([me]));
             let voters = configuration.members().len();
             wrong!(LeaseByHeads if members.len() > voters / 2 => return NodeSet::first(voters as u8));
             members
@@ -263,13 +262,12 @@ impl Leading {
                 .all_have_quorum(cx.log.chosen(), Phase::Two, |configuration| {
                     let there = self
                         .followers
-                        .iter()
-                        .filter(|(_, follower)| moment(follower).is_some_and(|at| at >= since));
-                    members(configuration, there.map(|(member, _)| *member).chain([me]))
+                        .those(|follower| moment(follower).is_some_and(|at| at >= since));
+                    members(configuration, there.chain([me]))
                 })
         };
-        let moments = self.followers.values().filter_map(&moment).filter(|at| enough(*at));
-        let latest = moments.max();
+        let moments = self.followers.iter().filter_map(|(_, follower)| moment(follower));
+        let latest = moments.filter(|at| enough(*at)).max();
         if enough(Time::NEVER) { Some(Time::NEVER) } else { latest }
     }
 

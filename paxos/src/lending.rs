@@ -6,7 +6,7 @@
 
 use core::time::Duration;
 
-use quorum::everywhere::{FARTHEST, HEARTBEAT, MARGIN, lease_span};
+use quorum::everywhere::{FARTHEST, HEARTBEAT, JOINING, MARGIN, lease_span};
 
 use crate::ballot::{Ballot, Slot};
 use crate::context::Context;
@@ -16,7 +16,7 @@ use crate::lease::LeaseOptions;
 use crate::message::{self, MemberId, Message};
 use crate::mutant::{Mutant, mutated, wrong};
 use crate::proposals::Proposals;
-use crate::read_lease::{Level, ReadLease, ReadLeases};
+use crate::read_lease::{Gather, Level, ReadLease, ReadLeases};
 use crate::reign::Reign;
 use crate::replica::Replica;
 use crate::time::Time;
@@ -108,7 +108,7 @@ impl Lending {
     }
 
     /// D14: takes a read lease. It is true whichever node leads by now.
-    pub(crate) fn on_read_lease(&mut self, cx: &Context, lease: message::ReadLease) {
+    fn borrow(&mut self, cx: &Context, lease: message::ReadLease) {
         let message::ReadLease { since, span, prefix } = lease;
         if since.boot != cx.options.boot && !mutated(Mutant::ReadLeaseInherited) {
             return;
@@ -178,8 +178,8 @@ impl Leading {
         let longest = self.may_lend(cx, proposals).ok()?;
         let readers = self
             .followers
-            .values()
-            .filter_map(|follower| follower.as_reader(cx).ok());
+            .iter()
+            .filter_map(|(_, follower)| follower.as_reader(cx).ok());
         let span = lease_span(readers.max()?, cx.options.lending.margin, cx.beat_interval());
         wrong!(ReadLeaseOutlasts if span > longest => return Some(span));
         Some(span.min(longest))
@@ -203,10 +203,23 @@ impl Reign<'_> {
         let (now, shown) = (self.cx.now, self.cx.log.chosen().max(self.leading.visible()));
         let mut proposed = shown.max(Slot(self.leading.next().0 - 1));
         wrong!(ReadLeaseOfChosen => proposed = shown);
-        let rest = write_within.saturating_sub(span);
-        let (until, prefix) = (now + span, self.lending.level.level(shown, proposed, rest, now));
-        self.lending.lent.add(ReadLease { until, prefix }, now);
-        for (member, follower) in &self.leading.followers {
+        let (rest, interval) = (write_within.saturating_sub(span), self.cx.beat_interval());
+        let gather = if rest > interval * JOINING {
+            Gather::Rest(rest)
+        } else {
+            // Heartbeats are a little late.
+            Gather::Join(interval * JOINING + interval / 2)
+        };
+        let (prefix, below) = self.lending.level.next(shown, proposed, gather, now);
+        if let (Some(prefix), Some(left)) = (below, self.lending.lent_for(self.cx)) {
+            self.lend(lease, prefix, now + left.min(span));
+        }
+        self.lend(lease, prefix, now + span);
+    }
+
+    fn lend(&mut self, lease: LeaseOptions, prefix: Slot, until: Time) {
+        self.lending.lent.add(ReadLease { until, prefix }, self.cx.now);
+        for (member, follower) in self.leading.followers.iter() {
             if let (Some(since), Some(distance)) = (follower.contact.heard(), follower.contact.distance())
                 && follower.as_reader(self.cx).is_ok()
             {
@@ -215,7 +228,7 @@ impl Reign<'_> {
                 let mut span = lease.by_any_clock(whole);
                 wrong!(ReadDriftIgnored => span = whole);
                 let lease = message::ReadLease { since, span, prefix };
-                self.cx.send(*member, Message::ReadLease(lease));
+                self.cx.send(member, Message::ReadLease(lease));
             }
         }
     }
@@ -225,6 +238,14 @@ impl Replica {
     pub(crate) fn on_read_everywhere(&mut self, write_within: Option<Duration>) {
         self.cx.write_within = write_within;
         self.cx.options.lending.has_lent |= write_within.is_some();
+    }
+
+    /// D14: a read lease also serves the reads that wait for a higher slot.
+    pub(crate) fn on_read_lease(&mut self, lease: message::ReadLease) {
+        self.lending.borrow(&self.cx, lease);
+        if let Some(prefix) = self.lending.borrowed(self.cx.now) {
+            self.reads.lower_borrowed(&mut self.cx, prefix);
+        }
     }
 
     /// When a read lease ends for which a chosen slot, a hand-over or a change may wait.
@@ -255,7 +276,7 @@ impl Replica {
     /// At the leader of a log that is read everywhere: why a member asks it all the same.
     pub(crate) fn unlent(&self, member: MemberId) -> Option<Unlent> {
         let leading = self.role.leading().filter(|_| self.cx.write_within.is_some())?;
-        let follower = leading.follower(member)?;
+        let follower = leading.followers.get(member)?;
         let lent = follower
             .as_reader(&self.cx)
             .and(leading.may_lend(&self.cx, &self.proposals));

@@ -3,6 +3,8 @@
 //! They travel like commands: kept by the operator's node until it knows the outcome, forwarded once under a
 //! ballot, in doubt when that ballot's leader is deposed. Only the leader refuses, because only it knows the members' progress.
 
+use alloc::collections::VecDeque;
+
 use quorum::Configuration;
 
 use crate::ballot::Ballot;
@@ -44,6 +46,29 @@ impl core::hash::Hash for QueuedChange {
     }
 }
 
+/// The changes of configuration that wait to be proposed or forwarded, oldest first.
+#[derive(Clone, Hash, Debug, Default)]
+pub(crate) struct Changes(VecDeque<QueuedChange>);
+
+impl Changes {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    fn is_full(&self) -> bool {
+        self.0.len() >= MAX_CHANGES
+    }
+
+    /// It is tried again, before later ones.
+    pub(crate) fn push_front(&mut self, queued: QueuedChange) {
+        self.0.push_front(queued);
+    }
+
+    pub(crate) fn retain(&mut self, stays: impl FnMut(&QueuedChange) -> bool) {
+        self.0.retain(stays);
+    }
+}
+
 impl Context {
     pub(crate) fn send_change(&mut self, leader: MemberId, ballot: Ballot, number: u64, queued: QueuedChange) {
         let QueuedChange { change, waivers, .. } = queued;
@@ -62,7 +87,7 @@ impl Context {
 impl Proposals {
     /// Forwards what is queued to the leader.
     pub(crate) fn forward_changes(&mut self, cx: &mut Context, ballot: Ballot, leader: MemberId) {
-        while let Some(queued) = self.changes.pop_front() {
+        while let Some(queued) = self.changes.0.pop_front() {
             if queued.change.id.origin != cx.me().node {
                 continue;
             }
@@ -74,7 +99,7 @@ impl Proposals {
 
     /// The oldest change that waits at this leader, which is now answered or proposed.
     pub(crate) fn next_queued_change(&mut self, cx: &Context, ballot: Ballot) -> Option<(Change, Waivers)> {
-        let queued = self.changes.pop_front()?;
+        let queued = self.changes.0.pop_front()?;
         self.outstanding.keep_change(cx, ballot, None, &queued);
         Some((queued.change, queued.waivers))
     }
@@ -111,7 +136,7 @@ impl Replica {
             Some(Refusal::NoSpace)
         } else if self.role.is_ailing() {
             Some(Refusal::NoQuorum)
-        } else if self.proposals.changes.len() >= MAX_CHANGES {
+        } else if self.proposals.changes.is_full() {
             Some(Refusal::Overloaded)
         } else {
             None
@@ -120,7 +145,7 @@ impl Replica {
             return self.cx.output(Output::Answer(id, Outcome::Refused(refusal)));
         }
         let id = self.cx.command_id(id.0);
-        self.proposals.changes.push_back(QueuedChange {
+        self.proposals.changes.0.push_back(QueuedChange {
             change: Change { id, configuration },
             waivers,
             deadline,
@@ -139,7 +164,7 @@ impl Replica {
         if change.id.origin != from.node || !self.judges(from.node, change.id.boot, ballot, number) {
             return;
         }
-        let full = self.proposals.changes.len() >= MAX_CHANGES;
+        let full = self.proposals.changes.is_full();
         if let Some(reason) = self.refusal_of_forward(ballot, full) {
             let sequences = [change.id.sequence].into();
             return self
@@ -147,7 +172,7 @@ impl Replica {
                 .send_forward_refused(from, ballot, change.id.boot, reason, sequences);
         }
         let deadline = self.cx.now + FORWARDED_PATIENCE;
-        self.proposals.changes.push_back(QueuedChange {
+        self.proposals.changes.0.push_back(QueuedChange {
             change,
             waivers,
             deadline,

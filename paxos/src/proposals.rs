@@ -6,7 +6,7 @@
 //! it is chosen in several slots (X1). A command that has never been in doubt was forwarded under one ballot and proposed in one slot of that
 //! ballot, or refused, so that "refused" is certain. One that ever was in doubt ends as done or as unknown (X2).
 
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::time::Duration;
 
@@ -19,7 +19,7 @@ use crate::effect::{Doubt, Outcome, Output, Refusal, RequestId};
 use crate::election::Role;
 use crate::forwards::Forwards;
 use crate::mutant::{Mutant, mutated};
-use crate::operator::QueuedChange;
+use crate::operator::Changes;
 use crate::outstanding::{Outstanding, Request, Sent};
 use crate::queue::{Queue, Queued};
 use crate::reign::Reign;
@@ -34,8 +34,7 @@ const SWEEP: Duration = Duration::from_millis(50);
 #[derive(Clone, Hash, Debug, Default)]
 pub(crate) struct Proposals {
     pub(crate) queue: Queue,
-    /// Changes of configuration that wait to be proposed or forwarded.
-    pub(crate) changes: VecDeque<QueuedChange>,
+    pub(crate) changes: Changes,
     pub(crate) outstanding: Outstanding,
     pub(crate) forwards: Forwards,
     /// Every outstanding request of a lower ballot has been asked again or given up.

@@ -55,19 +55,39 @@ impl ReadLeases {
     }
 }
 
-/// D15: the slot that a leader lends, and since when.
+/// D15: how a leader has several writes show together, so that readers wait once for them.
+#[derive(Copy, Clone, Debug)]
+pub(crate) enum Gather {
+    /// It lends each slot for so long, whatever it proposes meanwhile.
+    Rest(Duration),
+    /// It lends new slots at once. If another follows within this time, the first waits for it.
+    Join(Duration),
+}
+
+/// D15: the slot that a leader lends.
 #[derive(Copy, Clone, Hash, Debug, Default)]
-pub(crate) struct Level(Option<(Slot, Time)>);
+pub(crate) struct Level {
+    /// That slot, and since when.
+    lent: Option<(Slot, Time)>,
+    /// The slot below the writes that others may join, and since when higher ones are lent.
+    below: Option<(Slot, Time)>,
+}
 
 impl Level {
-    /// The slot for the next read lease: the same for `rest`, unless slots up to `shown` are beyond it, and then `proposed`.
-    pub(crate) fn level(&mut self, shown: Slot, proposed: Slot, rest: Duration, now: Time) -> Slot {
-        match self.0 {
-            Some((slot, _)) if slot == proposed => slot,
-            Some((slot, since)) if now < since + rest && (slot >= shown || mutated(Mutant::LevelOutlived)) => slot,
+    /// The slot for the next read lease, and a lower one to lend for as long as the last lease runs. Slots up to `shown` may be applied.
+    pub(crate) fn next(&mut self, shown: Slot, proposed: Slot, gather: Gather, now: Time) -> (Slot, Option<Slot>) {
+        let holds =
+            |(slot, since): (Slot, Time), span| now < since + span && (slot >= shown || mutated(Mutant::LevelOutlived));
+        match (self.lent, self.below, gather) {
+            (Some((slot, _)), ..) if slot == proposed => (slot, None),
+            (Some(lent), _, Gather::Rest(span)) if holds(lent, span) => (lent.0, None),
+            (_, Some(below), Gather::Join(span)) if holds(below, span) => {
+                self.lent = Some((proposed, now));
+                (proposed, Some(below.0))
+            }
             _ => {
-                self.0 = Some((proposed, now));
-                proposed
+                self.below = self.lent.replace((proposed, now)).map(|(slot, _)| (slot, now));
+                (proposed, None)
             }
         }
     }

@@ -75,6 +75,14 @@ impl Reads {
         }
     }
 
+    /// D14: a read lease of `prefix` runs now, so no read that has arrived needs more.
+    pub(crate) fn lower_borrowed(&mut self, cx: &mut Context, prefix: Slot) {
+        let higher = self.borrowed.split_off(&(prefix.next(), 0));
+        self.borrowed
+            .extend(higher.into_iter().map(|(_, batch)| (prefix, batch)));
+        self.answer_ready_reads(cx);
+    }
+
     fn note_taken(&self, cx: &mut Context, by: ServedBy) {
         if cx.write_within.is_some() {
             let reads = self.waiting.len();
@@ -320,10 +328,8 @@ impl Reign<'_> {
                     let answered = self
                         .leading
                         .followers
-                        .iter()
-                        .filter(|(_, follower)| follower.has_answered(round.number));
-                    let members =
-                        crate::replica::members(configuration, answered.map(|(member, _)| *member).chain([me]));
+                        .those(|follower| follower.has_answered(round.number));
+                    let members = crate::replica::members(configuration, answered.chain([me]));
                     let voters = configuration.members().len();
                     wrong!(HeadsCounted if members.len() > voters / 2 => return NodeSet::first(voters as u8));
                     members

@@ -155,7 +155,7 @@ impl Context {
 impl Leading {
     /// R3: the slots of the newest configuration are not open unless its members have promised as members of the old ones.
     fn on_more_members(&mut self, cx: &Context) {
-        self.meet_peers(cx);
+        self.followers.meet_peers(cx);
         let before = Slot(cx.configurations.newest_from().0 - 1);
         self.opening.last = self.opening.last.min(before);
     }
@@ -206,10 +206,8 @@ impl Leading {
         // Every member counts as heard when a reign begins.
         let there = |follower: &Follower| follower.has_answered(1) && follower.silent_for(now) < silence;
         let near = |follower: &Follower| there(follower) && follower.is_near(cx);
-        let followers = |fit: &dyn Fn(&Follower) -> bool| -> Vec<MemberId> {
-            let fit = self.followers.iter().filter(|(_, follower)| fit(follower));
-            fit.map(|(member, _)| *member).chain([cx.me()]).collect()
-        };
+        let followers =
+            |fit: &dyn Fn(&Follower) -> bool| -> Vec<MemberId> { self.followers.those(fit).chain([cx.me()]).collect() };
         let caught_up = members(next, followers(&near)) & next.universe();
         // A new disk may start only after the change.
         let new = next.members().iter().map(MemberId::of);

@@ -133,7 +133,7 @@ impl Leading {
         let shares = |member: MemberId| {
             let region = cx.region(member);
             let able = cx.paths.relays(member.node) && region.is_some() && region != own && self.hears(cx, member);
-            let apart = self.follower(member).map(|follower| follower.sharing.apart_until);
+            let apart = self.followers.get(member).map(|follower| follower.sharing.apart_until);
             able && (apart.is_some_and(|until| until <= cx.now) || mutated(Mutant::RelayTrusted))
         };
         let (mut far, mut peers) = (self.onward.to.clone(), cx.peers());
@@ -260,7 +260,7 @@ impl Leading {
         self.plan_onward(cx);
         let (now, patience) = (cx.now, cx.patience());
         for (head, others) in self.routes(cx) {
-            let Some(relay) = self.follower(head).copied().filter(|_| !others.is_empty()) else {
+            let Some(relay) = self.followers.get(head).copied().filter(|_| !others.is_empty()) else {
                 continue;
             };
             if relay.silent_for(now) >= patience + cx.options.heartbeat_interval && self.awaits_votes(cx, patience) {
@@ -275,7 +275,7 @@ impl Leading {
                 // N8: nothing waits for the votes of those far behind.
                 let far = self.onward.to.contains(&member);
                 let patience = if far { cx.silence() * 4 } else { patience };
-                let Some(follower) = self.follower_mut(member) else {
+                let Some(follower) = self.followers.get_mut(member) else {
                     continue;
                 };
                 let voted = follower.sharing.voted;
@@ -306,7 +306,7 @@ impl Leading {
     fn set_apart(&mut self, cx: &mut Context, member: MemberId, relay: MemberId) {
         let now = cx.now;
         cx.event(Event::RelayBypassed { member, relay });
-        if let Some(follower) = self.follower_mut(member) {
+        if let Some(follower) = self.followers.get_mut(member) {
             follower.sharing.apart_until = now + APART;
             follower.sharing.behind = None;
         }

@@ -54,7 +54,7 @@ impl Leading {
             let (Some((first, proposed)), Some((last, _))) = (unanswered.first(), unanswered.last()) else {
                 continue;
             };
-            let Some(voting) = self.follower(member).map(|follower| follower.voting) else {
+            let Some(voting) = self.followers.get(member).map(|follower| follower.voting) else {
                 continue;
             };
             // N2: it has answered a later slot, so it has seen these and passed over them.
@@ -91,7 +91,7 @@ impl Leading {
     /// L4: the same values.
     fn repeat_accepts(&mut self, cx: &mut Context, to: MemberId, slots: Vec<Slot>) {
         let now = cx.now;
-        if let Some(follower) = self.follower_mut(to) {
+        if let Some(follower) = self.followers.get_mut(to) {
             follower.voting = Voting::new(now);
         }
         for slot in slots {

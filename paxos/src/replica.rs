@@ -290,7 +290,7 @@ impl Replica {
             Message::ForwardChange(forward) => self.on_forward_change(from, forward),
             Message::ReadIndex(question) => self.on_read_index(from, question.boot, question.batch),
             Message::ReadIndexReply(reply) => self.reads.on_read_index_reply(&mut self.cx, reply),
-            Message::ReadLease(lease) => self.lending.on_read_lease(&self.cx, lease),
+            Message::ReadLease(lease) => self.on_read_lease(lease),
             Message::Ask(ask) => self.on_ask(from, ask.boot, ask.number, ask.question),
             Message::Told(told) => self
                 .questions

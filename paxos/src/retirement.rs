@@ -100,16 +100,16 @@ impl Reign<'_> {
             .leading
             .followers
             .iter()
-            .filter(|(member, follower)| holds(kept_by(**member, follower)));
+            .filter(|(member, follower)| holds(kept_by(*member, follower)));
         let own = holds(self.extents.own().chosen).then_some(self.cx.me());
-        let keepers = members(newest, keepers.map(|(member, _)| *member).chain(own));
+        let keepers = members(newest, keepers.map(|(member, _)| member).chain(own));
         newest.is_quorum(Phase::Two, keepers) || mutated(Mutant::RetiredWhenChosen)
     }
 
     /// R6: tells the members that have left that they may stop, and the others that the old configuration is retired.
     fn dismiss(&mut self, left: Vec<MemberId>) {
         let (me, epoch) = (self.cx.me(), self.cx.configurations.newest().epoch());
-        self.leading.followers.retain(|member, _| !left.contains(member));
+        self.leading.followers.forget(&left);
         let others: Vec<MemberId> = left.into_iter().filter(|member| *member != me).collect();
         self.leading
             .leaving

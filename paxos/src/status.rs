@@ -133,7 +133,7 @@ impl Replica {
             handing_over: self.handing_over_to(),
             configurations: self.cx.configurations.clone(),
             opened: leading.map(|leading| leading.opening.epoch()),
-            members: leading.map_or_else(Vec::new, |leading| leading.progress_of_members(self)),
+            members: leading.map_or_else(Vec::new, |leading| leading.followers.progress(self)),
             may_stop: self.reconfiguration.may_stop(),
             reluctance: self.cx.options.reluctance,
             trusted: self.extents.is_trusted(&self.cx),

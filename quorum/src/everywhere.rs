@@ -14,10 +14,23 @@ use crate::{Configuration, Member, Phase};
 
 /// Interval of heartbeats, and so of read leases.
 pub const HEARTBEAT: Duration = Duration::from_millis(50);
+/// A hidden write waits for those that follow within this many heartbeats, so that readers wait once for all.
+pub const JOINING: u32 = 2;
 /// The least allowance for late timers and messages.
 pub const MARGIN: Duration = Duration::from_millis(10);
 /// The longest round trip that lengthens read leases, unless a node's settings name another.
 pub const FARTHEST: Duration = Duration::from_millis(400);
+
+/// The longest time for which a write is hidden by read leases of the length `span`.
+#[must_use]
+pub fn longest_hidden(span: Duration, write_within: Duration) -> Duration {
+    write_within.max(span + HEARTBEAT * joining(span))
+}
+
+/// For how many heartbeats others can join a write: only while the last lease that misses it runs.
+fn joining(span: Duration) -> u32 {
+    (1..=JOINING).filter(|beats| HEARTBEAT * (beats + 1) < span).count() as u32
+}
 
 /// The length of a read lease: the next one reaches the farthest member before this one has ended there.
 #[must_use]
@@ -73,15 +86,17 @@ impl Everywhere {
     pub fn waits(&self, way: u64, commit: u64, members: impl Iterator<Item = u64>) -> Waits {
         let farthest = members.filter(|trip| *trip <= self.farthest).max().unwrap_or(0);
         let span = micros(lease_span(Duration::from_micros(farthest), MARGIN, HEARTBEAT));
-        let rest = self.write_within.saturating_sub(span) as f64;
+        let showings = self
+            .write_every
+            .map(|every| Showings::new(every as f64, self.write_within, span));
         // The last lease that misses a write is half a heartbeat old, on average.
-        let shown = span - micros(HEARTBEAT) / 2 + (rest * rest / (2.0 * self.cycle(rest))) as u64;
+        let shown = span - micros(HEARTBEAT) / 2 + showings.map_or(0.0, |showings| showings.held) as u64;
         Waits {
             write: way.saturating_add(commit.max(shown)),
             read: if way > self.farthest {
                 way
             } else {
-                self.doubt(way as f64, rest) as u64
+                showings.map_or(0.0, |showings| showings.doubt(way as f64)) as u64
             },
         }
     }
@@ -122,22 +137,49 @@ impl Everywhere {
         }
         trades
     }
+}
 
-    /// The mean time between two moments at which writes show, if they are at least `rest` apart.
-    fn cycle(&self, rest: f64) -> f64 {
-        match self.write_every {
-            Some(every) => rest + every as f64 * decay(rest / every as f64),
-            None => f64::INFINITY,
+/// The moments at which writes show, if these come at random.
+#[derive(Copy, Clone)]
+struct Showings {
+    /// The mean time between two writes.
+    every: f64,
+    /// The least time between two moments, and by how much it is longer on average.
+    rest: f64,
+    idle: f64,
+    /// For how long a write waits for others, on average.
+    held: f64,
+}
+
+impl Showings {
+    /// With read leases of the length `span`.
+    fn new(every: f64, write_within: u64, span: u64) -> Showings {
+        let (beat, rest) = (micros(HEARTBEAT), write_within.saturating_sub(span));
+        if rest > beat * u64::from(JOINING) {
+            let (rest, idle) = (rest as f64, every * decay(rest as f64 / every));
+            let held = rest * rest / (2.0 * (rest + idle));
+            return Showings {
+                every,
+                rest,
+                idle,
+                held,
+            };
+        }
+        let (beat, joining) = (beat as f64, f64::from(joining(Duration::from_micros(span))));
+        // The chance of a write between two heartbeats.
+        let busy = 1.0 - decay(beat / every);
+        Showings {
+            every,
+            rest: (joining + 1.0) * beat,
+            idle: beat * (1.0 - busy) / busy,
+            held: beat * busy * joining * (joining + 1.0) / 2.0 / (1.0 + joining * busy),
         }
     }
 
     /// The mean wait of a read: it is longer than `way − u` if writes began to be in doubt within the last `u`.
-    fn doubt(&self, way: f64, rest: f64) -> f64 {
-        let Some(every) = self.write_every.map(|every| every as f64) else {
-            return 0.0;
-        };
-        let (cycle, within) = (self.cycle(rest), way.min(rest));
-        let quiet = every * every * (decay(within / every) - decay(way / every)) / cycle;
+    fn doubt(self, way: f64) -> f64 {
+        let (cycle, within) = (self.rest + self.idle, way.min(self.rest));
+        let quiet = self.idle / cycle * self.every * (1.0 - decay((way - within) / self.every));
         within * within / (2.0 * cycle) + way - within - quiet
     }
 }
@@ -173,29 +215,41 @@ mod tests {
         everywhere.waits(way * MS, 70 * MS, [0, 70 * MS, 152 * MS, 900 * MS].into_iter())
     }
 
-    /// The mean waits in ms of reads and of writes at the leader, counted for each millisecond of an hour.
+    /// The mean waits in ms of reads, and of writes for others, counted for each millisecond of an hour.
     fn counted(writes_per_second: u64, rest: u64, way: u64) -> (f64, f64) {
-        let (mut random, mut level, mut waiting) = (1_u64, 0, Vec::new());
-        let (mut reads, mut held, mut writes) = (0, 0, 0);
-        let end = 3_600_000;
+        // Each group of writes that show together, by the heartbeats that follow them.
+        let (mut random, mut groups) = (1_u64, Vec::<(u64, Vec<u64>)>::new());
+        let end = 3_600_000_u64;
         for now in 1..=end {
             random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-            if (random >> 33) % 1000 < writes_per_second {
-                waiting.push(now);
+            if (random >> 33) % 1000 >= writes_per_second {
+                continue;
             }
-            if !waiting.is_empty() && now >= level + rest {
-                level = now;
-                writes += waiting.len();
-                held += waiting.drain(..).map(|since| now - since).sum::<u64>();
+            let beat = now.next_multiple_of(50);
+            match groups.last_mut() {
+                Some((shown, beats)) if beat <= *shown || (rest <= 100 && beat <= beats[0] + 100) => {
+                    *shown = beat.max(*shown);
+                    beats.push(beat);
+                }
+                Some(&mut (shown, _)) if rest > 100 => groups.push((beat.max(shown + rest), alloc::vec![beat])),
+                _ => groups.push((beat, alloc::vec![beat])),
             }
-            reads += (level + way).saturating_sub(now);
         }
-        (reads as f64 / end as f64, held as f64 / writes as f64)
+        let doubt = |pair: &[(u64, Vec<u64>)]| (0..way.min(pair[1].0 - pair[0].0)).map(|age| way - age).sum::<u64>();
+        let held = groups
+            .iter()
+            .flat_map(|(shown, beats)| beats.iter().map(move |beat| shown - beat));
+        let reads: u64 = groups.windows(2).map(doubt).sum();
+        (
+            reads as f64 / end as f64,
+            held.clone().sum::<u64>() as f64 / held.count() as f64,
+        )
     }
 
     #[test]
     fn the_formulas_agree_with_counting() {
-        for (rate, write_within, way) in [(1, 0, 152), (3, 0, 70), (15, 0, 152), (3, 300, 152), (3, 1000, 152)] {
+        let joined = [(1, 0, 152), (3, 0, 70), (15, 0, 152), (60, 0, 152), (3, 300, 152)];
+        for (rate, write_within, way) in joined.into_iter().chain([(3, 371, 152), (3, 1021, 152)]) {
             let (read, held) = counted(rate, u64::saturating_sub(write_within, 221), way);
             let told = waits(rate as f64, write_within, way);
             for (told, counted) in [(told.read, read), (told.write, (way + 196) as f64 + held)] {
@@ -213,7 +267,8 @@ mod tests {
         assert_eq!([0, 152, 900].map(|way| waits(0.0, 1000, way).read), [0, 0, 900 * MS]);
         assert_eq!(waits(0.0, 1000, 70).write, (70 + 196) * MS);
         assert_eq!(waits(1e-5, 0, 152).read, 0);
-        assert!((151 * MS..=152 * MS).contains(&waits(1e9, 0, 152).read));
+        // Writes show every third heartbeat.
+        assert_eq!(waits(1e9, 0, 152).read / MS, 152 - 150 / 2);
     }
 
     #[test]

@@ -5,7 +5,7 @@ use std::fmt;
 use std::time::Duration;
 
 use paxos::Unlent;
-use quorum::everywhere::{Everywhere, FARTHEST};
+use quorum::everywhere::{Everywhere, FARTHEST, longest_hidden};
 use serde::{Deserialize, Serialize};
 
 use super::NodeStatus;
@@ -97,7 +97,8 @@ impl NodeStatus {
         let reads = Some(&self.reads).filter(|reads| reads.everywhere)?;
         let mut parts = vec!["at every node".to_owned()];
         if let Some(lent) = reads.lent_ms {
-            let longest = lent.max(reads.write_within_ms);
+            let [lent, within] = [lent, reads.write_within_ms].map(Duration::from_millis);
+            let longest = longest_hidden(lent, within).as_millis();
             parts.push(format!("a write waits up to {longest} ms for that"));
         }
         let mut by_reason: BTreeMap<Asking, Vec<&str>> = BTreeMap::new();
