@@ -1,12 +1,13 @@
 //! Leave of absence with real nodes: five, of which `default` can spare two and the keyspace `orders` one.
 
 use std::process::{Command, Output};
+use std::time::{Duration, Instant};
 
 use tokio::task::JoinSet;
 
 use crate::support::operator::{done, move_leader, refused, synod, until};
 use crate::support::writer::Writers;
-use crate::support::{Cluster, Member};
+use crate::support::{Cluster, Member, PATIENCE};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn nodes_stop_only_while_every_log_can_spare_them() {
@@ -56,13 +57,27 @@ async fn beside_an_older_build_the_command_judges(cluster: &mut Cluster) {
     cluster.members[3].start(false);
 }
 
+/// Asks until this is the reason of the refusal. A leader that is new, or whose peers are, may miss more nodes at first.
+async fn refused_only(ask: impl AsyncFn() -> String, reason: &str) {
+    let begun = Instant::now();
+    loop {
+        let said = ask().await;
+        if said.contains(reason) {
+            return;
+        }
+        assert!(!said.contains("seconds_left") && begun.elapsed() < PATIENCE, "{said}");
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+}
+
 async fn an_operator_asks_and_ends(cluster: &Cluster) {
     until(cluster, &["absence", "ask", "n1"], "n1 may be away for 10 min").await;
-    let said = refused(cluster, &["absence", "ask", "2"]).await;
-    assert!(
-        said.contains("default has no node to spare for phase 2 without it while n1 is away"),
-        "{said}"
-    );
+    let ask = async || refused(cluster, &["absence", "ask", "2"]).await;
+    refused_only(
+        ask,
+        "default has no node to spare for phase 2 without it while n1 is away",
+    )
+    .await;
     until(cluster, &["status"], "on leave: n1").await;
 
     // V6: the node that would be the first choice is passed over.
@@ -81,13 +96,14 @@ async fn an_operator_asks_and_ends(cluster: &Cluster) {
         "n1 is level, and has not stopped"
     );
     // V5: a refusal takes a leave back.
-    let asked = cluster.members[0]
-        .post("/v1/absence", r#"{"node":"n1","seconds":600}"#)
-        .await;
-    assert!(
-        asked.as_ref().is_some_and(|said| said.contains("while n2 is away")),
-        "{asked:?}"
-    );
+    let request = r#"{"node":"n1","seconds":600}"#;
+    let ask = async || {
+        cluster.members[0]
+            .post("/v1/absence", request)
+            .await
+            .unwrap_or_default()
+    };
+    refused_only(ask, "while n2 is away").await;
     done(cluster, &["absence", "end", "n2"]).await;
     assert_eq!(done(cluster, &["absence"]).await, "no node is on leave\n");
 
