@@ -9,6 +9,7 @@
 //! be killed anywhere, and run again on any node.
 
 mod arguments;
+mod bound;
 mod ending;
 mod etcd;
 mod feed;

@@ -8,12 +8,13 @@ use proto::etcdserverpb::RangeRequest;
 use status::TakeOver;
 use storage::machine::{CopiedVersion, Extent, Fingerprint, MirrorStep, Objection};
 
+use super::bound::Bound;
 use super::etcd::{Etcd, all_keys};
 use super::feed::{portion, size, version};
 use super::follower::Follower;
 use crate::copy::{PAUSE, Trouble};
 
-/// Bounds of one read. etcd counts all remaining keys for each, so small ones are slow.
+/// Limits of one read.
 const PAGE_KEYS: usize = 5000;
 const PAGE_BYTES: usize = 8 << 20;
 
@@ -30,6 +31,7 @@ const COMPACTION: Duration = Duration::from_secs(60);
 pub(super) struct Rounds {
     /// The number of keys in the next read.
     limit: usize,
+    bound: Bound,
     /// Bytes a second.
     rate: Option<usize>,
     /// Somebody waits for an equal round.
@@ -41,7 +43,7 @@ pub(super) struct Rounds {
     /// The mirror is compacted here or later.
     compacted: i64,
     next_compaction: Instant,
-    /// The number of the old etcd's keys, at the last read.
+    /// The number of the old etcd's keys, at the last read without an end.
     pub(super) total: u64,
 }
 
@@ -50,14 +52,15 @@ pub(super) struct Page {
     pub(super) versions: VecDeque<CopiedVersion>,
     /// The beginning of the next page.
     pub(super) end: Option<Bytes>,
-    /// The number of keys from the first on.
-    count: u64,
+    /// The number of keys from the first on, if etcd has counted them.
+    left: Option<u64>,
 }
 
 impl Rounds {
     pub(super) fn new(rate: Option<usize>) -> Rounds {
         Rounds {
             limit: 16,
+            bound: Bound::default(),
             rate,
             hurry: false,
             is_wanted: false,
@@ -76,9 +79,10 @@ impl Rounds {
     /// Reads the keys from `first` on at a revision, 0 for the present one; `None` if the member does not have that revision.
     pub(super) fn read(&mut self, etcd: &Etcd, first: &Bytes, revision: i64) -> Result<Option<Page>, Trouble> {
         std::thread::sleep(self.next.saturating_duration_since(Instant::now()));
-        let (begun, all) = (Instant::now(), all_keys());
+        let (begun, all, end) = (Instant::now(), all_keys(), self.bound.end(first));
         let request = RangeRequest {
             key: first.max(&all.key).clone(),
+            range_end: end.clone().unwrap_or(all.range_end),
             limit: self.limit as i64,
             revision,
             serializable: true,
@@ -90,14 +94,20 @@ impl Rounds {
         let versions: VecDeque<_> = answer.kvs.into_iter().map(|kv| version(kv, true)).collect();
         let bytes = versions.iter().map(size).sum::<usize>().max(1);
         let wanted = self.rate.map_or(PAGE_BYTES, |rate| rate.min(PAGE_BYTES));
-        self.limit = (versions.len() * wanted / bytes).clamp(1, (2 * self.limit).min(PAGE_KEYS));
+        let ends = versions.front().zip(versions.back());
+        if ends.is_some() {
+            self.limit = (versions.len() * wanted / bytes).clamp(1, (2 * self.limit).min(PAGE_KEYS));
+        }
+        let count = answer.count.cast_unsigned();
+        self.bound
+            .note(count, ends.map(|(first, last)| (&first.key[..], &last.key[..])));
         if let Some(rate) = self.rate {
             self.next = begun + Duration::from_secs_f64(bytes as f64 / rate as f64);
         }
         let last = versions.back().filter(|_| answer.more);
         Ok(Some(Page {
-            end: last.map(|last| [&last.key[..], &[0]].concat().into()),
-            count: answer.count.cast_unsigned(),
+            left: end.is_none().then_some(count),
+            end: last.map(|last| [&last.key[..], &[0]].concat().into()).or(end),
             versions,
         }))
     }
@@ -123,7 +133,9 @@ impl Follower<'_> {
             self.rounds.next = begun + PAUSE;
             return Ok(());
         };
-        self.rounds.total = self.mirror.round.keys + page.count;
+        if let Some(left) = page.left {
+            self.rounds.total = self.mirror.round.keys + left;
+        }
         page.versions.iter().try_for_each(|version| self.admit(version))?;
         loop {
             let versions = portion(&mut page.versions, self.step_bytes(), |_, _| true);
