@@ -244,6 +244,7 @@ impl Edges {
             present: handles.present,
             callers: api.callers(),
             largest_request: limits.max_request_bytes,
+            share: handles.share,
             console: Console::new(api::json_calls(api.clone()), settings.http_tls.is_some()),
             others,
         };

@@ -33,6 +33,15 @@ pub enum Cost {
     Read,
     /// A write of so many bytes.
     Write(usize),
+    /// A page of a copy: as much as a write for each key. No limit of writes counts it.
+    Page {
+        /// The number of its keys.
+        keys: u64,
+        /// Its size.
+        bytes: usize,
+    },
+    /// A comparison of so many keys with their original: as much as a read for each.
+    Comparison(u64),
 }
 
 impl Cost {
@@ -40,6 +49,8 @@ impl Cost {
         match self {
             Cost::Read => 1,
             Cost::Write(bytes) => WRITE + (bytes / UNIT_BYTES) as u64,
+            Cost::Page { keys, bytes } => keys * WRITE + (bytes / UNIT_BYTES) as u64,
+            Cost::Comparison(keys) => keys.min(u32::MAX.into()),
         }
     }
 }

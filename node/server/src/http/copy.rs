@@ -13,6 +13,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use engine::builds;
 use engine::requests::Failure;
+use engine::shares::Cost;
 use paxos::Refusal;
 use serde::{Deserialize, Serialize};
 use storage::machine::{Applied, Command, Copied, CopyChange, CopyStep, KvError, MirrorStep, Objection, Reply};
@@ -83,7 +84,18 @@ pub(super) async fn propose(
         return Err((StatusCode::BAD_REQUEST, reason.to_owned()));
     };
     check_builds(&pages)?;
-    let answer = pages.requests.propose(payload, pages.request_timeout).await;
+    let turn = match cost(&step, payload.len()) {
+        Some(cost) => Some(
+            pages
+                .share
+                .admit(cost, pages.request_timeout)
+                .await
+                .map_err(of_failure)?,
+        ),
+        None => None,
+    };
+    let left = turn.as_ref().map_or(pages.request_timeout, |turn| turn.left);
+    let answer = pages.requests.propose(payload, left).await;
     let copied = match answer.map_err(of_failure)?.result.map_err(of_error)? {
         Reply::Copy(copied) => *copied,
         Reply::Objection(objection) => return Ok(Json(Err(objection))),
@@ -110,6 +122,21 @@ pub(super) async fn hand_back(State(pages): State<Arc<Pages>>) -> Result<Json<i6
         "an operator sends the keyspace's clients back to etcd"
     );
     Ok(Json(revision.0))
+}
+
+/// Pages take turns beside quiet keyspaces, as a busy client does. Changes take none: the copy must keep up with its original.
+fn cost(step: &CopyStep, bytes: usize) -> Option<Cost> {
+    let versions = match step {
+        CopyStep::Page { versions, .. } => versions,
+        CopyStep::Mirror(change) => match &change.step {
+            MirrorStep::Page(_, versions) => versions,
+            MirrorStep::Compare(_, original) => return Some(Cost::Comparison(original.keys)),
+            _ => return None,
+        },
+        _ => return None,
+    };
+    let keys = versions.len() as u64;
+    Some(Cost::Page { keys, bytes })
 }
 
 /// The log's line for a step that operators may look for.

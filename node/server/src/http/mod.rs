@@ -46,6 +46,7 @@ use engine::drain::Drain;
 use engine::metrics::{Commits, LastCommit, NodeGauges, Outlook, QuorumGauges, Quorums, Recent, etcd, openmetrics};
 use engine::probes::{Asked, Only, UrlQuery, live_checks, ready_checks};
 use engine::requests::Requests;
+use engine::shares::Share;
 use prometheus::proto::MetricFamily;
 use prometheus::{Registry, TextEncoder};
 use serde::{Deserialize, Serialize};
@@ -94,6 +95,8 @@ pub struct Pages {
     pub callers: api::Callers,
     /// The limit of a client's request.
     pub largest_request: usize,
+    /// The gate at which the pages of a copy take turns.
+    pub share: Share,
     /// The console.
     pub console: Console,
     /// At the pages of `default`: the other keyspaces.
@@ -365,6 +368,7 @@ mod tests {
             present: Arc::default(),
             callers: api::Callers::default(),
             largest_request: 1 << 20,
+            share: Share::new(&Registry::new()),
             console: Console::new(Router::new().route("/v3/kv/range", post(async || "keys")), true),
             others: Some(Others {
                 directory: Directory::default(),

@@ -107,7 +107,8 @@ pub struct Extent {
 /// The number of some keys, and a hash of them with their numbers and values.
 #[derive(Copy, Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Fingerprint {
-    pub(super) keys: u64,
+    /// The number of keys.
+    pub keys: u64,
     hash: u64,
 }
 
