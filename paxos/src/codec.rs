@@ -424,7 +424,7 @@ impl Extent {
         Out::whole(|out| extents.to_vec().put(out))
     }
 
-    /// The same from bytes.
+    /// The extents of many disks, from bytes.
     ///
     /// # Errors
     /// [`CodecError`] if the bytes are not exactly that.

@@ -287,7 +287,7 @@ impl Replica {
             && !mutated(Mutant::GrantOutvoted)
     }
 
-    /// The same for whatever ballot this node may stand under next, or another that asks.
+    /// For how long this acceptor withholds its promise from any new ballot, its own too.
     pub(crate) fn withholds_any(&self) -> Duration {
         self.leases.withholds(
             &self.cx,

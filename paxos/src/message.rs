@@ -134,7 +134,7 @@ pub struct CanvassReply {
     pub chosen: Slot,
     /// A10: how far the record on the receiver's disk has reached, as far as the sender knows.
     pub remembered: Extent,
-    /// The same of all members' disks: a candidate passes on what it was told.
+    /// The extents of all members' disks: a candidate passes on what it was told.
     pub others: Vec<(MemberId, Extent)>,
 }
 
@@ -260,7 +260,7 @@ pub struct Heartbeat {
     pub pulse: Pulse,
     /// A10: how far the record on the receiver's disk has reached, as far as the leader knows.
     pub remembered: Extent,
-    /// The same of all members' disks, for the receiver to remember as well; now and then.
+    /// The extents of all members' disks, for the receiver to remember as well; now and then.
     pub others: Vec<(MemberId, Extent)>,
 }
 

@@ -33,7 +33,7 @@ impl Value {
         sum
     }
 
-    /// The same value with another payload for each command of one node.
+    /// This value with another payload for each command of one node.
     fn with_payloads(&self, of: NodeId, mut payload: impl FnMut(&CommandId) -> Option<Bytes>) -> Option<Value> {
         let Value::Commands(batch) = self else {
             return Some(self.clone());

@@ -208,7 +208,7 @@ impl Configuration {
         units.filter_map(|unit| self.hazard(domain, unit)).collect()
     }
 
-    /// The same or, without such a disk or zone, every region that holds a phase 2 quorum alone. Nodes accept that risk, and commands warn
+    /// The hazards of disks and zones or, without any, every region that holds a phase 2 quorum alone. Nodes accept that risk, and commands warn
     /// of it. A cluster in one region always has it, so there it is left out.
     #[must_use]
     pub fn hazards_with_regions(&self) -> Vec<Hazard> {

@@ -59,7 +59,7 @@ pub trait QuorumSystem: Send + Sync + fmt::Debug {
     /// Whether `acks` holds a quorum of `phase`.
     fn is_quorum(&self, phase: Phase, acks: NodeSet) -> bool;
 
-    /// The same as a tree of thresholds, for analysis and for display.
+    /// The quorums of `phase` as a tree of thresholds, for analysis and for display.
     fn rule(&self, phase: Phase) -> Cow<'_, Rule>;
 
     /// Whether `acks` holds a phase 1 quorum.

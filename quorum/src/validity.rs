@@ -84,7 +84,7 @@ pub fn intersection(universe: NodeSet, first: &Rule, second: &Rule) -> Intersect
     intersection_within(universe, first, second, Limits::default())
 }
 
-/// The same with given limits.
+/// Whether every quorum of `first` meets every quorum of `second`, within these limits.
 #[must_use]
 pub fn intersection_within(universe: NodeSet, first: &Rule, second: &Rule, limits: Limits) -> Intersection {
     let is_shaped = || is_dual(first, second) || always_meet(first, second, &mut { limits.structure });

@@ -17,7 +17,7 @@ use crate::journal::{self, Identity, JournalFindings};
 use crate::machine::StateFindings;
 use crate::snapshot::installed;
 use crate::store::{
-    CONDEMNED, Found, JOURNAL_CONDEMNED, MAKING, Store, foreign, interrupted, is_own, journal_condemned, journal_dir,
+    CONDEMNED, Content, JOURNAL_CONDEMNED, MAKING, Store, foreign, interrupted, is_own, journal_condemned, journal_dir,
     owner, state_dir,
 };
 use crate::tables::{RocksTables, TablesError};
@@ -120,7 +120,7 @@ impl Inspection {
     /// [`InspectError`] if there is no verdict; damage of the data is part of the result instead.
     pub fn of(dir: &Path, looked: &mut dyn FnMut(Looked)) -> Result<Inspection, InspectError> {
         let (journal, state) = (journal_dir(dir), state_dir(dir));
-        if Store::found(dir) == Found::HalfMade {
+        if Store::found(dir) == Content::HalfMade {
             return Err(InspectError::HalfMade { dir: dir.to_owned() });
         }
         if !journal.exists() && !state.exists() {

@@ -53,6 +53,6 @@ mod values;
 #[cfg(feature = "rocks")]
 pub use inspect::{InspectError, Inspection, Leftover, Looked, Verdict};
 #[cfg(feature = "rocks")]
-pub use store::{Found, Store, StoreError, StoreSettings};
+pub use store::{Content, Store, StoreError, StoreSettings};
 #[cfg(feature = "rocks")]
 pub use survivor::{Survivor, SurvivorError};

@@ -193,7 +193,7 @@ impl Api {
         Api { token_life, ..self }
     }
 
-    /// The same with the share of its keyspace; without it, no call waits for a turn.
+    /// Sets the share of its keyspace; without it, no call waits for a turn.
     #[must_use]
     pub fn with_share(self, share: Share) -> Api {
         Api { share, ..self }

@@ -9,7 +9,7 @@ use storage::journal::Identity;
 use storage::machine::Founding;
 use storage::snapshot::{RocksSink, RocksSinkOptions, Staging};
 use storage::tables::StateSettings;
-use storage::{Found, Store};
+use storage::{Content, Store};
 
 use super::file::Facts;
 use super::saved::Saved;
@@ -29,7 +29,7 @@ const HIGHEST: i64 = i64::MAX / 2;
 /// # Errors
 /// A sentence; no node can start on `dir` then, unless one could before.
 pub fn restore(file: &Path, dir: &Path, bump: u64, identity: impl Fn(Epoch) -> Identity) -> Result<Facts, String> {
-    if Store::found(dir) == Found::Something {
+    if Store::found(dir) == Content::Something {
         return Err(format!(
             "{} is not empty: it holds a node's data already, and a state is restored only into an empty folder",
             dir.display()

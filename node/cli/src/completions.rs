@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use clap::{Args, CommandFactory};
 use clap_complete::{Shell, generate};
 
-use super::Line;
+use super::CommandLine;
 
 /// Prints the completions of a shell
 #[derive(Debug, Args)]
@@ -34,7 +34,7 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
 
 fn script(shell: Shell) -> Vec<u8> {
     let mut script = Vec::new();
-    generate(shell, &mut Line::command(), "synod", &mut script);
+    generate(shell, &mut CommandLine::command(), "synod", &mut script);
     script
 }
 
@@ -46,7 +46,7 @@ mod tests {
     fn every_shell_learns_every_command() {
         for shell in [Shell::Bash, Shell::Zsh, Shell::Fish] {
             let script = String::from_utf8(script(shell)).expect("a text");
-            for command in Line::command().get_subcommands() {
+            for command in CommandLine::command().get_subcommands() {
                 assert!(script.contains(command.get_name()), "{shell}: {}", command.get_name());
             }
             assert!(script.contains("accept-risk"), "{shell} knows no options");

@@ -197,7 +197,7 @@ fn sentences(inspection: &Inspection) -> (&'static str, String) {
             "the node must not vote: its journal is not whole, so it may have forgotten promises and votes.",
             format!(
                 "Leave the node stopped and keep {dir} as it is. The cluster works without it as long as it has its \
-                 quorums; docs/operations.md, \"A node that must not vote\", tells how it comes back."
+                 quorums; docs/node-down.md, \"A node that must not vote\", tells how it comes back."
             ),
         ),
     }

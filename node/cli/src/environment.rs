@@ -5,12 +5,12 @@ use std::ffi::OsString;
 use clap::{Command, CommandFactory};
 use settings::is_setting;
 
-use super::Line;
+use super::CommandLine;
 
 /// All variables except those of commands, such as `SYNOD_ENDPOINTS`: a node and its `synod drain` share an environment.
 pub(super) fn environment() -> Vec<(OsString, OsString)> {
     let mut own = Vec::new();
-    gather(&Line::command(), &mut own);
+    gather(&CommandLine::command(), &mut own);
     let is_commands = |name: &OsString| own.contains(name) && !name.to_str().is_some_and(is_setting);
     std::env::vars_os().filter(|(name, _)| !is_commands(name)).collect()
 }
@@ -31,7 +31,7 @@ mod tests {
     #[test]
     fn what_commands_read_is_known_wherever_it_is_declared() {
         let mut own = Vec::new();
-        gather(&Line::command(), &mut own);
+        gather(&CommandLine::command(), &mut own);
         for name in [
             "SYNOD_ENDPOINT",
             "SYNOD_ENDPOINTS",

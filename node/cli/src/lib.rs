@@ -58,7 +58,7 @@ Examples:
 
 Exit codes: 0 done; 1 the answer is no; 2 the command itself was wrong."
 )]
-struct Line {
+struct CommandLine {
     #[command(subcommand)]
     command: Command,
 }
@@ -88,7 +88,7 @@ enum Command {
 /// Runs the command that the arguments of this process name.
 #[must_use]
 pub fn run() -> ExitCode {
-    base::output::end(complaint::parse::<Line>().map_or_else(|code| code, |line| execute(line.command)))
+    base::output::end(complaint::parse::<CommandLine>().map_or_else(|code| code, |line| execute(line.command)))
 }
 
 fn execute(command: Command) -> ExitCode {
@@ -156,7 +156,7 @@ mod tests {
 
     #[test]
     fn the_command_line_is_well_formed_and_every_command_has_help() {
-        let mut command = Line::command();
+        let mut command = CommandLine::command();
         command.clone().debug_assert();
         for sub in command.get_subcommands_mut() {
             assert!(sub.get_about().is_some(), "{} has no help", sub.get_name());

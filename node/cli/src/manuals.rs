@@ -5,7 +5,7 @@ use std::process::ExitCode;
 
 use clap::{Args, CommandFactory};
 
-use super::Line;
+use super::CommandLine;
 
 /// Writes manual pages
 ///
@@ -34,7 +34,7 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
 
 fn write(dir: &Path) -> std::io::Result<()> {
     std::fs::create_dir_all(dir)?;
-    clap_mangen::generate_to(Line::command(), dir)
+    clap_mangen::generate_to(CommandLine::command(), dir)
 }
 
 #[cfg(test)]
@@ -48,7 +48,7 @@ mod tests {
         write(&dir).expect("written");
         let page =
             |name: &str| std::fs::read_to_string(dir.join(name)).unwrap_or_else(|error| panic!("{name}: {error}"));
-        for command in Line::command().get_subcommands() {
+        for command in CommandLine::command().get_subcommands() {
             let name = command.get_name();
             assert!(
                 page("synod.1").contains(&name.replace('-', "\\-")),

@@ -10,7 +10,7 @@ use clap::Args;
 use indicatif::{ProgressBar, ProgressStyle};
 use settings::keyspace::{DEFAULT, Record};
 use settings::{Layers, Settings, private};
-use storage::{Found, Store};
+use storage::{Content, Store};
 
 use super::environment::environment;
 
@@ -178,7 +178,7 @@ fn record(disk: &Path, keyspace: &str) -> Result<Record, String> {
             names.join(", ")
         ));
     };
-    if Store::found(&Record::dir(disk, record.number())) != Found::Something {
+    if Store::found(&Record::dir(disk, record.number())) != Content::Something {
         return Err(format!("{shown} has lost the folder of {keyspace}: leave it out"));
     }
     Ok(record.clone())

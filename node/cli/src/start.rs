@@ -6,7 +6,7 @@ use std::process::ExitCode;
 
 use clap::Args;
 use settings::{Layers, Log, LogFormat, Settings};
-use storage::{Found, Store};
+use storage::{Content, Store};
 use time::OffsetDateTime;
 use tracing_subscriber::EnvFilter;
 use transport::wire::Versions;
@@ -104,7 +104,7 @@ fn founds(arguments: &Arguments, settings: &Settings) -> Result<bool, String> {
     if bootstrap == Bootstrap::Now && arguments.join.is_some() {
         return Err("--join cannot be used with --bootstrap: a node joins a cluster or founds one".to_owned());
     }
-    let begun = settings.introduced.is_some() || Store::found(&settings.data_dir) == Found::Something;
+    let begun = settings.introduced.is_some() || Store::found(&settings.data_dir) == Content::Something;
     bootstrap.founds(begun, OffsetDateTime::now_utc())
 }
 

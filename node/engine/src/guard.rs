@@ -102,7 +102,7 @@ impl JournalGuard {
         };
         self.end(format!(
             "{what}: the journal in {dir} is damaged, so this node must not vote any more: {damage}{kept}. Leave it stopped and keep \
-             the folder; docs/operations.md, \"A node that must not vote\", tells how it comes back"
+             the folder; docs/node-down.md, \"A node that must not vote\", tells how it comes back"
         ));
     }
 

@@ -33,7 +33,7 @@ pub(super) struct Direction {
     loss: AtomicU64,
     queued: AtomicUsize,
     queue_limit: usize,
-    way: Mutex<Way>,
+    way: Mutex<Conditions>,
     random: AtomicU64,
     forwarded: AtomicU64,
     lost: AtomicU64,
@@ -43,7 +43,7 @@ pub(super) struct Direction {
 
 /// The state between datagrams.
 #[derive(Debug, Default)]
-struct Way {
+struct Conditions {
     line: Line,
     /// Each datagram takes up to so much longer, at random.
     jitter: Duration,
@@ -127,7 +127,7 @@ impl Direction {
         Some(due + way.jitter.mul_f64(self.draw() as f64 / 2f64.powi(32)))
     }
 
-    fn way(&self) -> MutexGuard<'_, Way> {
+    fn way(&self) -> MutexGuard<'_, Conditions> {
         self.way.lock().unwrap_or_else(PoisonError::into_inner)
     }
 

@@ -11,7 +11,7 @@ use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, PermissionsExt as
 use std::path::Path;
 
 use rustix::fs::Mode;
-use storage::{Found, Store};
+use storage::{Content, Store};
 
 const GROUP: u32 = 0o070;
 const OTHERS: u32 = 0o007;
@@ -45,7 +45,7 @@ fn close_folder(dir: &Path) -> u32 {
     };
     let closed = if is_shared(&metadata) { OTHERS } else { GROUP | OTHERS };
     // A folder with other content will be refused, so its permissions must not change.
-    if Store::found(dir) != Found::Strangers {
+    if Store::found(dir) != Content::Strangers {
         take_away(dir, &metadata, closed);
         for name in OWN {
             close_all(&dir.join(name), closed);

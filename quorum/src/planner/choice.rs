@@ -59,9 +59,9 @@ pub struct Choice {
     pub commit: u64,
     /// Duration of an election, after the failure of the old leader was detected.
     pub election: u64,
-    /// The same after the worst loss of a node; under the best other leader if it was the leader. `None`: there are no commits until it is back.
+    /// A commit after the worst loss of a node; under the best other leader if it was the leader. `None`: there are no commits until it is back.
     pub commit_without_node: Option<u64>,
-    /// The same after the loss of a region.
+    /// A commit after the worst loss of a region.
     pub commit_without_region: Option<u64>,
     /// The latency of the clients in each region.
     pub clients: Vec<Wait>,
@@ -109,7 +109,7 @@ pub(super) fn waits(wish: &Wish, from: usize, to: usize, commit: u64) -> (u64, u
     (write, if wish.leases { way } else { write })
 }
 
-/// The same if every node answers reads: the client asks the nearest.
+/// A write and a read of a client in `from`, if every node answers reads: the client asks the nearest.
 fn waits_everywhere(wish: &Wish, everywhere: &Everywhere, from: usize, to: usize, commit: u64) -> (u64, u64) {
     let places = || wish.members.iter().map(|member| wish.place(&member.region));
     let way = |one: usize, other: usize| if one == other { 0 } else { wish.round_trips[one][other] };

@@ -112,7 +112,7 @@ pub(super) struct Costs {
     pub(super) election: u64,
     /// A commit after the worst loss of a node; if it was the leader, under the best other one.
     pub(super) node_down: u64,
-    /// The same for a region.
+    /// A commit after the worst loss of a region.
     pub(super) region_down: u64,
 }
 

@@ -121,7 +121,7 @@ counted! {
         LeaderPaused = "a leader was paused",
         /// A new leader proposed again what an old one had proposed.
         Recovered = "a value was recovered",
-        /// The same, where votes for different values existed.
+        /// A new leader proposed an old value again, where votes for different values existed.
         ConflictRecovered = "a conflicting value was recovered",
         /// A value that an old leader proposed lost its slot to another.
         Superseded = "a proposal lost its slot to another value",
@@ -131,7 +131,7 @@ counted! {
         Refused = "a vote or promise was refused",
         /// A leader lost its quorum and said so.
         QuorumLost = "a leader missed its quorum",
-        /// And found it again.
+        /// A leader found its quorum again.
         QuorumRegained = "a leader found its quorum again",
         /// A promise did not fit one page.
         PagedPromise = "a promise took several pages",
@@ -187,11 +187,11 @@ counted! {
         WatchCompacted = "a watch was outrun by a compaction",
         /// The clients' histories were judged by themselves, key by key.
         JudgedOutside = "a history was judged from the outside",
-        /// And could not be judged within the limit of steps.
+        /// A client's history could not be judged within the limit of steps.
         Undecided = "a history from the outside was undecided",
         /// A client's lease had its full time again.
         LeaseKeptAlive = "a client's lease was kept alive",
-        /// And ended because it had not.
+        /// A client's lease ended because nobody renewed it.
         LeaseExpired = "a client's lease expired",
         /// A client was refused.
         RefusedRequest = "a request was refused",

@@ -77,7 +77,7 @@ pub(super) fn readers(plan: &mut Plan) {
 }
 
 impl Plan {
-    /// The same run with reads at every node, whatever its seed. One in three has little else than faults of leaders that lend.
+    /// This run with reads at every node, whatever its seed. One in three has little else than faults of leaders that lend.
     #[must_use]
     pub fn reading_everywhere(mut self) -> Plan {
         let favours: &[Favour] = match self.seed % 3 {

@@ -215,7 +215,7 @@ impl Plan {
         plan
     }
 
-    /// The same run with nodes that are wrong.
+    /// This run with nodes that are wrong.
     #[must_use]
     pub fn with(mut self, mutant: Option<Mutant>) -> Plan {
         if mutant.is_some_and(|mutant| !mutant.needs_changes()) {
@@ -241,7 +241,7 @@ impl Plan {
         self
     }
 
-    /// The same nodes with several keyspaces, each with a log of its own.
+    /// These nodes with several keyspaces, each with a log of its own.
     #[must_use]
     pub fn with_keyspaces(mut self) -> Plan {
         self.keyspaces = 1 + self.seed as usize % 2;
@@ -261,21 +261,21 @@ impl Plan {
         Plan { seed, ..self.clone() }
     }
 
-    /// The same run with this property alone judged, to learn what it sees when others would speak first.
+    /// This run with this property alone judged, to learn what it sees when others would speak first.
     #[must_use]
     pub fn judging_only(mut self, property: Property) -> Plan {
         self.judged = Judged(1 << property as u32);
         self
     }
 
-    /// The same run with this property not judged.
+    /// This run with this property not judged.
     #[must_use]
     pub fn ignoring(mut self, property: Property) -> Plan {
         self.judged = Judged(self.judged.0 & !(1 << property as u32));
         self
     }
 
-    /// The same run on disks that keep what was synced. The model knows no others.
+    /// This run on disks that keep what was synced. The model knows no others.
     #[must_use]
     pub(crate) fn sparing_disks(mut self) -> Plan {
         for strike in [
@@ -294,7 +294,7 @@ impl Plan {
         self
     }
 
-    /// The same run without what this names.
+    /// This run without what this names.
     #[must_use]
     pub fn reduced(self, reduction: &Reduction) -> Plan {
         reduction.apply(&self)

@@ -61,7 +61,7 @@ impl Machine {
         }
     }
 
-    /// The same, as the mutant has it.
+    /// This machine, as the mutant has it.
     pub(crate) fn wrong(mut self, mutant: Option<Mutant>) -> Machine {
         self.slip = mutant
             .filter(|mutant| matches!(mutant, Mutant::RepeatApplied | Mutant::EarlierProcessApplied))
@@ -79,7 +79,7 @@ impl Machine {
         self.store.progress().applied
     }
 
-    /// The same for two machines only if they have applied the same entries in the same order.
+    /// A digest that two machines share only if they have applied the same entries in the same order.
     pub(crate) fn digest(&self) -> u64 {
         self.store.progress().digest
     }

@@ -22,7 +22,7 @@ pub(super) fn encode(slot: Slot, logged: &Logged, bytes: &mut BytesMut) {
     head.copy_from_slice(&checksum(slot, content).to_le_bytes());
 }
 
-/// The same bytes without a copy of a large batch: the checksum, and the pieces of the rest.
+/// A slot's entry without a copy of a large batch: the checksum, and the pieces of the rest.
 pub(super) fn pieces(slot: Slot, logged: &Logged) -> ([u8; CHECKSUM], Vec<Bytes>) {
     let Pieces { mut before, last } = logged.pieces();
     before.extend(Some(last).filter(|last| !last.is_empty()));

@@ -63,7 +63,7 @@ pub enum LoadError {
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 pub enum OpenError {
     /// There is none.
-    #[error("{} holds no journal. A new node's is made by `synod start --bootstrap`; a node that lost its disk has forgotten what it promised and must not start again under its old identity: see docs/operations.md, \"A node that must not vote\"", dir.display())]
+    #[error("{} holds no journal. A new node's is made by `synod start --bootstrap`; a node that lost its disk has forgotten what it promised and must not start again under its old identity: see docs/node-down.md, \"A node that must not vote\"", dir.display())]
     Missing {
         /// The folder.
         dir: PathBuf,
@@ -107,7 +107,7 @@ pub enum OpenError {
         holder: Option<u32>,
     },
     /// A6: it is damaged, so the node must not vote.
-    #[error("the journal in {} is damaged, so this node must not vote: {what}. Nothing was changed. Leave the node stopped and keep the folder; `synod disk check {}` lists all that is wrong, and docs/operations.md, \"A node that must not vote\", tells how it comes back", dir.display(), dir.parent().unwrap_or(dir).display())]
+    #[error("the journal in {} is damaged, so this node must not vote: {what}. Nothing was changed. Leave the node stopped and keep the folder; `synod disk check {}` lists all that is wrong, and docs/node-down.md, \"A node that must not vote\", tells how it comes back", dir.display(), dir.parent().unwrap_or(dir).display())]
     Damaged {
         /// The folder.
         dir: PathBuf,

@@ -33,7 +33,7 @@ struct Stored {
 
 /// The result of decoding an identity.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Found {
+pub(super) enum Decoded {
     Identity(Identity, Format),
     Newer(u32),
     Rubbish,
@@ -67,12 +67,12 @@ impl Identity {
         postcard::to_extend(&stored, format.0.to_le_bytes().to_vec()).expect("writing to a vector does not fail")
     }
 
-    pub(super) fn decode(bytes: &[u8]) -> Found {
+    pub(super) fn decode(bytes: &[u8]) -> Decoded {
         let Some((format, rest)) = bytes.split_first_chunk() else {
-            return Found::Rubbish;
+            return Decoded::Rubbish;
         };
         match u32::from_le_bytes(*format) {
-            0 => Found::Rubbish,
+            0 => Decoded::Rubbish,
             format @ 1..=FORMAT => match postcard::from_bytes::<Stored>(rest) {
                 Ok(stored) => {
                     let identity = Identity {
@@ -81,11 +81,11 @@ impl Identity {
                         node: NodeId(stored.node),
                         incarnation: Incarnation(stored.incarnation),
                     };
-                    Found::Identity(identity, Format(format))
+                    Decoded::Identity(identity, Format(format))
                 }
-                Err(_) => Found::Rubbish,
+                Err(_) => Decoded::Rubbish,
             },
-            newer => Found::Newer(newer),
+            newer => Decoded::Newer(newer),
         }
     }
 
@@ -93,8 +93,8 @@ impl Identity {
     #[must_use]
     pub fn from_bytes(bytes: &[u8]) -> Option<Identity> {
         match Identity::decode(bytes) {
-            Found::Identity(identity, _) => Some(identity),
-            Found::Newer(_) | Found::Rubbish => None,
+            Decoded::Identity(identity, _) => Some(identity),
+            Decoded::Newer(_) | Decoded::Rubbish => None,
         }
     }
 

@@ -10,7 +10,7 @@ use super::error::OpenError;
 use super::identity::Identity;
 use super::opening::{Looking, judge, open_to_look, present, read_identity};
 use super::rows::{read_marks, scan_entries};
-use super::value_log::{Found, Unindexed};
+use super::value_log::{Recovered, Unindexed};
 use super::{entry, synced, tail};
 
 /// The content of a journal.
@@ -101,7 +101,7 @@ impl JournalView {
 
 /// The commits that only a file of values has.
 fn unindexed(db: &Looking, dir: &Path, identity: &Identity) -> Result<Unindexed, OpenError> {
-    let found = Found::read(db, dir, synced::owner(identity))?;
+    let found = Recovered::read(db, dir, synced::owner(identity))?;
     Ok(found.map(|found| found.unindexed).unwrap_or_default())
 }
 
@@ -154,7 +154,7 @@ impl JournalFindings {
             reason,
         };
         let mark = synced::read(&dir.join(synced::FILE)).map_err(|error| engine(error.to_string()))?;
-        if let synced::Found::Mark { number, alone, .. } = mark {
+        if let synced::MarkFile::Mark { number, alone, .. } = mark {
             self.synced = Some(number);
             if alone {
                 self.notes.push(format!(

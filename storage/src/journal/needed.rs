@@ -24,7 +24,7 @@ const EARLY: u64 = 3 << 20;
 pub(super) struct Needed {
     /// The total size so far.
     written: u64,
-    /// The same when [`Needed::is_early`] last said so.
+    /// The total size when [`Needed::is_early`] last said so.
     flushed: u64,
     /// The total size up to certain slots, oldest first.
     marks: VecDeque<(Slot, u64)>,

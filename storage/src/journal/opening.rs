@@ -9,7 +9,7 @@ use rocksdb::{DB, DBRecoveryMode};
 
 use super::JournalSettings;
 use super::error::OpenError;
-use super::identity::{FORMAT, Format, Found, Identity};
+use super::identity::{Decoded, FORMAT, Format, Identity};
 use super::rocks::options;
 use super::rows::IDENTITY;
 use super::synced;
@@ -60,13 +60,13 @@ pub(super) fn read_identity(db: &DB, dir: &Path) -> Result<(Identity, Format), O
         return Err(OpenError::Unfinished { dir });
     };
     match Identity::decode(&identity) {
-        Found::Identity(found, format) => Ok((found, format)),
-        Found::Newer(found) => Err(OpenError::Newer {
+        Decoded::Identity(found, format) => Ok((found, format)),
+        Decoded::Newer(found) => Err(OpenError::Newer {
             dir,
             found,
             known: FORMAT,
         }),
-        Found::Rubbish => {
+        Decoded::Rubbish => {
             let what = format!("{identity:?} is not an identity");
             Err(OpenError::Damaged { dir, what })
         }
@@ -103,7 +103,13 @@ pub(super) fn identify(db: &DB, dir: &Path, expected: &Identity) -> Result<Forma
 }
 
 /// A6: refuses a journal that ends at change `last` if later changes were durable, or if the synced mark is missing.
-pub(super) fn judge(dir: &Path, format: Format, mark: &synced::Found, owner: u32, last: u64) -> Result<(), OpenError> {
+pub(super) fn judge(
+    dir: &Path,
+    format: Format,
+    mark: &synced::MarkFile,
+    owner: u32,
+    last: u64,
+) -> Result<(), OpenError> {
     if format < Format::SYNCED {
         return Ok(());
     }

@@ -31,7 +31,7 @@ use super::needed::Needed;
 use super::opening::{holder, identify, judge, open_to_look, present, refusal, unsound};
 use super::rows::{CHOSEN, IDENTITY, log_key, put_marks, read_marks, scan_entries};
 use super::synced::{self, SyncedMark};
-use super::value_log::{Appended, Found, Unindexed, ValueLog, large_batch};
+use super::value_log::{Appended, Recovered, Unindexed, ValueLog, large_batch};
 use super::{JournalSettings, entry, tail};
 use crate::step::{Step, reached};
 use crate::values::{JournalFiles, Place};
@@ -49,7 +49,7 @@ pub(super) struct RocksEngine {
     synced: WriteOptions,
     /// Used only by the journal's thread.
     mark: Mutex<SyncedMark>,
-    /// The same.
+    /// Memory for encoding; used only by the journal's thread.
     scratch: Mutex<Scratch>,
     /// Size from which on a memtable is flushed if little of it is needed.
     worthwhile: u64,
@@ -126,7 +126,7 @@ impl RocksEngine {
         let mark = synced::read(&marked).map_err(failed)?;
         let owner = synced::owner(expected);
         let reached =
-            matches!(mark, synced::Found::Mark { owner: of, number, .. } if of == owner && number <= tail.last);
+            matches!(mark, synced::MarkFile::Mark { owner: of, number, .. } if of == owner && number <= tail.last);
         let mut options = options(settings);
         options.create_if_missing(false);
         if !reached || tail.loose.is_some() || ValueLog::is_in(dir) {
@@ -135,7 +135,7 @@ impl RocksEngine {
             let db = open_to_look(dir)?;
             let format = identify(&db, dir, expected)?;
             judge(dir, format, &mark, owner, db.latest_sequence_number())?;
-            Found::read(&db, dir, owner)?;
+            Recovered::read(&db, dir, owner)?;
         }
         if let Some(loose) = tail.loose {
             loose.cut().map_err(failed)?;
@@ -145,12 +145,12 @@ impl RocksEngine {
         let last = db.latest_sequence_number();
         judge(dir, format, &mark, owner, last)?;
         let mark = match mark {
-            synced::Found::Mark { number, cell, .. } if format >= Format::SYNCED => {
+            synced::MarkFile::Mark { number, cell, .. } if format >= Format::SYNCED => {
                 SyncedMark::open(&marked, owner, number, cell, last)
             }
             _ => SyncedMark::create(&marked, owner, last),
         };
-        let found = Found::read(&db, dir, owner)?;
+        let found = Recovered::read(&db, dir, owner)?;
         let engine = RocksEngine {
             db,
             synced: synced(),
@@ -176,7 +176,7 @@ impl RocksEngine {
     }
 
     /// Converts a journal in an old format, or continues with the files of values of one in the newest.
-    fn resume(&self, format: Format, found: Option<Found>) -> Result<(), String> {
+    fn resume(&self, format: Format, found: Option<Recovered>) -> Result<(), String> {
         if format < Format::PLAIN {
             let mut batch = WriteBatch::default();
             batch.put(IDENTITY, self.identity.to_bytes());
@@ -458,7 +458,7 @@ mod tests {
                 let tail = tail::check(dir.path()).expect("whole log files");
                 assert_eq!(tail.last, engine.db.latest_sequence_number(), "slot {slot}");
                 assert!(tail.files > 0 && tail.torn == 0 && tail.batches <= batches);
-                let synced::Found::Mark { number, .. } =
+                let synced::MarkFile::Mark { number, .. } =
                     synced::read(&dir.path().join(synced::FILE)).expect("the mark")
                 else {
                     panic!("the mark is whole")

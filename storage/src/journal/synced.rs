@@ -53,7 +53,7 @@ pub(super) struct SyncedMark {
 
 /// The mark in a journal's folder.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) enum Found {
+pub(super) enum MarkFile {
     /// There is no such file.
     Missing,
     /// No cell can be read.
@@ -79,26 +79,26 @@ pub(super) fn owner(identity: &Identity) -> u32 {
         .fold(0, |sum, number| crc32c::crc32c_append(sum, &number.to_le_bytes()))
 }
 
-impl Found {
+impl MarkFile {
     /// The number and its cell; or, as a sentence, why the file with this name shows nothing about the journal of this owner.
     pub(super) fn of(&self, expected: u32, file: &str) -> Result<(u64, u64), String> {
         let fault = match *self {
-            Found::Mark {
+            MarkFile::Mark {
                 owner, number, cell, ..
             } if owner == expected => return Ok((number, cell)),
-            Found::Mark { .. } => "was copied from another node's journal",
-            Found::Missing => "is missing, so it cannot show that its end is there",
-            Found::Unreadable => "is damaged, so it cannot show that its end is there",
+            MarkFile::Mark { .. } => "was copied from another node's journal",
+            MarkFile::Missing => "is missing, so it cannot show that its end is there",
+            MarkFile::Unreadable => "is damaged, so it cannot show that its end is there",
         };
         Err(format!("the file {file} {fault}"))
     }
 }
 
 /// Reads the mark in this file, and changes nothing.
-pub(super) fn read(path: &Path) -> io::Result<Found> {
+pub(super) fn read(path: &Path) -> io::Result<MarkFile> {
     let bytes = match fs::read(path) {
         Ok(bytes) => bytes,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Found::Missing),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(MarkFile::Missing),
         Err(error) => return Err(error),
     };
     let cells = (0..CELLS).filter_map(|cell| {
@@ -110,7 +110,7 @@ pub(super) fn read(path: &Path) -> io::Result<Found> {
     Ok(cells
         .iter()
         .max()
-        .map_or(Found::Unreadable, |(number, owner, cell)| Found::Mark {
+        .map_or(MarkFile::Unreadable, |(number, owner, cell)| MarkFile::Mark {
             owner: *owner,
             number: *number,
             cell: *cell,
@@ -212,7 +212,7 @@ mod tests {
 
     fn number(dir: &Path) -> Option<u64> {
         match read(&dir.join(FILE)).expect("a readable folder") {
-            Found::Mark { number, owner: 7, .. } => Some(number),
+            MarkFile::Mark { number, owner: 7, .. } => Some(number),
             _ => None,
         }
     }
@@ -220,14 +220,17 @@ mod tests {
     #[test]
     fn the_last_number_raised_is_found_again() {
         let dir = tempfile::tempdir().expect("a folder");
-        assert_eq!(read(&dir.path().join(FILE)).expect("a readable folder"), Found::Missing);
+        assert_eq!(
+            read(&dir.path().join(FILE)).expect("a readable folder"),
+            MarkFile::Missing
+        );
         let mut mark = SyncedMark::create(&dir.path().join(FILE), 7, 3).expect("a writable folder");
         assert_eq!(number(dir.path()), Some(3));
         for raised in [4, 4, 9, 100, u64::MAX] {
             mark.raise(raised).expect("a writable file");
             mark.settle(raised == 9).expect("a writable file");
             assert_eq!(number(dir.path()), Some(raised));
-            let Found::Mark { number, cell, .. } = read(&dir.path().join(FILE)).expect("a readable folder") else {
+            let MarkFile::Mark { number, cell, .. } = read(&dir.path().join(FILE)).expect("a readable folder") else {
                 panic!("it was there a moment ago")
             };
             mark = SyncedMark::open(&dir.path().join(FILE), 7, number, cell, number).expect("a writable file");
@@ -253,7 +256,7 @@ mod tests {
                 fs::write(dir.path().join(FILE), &flipped).expect("a writable file");
                 assert_eq!(
                     read(&dir.path().join(FILE)).expect("a readable folder"),
-                    Found::Unreadable
+                    MarkFile::Unreadable
                 );
             }
         }

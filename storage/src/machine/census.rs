@@ -128,7 +128,7 @@ impl Census {
         self.entered(self.ledger.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// The same, unless another thread holds the lock.
+    /// The ledger with all queued changes, unless another thread holds the lock.
     fn free_ledger(&self) -> Option<MutexGuard<'_, Ledger>> {
         match self.ledger.try_lock() {
             Ok(ledger) => Some(self.entered(ledger)),

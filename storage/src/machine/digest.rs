@@ -30,7 +30,7 @@ impl Digest {
         self.joined(&[], bytes);
     }
 
-    /// The same for the bytes of `head` followed by those of `rest`.
+    /// Adds the bytes of `head` followed by those of `rest`, with their length.
     pub(crate) fn joined(&mut self, head: &[u8], rest: &[u8]) {
         let mut hash = self.0 ^ (head.len() + rest.len()) as u64;
         let (chunks, over) = head.as_chunks::<CHUNK>();

@@ -96,7 +96,7 @@ pub use governance::is_governance;
 pub use hash::Hash;
 #[cfg(feature = "rocks")]
 pub use inspect::{StateFindings, Stretch};
-pub use keyspaces::{Found as FoundKeyspace, Keyspace, KeyspaceChange, Keyspaces, Place, Reads};
+pub use keyspaces::{FoundKeyspace, Keyspace, KeyspaceChange, Keyspaces, Place, Reads};
 pub use leases::{Lease, LeaseNews, is_lease_term};
 pub use leftovers::{KeyCount, Leftovers};
 pub use progress::Progress;

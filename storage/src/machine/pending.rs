@@ -70,7 +70,7 @@ impl Pending {
         self.bytes - self.large_bytes
     }
 
-    /// The same with their large values.
+    /// Approximate size of the versions with their large values.
     pub(super) fn bytes(&self) -> usize {
         self.bytes
     }

@@ -134,12 +134,12 @@ impl<'a, T: Tables> View<'a, T> {
         }
     }
 
-    /// The same, with cancellation.
+    /// This view, with cancellation.
     pub(super) fn while_wanted(self, wanted: Wanted<'a>) -> View<'a, T> {
         View { wanted, ..self }
     }
 
-    /// The same, with a census for counts.
+    /// This view, with a census for counts.
     pub(super) fn with_census(self, census: &'a Census) -> View<'a, T> {
         View {
             census: Some(census),
@@ -147,7 +147,7 @@ impl<'a, T: Tables> View<'a, T> {
         }
     }
 
-    /// The same for a command, with the changes that the census does not have yet.
+    /// This view for a command, with the changes that the census does not have yet.
     pub(super) fn with_changed(self, changed: &'a [Change]) -> View<'a, T> {
         View {
             changed: Some(changed),
@@ -155,7 +155,7 @@ impl<'a, T: Tables> View<'a, T> {
         }
     }
 
-    /// The same, with the cache of versions that were read lately.
+    /// This view, with the cache of versions that were read lately.
     pub(super) fn with_newest(self, newest: &'a Newest) -> View<'a, T> {
         View {
             newest: Some(newest),
@@ -163,7 +163,7 @@ impl<'a, T: Tables> View<'a, T> {
         }
     }
 
-    /// The same for one long scan, which must not displace cached data.
+    /// This view for one long scan, which must not displace cached data.
     pub(super) fn once(self) -> View<'a, T> {
         View {
             caching: Caching::Once,
@@ -232,7 +232,7 @@ impl<'a, T: Tables> View<'a, T> {
         self.walk_changing(span, revision, &Cell::new(values), visit)
     }
 
-    /// The same for a visitor who needs only the values of the first keys.
+    /// Walks like [`View::walk`], for a visitor who needs only the values of the first keys.
     pub(super) fn walk_changing(
         &self,
         span: Span<'_>,

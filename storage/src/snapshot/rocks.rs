@@ -72,7 +72,7 @@ impl<'o> RocksSink<'o> {
         })
     }
 
-    /// The same for the first state of a new cluster.
+    /// This sink for the first state of a new cluster.
     #[must_use]
     pub fn founding(mut self, founding: Founding) -> RocksSink<'o> {
         self.founding = Some(founding);

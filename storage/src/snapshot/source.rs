@@ -66,7 +66,7 @@ impl<F: Frozen> Source<F> {
         })
     }
 
-    /// The same for a file, whose readers must not be able to sign tokens.
+    /// This source for a file, whose readers must not be able to sign tokens.
     #[must_use]
     pub fn for_a_file(self, seal: Seal) -> Source<F> {
         Source {

@@ -23,7 +23,7 @@ use crate::tables::{RocksTables, StateSettings, Tables};
 
 /// The content of a folder before a data folder is created there.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
-pub enum Found {
+pub enum Content {
     /// Only files of the file system itself, or no folder.
     Nothing,
     /// Files of others.
@@ -55,7 +55,7 @@ const TRACES: [&str; 6] = [
     "join.toml",
 ];
 
-/// What to do with a [half-made](Found::HalfMade) folder.
+/// What to do with a [half-made](Content::HalfMade) folder.
 pub(crate) fn interrupted(dir: &Path) -> String {
     format!(
         "the creation of the data folder {} was interrupted, and no node ever ran on it: if it was a restore, repeat \
@@ -64,16 +64,16 @@ pub(crate) fn interrupted(dir: &Path) -> String {
     )
 }
 
-pub(super) fn found(dir: &Path) -> Found {
+pub(super) fn found(dir: &Path) -> Content {
     let has = |name: &str| dir.join(name).exists();
     if making_dir(dir).exists() && !journal_dir(dir).exists() {
-        Found::HalfMade
+        Content::HalfMade
     } else if journal_dir(dir).exists() || state_dir(dir).exists() || TRACES.into_iter().any(has) {
-        Found::Something
+        Content::Something
     } else if strangers(dir).is_empty() {
-        Found::Nothing
+        Content::Nothing
     } else {
-        Found::Strangers
+        Content::Strangers
     }
 }
 
@@ -91,9 +91,9 @@ fn strangers(dir: &Path) -> Vec<String> {
 }
 
 /// Why no data folder can be created in `dir`.
-fn occupied(dir: &Path, found: Found) -> StoreError {
+fn occupied(dir: &Path, found: Content) -> StoreError {
     let dir = dir.to_owned();
-    if found == Found::Something {
+    if found == Content::Something {
         return StoreError::NotEmpty { dir };
     }
     let mut names = strangers(&dir);
@@ -120,13 +120,13 @@ pub(super) fn make(
     };
     create(dir).map_err(folder)?;
     match found(dir) {
-        Found::Nothing => {}
-        Found::HalfMade => {
+        Content::Nothing => {}
+        Content::HalfMade => {
             remove(&state_dir(dir)).map_err(folder)?;
             remove_file(&dir.join(RESTORED)).map_err(folder)?;
             remove(&making_dir(dir)).map_err(folder)?;
         }
-        Found::Something | Found::Strangers => return Err(occupied(dir, found(dir))),
+        Content::Something | Content::Strangers => return Err(occupied(dir, found(dir))),
     }
     let making = making_dir(dir);
     let named = |part: fn(&Path) -> PathBuf| fs::rename(part(&making), part(dir)).and_then(|()| sync(dir));

@@ -4,7 +4,7 @@ mod making;
 mod state;
 mod volume;
 
-pub use making::Found;
+pub use making::Content;
 pub(crate) use making::{MAKING, interrupted};
 pub(crate) use state::{ASIDE, CONDEMNED};
 pub(crate) use volume::is_own;
@@ -85,7 +85,7 @@ pub enum StoreError {
         dir: PathBuf,
     },
     /// The journal was condemned while the node ran: it is damaged (A6), or an old copy (A10).
-    #[error("the journal in {} was condemned while the node ran ({why}): it may have forgotten promises and votes, and the node must not vote any more. Keep the folder; `synod disk check {}` reads all of it, and docs/operations.md, \"A node that must not vote\", tells how the node comes back", dir.display(), dir.display())]
+    #[error("the journal in {} was condemned while the node ran ({why}): it may have forgotten promises and votes, and the node must not vote any more. Keep the folder; `synod disk check {}` reads all of it, and docs/node-down.md, \"A node that must not vote\", tells how the node comes back", dir.display(), dir.display())]
     Condemned {
         /// The folder.
         dir: PathBuf,
@@ -140,11 +140,11 @@ const OWNER: &[u8] = b"i";
 impl Store {
     /// The content of the folder `dir`.
     #[must_use]
-    pub fn found(dir: &Path) -> Found {
+    pub fn found(dir: &Path) -> Content {
         making::found(dir)
     }
 
-    /// Makes an empty store for a new node in `dir`, which must be empty, not exist, or be [unfinished](Found::HalfMade). The
+    /// Makes an empty store for a new node in `dir`, which must be empty, not exist, or be [unfinished](Content::HalfMade). The
     /// store is complete and durable, or [`Store::open`] refuses the folder.
     ///
     /// # Errors
@@ -153,7 +153,7 @@ impl Store {
         Store::create_with(dir, identity, |_| Ok(()))
     }
 
-    /// The same for a node with a first state: `stage` stages it in the given folder, like a peer's snapshot in a data folder
+    /// Makes a store for a new node with a first state: `stage` stages it in the given folder, like a peer's snapshot in a data folder
     /// ([`RocksSink`](crate::snapshot::RocksSink)).
     ///
     /// # Errors
@@ -190,7 +190,7 @@ impl Store {
         hooks: Hooks,
         registry: &Registry,
     ) -> Result<Store, StoreError> {
-        if Store::found(dir) == Found::HalfMade {
+        if Store::found(dir) == Content::HalfMade {
             return Err(StoreError::HalfMade { dir: dir.to_owned() });
         }
         if let Some(why) = journal_condemned(dir) {

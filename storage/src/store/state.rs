@@ -40,7 +40,7 @@ pub(crate) const CONDEMNED: &str = "state.condemned";
 pub(crate) const ASIDE: &str = "state.damaged";
 
 /// The content of a state folder.
-enum Found {
+enum Opened {
     Whole(Box<RocksTables>, Progress),
     Useless(String),
 }
@@ -55,7 +55,7 @@ pub(super) fn open(
 ) -> Result<RocksTables, StoreError> {
     let mut found = look(dir, &state_dir(dir), expected, settings)?;
     if let Some(slot) = fetched(dir, expected, settings, journal.trimmed()?, &found)? {
-        if let Found::Whole(tables, progress) = &found {
+        if let Opened::Whole(tables, progress) = &found {
             // A6: check the journal against the present state before it is replaced.
             journal.recover_beside(progress.applied, installed(&**tables)?)?;
         }
@@ -66,12 +66,12 @@ pub(super) fn open(
     }
     remove(&incoming_dir(dir)).map_err(|error| folder(dir, &error))?;
     match found {
-        Found::Whole(tables, _) => Ok(*tables),
-        Found::Useless(why) if is_only_copy(journal, alone)? => Err(StoreError::OnlyCopy {
+        Opened::Whole(tables, _) => Ok(*tables),
+        Opened::Useless(why) if is_only_copy(journal, alone)? => Err(StoreError::OnlyCopy {
             dir: dir.to_owned(),
             why,
         }),
-        Found::Useless(why) => anew(dir, expected, settings, &why),
+        Opened::Useless(why) => anew(dir, expected, settings, &why),
     }
 }
 
@@ -101,26 +101,26 @@ pub(super) fn write_down(dir: &Path, name: &str, sentence: &str) -> std::io::Res
 }
 
 /// Opens the state in `place`, if it is valid and belongs to this node.
-fn look(dir: &Path, place: &Path, expected: &Identity, settings: StateSettings) -> Result<Found, StoreError> {
+fn look(dir: &Path, place: &Path, expected: &Identity, settings: StateSettings) -> Result<Opened, StoreError> {
     if place == state_dir(dir)
         && let Ok(why) = fs::read_to_string(dir.join(CONDEMNED))
     {
-        return Ok(Found::Useless(why));
+        return Ok(Opened::Useless(why));
     }
     if !place.exists() {
-        return Ok(Found::Useless("it is missing".to_owned()));
+        return Ok(Opened::Useless("it is missing".to_owned()));
     }
     let opened = RocksTables::open(place, false, settings).and_then(|tables| {
         let owner = foreign(&tables, expected)?;
         Ok((Progress::load(&tables)?, owner, tables))
     });
     match opened {
-        Ok((progress, None, tables)) => Ok(Found::Whole(Box::new(tables), progress)),
+        Ok((progress, None, tables)) => Ok(Opened::Whole(Box::new(tables), progress)),
         Ok((_, Some(what), _)) => Err(StoreError::Foreign {
             dir: place.to_owned(),
             what,
         }),
-        Err(TablesError::Damaged { what }) => Ok(Found::Useless(what)),
+        Err(TablesError::Damaged { what }) => Ok(Opened::Useless(what)),
         Err(error) => Err(error.into()),
     }
 }
@@ -131,21 +131,21 @@ fn fetched(
     expected: &Identity,
     settings: StateSettings,
     trimmed: Slot,
-    present: &Found,
+    present: &Opened,
 ) -> Result<Option<Slot>, StoreError> {
     let place = incoming_dir(dir).join("state");
     if !place.exists() {
         return Ok(None);
     }
     let (slot, applied) = match look(dir, &place, expected, settings) {
-        Ok(Found::Whole(tables, progress)) => (installed(&*tables)?, progress.applied),
+        Ok(Opened::Whole(tables, progress)) => (installed(&*tables)?, progress.applied),
         // After an interrupted exchange, either state may be there.
-        Ok(Found::Useless(_)) | Err(StoreError::Foreign { .. }) => return Ok(None),
+        Ok(Opened::Useless(_)) | Err(StoreError::Foreign { .. }) => return Ok(None),
         Err(error) => return Err(error),
     };
     let newer = match present {
-        Found::Whole(_, progress) => slot > progress.applied,
-        Found::Useless(_) => true,
+        Opened::Whole(_, progress) => slot > progress.applied,
+        Opened::Useless(_) => true,
     };
     // A fetched state has no later applied slots, which distinguishes it from an exchanged one; and the journal must reach back to it.
     Ok((slot == applied && slot >= trimmed && newer).then_some(slot))
@@ -173,7 +173,7 @@ fn exchange(dir: &Path) -> std::io::Result<()> {
     Ok(())
 }
 
-/// The same in two steps, for a file system without atomic exchange. The first is durable before the second begins.
+/// Replaces the state in two steps, for a file system without atomic exchange. The first is durable before the second begins.
 fn replace(dir: &Path) -> std::io::Result<()> {
     let (incoming, present) = (incoming_dir(dir), state_dir(dir));
     fs::rename(&present, incoming.join("replaced"))?;

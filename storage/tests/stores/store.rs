@@ -9,7 +9,7 @@ use paxos::{Entry, Slot};
 use quorum::NodeId;
 use storage::journal::OpenError;
 use storage::machine::Progress;
-use storage::{Found, InspectError, Inspection, Store, StoreError, StoreSettings};
+use storage::{Content, InspectError, Inspection, Store, StoreError, StoreSettings};
 
 fn open_store(dir: &Path) -> Result<(Store, Receiver<Said>), StoreError> {
     open(dir, StoreSettings::default())
@@ -38,9 +38,9 @@ fn replay(store: &mut Store) -> Progress {
 fn the_journal_replays_what_the_state_missed() {
     let dir = tempfile::tempdir().expect("a folder");
     let (live, crashed) = (dir.path().join("live"), dir.path().join("crashed"));
-    assert_eq!(Store::found(&live), Found::Nothing);
+    assert_eq!(Store::found(&live), Content::Nothing);
     Store::create(&live, &identity()).expect("an empty folder");
-    assert_eq!(Store::found(&live), Found::Something);
+    assert_eq!(Store::found(&live), Content::Something);
     let (mut store, heard) = open_store(&live).expect("a fresh store");
     run(&mut store, &heard, 1..=50);
     assert_eq!(store.machine.flusher().flush(), Ok(Slot(50)));
@@ -127,7 +127,7 @@ fn a_half_made_folder_is_told_from_one_that_lost_its_journal() {
         ("one name", &["journal"], &["state"]),
     ] {
         let half = half(name, made, named);
-        assert_eq!(Store::found(&half), Found::HalfMade, "{name}");
+        assert_eq!(Store::found(&half), Content::HalfMade, "{name}");
         let Err(error) = open_store(&half) else {
             panic!("{name}: it was opened")
         };
@@ -148,7 +148,7 @@ fn a_half_made_folder_is_told_from_one_that_lost_its_journal() {
     assert!(!half.join("making").exists());
     // A6: a node that has lost its journal must not create another.
     std::fs::remove_dir_all(half.join("journal")).expect("a folder");
-    assert_eq!(Store::found(&half), Found::Something);
+    assert_eq!(Store::found(&half), Content::Something);
     assert!(matches!(
         Store::create(&half, &identity()),
         Err(StoreError::NotEmpty { .. })
@@ -197,7 +197,7 @@ fn a_store_that_cannot_be_given_its_state_is_not_made() {
         Err("the file ends early".to_owned())
     });
     assert_eq!(refused, Err(StoreError::Staging("the file ends early".to_owned())));
-    assert_eq!(Store::found(dir), Found::Nothing);
+    assert_eq!(Store::found(dir), Content::Nothing);
     Store::create(dir, &identity()).expect("the folder is free");
 }
 
@@ -209,7 +209,7 @@ fn a_store_begins_on_a_new_volume_and_not_among_strangers() {
     for own in ["lost+found", ".snapshot"] {
         std::fs::create_dir_all(volume.join(own)).expect("a folder");
     }
-    assert_eq!(Store::found(&volume), Found::Nothing);
+    assert_eq!(Store::found(&volume), Content::Nothing);
     Store::create(&volume, &identity()).expect("the folder is empty");
     open_store(&volume).expect("a fresh store");
     let inspection = Inspection::of(&volume, &mut |_| {}).expect("a data folder");
@@ -223,7 +223,7 @@ fn a_store_begins_on_a_new_volume_and_not_among_strangers() {
     std::fs::create_dir(&strange).expect("a folder");
     std::fs::write(strange.join("holiday.jpg"), "x").expect("written");
     for (folder, named) in [(&checked, "lost+found"), (&strange, "holiday.jpg")] {
-        assert_eq!(Store::found(folder), Found::Strangers);
+        assert_eq!(Store::found(folder), Content::Strangers);
         let refused = Store::create(folder, &identity()).expect_err("it has strange files");
         assert!(
             matches!(&refused, StoreError::Strangers { names, .. } if names == named),
@@ -232,5 +232,5 @@ fn a_store_begins_on_a_new_volume_and_not_among_strangers() {
     }
     // Files that only a data folder has prove that there was a journal.
     std::fs::write(strange.join("join.toml"), "x").expect("written");
-    assert_eq!(Store::found(&strange), Found::Something);
+    assert_eq!(Store::found(&strange), Content::Something);
 }

@@ -28,7 +28,7 @@ trait Check {
     fn apply(&self, changes: &[(Vec<u8>, Option<Vec<u8>>)]);
     fn all(&self, from: &[u8], to: Option<&[u8]>, step: &mut dyn FnMut(&[u8]) -> Step) -> Vec<(Vec<u8>, Vec<u8>)>;
     fn first(&self, from: &[u8]) -> Option<Vec<u8>>;
-    /// The same for several keys with one finder; `meanwhile` is called after each.
+    /// The first row from each of several keys, with one finder; `meanwhile` is called after each.
     fn firsts(&self, from: &[Vec<u8>], meanwhile: &mut dyn FnMut()) -> Vec<Option<Vec<u8>>>;
     fn value(&self, key: &[u8]) -> Option<Vec<u8>>;
     fn durable(&self);

@@ -24,7 +24,7 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tonic::body::Body;
 
-use super::http2::Answer;
+use super::http2::Responding;
 
 const STREAM_WINDOW: u32 = 1 << 20;
 const CONNECTION_WINDOW: u32 = 8 << 20;
@@ -39,20 +39,20 @@ const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(20);
 pub(crate) const MAX_HEADERS: usize = 128 << 10;
 
 /// What answers the requests of a connection.
-pub(crate) trait Answers:
-    Service<http::Request<Incoming>, Response = http::Response<Body>, Error = Infallible, Future = Answer>
+pub(crate) trait Responds:
+    Service<http::Request<Incoming>, Response = http::Response<Body>, Error = Infallible, Future = Responding>
 {
 }
 
-impl<C> Answers for C where
-    C: Service<http::Request<Incoming>, Response = http::Response<Body>, Error = Infallible, Future = Answer>
+impl<C> Responds for C where
+    C: Service<http::Request<Incoming>, Response = http::Response<Body>, Error = Infallible, Future = Responding>
 {
 }
 
 type Http<S, C> = http2::Connection<TokioIo<S>, C, Arrivals>;
 
 /// A connection and its requests.
-pub(crate) struct Connection<S, C: Answers> {
+pub(crate) struct Connection<S, C: Responds> {
     http: Pin<Box<Http<S, C>>>,
     arrivals: Arrivals,
     requests: FuturesUnordered<Request>,
@@ -63,7 +63,7 @@ pub(crate) struct Connection<S, C: Answers> {
 impl<S, C> Connection<S, C>
 where
     S: AsyncRead + AsyncWrite + Unpin,
-    C: Answers,
+    C: Responds,
 {
     pub(crate) fn new(socket: S, service: C, count: Arc<AtomicUsize>) -> Connection<S, C> {
         let arrivals = Arrivals::default();
@@ -104,7 +104,7 @@ where
 impl<S, C> Future for Connection<S, C>
 where
     S: AsyncRead + AsyncWrite + Unpin,
-    C: Answers,
+    C: Responds,
 {
     type Output = hyper::Result<()>;
 

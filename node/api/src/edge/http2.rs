@@ -35,17 +35,17 @@ pub(crate) struct Http2Service {
 impl Service<http::Request<Incoming>> for Http2Service {
     type Response = http::Response<Body>;
     type Error = Infallible;
-    type Future = Answer;
+    type Future = Responding;
 
-    fn call(&self, mut request: http::Request<Incoming>) -> Answer {
+    fn call(&self, mut request: http::Request<Incoming>) -> Responding {
         if !is_call(request.headers()) || request.uri().path().starts_with(reflection::PREFIX) {
             request.extensions_mut().insert(self.reached);
             let page = self.reception.page(request.map(axum::body::Body::new));
-            return Answer::plain(Box::pin(async move { Ok(page.await?.map(Body::new)) }));
+            return Responding::plain(Box::pin(async move { Ok(page.await?.map(Body::new)) }));
         }
         match self.reception.served(hosts(&request)) {
             Ok(served) => self.answer(&served.calls, request),
-            Err(refusal) => Answer::refusal(refusal.status()),
+            Err(refusal) => Responding::refusal(refusal.status()),
         }
     }
 }
@@ -91,9 +91,9 @@ impl Http2Service {
     }
 
     /// Answers a call that the library has read.
-    fn answer(&self, calls: &Dispatch, mut request: http::Request<Incoming>) -> Answer {
+    fn answer(&self, calls: &Dispatch, mut request: http::Request<Incoming>) -> Responding {
         if deadline::is_over(request.headers()) {
-            return Answer::refusal(too_late());
+            return Responding::refusal(too_late());
         }
         // Only these services need it, and it costs time.
         let path = request.uri().path();
@@ -103,7 +103,7 @@ impl Http2Service {
         if let Some(name) = &self.name {
             request.extensions_mut().insert(name.clone());
         }
-        Answer {
+        Responding {
             compressed: compression::is_used(request.headers()),
             made: calls.call(request.map(|body| Arrival::new(body, calls.intake().clone()))),
         }
@@ -117,26 +117,26 @@ pub(crate) fn is_call(headers: &HeaderMap) -> bool {
 }
 
 /// An answer that is being made.
-pub(crate) struct Answer {
+pub(crate) struct Responding {
     made: BoxFuture<http::Response<Body>, Infallible>,
     /// Whether its client wants it compressed.
     compressed: bool,
 }
 
-impl Answer {
-    pub(crate) fn plain(made: BoxFuture<http::Response<Body>, Infallible>) -> Answer {
-        Answer {
+impl Responding {
+    pub(crate) fn plain(made: BoxFuture<http::Response<Body>, Infallible>) -> Responding {
+        Responding {
             made,
             compressed: false,
         }
     }
 
-    fn refusal(status: Status) -> Answer {
-        Answer::plain(Box::pin(ready(Ok(status.into_http()))))
+    fn refusal(status: Status) -> Responding {
+        Responding::plain(Box::pin(ready(Ok(status.into_http()))))
     }
 }
 
-impl Future for Answer {
+impl Future for Responding {
     type Output = Result<http::Response<Body>, Infallible>;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {

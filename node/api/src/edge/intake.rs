@@ -119,11 +119,11 @@ pub(crate) struct Arrival<B> {
     body: B,
     intake: Arc<Intake>,
     progress: Progress,
-    message: Message,
+    message: Admission,
 }
 
 /// The state of the message that is arriving.
-enum Message {
+enum Admission {
     /// None is incomplete.
     Whole,
     /// Its first piece has arrived, and waits for room for the whole message.
@@ -144,7 +144,7 @@ impl<B> Arrival<B> {
             body,
             intake,
             progress: Progress::default(),
-            message: Message::Whole,
+            message: Admission::Whole,
         }
     }
 }
@@ -156,21 +156,21 @@ impl<B: Body<Data = Bytes, Error: Into<StdError>> + Unpin> Body for Arrival<B> {
     fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
         let this = self.get_mut();
         match &mut this.message {
-            Message::Whole => {}
-            Message::Waits(room, _) => {
+            Admission::Whole => {}
+            Admission::Waits(room, _) => {
                 let room = ready!(room.as_mut().poll(cx));
-                let Message::Waits(_, frame) = std::mem::replace(&mut this.message, Message::Whole) else {
+                let Admission::Waits(_, frame) = std::mem::replace(&mut this.message, Admission::Whole) else {
                     unreachable!("it waited")
                 };
                 return Poll::Ready(Some(room.map(|room| {
                     let end = Box::pin(sleep(this.intake.patience));
-                    this.message = Message::Comes { end, _room: room };
+                    this.message = Admission::Comes { end, _room: room };
                     frame
                 })));
             }
-            Message::Comes { end, .. } => {
+            Admission::Comes { end, .. } => {
                 if end.as_mut().poll(cx).is_ready() {
-                    this.message = Message::Whole;
+                    this.message = Admission::Whole;
                     return Poll::Ready(Some(Err(late(this.intake.patience))));
                 }
             }
@@ -181,14 +181,14 @@ impl<B: Body<Data = Bytes, Error: Into<StdError>> + Unpin> Body for Arrival<B> {
             None => return Poll::Ready(None),
         };
         let unfinished = frame.data_ref().and_then(|data| this.progress.take(data));
-        let has_room = matches!(this.message, Message::Comes { .. });
+        let has_room = matches!(this.message, Admission::Comes { .. });
         match unfinished {
-            None => this.message = Message::Whole,
+            None => this.message = Admission::Whole,
             Some(length) if has_room || length > this.intake.longest => {}
             Some(length) => {
                 let intake = this.intake.clone();
                 let room = Box::pin(async move { intake.enter(length).await });
-                this.message = Message::Waits(room, frame);
+                this.message = Admission::Waits(room, frame);
                 return Pin::new(this).poll_frame(cx);
             }
         }
@@ -196,7 +196,7 @@ impl<B: Body<Data = Bytes, Error: Into<StdError>> + Unpin> Body for Arrival<B> {
     }
 
     fn is_end_stream(&self) -> bool {
-        !matches!(self.message, Message::Waits(..)) && self.body.is_end_stream()
+        !matches!(self.message, Admission::Waits(..)) && self.body.is_end_stream()
     }
 }
 

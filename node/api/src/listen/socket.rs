@@ -17,14 +17,14 @@ const FAREWELL: Duration = Duration::from_secs(1);
 
 /// What a client is connected with.
 pub struct Socket {
-    stream: Stream,
+    stream: Transport,
     /// Hears how much is read and written.
     traffic: Option<Traffic>,
     /// Runs from when this side has closed the connection.
     farewell: Option<Pin<Box<Sleep>>>,
 }
 
-enum Stream {
+enum Transport {
     Plain(TcpStream),
     Tls(Box<TlsStream<TcpStream>>),
 }
@@ -33,8 +33,8 @@ enum Stream {
 macro_rules! either {
     ($socket:expr, $inner:ident => $call:expr) => {
         match &mut $socket.get_mut().stream {
-            Stream::Plain($inner) => $call,
-            Stream::Tls($inner) => $call,
+            Transport::Plain($inner) => $call,
+            Transport::Tls($inner) => $call,
         }
     };
 }
@@ -43,7 +43,7 @@ impl Socket {
     /// A connection without encryption.
     pub fn plain(stream: TcpStream) -> Socket {
         Socket {
-            stream: Stream::Plain(stream),
+            stream: Transport::Plain(stream),
             traffic: None,
             farewell: None,
         }
@@ -52,7 +52,7 @@ impl Socket {
     /// A connection after its handshake.
     pub fn tls(stream: TlsStream<TcpStream>) -> Socket {
         Socket {
-            stream: Stream::Tls(Box::new(stream)),
+            stream: Transport::Tls(Box::new(stream)),
             traffic: None,
             farewell: None,
         }
@@ -100,8 +100,8 @@ impl AsyncWrite for Socket {
 
     fn is_write_vectored(&self) -> bool {
         match &self.stream {
-            Stream::Plain(inner) => inner.is_write_vectored(),
-            Stream::Tls(inner) => inner.is_write_vectored(),
+            Transport::Plain(inner) => inner.is_write_vectored(),
+            Transport::Tls(inner) => inner.is_write_vectored(),
         }
     }
 

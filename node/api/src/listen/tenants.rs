@@ -36,7 +36,7 @@ struct Memory {
 
 /// What the folder has at one moment.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Found {
+pub(super) struct Authorities {
     /// For each keyspace that needs an authority: its file's content, or why there is none.
     pub(super) authorities: BTreeMap<String, Result<Vec<u8>, String>>,
     /// A sentence for each file that guards nothing, and for a memory that cannot be written.
@@ -62,14 +62,14 @@ impl Tenants {
     ///
     /// # Errors
     /// The folder cannot be read.
-    pub(super) fn read(&self, names: Option<&dyn Names>) -> Result<Found, String> {
+    pub(super) fn read(&self, names: Option<&dyn Names>) -> Result<Authorities, String> {
         let files = files(&self.folder).map_err(|error| format!("{}: {error}", self.folder.path.display()))?;
         // The sets stay valid after a panic.
         let mut memory = self.memory.lock().unwrap_or_else(PoisonError::into_inner);
         let is_lifted = |name: &str| files.contains_key(&format!("{name}.none"));
         let is_erased = |name: &str| name == DEFAULT || names.is_some_and(|names| names.lacks(name));
         memory.locked.retain(|name| !is_lifted(name) && !is_erased(name));
-        let mut found = Found::default();
+        let mut found = Authorities::default();
         for name in &memory.locked {
             let reason = format!("{} is gone", self.folder.path.join(format!("{name}.pem")).display());
             found.authorities.insert(name.clone(), Err(advice(name, &reason)));

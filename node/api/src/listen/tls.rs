@@ -21,7 +21,7 @@ use transport::pem::{self, provider};
 use x509_parser::certificate::X509Certificate;
 use x509_parser::prelude::{FromDer, GeneralName};
 
-use super::tenants::{Found, Tenants};
+use super::tenants::{Authorities, Tenants};
 use super::{Why, clients, label};
 use crate::{CertificateName, Names};
 
@@ -35,7 +35,7 @@ struct Content {
     key: Vec<u8>,
     authority: Vec<u8>,
     revoked: Vec<u8>,
-    keyspaces: Found,
+    keyspaces: Authorities,
 }
 
 impl Content {
@@ -48,7 +48,7 @@ impl Content {
             key: read(&files.key)?,
             authority: read_if(authority.map(|authority| &authority.file))?,
             revoked: read_if(authority.and_then(|authority| authority.revoked.as_ref()))?,
-            keyspaces: tenants.map_or(Ok(Found::default()), |tenants| tenants.read(names))?,
+            keyspaces: tenants.map_or(Ok(Authorities::default()), |tenants| tenants.read(names))?,
         })
     }
 }

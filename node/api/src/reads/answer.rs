@@ -29,7 +29,7 @@ const FIRST: usize = 1 << 10;
 const LARGEST: usize = 256 << 10;
 
 /// The keys of an answer.
-pub(crate) struct Answer {
+pub(crate) struct Keys {
     full: Vec<Bytes>,
     open: BytesMut,
     /// Bytes of the keys.
@@ -39,10 +39,10 @@ pub(crate) struct Answer {
     is_over: bool,
 }
 
-impl Answer {
+impl Keys {
     /// An answer that takes no more once it has more than `most` bytes.
-    pub(crate) fn new(most: usize) -> Answer {
-        Answer {
+    pub(crate) fn new(most: usize) -> Keys {
+        Keys {
             full: Vec::new(),
             open: BytesMut::new(),
             bytes: 0,
@@ -110,7 +110,7 @@ impl Answer {
     }
 }
 
-impl Page for Answer {
+impl Page for Keys {
     fn take(&mut self, found: &Found<'_>) -> bool {
         let numbers = [
             (2, found.create_revision),
@@ -154,7 +154,7 @@ impl Page for Answer {
     }
 
     fn clear(&mut self) {
-        *self = Answer::new(self.most);
+        *self = Keys::new(self.most);
     }
 }
 
@@ -182,7 +182,7 @@ struct Parcel(Arc<Unsent>);
 /// Puts the message that was written into the place of the empty one that came with it.
 pub(crate) fn unpack(mut response: http::Response<tonic::body::Body>) -> http::Response<tonic::body::Body> {
     match response.extensions_mut().remove::<Parcel>() {
-        Some(Parcel(unsent)) => response.map(|_| tonic::body::Body::new(Message { unsent, ended: false })),
+        Some(Parcel(unsent)) => response.map(|_| tonic::body::Body::new(Remainder { unsent, ended: false })),
         None => response,
     }
 }
@@ -194,12 +194,12 @@ pub(crate) fn packed(response: &mut Response<RangeResponse>) -> Option<Arc<Unsen
 }
 
 /// What is left of a message, and how the call ends.
-struct Message {
+struct Remainder {
     unsent: Arc<Unsent>,
     ended: bool,
 }
 
-impl Body for Message {
+impl Body for Remainder {
     type Data = Bytes;
     type Error = Status;
 

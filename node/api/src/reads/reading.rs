@@ -22,7 +22,7 @@ use tokio::time::timeout_at;
 use tonic::metadata::MetadataMap;
 use tonic::{Response, Status};
 
-use super::answer::Answer;
+use super::answer::Keys;
 use super::budget::Full;
 use super::readers::Unserved;
 use crate::error::{of_failure, of_read_failure, of_unread};
@@ -55,7 +55,7 @@ impl Api {
         if range.range_end.is_empty() || range.limit <= SHORT && budget.has_room() {
             let range = range.clone();
             let read = move |store: &dyn AppliedState, wanted: Wanted<'_>| {
-                let mut answer = Answer::new(LARGE);
+                let mut answer = Keys::new(LARGE);
                 let found = store.range(&range, &mut answer, wanted)?;
                 Ok(found.map(|(summary, revision)| (answer, summary, revision)))
             };
@@ -83,10 +83,10 @@ impl Api {
         range: &Arc<Range>,
         most: usize,
         until: Option<Instant>,
-    ) -> Result<Option<(Answer, Summary, Revision)>, Status> {
+    ) -> Result<Option<(Keys, Summary, Revision)>, Status> {
         let range = range.clone();
         let read = move |store: &dyn AppliedState, wanted: Wanted<'_>| {
-            let mut answer = Answer::new(most);
+            let mut answer = Keys::new(most);
             let found = store.range(&range, &mut answer, wanted)?;
             Ok(match found {
                 Some((summary, revision)) => Some(Some((answer, summary, revision))),

@@ -35,7 +35,7 @@ pub(crate) const BLOB: usize = 512 << 10;
 /// Messages of a snapshot that are read ahead of the client.
 const QUEUE: usize = 4;
 
-type Pieces = Pin<Box<dyn Stream<Item = Result<SnapshotResponse, Status>> + Send>>;
+type SnapshotStream = Pin<Box<dyn Stream<Item = Result<SnapshotResponse, Status>> + Send>>;
 
 #[tonic::async_trait]
 impl Maintenance for Api {
@@ -146,11 +146,11 @@ impl Maintenance for Api {
         }))
     }
 
-    type SnapshotStream = Pieces;
+    type SnapshotStream = SnapshotStream;
 
     /// This member's state at one moment, with a checksum at its end: an etcd backup (`backup`), or, if the request asks for it, a
     /// snapshot of Synod (`archive`).
-    async fn snapshot(&self, request: Request<SnapshotRequest>) -> Result<Response<Pieces>, Status> {
+    async fn snapshot(&self, request: Request<SnapshotRequest>) -> Result<Response<SnapshotStream>, Status> {
         let mut standing = self.standing_of_root(&request);
         let own = wants_own(request.metadata());
         let (deadline, SnapshotRequest {}) = self.admit(request)?;

@@ -29,7 +29,7 @@ use std::{
 };
 
 use indicatif::{ProgressBar, ProgressStyle};
-use storage::{Found, Store};
+use storage::{Content, Store};
 use tempfile::TempDir;
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -264,7 +264,7 @@ impl Folder {
         let sentence = |error: std::io::Error| format!("cannot use the folder {}: {error}", path.display());
         match fs::create_dir(path) {
             Err(error) if error.kind() == std::io::ErrorKind::AlreadyExists => {
-                if Store::found(path) != Found::Nothing {
+                if Store::found(path) != Content::Nothing {
                     return Err(format!(
                         "the folder {} is not empty; empty it or choose another --dir",
                         path.display()

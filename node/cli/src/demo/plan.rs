@@ -179,7 +179,7 @@ impl Plan {
         systems.collect()
     }
 
-    /// The same nodes without delay between them.
+    /// This plan without delay between its nodes.
     pub(super) fn without_distance(&self) -> Self {
         Self {
             side_by_side: true,

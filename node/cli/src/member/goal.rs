@@ -69,7 +69,7 @@ impl Goal<'_> {
         self.checked(proposal)
     }
 
-    /// The same node with a new incarnation. It keeps its role: the old incarnation does not answer any more, so the change
+    /// Gives a member a new incarnation. It keeps its role: the old incarnation does not answer any more, so the change
     /// costs no availability.
     pub(super) fn replace(&self, member: &str, address: Option<&str>) -> Result<Configuration, String> {
         self.update(member, |member| {

@@ -33,8 +33,8 @@ pub const PLAIN: &str =
     "this port speaks TLS only: name the endpoint https://HOST:PORT and the authority of its certificate (--cacert)";
 
 /// A connection that is read and written.
-pub trait Stream: io::Read + io::Write {}
-impl<S: io::Read + io::Write> Stream for S {}
+pub trait Socket: io::Read + io::Write {}
+impl<S: io::Read + io::Write> Socket for S {}
 
 /// A connection that is read and written without blocking.
 pub trait AsyncStream: tokio::io::AsyncRead + tokio::io::AsyncWrite + Send + Unpin {}
@@ -44,7 +44,7 @@ impl<S: tokio::io::AsyncRead + tokio::io::AsyncWrite + Send + Unpin> AsyncStream
 ///
 /// # Errors
 /// A sentence without the endpoint: the reason why there is no answer, or no TLS.
-pub fn connect(endpoint: &Endpoint, timeout: Duration) -> Result<Box<dyn Stream>, String> {
+pub fn connect(endpoint: &Endpoint, timeout: Duration) -> Result<Box<dyn Socket>, String> {
     open(endpoint, timeout, trust::given().towards(endpoint, &[])?)
 }
 
@@ -57,11 +57,11 @@ pub fn connect_here(
     endpoint: &Endpoint,
     timeout: Duration,
     shown: Option<&ClientCertificate>,
-) -> Result<Box<dyn Stream>, String> {
+) -> Result<Box<dyn Socket>, String> {
     open(endpoint, timeout, Some(trust::of_this_machine(shown)?))
 }
 
-fn open(endpoint: &Endpoint, timeout: Duration, tls: Option<Arc<ClientConfig>>) -> Result<Box<dyn Stream>, String> {
+fn open(endpoint: &Endpoint, timeout: Duration, tls: Option<Arc<ClientConfig>>) -> Result<Box<dyn Socket>, String> {
     let told = |error: &io::Error| explain(error, timeout);
     let addresses = (endpoint.host.as_str(), endpoint.port).to_socket_addrs();
     let addresses = addresses.map_err(|error| format!("the name has no address: {error}"))?;

@@ -45,7 +45,7 @@ impl Trust {
         let _ = GIVEN.set(self.clone().or_environment());
     }
 
-    /// The same without the environment, whose variables are for another server.
+    /// Sets these values for this process, and ignores the environment, whose variables are for another server.
     pub fn rule_alone(&self) {
         let _ = GIVEN.set(self.clone());
     }

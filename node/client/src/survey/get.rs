@@ -8,7 +8,7 @@ use clap::Args;
 use settings::keyspace::DEFAULT;
 use settings::token;
 
-use crate::reach::{self, ClientCertificate, Endpoint, PLAIN, Stream};
+use crate::reach::{self, ClientCertificate, Endpoint, PLAIN, Socket};
 
 /// Maximum size of a node's page.
 const MAX_ANSWER: u64 = 16 << 20;
@@ -101,7 +101,7 @@ pub fn post(
     request("POST", endpoint, path, json, operator, timeout)
 }
 
-/// The same with any method.
+/// Sends a request with any method; returns status code and answer, also for errors.
 ///
 /// # Errors
 /// As [`post`].
@@ -168,9 +168,9 @@ impl Operator {
 }
 
 /// A status code with the text of its answer, or the reason why there is none.
-type Answer = Result<(u16, String), String>;
+type Fetched = Result<(u16, String), String>;
 
-fn ask(endpoint: &Endpoint, request: &str, shown: Option<&ClientCertificate>, timeout: Duration) -> Answer {
+fn ask(endpoint: &Endpoint, request: &str, shown: Option<&ClientCertificate>, timeout: Duration) -> Fetched {
     connected(endpoint, shown, timeout, &mut |stream| {
         let (code, body) = send(stream, request, timeout)?;
         Ok((code, text(body, timeout)?))
@@ -182,8 +182,8 @@ fn connected(
     endpoint: &Endpoint,
     shown: Option<&ClientCertificate>,
     timeout: Duration,
-    exchange: &mut dyn FnMut(Box<dyn Stream>) -> Answer,
-) -> Answer {
+    exchange: &mut dyn FnMut(Box<dyn Socket>) -> Fetched,
+) -> Fetched {
     let mut answer = reach::connect(endpoint, timeout).and_then(&mut *exchange);
     // The node has not read the request.
     if endpoint.is_here() && matches!(&answer, Ok((400, reason)) if reason.contains(PLAIN)) {
@@ -193,7 +193,7 @@ fn connected(
 }
 
 /// Sends a request; returns the status code of the answer, and its body to read.
-fn send(mut stream: Box<dyn Stream>, request: &str, timeout: Duration) -> Result<(u16, impl Read + use<>), String> {
+fn send(mut stream: Box<dyn Socket>, request: &str, timeout: Duration) -> Result<(u16, impl Read + use<>), String> {
     let failed = |error: std::io::Error| reach::explain(&error, timeout);
     stream.write_all(request.as_bytes()).map_err(failed)?;
     let (mut answer, mut head) = (BufReader::new(stream).take(MAX_ANSWER), Vec::new());

@@ -62,7 +62,7 @@ const MAX_STEPS: usize = 2048;
 
 /// Interval in which round trips and losses are passed on, and the status is published without a change.
 const ROUTINE: Duration = Duration::from_millis(250);
-/// The same for further keyspaces, of which there may be many.
+/// Interval of round trips, losses and status for further keyspaces, of which there may be many.
 const SELDOM: Duration = Duration::from_secs(2);
 
 /// The parts of a driver.
@@ -77,7 +77,7 @@ pub struct Driver {
     pub applier: Applier,
     /// Sends messages to peers.
     pub outbound: Outbound,
-    /// The same transport, for its round trips.
+    /// The transport behind the sender, for its round trips.
     pub transport: Transport,
     /// The losses that the core knows.
     pub breaks: Breaks,

@@ -28,7 +28,7 @@ const SPACING: Duration = Duration::from_millis(2);
 const LATER: Duration = Duration::from_millis(50);
 
 /// A keep-alive and its client.
-struct Waiting {
+struct KeepAlive {
     lease: i64,
     tell: oneshot::Sender<Result<Option<i64>, Failure>>,
 }
@@ -37,7 +37,7 @@ struct Waiting {
 #[derive(Clone)]
 pub struct LeaseClient {
     requests: Requests,
-    waiting: mpsc::Sender<Waiting>,
+    waiting: mpsc::Sender<KeepAlive>,
     patience: Duration,
     metrics: LeaseMetrics,
 }
@@ -62,7 +62,7 @@ impl LeaseClient {
     /// [`Failure`]: the lease may or may not be renewed.
     pub async fn keep_alive(&self, lease: i64) -> Result<Option<i64>, Failure> {
         let (tell, told) = oneshot::channel();
-        let answer = match self.waiting.try_send(Waiting { lease, tell }) {
+        let answer = match self.waiting.try_send(KeepAlive { lease, tell }) {
             Ok(()) => told.await.unwrap_or(Err(Failure::Stopping)),
             Err(mpsc::error::TrySendError::Full(_)) => Err(Failure::Refused(Refusal::Overloaded)),
             Err(mpsc::error::TrySendError::Closed(_)) => Err(Failure::Stopping),
@@ -98,7 +98,7 @@ fn remaining(end: Instant) -> Result<Duration, Failure> {
 }
 
 /// Sends all waiting keep-alives to the leader together.
-async fn carry(requests: Requests, mut waiting: mpsc::Receiver<Waiting>, patience: Duration) {
+async fn carry(requests: Requests, mut waiting: mpsc::Receiver<KeepAlive>, patience: Duration) {
     let room = Arc::new(Semaphore::new(AT_ONCE));
     let mut batch = Vec::new();
     while waiting.recv_many(&mut batch, BATCH).await > 0 {
@@ -115,10 +115,10 @@ async fn carry(requests: Requests, mut waiting: mpsc::Receiver<Waiting>, patienc
 }
 
 /// Repeats the question until each of these keep-alives is answered, or their time is over. Two keep-alives for one lease get two answers.
-async fn renew(requests: Requests, batch: Vec<Waiting>, patience: Duration) {
+async fn renew(requests: Requests, batch: Vec<KeepAlive>, patience: Duration) {
     let end = Instant::now() + patience;
     let mut clients: HashMap<i64, Vec<oneshot::Sender<_>>> = HashMap::with_capacity(batch.len());
-    for Waiting { lease, tell } in batch {
+    for KeepAlive { lease, tell } in batch {
         clients.entry(lease).or_default().push(tell);
     }
     while !clients.is_empty() {

@@ -67,10 +67,10 @@ pub(super) struct Account {
     begun: AtomicU64,
     /// Units a second; 0 if it need not take turns.
     pace: AtomicU64,
-    turns: Mutex<Schedule>,
+    turns: Mutex<Bucket>,
     /// Writes a second at all nodes together; 0 if there is no limit.
     limit: AtomicU32,
-    writes: Mutex<Schedule>,
+    writes: Mutex<Bucket>,
     metrics: ShareMetrics,
 }
 
@@ -83,11 +83,11 @@ pub struct Turn<'s> {
 }
 
 /// A token bucket, as the time at which the next work may begin.
-struct Schedule {
+struct Bucket {
     next: Instant,
 }
 
-impl Schedule {
+impl Bucket {
     /// When work may begin, if `saved` time may be caught up.
     fn free(&self, now: Instant, saved: Duration) -> Instant {
         self.next.max(now.checked_sub(saved).unwrap_or(now))
@@ -101,7 +101,7 @@ fn tick(at: Instant, now: Instant) -> Option<Instant> {
         .filter(|tick| *tick > now)
 }
 
-fn lock(schedule: &Mutex<Schedule>) -> MutexGuard<'_, Schedule> {
+fn lock(schedule: &Mutex<Bucket>) -> MutexGuard<'_, Bucket> {
     schedule.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
@@ -115,9 +115,9 @@ impl Share {
             largest_crowd: AtomicU64::new(0),
             begun: AtomicU64::new(0),
             pace: AtomicU64::new(0),
-            turns: Mutex::new(Schedule { next: now }),
+            turns: Mutex::new(Bucket { next: now }),
             limit: AtomicU32::new(0),
-            writes: Mutex::new(Schedule { next: now }),
+            writes: Mutex::new(Bucket { next: now }),
             metrics: ShareMetrics::new(registry),
         }))
     }

@@ -41,7 +41,7 @@ const WHOLE: usize = MAX_FRAME - 4096;
 /// The snapshots being served.
 pub(super) struct Sources {
     told: SourceParts,
-    served: BTreeMap<u64, Served>,
+    served: BTreeMap<u64, Transfer>,
     /// Threads that may still run, also for closed snapshots.
     threads: Vec<JoinHandle<()>>,
     /// The number of the last snapshot.
@@ -60,18 +60,18 @@ struct SourceParts {
     guard: StateGuard,
 }
 
-struct Served {
+struct Transfer {
     peer: MemberId,
     begun: Instant,
     /// Pieces below this one were requested.
     asked: u64,
-    questions: SyncSender<Pieces>,
+    questions: SyncSender<PiecesWanted>,
     /// Its thread has ended.
     ended: Arc<AtomicBool>,
 }
 
 /// Read the pieces `from .. from + count`.
-struct Pieces {
+struct PiecesWanted {
     from: u64,
     count: u64,
 }
@@ -113,14 +113,14 @@ impl Sources {
         };
         served.asked = served.asked.max(from + count);
         !matches!(
-            served.questions.try_send(Pieces { from, count }),
+            served.questions.try_send(PiecesWanted { from, count }),
             Err(TrySendError::Disconnected(_))
         )
     }
 
     /// The snapshot that was just made for this peer.
     fn hardly_read(&self, peer: MemberId) -> Option<u64> {
-        let fresh = |served: &Served| served.asked <= HARDLY_READ && served.begun.elapsed() < FRESH;
+        let fresh = |served: &Transfer| served.asked <= HARDLY_READ && served.begun.elapsed() < FRESH;
         let mut served = self.served.iter();
         served
             .find(|(_, served)| served.peer == peer && fresh(served))
@@ -150,7 +150,7 @@ impl Sources {
             .spawn(move || span.in_scope(|| work.run(&asked)));
         match thread {
             Ok(thread) => {
-                let served = Served {
+                let served = Transfer {
                     peer,
                     begun: Instant::now(),
                     asked: 0,
@@ -190,7 +190,7 @@ struct SourceThread {
 }
 
 impl SourceThread {
-    fn run(self, questions: &Receiver<Pieces>) {
+    fn run(self, questions: &Receiver<PiecesWanted>) {
         self.told.metrics.serving.inc();
         if let Err(error) = self.serve(questions) {
             self.told
@@ -202,7 +202,7 @@ impl SourceThread {
     }
 
     /// Serves pieces until the peer's requests stop or it starts again.
-    fn serve(&self, questions: &Receiver<Pieces>) -> Result<(), TablesError> {
+    fn serve(&self, questions: &Receiver<PiecesWanted>) -> Result<(), TablesError> {
         let tables = self.told.reader.tables();
         let source = Source::new(tables.freeze(), self.told.origin.clone(), tables.rows(), PIECE_BYTES)?;
         let snapshot = SnapshotId {
@@ -213,7 +213,7 @@ impl SourceThread {
         let begun = Instant::now();
         let mut bytes = 0;
         info!(peer = %self.peer.node, slot = %snapshot.slot, "serving a copy of the state");
-        while let Ok(Pieces { from, count }) = questions.recv_timeout(IDLE) {
+        while let Ok(PiecesWanted { from, count }) = questions.recv_timeout(IDLE) {
             for number in from..from.saturating_add(count) {
                 let Some(piece) = slicer.message(number)? else { break };
                 if !self.told.rate_limit.wait(piece.payload.len(), &self.stop) {

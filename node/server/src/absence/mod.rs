@@ -42,14 +42,14 @@ pub(crate) struct Absence {
     logs: Logs,
     /// The slot of the first linearizable read of this process (V5).
     begun: OnceLock<Slot>,
-    times: Mutex<Times>,
+    times: Mutex<Sightings>,
     /// The nodes on leave, for every log of this node (V6).
     on_leave: watch::Sender<BTreeSet<NodeId>>,
     metrics: AbsenceMetrics,
 }
 
 #[derive(Default)]
-struct Times {
+struct Sightings {
     /// For each leave the slot of its grant, and when this process learned of that.
     learned: BTreeMap<NodeId, (u64, Instant)>,
     /// The nodes that this one keeps refusing: the first time, and the last.

@@ -9,7 +9,7 @@ use status::Role;
 use storage::machine::{Leave, Leaves};
 use tokio::time::sleep;
 
-use super::{Absence, Refused, Times};
+use super::{Absence, Refused, Sightings};
 
 /// How often the list is looked at.
 const ROUND: Duration = Duration::from_millis(250);
@@ -97,7 +97,7 @@ impl Absence {
         waits.max().unwrap_or_default()
     }
 
-    fn times(&self) -> MutexGuard<'_, Times> {
+    fn times(&self) -> MutexGuard<'_, Sightings> {
         self.times.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -7,7 +7,7 @@ use paxos::{Configurations, Input, MemberId};
 use prometheus::Registry;
 use settings::Settings;
 use storage::journal::Hooks;
-use storage::{Found, Store, StoreSettings};
+use storage::{Content, Store, StoreSettings};
 use tokio::sync::mpsc;
 use tracing::{info, warn};
 
@@ -27,24 +27,24 @@ pub(crate) fn open(
     let dir = &settings.data_dir;
     let identity = identity(settings, me);
     let found = Store::found(dir);
-    if let (Found::Something, Some(document)) = (found, &settings.invitation) {
+    if let (Content::Something, Some(document)) = (found, &settings.invitation) {
         warn!(document = %document.display(), "this node has its data and needs the document of `join` no more: take it away, for on \
               another empty disk this node would begin the same life again and vote on what it has forgotten");
     }
     match (found, bootstrap || settings.introduced.is_some()) {
-        (Found::Something, _) if bootstrap => {
+        (Content::Something, _) if bootstrap => {
             return Err(Failure(format!(
                 "{} holds a node's data already: leave out --bootstrap to start that node again",
                 dir.display()
             )));
         }
-        (found @ (Found::Nothing | Found::HalfMade | Found::Strangers), true) => {
-            if found == Found::HalfMade {
+        (found @ (Content::Nothing | Content::HalfMade | Content::Strangers), true) => {
+            if found == Content::HalfMade {
                 info!(dir = %dir.display(), "the making of the data folder was interrupted: it is made again");
             }
             Store::create(dir, &identity).map_err(during("cannot make the data folder"))?;
         }
-        (Found::Nothing | Found::Strangers, false) => {
+        (Content::Nothing | Content::Strangers, false) => {
             return Err(Failure(format!(
                 "there is no data in {}. If this is a founder of a new cluster, start it with --bootstrap. If its disk was lost, \
                  it must not vote again under its old identity: it would have forgotten what it promised. {}",
@@ -53,7 +53,7 @@ pub(crate) fn open(
             )));
         }
         // `Store::open` refuses an unfinished folder with a clear error.
-        (Found::Something, _) | (Found::HalfMade, false) => {}
+        (Content::Something, _) | (Content::HalfMade, false) => {}
     }
     let mut told = StoreSettings::default();
     told.journal.sync_delay = settings.sync_delay;

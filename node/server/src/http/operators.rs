@@ -25,7 +25,7 @@ use super::Pages;
 /// Why a request is not served.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Denied {
-    /// It comes from another machine, and the node has no token.
+    /// The request comes from another machine, and the node has no token.
     FromElsewhere(IpAddr),
     /// It names this node by a host name, which a foreign page may have chosen.
     ByName,

@@ -9,7 +9,7 @@ use quorum::NodeId;
 use settings::Settings;
 use settings::keyspace::Record;
 use storage::machine::{FoundKeyspace, Keyspace, Place};
-use storage::{Found, Store};
+use storage::{Content, Store};
 use tracing::{info, warn};
 
 use super::Roster;
@@ -35,8 +35,8 @@ pub(super) fn find(
     let record = Record::find(data_dir, keyspace.number).filter(|record| record.member(node) >= enrolled);
     let recorded = record.as_ref().and_then(|record| record.member(node));
     let owner = match (Store::found(&dir), recorded) {
-        (Found::Something, Some(member)) => Some(member),
-        (Found::Something, None) => match Store::owner(&dir) {
+        (Content::Something, Some(member)) => Some(member),
+        (Content::Something, None) => match Store::owner(&dir) {
             Ok(owner) => Some(MemberId {
                 node: owner.node,
                 incarnation: owner.incarnation,
@@ -115,7 +115,7 @@ fn write_down(settings: &Settings, roster: &mut Roster, record: Record) -> Resul
 /// An empty folder, in the place of what an earlier member of this node has left there.
 fn make(settings: &Settings, record: &Record, dir: &Path, member: MemberId) -> Result<(), Failure> {
     let own = settings.of_keyspace(record).map_err(Failure)?;
-    if Store::found(dir) == Found::Something {
+    if Store::found(dir) == Content::Something {
         warn!(keyspace = record.name(), dir = %dir.display(), "this node is another member now: what it had as the one before is removed");
         std::fs::remove_dir_all(dir).map_err(during(format!("cannot remove {}", dir.display())))?;
     }

@@ -11,7 +11,7 @@ use paxos::MemberId;
 use prometheus::Registry;
 use settings::Settings;
 use settings::keyspace::Record;
-use storage::{Found, Store};
+use storage::{Content, Store};
 use tokio::sync::{Semaphore, watch};
 use tokio::task::block_in_place;
 use tokio::time::sleep;
@@ -123,7 +123,7 @@ fn open(shared: &SharedParts, record: &Record) -> Result<Serving, Failure> {
     let settings = Arc::new(shared.settings.of_keyspace(record).map_err(Failure)?);
     let me = settings.member().map(MemberId::of);
     let me = me.ok_or_else(|| Failure("this node is not among its members".to_owned()))?;
-    if Store::found(&settings.data_dir) != Found::Something {
+    if Store::found(&settings.data_dir) != Content::Something {
         return Err(Failure(folder::missing(&settings.data_dir, me.node, record.name())));
     }
     let opening = OPENED_AT_ONCE - shared.openings.available_permits();

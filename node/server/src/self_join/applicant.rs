@@ -9,13 +9,13 @@ use engine::guard::readmission;
 use quorum::{Configuration, Member, NodeId, Proposal};
 use rustix::fs::{Access, access};
 use settings::Settings;
-use storage::{Found, Store};
+use storage::{Content, Store};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 use transport::{Credentials, PeerAddress, call};
 
-use super::{Answer, Question, promotion};
+use super::{Question, Verdict, promotion};
 use crate::group::options::identity;
 use crate::options;
 
@@ -31,7 +31,7 @@ const AGAIN: Duration = Duration::from_secs(1);
 /// Gets an identity and makes the data folder, if the disk is empty and the settings say so. `may_found` says whether the node may begin as a
 /// founder; so does the result.
 pub(crate) async fn enter(settings: &mut Settings, may_found: bool) -> Result<bool, Failure> {
-    let is_empty = matches!(Store::found(&settings.data_dir), Found::Nothing | Found::HalfMade);
+    let is_empty = matches!(Store::found(&settings.data_dir), Content::Nothing | Content::HalfMade);
     let Some(wish) = settings
         .self_join
         .clone()
@@ -39,7 +39,7 @@ pub(crate) async fn enter(settings: &mut Settings, may_found: bool) -> Result<bo
     else {
         return Ok(may_found);
     };
-    let caller = Caller::new(settings)?;
+    let caller = Dialer::new(settings)?;
     let founder = settings.member().cloned();
     if founder.is_some() && may_found && !caller.has_run().await {
         return Ok(true);
@@ -71,14 +71,14 @@ fn check_writable(dir: &Path) -> Result<(), Failure> {
 
 /// Calls the other founders.
 #[derive(Clone)]
-struct Caller {
+struct Dialer {
     credentials: Credentials,
     from: std::net::SocketAddr,
     founders: Vec<PeerAddress>,
 }
 
-impl Caller {
-    fn new(settings: &Settings) -> Result<Caller, Failure> {
+impl Dialer {
+    fn new(settings: &Settings) -> Result<Dialer, Failure> {
         let files = &settings.certificates;
         let credentials = Credentials::load(&files.authority, &files.certificate, &files.key);
         let others = settings.genesis.members().iter();
@@ -88,14 +88,14 @@ impl Caller {
                 node: member.node,
                 address: settings.dial.get(&member.node).unwrap_or(&member.address).clone(),
             });
-        Ok(Caller {
+        Ok(Dialer {
             credentials: credentials.map_err(during("the certificates"))?,
             from: settings.listen.peers,
             founders: founders.collect(),
         })
     }
 
-    async fn ask(&self, peer: &PeerAddress, question: &Question) -> Result<Answer, String> {
+    async fn ask(&self, peer: &PeerAddress, question: &Question) -> Result<Verdict, String> {
         let question = serde_json::to_vec(question).expect("a question is plain data");
         let answer = timeout(ANSWER, call(&self.credentials, self.from, peer, &question)).await;
         let answer = answer.map_err(|_elapsed| "it has not answered in time".to_owned())??;
@@ -103,7 +103,7 @@ impl Caller {
     }
 
     /// All founders at once, each with its answer.
-    fn ask_all_whether_it_has_run(&self) -> JoinSet<(PeerAddress, Result<Answer, String>)> {
+    fn ask_all_whether_it_has_run(&self) -> JoinSet<(PeerAddress, Result<Verdict, String>)> {
         let ask = |peer: &PeerAddress| {
             let (caller, peer) = (self.clone(), peer.clone());
             async move {
@@ -118,7 +118,7 @@ impl Caller {
     async fn has_run(&self) -> bool {
         let mut asked = self.ask_all_whether_it_has_run();
         while let Some(answer) = asked.join_next().await {
-            if let Ok((_, Ok(Answer::HasRun(true)))) = answer {
+            if let Ok((_, Ok(Verdict::HasRun(true)))) = answer {
                 return true;
             }
         }
@@ -139,10 +139,10 @@ impl Caller {
                     silent => silent,
                 };
                 let reason = match answer {
-                    Ok(Answer::Admitted { genesis, introduced }) => return Ok((*genesis, *introduced)),
-                    Ok(Answer::Never(reason)) => return Err(reason),
-                    Ok(Answer::Later(reason)) | Err(reason) => reason,
-                    Ok(Answer::HasRun(_)) => "it has answered another question".to_owned(),
+                    Ok(Verdict::Admitted { genesis, introduced }) => return Ok((*genesis, *introduced)),
+                    Ok(Verdict::Never(reason)) => return Err(reason),
+                    Ok(Verdict::Later(reason)) | Err(reason) => reason,
+                    Ok(Verdict::HasRun(_)) => "it has answered another question".to_owned(),
                 };
                 if reasons.insert(peer.node, reason.clone()).as_ref() != Some(&reason) {
                     warn!(peer = %peer.node, %reason, "this node is not admitted yet");

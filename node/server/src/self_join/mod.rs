@@ -6,7 +6,7 @@
 //! ```text
 //! applicant ── Question::Admit ─▶ sponsor ── a change of members ─▶ the log of default
 //!     ▲                              │
-//!     └────── Answer::Admitted ◀─────┘ only if its own change has taken effect (R2)
+//!     └────── Verdict::Admitted ◀────┘ only if its own change has taken effect (R2)
 //! ```
 //!
 //! So each answer has an incarnation that was made for it, and no two disks ever begin as the same member (A6). An answer that is lost
@@ -51,7 +51,7 @@ enum Question {
 /// The answer of a call, as JSON.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-enum Answer {
+enum Verdict {
     /// Whether the sponsor knows that the caller has run.
     HasRun(bool),
     /// The first configuration of the log, and the one that has made the caller a member.

@@ -12,7 +12,7 @@ use tokio::time::{sleep, timeout};
 use tracing::warn;
 use transport::{Call, Identity};
 
-use super::{Answer, Question};
+use super::{Question, Verdict};
 use crate::absence::Logs;
 use crate::http::Others;
 
@@ -66,49 +66,49 @@ impl Sponsor {
             answer = timeout(ANSWERED_WITHIN, self.answer(&call.from, &call.question)) => answer,
         };
         let answer =
-            answer.unwrap_or_else(|_elapsed| Answer::Later("the leaders have not answered in time".to_owned()));
+            answer.unwrap_or_else(|_elapsed| Verdict::Later("the leaders have not answered in time".to_owned()));
         let _ = call
             .answer
             .send(serde_json::to_vec(&answer).expect("an answer is plain data"));
     }
 
-    async fn answer(&self, from: &Identity, question: &[u8]) -> Answer {
+    async fn answer(&self, from: &Identity, question: &[u8]) -> Verdict {
         match serde_json::from_slice(question) {
-            Ok(Question::HasRun) => Answer::HasRun(has_run(&self.logs.default.status(), from.node)),
+            Ok(Question::HasRun) => Verdict::HasRun(has_run(&self.logs.default.status(), from.node)),
             Ok(Question::Admit(applicant)) if (applicant.node, &applicant.region) == (from.node, &from.region) => {
                 self.admit(applicant).await.unwrap_or_else(|refusal| refusal)
             }
-            Ok(Question::Admit(applicant)) => Answer::Never(format!(
+            Ok(Question::Admit(applicant)) => Verdict::Never(format!(
                 "its settings are those of node {} in {}, and its certificate is that of {from}",
                 applicant.node, applicant.region
             )),
-            Err(error) => Answer::Later(format!("it does not understand the question: {error}")),
+            Err(error) => Verdict::Later(format!("it does not understand the question: {error}")),
         }
     }
 
-    async fn admit(&self, applicant: Member) -> Result<Answer, Answer> {
+    async fn admit(&self, applicant: Member) -> Result<Verdict, Verdict> {
         let (node, name) = (applicant.node, applicant.name.clone());
         let hearings = self.logs.hear_all().await;
         let status = self.logs.default.status();
         // The change follows the configuration that the leader was asked about, or is void (R2).
         let (Some(present), Some(genesis)) = (hearings[0].configurations.last(), status.genesis.clone()) else {
-            return Err(Answer::Later("it is starting".to_owned()));
+            return Err(Verdict::Later("it is starting".to_owned()));
         };
-        check_lost(node, &hearings, &status).map_err(Answer::Later)?;
-        let next = with(present, applicant).map_err(Answer::Never)?;
+        check_lost(node, &hearings, &status).map_err(Verdict::Later)?;
+        let next = with(present, applicant).map_err(Verdict::Never)?;
         if let Some(reason) = self.others.namesake(next.members()) {
-            return Err(Answer::Never(reason));
+            return Err(Verdict::Never(reason));
         }
         if self.replacements.are_used_up(node) {
-            return Err(Answer::Never(format!(
+            return Err(Verdict::Never(format!(
                 "{name} has got {REPLACEMENTS} new identities within a day. See to it that its disk keeps its data, then: synod member replace {name}"
             )));
         }
         let introduced = next.proposal().clone();
         let changed = self.logs.default.reconfigure(next, Waivers::NONE, PATIENCE).await;
-        let changed = changed.map_err(|failure| Answer::Later(failure.to_string()))?;
+        let changed = changed.map_err(|failure| Verdict::Later(failure.to_string()))?;
         warn!(%node, name, epoch = %changed.epoch, "a node with an empty disk has asked for a new identity, and got it");
-        Ok(Answer::Admitted {
+        Ok(Verdict::Admitted {
             genesis: Box::new(genesis),
             introduced: Box::new(introduced),
         })

@@ -254,7 +254,7 @@ impl Caller {
         Ok((head[9..12].parse().expect("a status"), head, stream))
     }
 
-    /// The same over HTTP/2.
+    /// Sends a request over HTTP/2, and reads the status and the headers of its answer.
     async fn send(&self, path: &str, kind: &str, body: Bytes) -> io::Result<http::Response<h2::RecvStream>> {
         let (client, connection) = h2::client::handshake(self.connect().await?)
             .await

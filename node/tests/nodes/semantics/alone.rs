@@ -42,7 +42,7 @@ impl Node {
         Node::start_as(NodeStatus::default()).await
     }
 
-    /// The same with a given status.
+    /// Starts a node that has this status.
     pub(crate) async fn start_as(known: NodeStatus) -> Node {
         let machine = Machine::open(MemoryTables::new(), 1 << 20).expect("memory does not fail");
         let reader = machine.reader();

@@ -79,7 +79,7 @@ impl Scene {
         auth.authenticate(login).await.expect("logged in").into_inner().token
     }
 
-    /// The same with all rights to the keys of a folder.
+    /// Adds a user with all rights to the keys of a folder; returns the token.
     async fn owner(&self, name: &str, folder: &str) -> String {
         let mut auth = AuthClient::new(self.channel.clone());
         let role = AuthRoleAddRequest { name: name.to_owned() };

@@ -19,7 +19,7 @@ pub(crate) async fn run(endpoint: &str) -> String {
     run_at(Channel::from_shared(endpoint.to_owned()).expect("a URL")).await
 }
 
-/// The same, at a store that the endpoint may name by its origin.
+/// Runs all steps against an empty store, which the endpoint may name by its origin.
 pub(crate) async fn run_at(endpoint: Endpoint) -> String {
     let channel = endpoint.connect().await.expect("it listens");
     let mut script = Script {

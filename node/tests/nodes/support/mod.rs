@@ -88,12 +88,12 @@ impl Cluster {
         Cluster::prepare_with(count, system, &[], "")
     }
 
-    /// The same for a cluster of this name.
+    /// Prepares a cluster of this name.
     pub(crate) fn prepare_as(name: &str, count: u64, system: &str) -> Cluster {
         Cluster::prepare_all(name, count, system, &[], "")
     }
 
-    /// The same, with members that do not vote, and more settings.
+    /// Prepares a cluster with members that do not vote, and more settings.
     pub(crate) fn prepare_with(count: u64, system: &str, learners: &[u64], settings: &str) -> Cluster {
         Cluster::prepare_all("test", count, system, learners, settings)
     }

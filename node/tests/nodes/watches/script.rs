@@ -34,7 +34,7 @@ impl Watcher {
         Watcher::over(channel, needs_leader).await
     }
 
-    /// The same over a connection that is there.
+    /// Opens a stream of watches over a connection that is there.
     pub(crate) async fn over(channel: Channel, needs_leader: bool) -> Option<Watcher> {
         let (requests, waiting) = mpsc::channel(16);
         let mut request = Request::new(ReceiverStream::new(waiting));

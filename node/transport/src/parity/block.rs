@@ -95,7 +95,7 @@ impl Parity {
 struct Strip {
     columns: Range<usize>,
     lost: Vec<usize>,
-    /// The same number of rows of parity.
+    /// As many rows of parity as there are such columns.
     parities: Vec<usize>,
 }
 

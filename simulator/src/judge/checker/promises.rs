@@ -13,7 +13,7 @@ use crate::seat::Seat;
 struct Acceptor {
     /// The highest ballot that the process has asked to be recorded, in a promise or a vote.
     asked: Ballot,
-    /// The same of what is durable.
+    /// The highest ballot that is durably recorded.
     durable: Ballot,
 }
 

@@ -37,7 +37,7 @@ impl Placed {
         self.words[bit / 64] & 1 << (bit % 64) != 0
     }
 
-    /// The same set in few words: calls are placed roughly in their order, so most words are full or empty.
+    /// This set in few words: calls are placed roughly in their order, so most words are full or empty.
     pub(super) fn key(&self) -> Box<[u64]> {
         let (answered, unknown) = self.words.split_at(self.unknown);
         let full = answered.iter().take_while(|word| **word == u64::MAX).count();

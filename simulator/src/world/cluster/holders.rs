@@ -307,7 +307,7 @@ impl Cluster {
         Ok(true)
     }
 
-    /// The same for a command that was done.
+    /// Whether a command that was done is that of a client with a lease, which is told then.
     pub(super) fn is_done_for_holder(
         &mut self,
         seat: Seat,

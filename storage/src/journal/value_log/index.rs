@@ -48,7 +48,7 @@ pub(in crate::journal) struct Unindexed {
 }
 
 /// The files of a journal that is being opened or inspected.
-pub(in crate::journal) struct Found {
+pub(in crate::journal) struct Recovered {
     /// With the commits of `unindexed`.
     pub(super) index: Index,
     pub(in crate::journal) unindexed: Unindexed,
@@ -95,12 +95,12 @@ impl Unindexed {
     }
 }
 
-impl Found {
+impl Recovered {
     /// Checks the files of the journal in `dir` (A6, A12), and reads the commits behind the index (A11). Changes nothing.
-    pub(in crate::journal) fn read(db: &DB, dir: &Path, owner: u32) -> Result<Option<Found>, OpenError> {
+    pub(in crate::journal) fn read(db: &DB, dir: &Path, owner: u32) -> Result<Option<Recovered>, OpenError> {
         let row = db.get(VALUE_FILES);
         let row = row.map_err(|error| crate::journal::opening::refusal(dir, &error))?;
-        let found = row.map(|row| Found::behind(&row, dir, owner)).transpose();
+        let found = row.map(|row| Recovered::behind(&row, dir, owner)).transpose();
         let dir = dir.to_owned();
         found.map_err(|fault| match fault {
             Fault::Damaged(what) => OpenError::Damaged { dir, what },
@@ -108,14 +108,14 @@ impl Found {
         })
     }
 
-    fn behind(row: &[u8], dir: &Path, owner: u32) -> Result<Found, Fault> {
+    fn behind(row: &[u8], dir: &Path, owner: u32) -> Result<Recovered, Fault> {
         let index = postcard::from_bytes::<Index>(row);
         let index = index.map_err(|error| Fault::Damaged(format!("its list of files of values: {error}")))?;
         for (file, listed) in &index.files {
             values::check_length(dir, *file, listed.length.into())?;
         }
         let mark = synced::read(&dir.join(MARK)).map_err(|error| Fault::Unreadable(format!("{MARK}: {error}")))?;
-        let mut found = Found {
+        let mut found = Recovered {
             index,
             unindexed: Unindexed::default(),
             mark: mark.of(owner, MARK).map_err(Fault::Damaged)?,

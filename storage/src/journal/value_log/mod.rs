@@ -9,7 +9,7 @@
 mod commit;
 mod index;
 
-pub(super) use index::{Found, Unindexed};
+pub(super) use index::{Recovered, Unindexed};
 
 use std::fmt;
 use std::fs::{self, File};
@@ -132,7 +132,12 @@ impl ValueLog {
     }
 
     /// Continues with the files that a start has found.
-    pub(super) fn resume(shared: Arc<JournalFiles>, file_bytes: u32, owner: u32, found: Found) -> io::Result<ValueLog> {
+    pub(super) fn resume(
+        shared: Arc<JournalFiles>,
+        file_bytes: u32,
+        owner: u32,
+        found: Recovered,
+    ) -> io::Result<ValueLog> {
         let (end, (marked, cell)) = (found.index.end, found.mark);
         if !found.unproven.is_empty() {
             // Written again: after a failed sync the system keeps bytes in memory that it will never write by itself.

@@ -148,7 +148,7 @@ pub(super) fn commands() -> impl Strategy<Value = Vec<Command>> {
     prop::collection::vec(one, 0..40)
 }
 
-/// The same commands in one batch, each in a slot of its own.
+/// A store that has applied these commands in one batch, each in a slot of its own.
 pub(super) fn at_once(commands: &[Command]) -> Store {
     let entry = |(sequence, command): (u64, &Command)| {
         let (origin, payload) = (NodeId(1), command.encode());

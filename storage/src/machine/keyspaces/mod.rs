@@ -25,7 +25,7 @@ use quorum::{Configuration, Epoch};
 use serde::{Deserialize, Serialize};
 
 pub use catalogue::Keyspace;
-pub use place::{Found, Place};
+pub use place::{FoundKeyspace, Place};
 
 use super::apply::Machine;
 use super::command::Command;
@@ -175,7 +175,7 @@ impl KeyspaceChange {
 
 /// The first byte of the row.
 const FORMAT: u8 = 1;
-/// The same while the keyspace is read everywhere or has a limit: these follow the other fields.
+/// The first byte of the row while the keyspace is read everywhere or has a limit: these follow the other fields.
 const FORMAT_TUNED: u8 = 2;
 
 /// What is said about keyspaces, and whether the tables have it yet.
@@ -418,7 +418,7 @@ mod tests {
     }
 
     /// The part of node 2 in the only keyspace, on a disk of this incarnation.
-    fn place(machine: &Machine<MemoryTables>, disk: u64, trusted: bool, found: Found) -> Place {
+    fn place(machine: &Machine<MemoryTables>, disk: u64, trusted: bool, found: FoundKeyspace) -> Place {
         let known = machine.reader().keyspaces();
         known.catalogue["orders"].place(member_of(2, disk), trusted, found)
     }
@@ -436,7 +436,7 @@ mod tests {
         let mut machine = with_keyspace();
         // Node 2 has another disk, and then becomes a member anew.
         machine.found(grown(&genesis(3), [1, 5, 1]));
-        let on = |machine: &_, disk| place(machine, disk, true, Found::default());
+        let on = |machine: &_, disk| place(machine, disk, true, FoundKeyspace::default());
         assert_eq!(on(&machine, 1), Place::Begins(member_of(2, 1)));
         assert_eq!(on(&machine, 5), Place::DiskReplaced);
         let later = grown(&genesis(3), [1, 2, 1]);
@@ -458,7 +458,7 @@ mod tests {
     fn a_member_that_has_begun_does_not_begin_again() {
         let mut machine = with_keyspace();
         let begun = Some(member_of(2, 1));
-        let has = |folder| Found { begun, folder };
+        let has = |folder| FoundKeyspace { begun, folder };
         assert_eq!(place(&machine, 1, true, has(true)), Place::Continues);
         assert_eq!(place(&machine, 1, true, has(false)), Place::FolderLost);
         let introduce = KeyspaceChange::introduce(1, grown(&genesis(3), [1, 2, 1]));
@@ -470,9 +470,9 @@ mod tests {
 
     fn a_node_begins_only_once_its_disk_is_known_to_be_whole() {
         let machine = with_keyspace();
-        assert_eq!(place(&machine, 1, false, Found::default()), Place::Unproven);
+        assert_eq!(place(&machine, 1, false, FoundKeyspace::default()), Place::Unproven);
         assert_eq!(
-            place(&machine, 1, true, Found::default()),
+            place(&machine, 1, true, FoundKeyspace::default()),
             Place::Begins(member_of(2, 1))
         );
     }
@@ -511,7 +511,7 @@ mod tests {
     fn a_node_that_is_no_member_stays_outside() {
         let machine = with_keyspace();
         let known = machine.reader().keyspaces();
-        let stranger = known.catalogue["orders"].place(member_of(9, 1), true, Found::default());
+        let stranger = known.catalogue["orders"].place(member_of(9, 1), true, FoundKeyspace::default());
         assert_eq!(stranger, Place::Outside);
     }
 

@@ -16,7 +16,7 @@ use crate::machine::slip::{Slip, slips};
 
 /// What the disk of a node has of a keyspace.
 #[derive(Copy, Clone, PartialEq, Eq, Debug, Default)]
-pub struct Found {
+pub struct FoundKeyspace {
     /// The member as which the node has begun, by its roster.
     pub begun: Option<MemberId>,
     /// Whether the folder of that member is there.
@@ -43,7 +43,7 @@ pub enum Place {
 impl Keyspace {
     /// The part of the node that is `disk` in the log of `default`. `trusted` says whether its disk may speak for it there.
     #[must_use]
-    pub fn place(&self, disk: MemberId, trusted: bool, found: Found) -> Place {
+    pub fn place(&self, disk: MemberId, trusted: bool, found: FoundKeyspace) -> Place {
         let newest = self.newest();
         let Some(member) = newest.as_ref().and_then(|newest| newest.member(disk.node)) else {
             return Place::Outside;

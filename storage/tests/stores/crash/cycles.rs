@@ -434,7 +434,7 @@ impl Cycles {
         }
     }
 
-    /// The same while the power may fail: then a child may end by itself.
+    /// Reads the next line while the power may fail: then a child may end by itself.
     fn listen_cut(&mut self, life: &Life) -> Result<bool, String> {
         match life.lines.recv_timeout(PATIENCE) {
             Ok(line) if line.starts_with("ended ") => {

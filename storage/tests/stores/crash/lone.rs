@@ -22,7 +22,7 @@ use storage::machine::{Command, Machine, Put, Range, Reader};
 use storage::snapshot::{Origin, RocksSink, RocksSinkOptions, SnapshotError, Source, Staging, installed};
 use storage::step::{self, Step};
 use storage::tables::{RocksTables, StateSettings, Tables as _};
-use storage::{Found, Store, StoreSettings};
+use storage::{Content, Store, StoreSettings};
 
 /// The child's data folder; without this variable the child does nothing.
 pub(crate) const FOLDER: &str = "SYNOD_TEST_CRASH_FOLDER";
@@ -258,7 +258,7 @@ struct Lone {
 impl Lone {
     fn open(folder: &Path, boot: u64) -> Lone {
         let folder = &folder.join("store");
-        if Store::found(folder) != Found::Something {
+        if Store::found(folder) != Content::Something {
             Store::create(folder, &identity()).unwrap_or_else(|error| give_up(&error.to_string()));
         }
         let votes = Votes::default();

@@ -76,7 +76,7 @@ impl Message {
 pub(crate) enum Reply {
     /// A message behind its prefix.
     Message(Bytes),
-    /// The same in pieces.
+    /// A message in pieces.
     Pieces(Arc<Unsent>),
     /// No message, and the reason.
     Error(Status),

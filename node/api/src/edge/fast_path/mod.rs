@@ -41,7 +41,7 @@ use h2::Reason;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
 use tokio::time::{Instant, Sleep, sleep};
 
-use super::connection::{Answers, Connection};
+use super::connection::{Connection, Responds};
 use call::{Calls, Reply, Replying};
 pub(crate) use headers::Call;
 use pipe::{Near, pipe};
@@ -59,7 +59,7 @@ const PATIENCE: Duration = Duration::from_secs(50);
 type Failure = Box<dyn Error + Send + Sync>;
 
 /// The service for both ways: the fast path and the library.
-pub(crate) trait Serves: Calls + Answers + Clone + Unpin + Send + 'static {}
+pub(crate) trait Serves: Calls + Responds + Clone + Unpin + Send + 'static {}
 
 /// A client's connection.
 pub(crate) struct FastPath<S, C> {

@@ -40,12 +40,12 @@ const TRAILERS: &[u8] = b"\x00\x0bgrpc-status\x010";
 pub(super) struct Responses {
     /// Frames for the socket.
     pub(super) out: BytesMut,
-    streams: HashMap<u32, Stream>,
+    streams: HashMap<u32, OpenStream>,
     /// Streams with something to send, in the order of their turns.
     turns: VecDeque<u32>,
     /// Bytes that the client lets come, over all streams.
     window: i64,
-    /// The same for a stream, before it says more about that stream.
+    /// Bytes that the client lets come on a stream, before it says more about that stream.
     initial: i64,
     acknowledged: i64,
     /// Initial windows that the client has asked for, and that were not acknowledged.
@@ -61,16 +61,16 @@ pub(super) struct Responses {
     is_leaving: bool,
 }
 
-struct Stream {
+struct OpenStream {
     /// The stream's window as a difference to the initial one; it becomes negative as bytes are sent.
     window: i64,
     task: Option<AbortHandle>,
-    answer: Option<Answer>,
+    answer: Option<Outgoing>,
     /// Whether the answer waits for the stream's window.
     waits: bool,
 }
 
-impl Drop for Stream {
+impl Drop for OpenStream {
     fn drop(&mut self) {
         if let Some(task) = &self.task {
             task.abort();
@@ -79,7 +79,7 @@ impl Drop for Stream {
 }
 
 /// An answer on its way.
-struct Answer {
+struct Outgoing {
     /// The header block, until it is written.
     block: Option<Bytes>,
     piece: Bytes,
@@ -88,7 +88,7 @@ struct Answer {
     is_refusal: bool,
 }
 
-impl Answer {
+impl Outgoing {
     /// Whether there is a next piece. An answer that its client did not read while others waited is given up.
     fn next(&mut self) -> Result<bool, GivenUp> {
         let next = self.rest.as_ref().map_or(Ok(None), |rest| rest.next())?;
@@ -97,7 +97,7 @@ impl Answer {
 }
 
 /// How far a stream came in its turn.
-enum Turn {
+enum Written {
     /// There is more to write.
     Goes,
     /// The stream's window is used up.
@@ -127,7 +127,7 @@ impl Responses {
 
     /// Opens a stream. `window` is the difference to the initial window.
     pub(super) fn open(&mut self, stream: u32, window: i64) {
-        let opened = Stream {
+        let opened = OpenStream {
             window,
             task: None,
             answer: None,
@@ -345,7 +345,7 @@ impl Responses {
         let Some(found) = self.streams.get_mut(&stream) else {
             return;
         };
-        let mut answer = Answer {
+        let mut answer = Outgoing {
             block: Some(Bytes::from_static(HEADERS)),
             piece: Bytes::new(),
             rest: None,
@@ -369,26 +369,26 @@ impl Responses {
             && let Some(stream) = self.turns.pop_front()
         {
             match self.go_on(stream) {
-                Turn::Goes => self.turns.push_back(stream),
-                Turn::Waits => {}
-                Turn::Full => return self.turns.push_front(stream),
-                Turn::Over => _ = self.streams.remove(&stream),
+                Written::Goes => self.turns.push_back(stream),
+                Written::Waits => {}
+                Written::Full => return self.turns.push_front(stream),
+                Written::Over => _ = self.streams.remove(&stream),
             }
         }
     }
 
     /// Writes one frame of an answer, and what belongs to it.
-    fn go_on(&mut self, id: u32) -> Turn {
+    fn go_on(&mut self, id: u32) -> Written {
         let Some(stream) = self.streams.get_mut(&id) else {
-            return Turn::Over;
+            return Written::Over;
         };
         let Some(answer) = &mut stream.answer else {
-            return Turn::Waits;
+            return Written::Waits;
         };
         if answer.is_refusal {
             let block = answer.block.take().unwrap_or_default();
             frame::write_headers(frame::END_STREAM, id, &block, &mut self.out);
-            return Turn::Over;
+            return Written::Over;
         }
         if let Some(block) = answer.block.take() {
             frame::write_headers(0, id, &block, &mut self.out);
@@ -401,18 +401,18 @@ impl Responses {
                     Ok(false) => frame::write_headers(frame::END_STREAM, id, TRAILERS, &mut self.out),
                     Err(GivenUp) => frame::write_reset(id, Reason::INTERNAL_ERROR, &mut self.out),
                 }
-                return Turn::Over;
+                return Written::Over;
             }
             if has_written {
-                return Turn::Goes;
+                return Written::Goes;
             }
             if self.window == 0 {
-                return Turn::Full;
+                return Written::Full;
             }
             let room = self.window.min(self.initial + stream.window);
             let Some(room) = usize::try_from(room).ok().filter(|room| *room > 0) else {
                 stream.waits = true;
-                return Turn::Waits;
+                return Written::Waits;
             };
             let length = answer.piece.len().min(room).min(frame::LONGEST);
             frame::write(frame::DATA, 0, id, &answer.piece.split_to(length), &mut self.out);

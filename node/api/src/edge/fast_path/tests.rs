@@ -28,11 +28,11 @@ use tonic::codegen::Service as _;
 use tonic::{Request, Response, Status};
 
 use super::super::connection::{Connection, MAX_RESET_STREAMS};
-use super::super::http2::Answer;
+use super::super::http2::Responding;
 use super::call::{self, Calls, Message, Replying};
 use super::frame::{self, Head};
 use super::{Call, FastPath, Serves};
-use crate::reads::answer::{self, Answer as Keys};
+use crate::reads::answer::{self, Keys};
 use crate::reads::budget::ResponseBudget;
 
 /// Answers with as many bytes as it is asked for, and with what it was told.
@@ -156,12 +156,12 @@ impl Shop {
 impl Service<http::Request<Incoming>> for Shop {
     type Response = http::Response<Body>;
     type Error = Infallible;
-    type Future = Answer;
+    type Future = Responding;
 
-    fn call(&self, request: http::Request<Incoming>) -> Answer {
+    fn call(&self, request: http::Request<Incoming>) -> Responding {
         self.slow.fetch_add(1, Ordering::Relaxed);
         let answer = KvServer::from_arc(self.echo.clone()).call(request);
-        Answer::plain(Box::pin(async move { answer.await.map(answer::unpack) }))
+        Responding::plain(Box::pin(async move { answer.await.map(answer::unpack) }))
     }
 }
 

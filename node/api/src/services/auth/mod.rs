@@ -119,7 +119,7 @@ impl Api {
         self.inner.store.auth().enabled
     }
 
-    /// The same API behind a guard.
+    /// This API behind a guard.
     pub(crate) fn guarded(&self) -> Guard {
         Guard { api: self.clone() }
     }

@@ -37,14 +37,14 @@ impl Client {
 /// The waiting logins, each with the channel that calls it.
 pub(super) struct Queue<T> {
     /// In the order of arrival.
-    waiting: Vec<Waiting<T>>,
+    waiting: Vec<Login<T>>,
     addresses: Shares<Option<IpAddr>>,
     names: Shares<Client>,
     /// Counts arrivals and calls.
     clock: u64,
 }
 
-struct Waiting<T> {
+struct Login<T> {
     number: u64,
     client: Client,
     /// Whether it is ready to be called.
@@ -73,7 +73,7 @@ impl<T> Queue<T> {
         self.clock += 1;
         self.addresses.take(client.address, self.clock);
         self.names.take(client, self.clock);
-        self.waiting.push(Waiting {
+        self.waiting.push(Login {
             number: self.clock,
             client,
             ready: false,
@@ -84,7 +84,7 @@ impl<T> Queue<T> {
 
     /// The newest place of a client with many more places than this one.
     fn victim(&self, newcomer: Client) -> Option<u64> {
-        let places = |waiting: &Waiting<T>| {
+        let places = |waiting: &Login<T>| {
             (
                 self.addresses.of(&waiting.client.address),
                 self.names.of(&waiting.client),
@@ -127,7 +127,7 @@ impl<T> Queue<T> {
     /// Releases a place, if it is still held.
     pub(super) fn leave(&mut self, number: u64) -> Option<T> {
         let at = self.waiting.iter().position(|waiting| waiting.number == number)?;
-        let Waiting { client, call, .. } = self.waiting.remove(at);
+        let Login { client, call, .. } = self.waiting.remove(at);
         self.addresses.give(&client.address);
         self.names.give(&client);
         Some(call)

@@ -13,13 +13,12 @@ use proto::v3electionpb::*;
 use proto::v3lockpb::lock_server::Lock;
 use proto::v3lockpb::*;
 use storage::machine::auth::Access::{Read, Write};
-use tonic::{Request, Response, Status, Streaming};
+use tonic::{Request, Status, Streaming};
 
 use super::super::lock_queue::{behind, prefix};
+use super::Answer;
 use super::guard::{Asker, Guard, allow};
 use crate::Api;
-
-type Answer<R> = Result<Response<R>, Status>;
 
 /// Any user will do.
 fn anybody<M>(asker: &Asker<'_>, _: &M) -> Result<(), Status> {

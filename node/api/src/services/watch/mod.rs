@@ -61,7 +61,7 @@ impl Watch for Api {
 }
 
 impl Api {
-    /// The same API, with watches.
+    /// This API with watches.
     #[must_use]
     pub fn with_watches(self, watches: Watches) -> Api {
         Api {

@@ -54,14 +54,14 @@ impl PageAddress {
 }
 
 type Places = Arc<Mutex<BTreeMap<NodeId, PageAddress>>>;
-type Answers = Arc<Vec<Page>>;
+type PeerPages = Arc<Vec<Page>>;
 
 /// The pages of other nodes.
 pub(super) struct Peers {
     /// The other nodes cannot be asked.
     alone: bool,
     places: Places,
-    answers: Arc<tokio::sync::Mutex<Option<(Instant, Answers)>>>,
+    answers: Arc<tokio::sync::Mutex<Option<(Instant, PeerPages)>>>,
 }
 
 impl Peers {
@@ -74,9 +74,9 @@ impl Peers {
     }
 
     /// The status of all connected nodes; `endpoint` is this node's own.
-    pub(super) async fn ask(&self, own: &Arc<NodeStatus>, endpoint: String) -> Answers {
+    pub(super) async fn ask(&self, own: &Arc<NodeStatus>, endpoint: String) -> PeerPages {
         if self.alone {
-            return Answers::default();
+            return PeerPages::default();
         }
         let mut answers = self.answers.clone().lock_owned().await;
         if let Some((at, known)) = &*answers
@@ -88,7 +88,7 @@ impl Peers {
         // It continues if the client disconnects, so that the next client need not start again.
         let asked = tokio::spawn(async move {
             let asked = tokio::task::spawn_blocking(move || ask_all(&own, &endpoint, &places)).await;
-            let asked = Answers::new(asked.unwrap_or_default());
+            let asked = PeerPages::new(asked.unwrap_or_default());
             *answers = Some((Instant::now(), asked.clone()));
             asked
         });

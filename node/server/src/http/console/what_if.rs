@@ -43,7 +43,7 @@ pub(super) struct WhatIf {
 
 /// The present system first, then the requested ones, then the planner's.
 #[derive(Serialize)]
-struct Answer {
+struct Comparison {
     systems: Vec<Row>,
     /// Why the planner has no recommendation.
     no_plan: Option<String>,
@@ -111,7 +111,7 @@ impl IntoResponse for Unanswered {
     }
 }
 
-fn answered(scene: &Scene, question: &WhatIf) -> Answer {
+fn answered(scene: &Scene, question: &WhatIf) -> Comparison {
     let ground = Layout::new(scene);
     let gone: Vec<NodeId> = question.gone.iter().copied().map(NodeId).collect();
     let members = &ground.least.members;
@@ -139,7 +139,7 @@ fn answered(scene: &Scene, question: &WhatIf) -> Answer {
             Err(reason) => no_plan = Some(reason),
         }
     }
-    Answer { systems: rows, no_plan }
+    Comparison { systems: rows, no_plan }
 }
 
 /// The cluster for the planner: with the minimum, and with the maximum, for unknown round trips.

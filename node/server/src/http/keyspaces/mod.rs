@@ -189,7 +189,7 @@ impl Desk {
         Err(format!("this node does not serve the keyspace {}: {reason}", row.name))
     }
 
-    /// The same for `default`, or a keyspace that is not deleted.
+    /// The log of `default` on this node, or of a keyspace that is not deleted.
     fn log_named(&self, name: &str) -> Result<Requests, Refused> {
         if name == DEFAULT {
             return Ok(self.pages.requests.clone());
