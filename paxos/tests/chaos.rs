@@ -3,18 +3,19 @@
 //! The simulator does this at length and with realistic faults; this is for finding out within a second or two that a
 //! change broke something.
 
-mod support;
-
+use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::time::Duration;
 
-use bytes::Bytes;
 use paxos::Waivers;
 use quorum::Role;
-use support::cluster::Cluster;
+use stage::{Cluster, Node, Setup, successor};
 
 const RUNS: u64 = 60;
 const STEPS: usize = 2000;
+
+/// The nodes that are switched off for ever.
+type Gone = BTreeSet<u64>;
 
 /// A die (xorshift): the same seed rolls the same.
 struct Die(u64);
@@ -115,7 +116,7 @@ fn reconfigure(cluster: &mut Cluster, die: &mut Die, name: u64) {
         0 => "majority".to_string(),
         _ => format!("counts {}/{phase2}", voters + 1 - phase2),
     };
-    let Some(next) = cluster.next_configuration(&newest, &system, &members) else {
+    let Ok(next) = successor(&newest, &system, &members) else {
         return;
     };
     let strict = die.below(4) == 0;
@@ -128,34 +129,26 @@ fn reconfigure(cluster: &mut Cluster, die: &mut Die, name: u64) {
 }
 
 /// R6: a removed member is switched off at once, and its disk is thrown away. A new member starts.
-fn keep_house(cluster: &mut Cluster) {
+fn keep_house(cluster: &mut Cluster, gone: &mut Gone) {
     let newest = cluster.judge.newest().clone();
     for id in std::mem::take(&mut cluster.dismissed) {
         let node = id.node.0;
         if cluster.nodes.get(&node).is_some_and(|known| known.id == id) {
             cluster.crash(node);
-            cluster.nodes.get_mut(&node).expect("it was just there").gone = true;
+            gone.insert(node);
         }
     }
     for member in newest.members() {
         let (node, life) = (member.node.0, member.incarnation.0);
-        let there = cluster
-            .nodes
-            .get(&node)
-            .map(|known| (known.id.incarnation.0, known.gone));
-        let is_new = match there {
-            None => true,
-            Some((known, gone)) => known < life && gone,
-        };
-        if is_new {
-            cluster.place(node, life, Some(newest.clone()));
-            cluster.start(node);
+        let known = cluster.nodes.get(&node);
+        if known.is_none_or(|known| known.id.incarnation.0 < life && gone.remove(&node)) {
+            cluster.join(node, life, Some(newest.clone()));
         }
     }
 }
 
-fn happen(cluster: &mut Cluster, die: &mut Die, step: usize, seen: &mut Seen) {
-    keep_house(cluster);
+fn happen(cluster: &mut Cluster, gone: &mut Gone, die: &mut Die, step: usize, seen: &mut Seen) {
+    keep_house(cluster, gone);
     let names: Vec<u64> = cluster.nodes.keys().copied().collect();
     let size = names.len();
     let name = names[die.below(size)];
@@ -163,17 +156,13 @@ fn happen(cluster: &mut Cluster, die: &mut Die, step: usize, seen: &mut Seen) {
     match die.below(200) {
         0 => cluster.crash(name),
         1..5 => {
-            if cluster.node(name).replica.is_none() && !cluster.node(name).gone {
+            if cluster.node(name).replica.is_none() && !gone.contains(&name) {
                 seen.restarts += 1;
-                cluster.start(name);
+                cluster.restart(name);
             }
         }
-        5 => cluster.node(name).holds = true,
-        6..8 => {
-            cluster.node(name).holds = false;
-            cluster.complete_writes(name);
-            cluster.apply(name);
-        }
+        5 => cluster.hold_writes(name, true),
+        6..8 => cluster.hold_writes(name, false),
         8 => {
             cluster.cuts.insert((name, other));
         }
@@ -188,15 +177,11 @@ fn happen(cluster: &mut Cluster, die: &mut Die, step: usize, seen: &mut Seen) {
         10 => cluster.cuts.clear(),
         11 => cluster.flush(name),
         12 => {
-            let node = cluster.node(name);
-            node.asleep = !node.asleep;
-            cluster.apply(name);
+            let asleep = cluster.node(name).asleep;
+            cluster.sleep(name, !asleep);
         }
         62..64 => reconfigure(cluster, die, name),
-        13..30 if cluster.node(name).replica.is_some() => {
-            let text = format!("c{step}");
-            cluster.propose(name, &text, Bytes::from(text.clone()));
-        }
+        13..30 if cluster.node(name).replica.is_some() => cluster.propose(name, &format!("c{step}"), 0),
         30..36 if cluster.node(name).replica.is_some() => cluster.read(name),
         36..60 => cluster.pass(name, Duration::from_millis(1 + die.below(60) as u64)),
         60..62 => cluster.pass(name, Duration::from_millis(die.below(2500) as u64)),
@@ -236,22 +221,20 @@ fn is_quiet(cluster: &Cluster) -> bool {
 }
 
 /// Heals everything: after a while there must be a leader, equal logs, no client that waits, and room for more.
-fn heal(cluster: &mut Cluster) {
+fn heal(cluster: &mut Cluster, gone: &mut Gone) {
     cluster.cuts.clear();
-    keep_house(cluster);
+    keep_house(cluster, gone);
     let names: Vec<u64> = cluster.nodes.keys().copied().collect();
     for name in &names {
-        if cluster.node(*name).replica.is_none() && !cluster.node(*name).gone {
-            cluster.start(*name);
+        if cluster.node(*name).replica.is_none() && !gone.contains(name) {
+            cluster.restart(*name);
         }
-        let node = cluster.node(*name);
-        (node.holds, node.asleep) = (false, false);
-        cluster.complete_writes(*name);
-        cluster.apply(*name);
+        cluster.hold_writes(*name, false);
+        cluster.sleep(*name, false);
     }
     let recovered = (0..6000).any(|_| {
         beat(cluster);
-        keep_house(cluster);
+        keep_house(cluster, gone);
         is_quiet(cluster)
     });
     assert!(
@@ -259,22 +242,22 @@ fn heal(cluster: &mut Cluster) {
         "a minute after everything was healed: {:#?}",
         standings(cluster)
     );
-    let told = cluster.judge.told();
+    let shown = cluster.judge.shown();
     let member = cluster.judge.newest().members()[0].node.0;
-    cluster.propose(member, "last", Bytes::from("last"));
+    cluster.propose(member, "last", 0);
     let done = (0..300).any(|_| {
         beat(cluster);
         is_quiet(cluster)
     });
     assert!(
-        done && cluster.judge.told() > told,
+        done && cluster.judge.shown() > shown,
         "a fresh command is not done: {:#?}",
         standings(cluster)
     );
 }
 
 fn standings(cluster: &Cluster) -> Vec<String> {
-    let standing = |(name, node): (&u64, &support::cluster::Node)| {
+    let standing = |(name, node): (&u64, &Node)| {
         let status = node.replica.as_ref().map(paxos::Replica::status);
         format!("{name} {status:?}")
     };
@@ -291,18 +274,20 @@ fn run(seed: u64, seen: &mut Seen) {
         (5, "counts 2/4"),
     ][die.below(5)];
     let alpha = [1, 4, 16][die.below(3)];
-    let mut cluster = Cluster::new(size, system, alpha, seed, 1 << 20);
+    let mut setup: Setup = format!("{size} {system} alpha {alpha}").parse().expect("a cluster");
+    setup.seed = seed;
+    let (mut cluster, mut gone) = (Cluster::new(setup), Gone::new());
     for step in 0..STEPS {
-        happen(&mut cluster, &mut die, step, seen);
+        happen(&mut cluster, &mut gone, &mut die, step, seen);
+        let trace = cluster.transcript();
         if std::env::var("CHAOS_TRACE").is_ok() {
-            cluster.trace.iter().for_each(|line| eprintln!("{line}"));
+            trace.iter().for_each(|line| eprintln!("{line}"));
         }
-        seen.count(&cluster.trace);
-        cluster.trace.clear();
+        seen.count(&trace);
     }
-    heal(&mut cluster);
+    heal(&mut cluster, &mut gone);
     seen.chosen += cluster.judge.chosen();
-    seen.dismissed += cluster.nodes.values().filter(|node| node.gone).count();
+    seen.dismissed += gone.len();
 }
 
 #[test]

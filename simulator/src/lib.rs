@@ -16,7 +16,7 @@
 //! | `run` | one seed from its plan to its summary or violation |
 //! | [`random`] | random numbers that a seed repeats |
 //! | [`explorer`] | every path through a small cluster, up to a bound |
-//! | `stage` | a few replicas and one move after another: the shortest way to the harm that a mutant does |
+//! | `scene` | the shortest way to the harm that a mutant does, played on the small cluster of the crate `stage` |
 //! | `mutant` | nodes made wrong on purpose, which the checkers must kill: the catalogue, the matrix and the book |
 //!
 //! Not here: time limits, threads, real sockets or files (the node's tests have those), and any knowledge of how
@@ -28,8 +28,8 @@ mod mutant;
 mod plan;
 pub mod random;
 mod run;
+mod scene;
 mod seat;
-mod stage;
 mod world;
 
 pub use judge::checker::{Property, Violation};
@@ -44,5 +44,5 @@ pub use plan::reduction::Reduction;
 pub use plan::shrink::{Shrunk, shrink};
 pub use plan::swarm::Plan;
 pub use run::{Failure, run, tell, transcribe};
-pub use stage::{Played, Scene, Story, play};
+pub use scene::{Played, Scene, Story, play};
 pub use world::cluster::Summary;

@@ -2,6 +2,8 @@
 //!
 //! Every span in the replica's options is zero and its clock stands still. So each of its timers is due at any moment, and
 //! whether one fires is for the exploration to choose; and no random number makes a difference.
+//!
+//! It is not a node of the crate `stage`: a search copies and fingerprints millions of nodes, so one holds no history and no clients.
 
 use std::collections::VecDeque;
 use std::hash::{Hash, Hasher};

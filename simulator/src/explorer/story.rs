@@ -1,11 +1,18 @@
 //! A path as lines that a person can follow: one for each step.
 
-use paxos::{Envelope, Event, Message, Record, message};
+use paxos::{Envelope, Event, Message, Record};
+use stage::Words;
 
 use crate::explorer::node::Fact;
 use crate::explorer::rules::{Next, Rules};
 use crate::explorer::world::{Action, World};
 use crate::seat::Seat;
+
+/// All commands have the same payload here, so their ids name them.
+const WORDS: Words = Words {
+    command: |command| format!("[{}:{}]", command.id.origin, command.id.sequence),
+    ..Words::NUMBERS
+};
 
 /// The steps of a path from `start`, one line each.
 pub(super) fn tell(rules: &mut Rules, start: &World, actions: &[Action]) -> Vec<String> {
@@ -32,7 +39,7 @@ fn deed(rules: &Rules, action: Action) -> String {
     let arrives = |message: u32| {
         let Envelope { from, to, message, .. } = &rules.messages[message];
         let (from, to) = (Seat::of(from.node), Seat::of(to.node));
-        format!("{to} receives from {from} {}", said(message))
+        format!("{to} receives from {from} {}", WORDS.message(message))
     };
     match action {
         Action::Deliver(message) => arrives(message),
@@ -58,20 +65,22 @@ fn word(fact: &Fact) -> Option<String> {
                 envelope.message,
                 Message::Heartbeat(_) | Message::HeartbeatAck(_) | Message::Canvass(_) | Message::CanvassReply(_)
             );
-            told.then(|| format!("to {} {}", Seat::of(envelope.to.node), said(&envelope.message)))
+            told.then(|| format!("to {} {}", Seat::of(envelope.to.node), WORDS.message(&envelope.message)))
         }
         Fact::Durable(Record::Promised(ballot)) => Some(format!("its disk promises {ballot}")),
         Fact::Durable(Record::Voted { slot, ballot, value }) => {
-            Some(format!("its disk votes {value:?} in slot {slot}, ballot {ballot}"))
+            Some(format!("its disk votes {}", WORDS.vote(*slot, *ballot, value)))
         }
-        Fact::Durable(Record::Learned { slot, value }) => Some(format!("its disk has {value:?} chosen in slot {slot}")),
+        Fact::Durable(Record::Learned { slot, value }) => {
+            Some(format!("its disk has {} chosen in slot {slot}", WORDS.value(value)))
+        }
         Fact::Durable(Record::Chosen(slot)) => Some(format!("its disk has all chosen up to slot {slot}")),
         Fact::Durable(Record::Configurations(configurations)) => Some(format!(
             "its disk has configuration {}",
             configurations.newest().epoch()
         )),
         Fact::Durable(Record::Heard(_)) => None,
-        Fact::Handed(entry, _) => Some(format!("applies {:?} in slot {}", entry.value, entry.slot)),
+        Fact::Handed(entry, _) => Some(format!("applies {} in slot {}", WORDS.value(&entry.value), entry.slot)),
         Fact::Given(id) => Some(format!(
             "a client gives {}:{} of process {}",
             id.origin, id.sequence, id.boot
@@ -83,41 +92,5 @@ fn word(fact: &Fact) -> Option<String> {
         Fact::Noted(_) => None,
         Fact::Crashed(0) => None,
         Fact::Crashed(lost) => Some(format!("{lost} records are lost")),
-    }
-}
-
-/// A message in few words.
-fn said(message: &Message) -> String {
-    match message {
-        Message::Prepare(message::Prepare { ballot, from, .. }) => format!("Prepare({ballot}, from slot {from})"),
-        Message::Promise(message::Promise {
-            ballot, votes, chosen, ..
-        }) => {
-            let votes: Vec<_> = votes
-                .iter()
-                .map(|vote| format!(", voted {:?} in slot {}, ballot {}", vote.value, vote.slot, vote.ballot))
-                .collect();
-            format!("Promise({ballot}{}{})", votes.concat(), prefix(chosen.0))
-        }
-        Message::Accept(message::Accept {
-            ballot,
-            slot,
-            value,
-            chosen,
-        }) => {
-            format!("Accept({ballot}, slot {slot}, {value:?}{})", prefix(chosen.0))
-        }
-        Message::Accepted(message::Accepted { ballot, slot }) => format!("Accepted({ballot}, slot {slot})"),
-        Message::Reject(message::Reject { ballot, promised }) => format!("Reject({ballot}, promised {promised})"),
-        Message::Commit(message::Commit { ballot, chosen }) => format!("Commit({ballot}, chosen up to {chosen})"),
-        other => format!("{other:?}"),
-    }
-}
-
-fn prefix(chosen: u64) -> String {
-    if chosen == 0 {
-        String::new()
-    } else {
-        format!(", chosen up to {chosen}")
     }
 }

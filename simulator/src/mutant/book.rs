@@ -8,7 +8,7 @@ use super::Mutant;
 use super::catalogue::{CATALOGUE, Entry, Expected, MISSING};
 use super::matrix::recorded;
 use crate::judge::checker::{Property, Violation};
-use crate::stage::play;
+use crate::scene::play;
 
 const INTRODUCTION: &str = "\
 # Paxos made wrong

@@ -1,6 +1,6 @@
 //! Where each mutant is hunted on the stage: the smallest cluster, and the odds, under which it does its harm soon.
 
-use crate::stage::{Hunt, Odds, Scene};
+use crate::scene::{Hunt, Odds, Scene};
 
 /// The hunt for a mutant: rivals on three nodes, unless it takes more than that.
 pub(super) fn hunt(name: &str) -> Hunt {
@@ -11,15 +11,16 @@ pub(super) fn hunt(name: &str) -> Hunt {
 
 fn scene(name: &str) -> Scene {
     let text = match name {
-        "phase-2-twice" => "cluster 4 counts 3/2",
-        "columns-twice" => "cluster 4 grid 2x2 rows/columns",
-        "heads-counted" => "cluster 6 grid 2x3 columns/rows",
-        "partial-promise" => "cluster 3 majority\npage 1",
-        "trimmed-unflushed" | "claim-flushed" => "cluster 3 majority\ncache 0",
-        "applied-before-durable" => "cluster 3 majority\ncache 0",
-        _ => "cluster 3 majority",
+        "phase-2-twice" => "4 counts 3/2",
+        "columns-twice" => "4 grid 2x2 rows/columns",
+        "heads-counted" => "6 grid 2x3 columns/rows",
+        "partial-promise" => "3 majority page 1",
+        "trimmed-unflushed" | "claim-flushed" | "applied-before-durable" => "3 majority cache 0",
+        _ => "3 majority",
     };
-    text.parse().expect("the text above is a scene")
+    format!("> cluster {text} alpha 4 untimed")
+        .parse()
+        .expect("the text above is a scene")
 }
 
 fn odds(name: &str) -> Odds {

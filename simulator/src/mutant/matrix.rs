@@ -12,7 +12,7 @@ use super::hunts::hunt;
 use crate::judge::checker::Property;
 use crate::plan::swarm::Plan;
 use crate::run::run;
-use crate::stage::{Played, Scene, play, shrink};
+use crate::scene::{Played, Scene, play, shrink};
 
 /// How often a search on the stage tries before it gives up.
 const ATTEMPTS: u64 = 20_000;

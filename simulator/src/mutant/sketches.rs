@@ -1,7 +1,7 @@
-//! `simulator/sketches.txt`: diagrams for mutants whose harm the stage cannot play.
+//! `simulator/sketches.txt`: diagrams for mutants without a scene.
 
 use super::Entry;
-use crate::stage::Story;
+use crate::scene::Story;
 
 const SKETCHES: &str = include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/sketches.txt"));
 

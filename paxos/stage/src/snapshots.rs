@@ -1,16 +1,16 @@
-//! Snapshots on the table: a state machine that knows no more than how far it has come, in three pieces.
+//! Snapshots: three pieces that name only their slot. The receiver gets the state of that slot from the judge.
 
 use paxos::{Input, Output, Slot, SnapshotId};
 
-use super::cluster::Cluster;
-use super::words;
+use crate::cluster::Cluster;
+use crate::words;
 
 /// Pieces of every snapshot.
 const PIECES: u64 = 3;
 
 /// A node's dealings with snapshots.
 #[derive(Debug, Default)]
-pub struct Snapshots {
+pub(crate) struct Snapshots {
     /// The last one that its process made for a peer.
     served: Option<SnapshotId>,
     made: u64,
@@ -19,24 +19,24 @@ pub struct Snapshots {
     /// On its disk: a whole snapshot that was not installed yet.
     complete: Option<Slot>,
     /// The next piece that is staged does not verify.
-    pub spoilt: bool,
+    pub(crate) spoilt: bool,
 }
 
 impl Snapshots {
     /// The process ends.
-    pub fn forget(&mut self) {
+    pub(crate) fn forget(&mut self) {
         (self.served, self.staged) = (None, None);
     }
 
     /// What the next start finds: a whole snapshot, if it is newer than the state and not older than the journal.
-    pub fn install(&mut self, applied: Slot, trimmed: Slot) -> Option<Slot> {
+    pub(crate) fn install(&mut self, applied: Slot, trimmed: Slot) -> Option<Slot> {
         self.complete.take().filter(|slot| *slot > applied && *slot >= trimmed)
     }
 }
 
 impl Cluster {
     /// Does what a replica says about snapshots.
-    pub fn obey_snapshot(&mut self, name: u64, output: Output) {
+    pub(crate) fn obey_snapshot(&mut self, name: u64, output: Output) {
         match output {
             Output::ReadSnapshot {
                 peer,
@@ -44,7 +44,7 @@ impl Cluster {
                 from,
                 count,
             } => {
-                let applied = self.node(name).applied;
+                let applied = self.node(name).machine.applied;
                 let snapshots = &mut self.node(name).snapshots;
                 let id = snapshot.unwrap_or_else(|| {
                     snapshots.made += 1;
@@ -85,7 +85,7 @@ impl Cluster {
                 assert_eq!(staged, number, "pieces are staged in order");
                 if std::mem::take(&mut snapshots.spoilt) {
                     snapshots.staged = None;
-                    self.say(format!("{name} cannot verify a piece {}", words::snapshot(snapshot)));
+                    self.say(name, format!("cannot verify a piece {}", words::snapshot(snapshot)));
                     return self.step_once(name, Input::SnapshotRefused { snapshot });
                 }
                 snapshots.staged = Some((snapshot, number + 1));
@@ -95,9 +95,9 @@ impl Cluster {
                 self.step_once(name, Input::SnapshotStaged { snapshot, number });
             }
             Output::InstallSnapshot { slot } => {
-                self.say(format!("{name} starts again with the snapshot of s{slot} as its state"));
-                self.crash(name);
-                self.start(name);
+                self.say(name, format!("starts again with the snapshot of s{slot} as its state"));
+                self.stop(name);
+                self.restart(name);
             }
             other => unreachable!("{other:?} is not about snapshots"),
         }

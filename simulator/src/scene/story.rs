@@ -3,12 +3,18 @@
 use std::fmt::Write;
 use std::str::FromStr;
 
-use super::moves::Actor;
-use super::words::name;
+use stage::Words;
+
 use crate::seat::Seat;
 
 /// A sketch shows so many nodes at least.
 const LEAST: u8 = 3;
+/// A sketch shows so many nodes at most.
+const MOST: usize = 7;
+
+fn name(seat: Seat) -> String {
+    (Words::LETTERS.node)(seat.node())
+}
 
 /// One thing that happened.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -121,7 +127,8 @@ impl FromStr for Story {
     fn from_str(text: &str) -> Result<Story, String> {
         let (mut nodes, mut lines) = (LEAST, Vec::new());
         let mut seat = |letter: &str| -> Result<Seat, String> {
-            let Actor(seat) = letter.parse()?;
+            let seat = Seat::all(MOST).find(|seat| name(*seat) == letter);
+            let seat = seat.ok_or_else(|| format!("{letter:?} is no node"))?;
             nodes = nodes.max(seat.0 + 1);
             Ok(seat)
         };

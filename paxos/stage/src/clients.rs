@@ -1,0 +1,138 @@
+//! The clients and operators of each node: their requests, and the answers.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use paxos::{CommandId, Input, Outcome, Refusal, RequestId, Slot, Time, Value, Waivers};
+use quorum::{Configuration, NodeId};
+
+use crate::cluster::Cluster;
+use crate::driver::Flaw;
+use crate::step::Step;
+
+/// How long a client waits.
+const PATIENCE: Duration = Duration::from_secs(10);
+/// How long a client of an untimed cluster waits: longer than any scene.
+const ENDLESS: Duration = Duration::from_secs(1_000_000);
+
+/// A request that waits for its answer.
+#[derive(Debug)]
+pub(crate) enum Request {
+    /// A command or a change, in words.
+    Write(String),
+    /// A read, which must see this slot.
+    Read(Slot),
+}
+
+impl Cluster {
+    /// An operator of a node wants another configuration.
+    pub fn change(&mut self, name: u64, configuration: Configuration, waivers: Waivers) {
+        let (id, deadline) = self.request(name, Request::Write(format!("epoch {}", configuration.epoch())));
+        let input = Input::Reconfigure {
+            id,
+            configuration,
+            waivers,
+            deadline,
+        };
+        self.step(name, input);
+    }
+
+    /// A client of a node wants a command done; its payload is the text, padded with zeros to at least `bytes`.
+    pub fn propose(&mut self, name: u64, text: &str, bytes: usize) {
+        let mut payload = text.as_bytes().to_vec();
+        payload.resize(bytes.max(text.len()), 0);
+        self.note(name, Step::Asked(Some(text.to_owned())));
+        let ((id, deadline), payload) = (self.request(name, Request::Write(text.to_owned())), payload.into());
+        self.step(name, Input::Propose { id, payload, deadline });
+    }
+
+    /// A client wants a command done, and the node looks at it when the client's time is over.
+    pub(crate) fn propose_late(&mut self, name: u64, text: &str) {
+        let (id, _) = self.request(name, Request::Write(text.to_owned()));
+        let (deadline, payload) = (self.node(name).now, Bytes::copy_from_slice(text.as_bytes()));
+        self.step(name, Input::Propose { id, payload, deadline });
+    }
+
+    /// A client wants the next of the commands x, y, z and so on done.
+    pub(crate) fn propose_next(&mut self, name: u64) {
+        const LETTERS: &str = "xyzuvwpqrst";
+        let at = self.unnamed % LETTERS.len();
+        self.unnamed += 1;
+        self.propose(name, &LETTERS[at..=at], 0);
+    }
+
+    /// An operator wants another node to lead.
+    pub(crate) fn hand_over(&mut self, name: u64, to: Option<NodeId>) {
+        let id = RequestId::apart(0);
+        self.step(name, Input::HandOver { id, to });
+    }
+
+    /// A client of a node wants to read.
+    pub fn read(&mut self, name: u64) {
+        self.note(name, Step::Asked(None));
+        let (id, deadline) = self.request(name, Request::Read(self.judge.shown()));
+        if self.has(Flaw::ReadLocally) {
+            let applied = self.node(name).machine.applied;
+            self.answer(name, id, Outcome::Read(applied));
+        } else {
+            self.step(name, Input::Read { id, deadline });
+        }
+    }
+
+    fn request(&mut self, name: u64, request: Request) -> (RequestId, Time) {
+        let patience = if self.setup.untimed { ENDLESS } else { PATIENCE };
+        let node = self.node(name);
+        node.last_request += 1;
+        node.requests.insert(node.last_request, request);
+        (RequestId(node.last_request), node.now + patience)
+    }
+
+    /// How many requests wait for an answer.
+    #[must_use]
+    pub fn unanswered(&self) -> usize {
+        self.nodes.values().map(|node| node.requests.len()).sum()
+    }
+
+    /// Answers the node's own clients whose commands it has just applied.
+    pub(crate) fn answer_done(&mut self, name: u64, slot: Slot, value: &Value) {
+        let Value::Commands(batch) = value else { return };
+        let process = (NodeId(name), self.node(name).boot());
+        for id in batch.iter().map(|command| command.id) {
+            if (id.origin, id.boot) == process
+                && let Some(Request::Write(text)) = self.node(name).requests.remove(&id.sequence)
+            {
+                self.note(name, Step::Done(text));
+                self.judge.on_done(slot, value);
+            }
+        }
+    }
+
+    pub(crate) fn answer(&mut self, name: u64, id: RequestId, mut outcome: Outcome) {
+        if self.has(Flaw::UnknownIsRefused) && matches!(outcome, Outcome::Unknown(_)) {
+            outcome = Outcome::Refused(Refusal::NoLeader);
+        }
+        let node = self.node(name);
+        let command = CommandId {
+            origin: node.id.node,
+            boot: node.boot(),
+            sequence: id.0,
+        };
+        let text = match node.requests.remove(&id.0).expect("each request is answered once") {
+            Request::Read(shown) => {
+                if let Outcome::Read(slot) = &mut outcome {
+                    // A client reads the state machine, however far the replica believes it to be.
+                    *slot = node.machine.applied.min(*slot);
+                    self.judge.on_read(command.origin, shown, *slot);
+                }
+                None
+            }
+            Request::Write(text) => {
+                if let Outcome::Refused(_) = outcome {
+                    self.judge.on_refused(command, &text);
+                }
+                Some(text)
+            }
+        };
+        self.note(name, Step::Answered(text, outcome));
+    }
+}

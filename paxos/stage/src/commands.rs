@@ -1,0 +1,373 @@
+//! The language of scripts and scenes.
+
+use std::fmt;
+use std::time::Duration;
+
+use paxos::{DiskSpace, Envelope, Input, LeaseOptions, Message, Path, Standing, Waivers};
+use quorum::{NodeId, Role};
+
+use crate::cluster::Cluster;
+use crate::network::ends;
+use crate::setup::{number, successor};
+use crate::step::Step;
+use crate::transcript::envelopes;
+use crate::words::Words;
+
+/// All commands. In a file each stands on a line that begins with `> `.
+pub const COMMANDS: &str = "
+cluster SIZE SYSTEM [OPTION..]  new nodes on empty disks; SYSTEM as in `majority`, `counts 4/2`. The options:
+    alpha N, log N              the window, and the most slots that a journal keeps
+    page N, cache N             the most bytes of votes in a promise, and of applied entries in memory
+    untimed                     at the end, for scenes: only commands about time wake a node, clients wait for ever, journals
+                                are trimmed at once, and a node that starts needs no peer's word on its disk (A10)
+lease SPAN DRIFT                all nodes start anew with leases of that length, and clocks that are wrong by so many parts in a
+                                million at most
+memory KIBIBYTES [N]            all nodes, or N, start anew; values of that size may wait to be applied, and a mebibyte more
+hand-back SPAN                  all nodes start anew; 1 leads least reluctantly, and is handed leadership after that span
+hand-back SPAN N                the same; only N leads reluctantly
+everywhere N.. SPAN|off         these nodes learn that reads are served at every node and a write may wait so long, or that they are not
+
+tick N SPAN                     time passes at N, and it is woken if it asked for that
+silence N.. SPAN                clocks of these nodes move on; no node is woken
+wait N                          time passes at N until it has something to do; a leader repeats messages without an answer
+campaign N                      time passes at N alone until it does something about leadership
+elect N                         a second passes without a leader, then N campaigns and everything is delivered
+stand N PEER..                  time passes everywhere; N canvasses these peers, who answer at once, and stands if they are enough
+
+deliver                         everything that is under way, and what follows from it, until all is quiet
+deliver A->B [KIND]             the messages from A to B (of that kind) that are under way now; `*` is any node, and
+                                SnapshotPiece2 that piece alone
+deliver-one A->B MESSAGE        the oldest message of that kind among those whose words begin most like MESSAGE
+deliver-copy A->B MESSAGE       the same, and it stays under way
+drop, delay A->B [KIND]         these are lost, or held back from a plain `deliver`
+repeat A->B KIND                the last message of that kind is delivered again
+cut, heal A->B                  the link loses everything from now on, or no longer
+break A B                       their connections end, and with them what is under way; both nodes hear of it
+measure N PEER SPAN             N finds that its round trip to PEER takes so long
+relays N                        N finds that all others pass on what it sends them for their region; 1 and 2 are in one, 3 and 4, …
+relays N FAR SPAN               the same; the round trip to nodes from FAR on takes so long
+
+crash N / restart N             memory and unfinished writes are lost / starts from its disk
+hold-writes N / persist N       N's disk finishes no write / finishes all that wait and goes on
+sleep N / wake N                N's state machine applies nothing / applies all that waits and goes on
+flush N..                       the state machine of N makes durable what it has applied
+space N ample|scarce|none       how much room N's disk has: scarce is enough for records
+lose-state N                    the state machine of N, which is down, is lost; its journal is not
+copy N / put-back N             the disk of N is copied / N, which is down, gets that copy as its disk
+wipe N                          N starts on an empty disk, in its next incarnation
+join N[/LIFE]                   a node with an empty disk starts, which was told of the newest configuration
+spoil N / forget N              the next piece that N stages does not verify / N drops the snapshots that it serves
+
+propose N [TEXT]                a client of N; TEXT*KIBIBYTES makes it large, and without TEXT it is x, then y, z and so on
+late N TEXT                     the same, but the client's time is over before N looks at it
+read N                          a client of N
+load N COUNT                    COUNT commands, one after the other, everything delivered, nothing shown
+hand-over N [TO]                the operator wants TO to lead instead of N, or any other
+change N SYSTEM of MEMBERS      an operator of N; `3/2` is node 3 with its second disk, `4?` a learner, `4-` an acceptor;
+                                `forced` at the end accepts every risk
+
+age N                           how old the state of N is at most, as it says
+show                            every node: what it does, and what its disk holds
+quietly COMMAND                 does it and shows nothing";
+
+/// Why a command was not played.
+#[derive(Debug)]
+pub enum Fault {
+    /// It is not of the language.
+    Malformed(String),
+    /// Its message is not under way, or its node is not in the state for it. A script fails, and a scene goes on.
+    Impossible(String),
+}
+
+impl From<String> for Fault {
+    fn from(why: String) -> Fault {
+        Fault::Malformed(why)
+    }
+}
+
+impl fmt::Display for Fault {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (Fault::Malformed(why) | Fault::Impossible(why)) = self;
+        f.write_str(why)
+    }
+}
+
+impl Cluster {
+    /// Plays one of the [`COMMANDS`]. The first, `cluster`, is a [`Setup`](crate::Setup).
+    ///
+    /// # Errors
+    /// Why nothing was done.
+    pub fn play(&mut self, command: &str) -> Result<(), Fault> {
+        let words: Vec<&str> = command.split_whitespace().collect();
+        match words[..] {
+            ["quietly", ..] => {
+                let shown = self.steps.len();
+                self.play(&words[1..].join(" "))?;
+                self.steps.truncate(shown);
+            }
+            ["show"] => self.show(),
+            ["deliver"] => self.deliver_all(),
+            [verb @ ("deliver-one" | "deliver-copy"), link, ref message @ ..] => {
+                let at = self.pick(link, message)?;
+                let envelope = if verb == "deliver-copy" {
+                    self.network[at].clone()
+                } else {
+                    self.network.remove(at)
+                };
+                self.hand(envelope);
+            }
+            [
+                verb @ ("deliver" | "drop" | "delay" | "repeat" | "cut" | "heal"),
+                link,
+                ref kind @ ..,
+            ] if kind.len() < 2 => {
+                self.on_link(verb, link, kind.first().copied())?;
+            }
+            [verb @ ("lease" | "memory" | "hand-back"), ref rest @ ..] => self.set_option(verb, rest)?,
+            ["everywhere", ref names @ .., within] => {
+                let within = (within != "off").then(|| span(within)).transpose()?;
+                for name in self.named(names)? {
+                    self.node(name).has_lent = true;
+                    self.step(name, Input::ReadEverywhere(within));
+                }
+            }
+            ["silence", ref names @ .., long] => {
+                for name in self.named(names)? {
+                    self.silence(name, span(long)?);
+                }
+            }
+            ["flush", ref names @ ..] => self.named(names)?.into_iter().for_each(|name| self.flush(name)),
+            ["join", who] => {
+                let (name, incarnation, _) = member(who)?;
+                self.join(name, incarnation, Some(self.judge.newest().clone()));
+            }
+            [verb, name, ref rest @ ..] => self.at_node(verb, self.name(name)?, rest)?,
+            _ => return Err(unknown()),
+        }
+        Ok(())
+    }
+
+    /// A command with the whole words of the message that it would deliver now; any other command as it is.
+    #[must_use]
+    pub fn spelled_out(&self, command: &str) -> String {
+        if let [verb @ ("deliver-one" | "deliver-copy"), link, message @ ..] =
+            &command.split(' ').collect::<Vec<_>>()[..]
+            && let Ok(at) = self.pick(link, message)
+        {
+            return format!("{verb} {link} {}", Words::NUMBERS.message(&self.network[at].message));
+        }
+        command.to_owned()
+    }
+
+    fn name(&self, word: &str) -> Result<u64, String> {
+        let name = word.parse().ok().filter(|name| self.nodes.contains_key(name));
+        name.ok_or_else(|| format!("{word} is no node"))
+    }
+
+    fn named(&self, words: &[&str]) -> Result<Vec<u64>, String> {
+        words.iter().map(|word| self.name(word)).collect()
+    }
+
+    fn at_node(&mut self, verb: &str, name: u64, rest: &[&str]) -> Result<(), Fault> {
+        let standing = self.node(name).standing();
+        let impossible = |state: &str| Err(Fault::Impossible(format!("node {name} {state}")));
+        match (verb, rest) {
+            ("crash" | "hold-writes" | "persist" | "sleep" | "wake" | "propose" | "read" | "stand" | "change", _)
+                if standing.is_none() =>
+            {
+                return impossible("is down");
+            }
+            ("restart", _) if standing.is_some() => return impossible("runs"),
+            ("stand", _) if standing == Some(Standing::Leading) => return impossible("leads"),
+            ("tick", [long]) => self.pass(name, span(long)?),
+            ("wait", []) => self.wait(name),
+            ("campaign", []) => self.campaign(name),
+            ("elect", []) => self.elect(name),
+            ("stand", peers) => self.stand(name, &self.named(peers)?),
+            ("break", [peer]) => self.break_link(name, self.name(peer)?),
+            ("measure", [peer, long]) => self.measure(name, self.name(peer)?, span(long)?, false),
+            ("relays", []) => self.relays(name, u64::MAX, Duration::ZERO),
+            ("relays", [far, long]) => self.relays(name, self.name(far)?, span(long)?),
+            ("crash", []) => self.crash(name),
+            ("restart", []) => self.restart(name),
+            ("hold-writes" | "persist", []) => self.hold_writes(name, verb == "hold-writes"),
+            ("sleep" | "wake", []) => self.sleep(name, verb == "sleep"),
+            ("space", ["ample"]) => self.step(name, Input::Space(DiskSpace::Ample)),
+            ("space", ["scarce"]) => self.step(name, Input::Space(DiskSpace::Scarce)),
+            ("space", ["none"]) => self.step(name, Input::Space(DiskSpace::Exhausted)),
+            ("lose-state", []) => self.node(name).disk.lose_state(),
+            ("copy", []) => self.node(name).copy = Some(self.node(name).disk.clone()),
+            ("put-back", []) => match self.node(name).copy.take() {
+                Some(copy) => self.node(name).disk = copy,
+                None => return impossible("has no copy"),
+            },
+            ("wipe", []) => self.wipe(name),
+            ("spoil", []) => self.node(name).snapshots.spoilt = true,
+            ("forget", []) => self.node(name).snapshots.forget(),
+            ("propose", []) => self.propose_next(name),
+            ("propose", [text]) => {
+                let kibibytes = text.split_once('*').map_or(Ok(0), |(_, size)| number::<usize>(size))?;
+                self.propose(name, text, kibibytes * 1024);
+            }
+            ("late", [text]) => self.propose_late(name, text),
+            ("read", []) => self.read(name),
+            ("load", [count]) => self.load(name, number(count)?),
+            ("hand-over", []) => self.hand_over(name, None),
+            ("hand-over", [to]) => self.hand_over(name, Some(NodeId(number(to)?))),
+            ("change", [wanted @ .., "forced"]) => self.change_to(name, wanted, true)?,
+            ("change", wanted) => self.change_to(name, wanted, false)?,
+            ("age", []) => {
+                let node = self.node(name);
+                let age = node.replica.as_ref().and_then(|replica| replica.staleness(node.now));
+                let age = age.map_or("unknown".to_owned(), |age| format!("{age:?} at most"));
+                self.note(name, Step::Said(format!("the age of {name}'s state: {age}")));
+            }
+            _ => return Err(unknown()),
+        }
+        Ok(())
+    }
+
+    fn set_option(&mut self, verb: &str, rest: &[&str]) -> Result<(), Fault> {
+        let mut anew = self.names();
+        match (verb, rest) {
+            ("lease", [long, drift]) => {
+                let (duration, drift_ppm) = (span(long)?, number(drift)?);
+                self.setup.lease = Some(LeaseOptions { duration, drift_ppm });
+            }
+            ("memory", [kibibytes, only @ ..]) => {
+                self.setup.max_backlog_bytes = number::<usize>(kibibytes)? * 1024;
+                if !only.is_empty() {
+                    anew = self.named(only)?;
+                }
+            }
+            ("hand-back", [long, only @ ..]) if only.len() < 2 => {
+                self.setup.hand_back = Some(span(long)?);
+                self.setup.reluctant = self.named(only)?.pop();
+            }
+            _ => return Err(unknown()),
+        }
+        for name in anew {
+            self.crash(name);
+            self.restart(name);
+        }
+        Ok(())
+    }
+
+    fn pick(&self, link: &str, message: &[&str]) -> Result<usize, Fault> {
+        let (from, to) = sides(link)?;
+        let at = self.nearest((self.name(from)?, self.name(to)?), message);
+        at.ok_or_else(|| Fault::Impossible("no such message is under way".to_owned()))
+    }
+
+    fn on_link(&mut self, verb: &str, link: &str, kind: Option<&str>) -> Result<(), Fault> {
+        let (from, to) = sides(link)?;
+        let fits = |pattern: &str, name: u64| pattern == "*" || pattern.parse() == Ok(name);
+        let on_link = |(a, b): (u64, u64)| a != b && fits(from, a) && fits(to, b);
+        let meant = |each: &Envelope| on_link(ends(each)) && kind.is_none_or(|kind| is_of_kind(&each.message, kind));
+        let mut picked = Vec::new();
+        match verb {
+            "cut" => {
+                let names = self.names();
+                let links = names.iter().flat_map(|a| names.iter().map(|b| (*a, *b)));
+                self.cuts.extend(links.filter(|link| on_link(*link)));
+            }
+            "heal" => self.cuts.retain(|link| !on_link(*link)),
+            "repeat" => picked.extend(self.sent.iter().filter(|each| meant(each)).cloned()),
+            "delay" => picked.extend(self.network.extract_if(.., |each| meant(each))),
+            _ => {
+                picked.extend(self.delayed.extract_if(.., |each| meant(each)));
+                picked.extend(self.network.extract_if(.., |each| meant(each)));
+            }
+        }
+        match verb {
+            "cut" | "heal" => {}
+            _ if picked.is_empty() => {
+                let others = envelopes(&self.network);
+                return Err(Fault::Impossible(format!("no such message; under way are {others:?}")));
+            }
+            "drop" => {}
+            "delay" => self.delayed.extend(picked),
+            _ => picked.into_iter().for_each(|envelope| self.hand(envelope)),
+        }
+        Ok(())
+    }
+
+    fn measure(&mut self, name: u64, peer: u64, round_trip: Duration, relays: bool) {
+        let (node, path) = (NodeId(peer), Path { round_trip, relays });
+        self.step(name, Input::Path { node, path });
+    }
+
+    fn relays(&mut self, name: u64, far: u64, long: Duration) {
+        for peer in self.names() {
+            let round_trip = if peer >= far { long } else { Duration::from_millis(50) };
+            self.measure(name, peer, round_trip, true);
+        }
+    }
+
+    fn load(&mut self, name: u64, count: u64) {
+        let (before, shown) = (self.judge.chosen(), self.steps.len());
+        for number in 0..count {
+            self.propose(name, &format!("load{number}"), 0);
+            self.deliver_all();
+            self.steps.truncate(shown);
+        }
+        let chosen = self.judge.chosen() - before;
+        self.note(name, Step::Said(format!("{chosen} more slots are chosen")));
+    }
+
+    /// Asks for the configuration after the newest that the node knows.
+    fn change_to(&mut self, name: u64, wanted: &[&str], forced: bool) -> Result<(), String> {
+        let of = wanted
+            .iter()
+            .position(|word| *word == "of")
+            .ok_or("SYSTEM of MEMBERS")?;
+        let members: Result<Vec<_>, _> = wanted[of + 1..].iter().map(|word| member(word)).collect();
+        let replica = self
+            .node(name)
+            .replica
+            .as_ref()
+            .expect("only a node that runs is asked");
+        let next = successor(replica.configuration(), &wanted[..of].join(" "), &members?)?;
+        let waivers = Waivers {
+            behind: forced,
+            one_disk: forced,
+            one_zone: forced,
+        };
+        self.change(name, next, waivers);
+        Ok(())
+    }
+}
+
+fn unknown() -> Fault {
+    Fault::Malformed(format!("no such command; there are:{COMMANDS}"))
+}
+
+fn sides(link: &str) -> Result<(&str, &str), String> {
+    link.split_once("->").ok_or_else(|| "a link is written A->B".to_owned())
+}
+
+/// One piece of a snapshot is also named by its kind and its number together.
+fn is_of_kind(message: &Message, kind: &str) -> bool {
+    matches!(message, Message::SnapshotPiece(piece) if kind == format!("SnapshotPiece{}", piece.number))
+        || Words::NUMBERS.message(message).split([' ', ',', ':']).next() == Some(kind)
+}
+
+/// A member as commands write it: its number, the incarnation of its disk, and its role.
+fn member(text: &str) -> Result<(u64, u64, Role), String> {
+    let role = match text.chars().last() {
+        Some('?') => Role::Learner,
+        Some('-') => Role::Acceptor,
+        _ => Role::Voter,
+    };
+    let plain = text.trim_end_matches(['?', '-']);
+    let (name, incarnation) = plain.split_once('/').unwrap_or((plain, "1"));
+    Ok((number(name)?, number(incarnation)?, role))
+}
+
+fn span(text: &str) -> Result<Duration, String> {
+    match (text.strip_suffix("ms"), text.strip_suffix('s')) {
+        (Some(milliseconds), _) => number(milliseconds).map(Duration::from_millis),
+        (_, Some(seconds)) => number(seconds).map(Duration::from_secs),
+        _ => Err(format!("{text} needs a unit: ms or s")),
+    }
+}

@@ -1,0 +1,79 @@
+//! A node's disk: its journal, and the durable part of its state machine.
+
+use std::collections::BTreeMap;
+
+use paxos::{Configurations, Logged, Record, Recovered, Slot, Value};
+
+/// A state machine that only lists the values that it has applied.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Machine {
+    pub(crate) values: Vec<Value>,
+    pub(crate) applied: Slot,
+}
+
+/// The durable data of a node.
+#[derive(Clone, Debug, Default)]
+pub struct Disk {
+    /// The entries of the journal.
+    pub log: BTreeMap<Slot, Logged>,
+    /// The journal's other records.
+    pub(crate) found: Recovered,
+    /// The configurations that the journal alone knows.
+    journal: Option<Configurations>,
+    pub(crate) state: Machine,
+}
+
+impl Disk {
+    pub(crate) fn keep(&mut self, record: Record) {
+        match record {
+            Record::Promised(ballot) => self.found.promised = ballot,
+            Record::Voted { slot, ballot, value } => drop(self.log.insert(slot, Logged::Voted(ballot, value))),
+            Record::Learned { slot, value } => drop(self.log.insert(slot, Logged::Learned(value))),
+            Record::Chosen(slot) => self.found.chosen = slot,
+            Record::Configurations(configurations) => {
+                self.journal = Some(configurations.clone());
+                self.found.configurations = Some(configurations);
+            }
+            Record::Heard(heard) => self.found.heard = heard,
+        }
+    }
+
+    /// Forgets the entries up to `slot`.
+    pub(crate) fn trim(&mut self, slot: Slot) {
+        self.found.trimmed = self.found.trimmed.max(slot);
+        self.log = self.log.split_off(&slot.next());
+    }
+
+    /// Makes a state durable, with the configurations as of its slot.
+    pub(crate) fn flush(&mut self, state: Machine, configurations: Configurations) {
+        self.state = state;
+        self.found.configurations = Some(match self.found.configurations.take() {
+            Some(known) => known.newer(configurations),
+            None => configurations,
+        });
+    }
+
+    /// A7: the state is that of a snapshot now. Entries up to its slot go; the promise and the votes above stay.
+    pub(crate) fn install(&mut self, state: Machine, configurations: Configurations) {
+        self.trim(state.applied);
+        self.found.chosen = self.found.chosen.max(state.applied);
+        self.flush(state, configurations);
+    }
+
+    /// The state machine is lost, and the journal is not.
+    pub(crate) fn lose_state(&mut self) {
+        self.state = Machine::default();
+        self.found.configurations = self.journal.clone();
+    }
+
+    /// The data for a process that starts.
+    pub(crate) fn recovered(&self) -> Recovered {
+        let above = self.log.range(self.state.applied.next()..);
+        Recovered {
+            log: above.map(|(slot, logged)| (*slot, logged.clone())).collect(),
+            recorded: self.found.chosen,
+            applied: self.state.applied,
+            ..self.found.clone()
+        }
+    }
+}

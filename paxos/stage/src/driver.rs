@@ -1,0 +1,212 @@
+//! The driver: it feeds the replicas, and performs their outputs on disks and state machines.
+
+use paxos::{Entry, Event, Input, Outcome, Output, Slot, Value, Write};
+use quorum::NodeId;
+
+use crate::cluster::Cluster;
+use crate::step::Step;
+
+/// Ticks without a pause after which a replica is found to spin.
+const SPIN: usize = 50;
+/// Outputs without a pause after which a replica is found to spin.
+const BUSY: usize = 100_000;
+
+/// A rule that the surroundings of every replica break. Mutants of the core are in `paxos::mutant`.
+#[derive(Copy, Clone, PartialEq, Eq, Debug)]
+pub enum Flaw {
+    /// A3: messages leave when their write is queued.
+    AcknowledgeBeforeSync,
+    /// A3: the messages of the first write that is not durable leave.
+    SyncOffByOne,
+    /// A1: a start forgets the promise.
+    ForgetPromise,
+    /// A2: a start forgets the votes above the chosen prefix.
+    ForgetVotes,
+    /// A2, A3: a crash loses the last durable write.
+    LoseSynced,
+    /// A6: an empty disk keeps the old incarnation.
+    Amnesia,
+    /// C4: a flush is reported and not done.
+    ClaimFlushed,
+    /// C2: a flush leaves out that the last entry is applied.
+    ApplyTwice,
+    /// C2: a restarted state machine takes entries for applied.
+    SkipEntry,
+    /// D1: reads are served from the local state at once.
+    ReadLocally,
+    /// X2: an unknown outcome is told as a refusal.
+    UnknownIsRefused,
+    /// X1: a command that is chosen again is done again.
+    RepeatApplied,
+}
+
+impl Cluster {
+    /// Gives a node an input, performs the outputs, and ticks the node while a timer is due.
+    pub(crate) fn step(&mut self, name: u64, input: Input) {
+        self.step_once(name, input);
+        for _ in 0..SPIN {
+            if self.setup.untimed || !self.is_due(name) {
+                return;
+            }
+            self.step_once(name, Input::Tick);
+        }
+        let wake = self.deadline(name);
+        panic!("node {name} spins: it wants to be woken again and again without time passing ({wake:?})");
+    }
+
+    pub(crate) fn step_once(&mut self, name: u64, input: Input) {
+        self.feed(name, input);
+        self.drain(name);
+    }
+
+    pub(crate) fn feed(&mut self, name: u64, input: Input) {
+        let node = self.node(name);
+        if let Some(replica) = &mut node.replica {
+            replica.step(node.now, input);
+        }
+    }
+
+    /// Performs all outputs of a replica, in order. Its disk and its state machine follow at once, unless they are held back.
+    pub(crate) fn drain(&mut self, name: u64) {
+        for _ in 0..BUSY {
+            let node = self.node(name);
+            let Some(replica) = &mut node.replica else { return };
+            if let Some(output) = replica.next_output() {
+                self.obey(name, output);
+            } else if let Some(write) = node.writes.pop_front_if(|_| !node.holds) {
+                self.complete(name, write);
+            } else if let Some(entry) = node.to_apply.pop_front_if(|_| !node.asleep) {
+                self.apply(name, entry);
+            } else {
+                return;
+            }
+        }
+        panic!("node {name} does not come to rest");
+    }
+
+    fn obey(&mut self, name: u64, output: Output) {
+        match output {
+            Output::Send(envelope) => {
+                self.note(name, Step::Sent(envelope.clone()));
+                self.post(envelope);
+            }
+            Output::Write(write) => self.queue(name, write),
+            Output::Apply(entry) => self.node(name).to_apply.push_back(entry),
+            // Events say the same, also of hand-overs that no operator asked for.
+            Output::Answer(_, Outcome::HandedOver(_) | Outcome::Stays(_)) => {}
+            Output::Answer(id, outcome) => self.answer(name, id, outcome),
+            Output::Question(_) => unreachable!("no command asks"),
+            Output::Load { peer, from, to, .. } => {
+                self.say(name, format!("reads s{from}..{to} from its journal for {}", peer.node));
+                let log = &self.node(name).disk.log;
+                let values = log.range(from..=to).map(|(_, logged)| logged.value().clone()).collect();
+                self.step_once(name, Input::Loaded { peer, from, values });
+            }
+            Output::Trim(slot) => {
+                self.note(name, Step::Trimmed(slot));
+                let disk = &mut self.node(name).disk;
+                disk.trim(slot);
+                let flushed = disk.state.applied;
+                self.judge.on_trim(NodeId(name), slot, flushed);
+            }
+            Output::Condemn { by, remembered, held } => {
+                self.note(name, Step::Condemned(held, by.node, remembered));
+                self.stop(name);
+            }
+            Output::ReadSnapshot { .. } | Output::StageSnapshot { .. } | Output::InstallSnapshot { .. } => {
+                self.obey_snapshot(name, output);
+            }
+            Output::Event(event) => {
+                if let Event::ConfigurationRetired { left, .. } = &event {
+                    self.dismissed.extend(left.iter().copied());
+                }
+                self.note(name, Step::Reported(event));
+            }
+        }
+    }
+
+    fn queue(&mut self, name: u64, mut write: Write) {
+        let node = self.node(name);
+        let (held, first) = (node.holds, node.writes.is_empty());
+        self.note(name, Step::Wrote(write.clone(), held));
+        if self.has(Flaw::AcknowledgeBeforeSync) || (self.has(Flaw::SyncOffByOne) && held && first) {
+            write.then.drain(..).for_each(|envelope| self.post(envelope));
+        }
+        self.node(name).writes.push_back(write);
+    }
+
+    /// Finishes a write: records, then messages, then the news.
+    fn complete(&mut self, name: u64, write: Write) {
+        if self.has(Flaw::LoseSynced) {
+            let node = self.node(name);
+            node.copy = Some(node.disk.clone());
+        }
+        for record in write.records {
+            let node = self.nodes.get_mut(&name).expect("it has just written");
+            self.steps
+                .push((name, Step::Kept(record.clone(), node.disk.found.promised)));
+            let chosen = self.judge.on_record(node.id, &node.disk, &record);
+            self.steps.extend(chosen.map(|words| (name, Step::Chose(words))));
+            node.disk.keep(record);
+        }
+        write.then.into_iter().for_each(|envelope| self.post(envelope));
+        self.feed(name, Input::Persisted(write.id));
+    }
+
+    fn apply(&mut self, name: u64, Entry { slot, value }: Entry) {
+        let node = self.nodes.get_mut(&name).expect("it has just been given the entry");
+        self.steps.push((name, Step::Applied(slot, value.clone())));
+        self.judge.on_apply(node.id.node, node.machine.applied, slot, &value);
+        node.machine.applied = slot;
+        if self.flaw != Some(Flaw::SkipEntry) || node.starts == 1 {
+            node.machine.values.push(value.clone());
+        }
+        // The judge has seen each value, so only their number can be wrong.
+        if node.machine.values.len() as u64 != slot.0 {
+            self.judge.on_state(node.id.node, &node.machine);
+        }
+        if let Value::Reconfigure(change) = &value {
+            // Whether it takes effect is part of the state; both ways are good.
+            let _ = node.configurations.take(slot, change);
+            let expected = self.judge.as_of(slot);
+            assert_eq!(
+                node.configurations, expected,
+                "{name} judges the change in slot {slot} (R2)"
+            );
+        }
+        self.answer_done(name, slot, &value);
+        self.feed(name, Input::Applied(slot));
+    }
+
+    /// Holds the writes of a node's disk, or finishes those that wait and lets it go on.
+    pub fn hold_writes(&mut self, name: u64, holds: bool) {
+        self.node(name).holds = holds;
+        self.note(name, Step::Held(holds));
+        self.drain(name);
+    }
+
+    /// Stops the state machine of a node, or applies the entries that wait and lets it go on.
+    pub fn sleep(&mut self, name: u64, asleep: bool) {
+        self.node(name).asleep = asleep;
+        self.note(name, Step::Asleep(asleep));
+        self.drain(name);
+    }
+
+    /// Makes the state machine of a node durable, if the node runs.
+    pub fn flush(&mut self, name: u64) {
+        let (claims, twice) = (self.has(Flaw::ClaimFlushed), self.has(Flaw::ApplyTwice));
+        let node = self.node(name);
+        if node.replica.is_none() {
+            return;
+        }
+        let applied = node.machine.applied;
+        if !claims {
+            node.disk.flush(node.machine.clone(), node.configurations.clone());
+        }
+        if twice {
+            node.disk.state.applied = Slot(applied.0.saturating_sub(1));
+        }
+        self.note(name, Step::Flushed(applied));
+        self.step(name, Input::Flushed(applied));
+    }
+}

@@ -1,0 +1,94 @@
+//! The messages between nodes: each stays under way until it is delivered or dropped.
+
+use std::cmp::Reverse;
+use std::mem::discriminant;
+
+use paxos::{Envelope, Input, Logged, Message};
+use quorum::NodeId;
+
+use crate::cluster::Cluster;
+use crate::step::Step;
+use crate::words::Words;
+
+/// The numbers of the sender and the receiver.
+pub(crate) fn ends(envelope: &Envelope) -> (u64, u64) {
+    (envelope.from.node.0, envelope.to.node.0)
+}
+
+fn bare(word: &str) -> &str {
+    word.trim_end_matches([',', ':'])
+}
+
+impl Cluster {
+    /// Puts a message on its way; one to the node itself is there at once.
+    pub(crate) fn post(&mut self, envelope: Envelope) {
+        if envelope.from == envelope.to {
+            return self.feed(envelope.to.node.0, Input::Receive(envelope));
+        }
+        // The codec stands between nodes, as it does on a wire.
+        let envelope = Envelope::decode(envelope.encode()).expect("what is encoded decodes");
+        let class = |envelope: &Envelope| (envelope.from, envelope.to, discriminant(&envelope.message));
+        self.sent.retain(|old| class(old) != class(&envelope));
+        self.sent.push(envelope.clone());
+        if !self.cuts.contains(&ends(&envelope)) {
+            self.network.push(envelope);
+        }
+    }
+
+    /// Delivers one message. A message for an earlier incarnation arrives at the present one (A8).
+    pub fn hand(&mut self, envelope: Envelope) {
+        let name = envelope.to.node.0;
+        if self.nodes.get(&name).is_none_or(|node| node.replica.is_none()) {
+            return;
+        }
+        let asked = match &envelope.message {
+            Message::Accept(accept) => Some((accept.ballot, accept.slot)),
+            _ => None,
+        };
+        self.note(name, Step::Received(envelope.clone()));
+        self.step(name, Input::Receive(envelope));
+        let Some((ballot, slot)) = asked else { return };
+        let node = self.node(name);
+        let voted = matches!(node.disk.log.get(&slot), Some(Logged::Voted(last, _)) if *last == ballot);
+        if !voted && node.replica.is_some() {
+            let held = node.holds;
+            self.note(name, Step::Abstained(held));
+        }
+    }
+
+    /// Delivers all that is under way, and all that follows from it.
+    pub(crate) fn deliver_all(&mut self) {
+        for _ in 0..100_000 {
+            if self.network.is_empty() {
+                return;
+            }
+            let envelope = self.network.remove(0);
+            self.hand(envelope);
+        }
+        panic!("messages never cease");
+    }
+
+    /// The place of the oldest message on a link among those that begin most like `wanted`, at least with its kind. So a scene
+    /// goes on when a mutant, or a command that was taken away, has changed a ballot or a value.
+    pub(crate) fn nearest(&self, link: (u64, u64), wanted: &[&str]) -> Option<usize> {
+        let whole = wanted.join(" ");
+        let likeness = |envelope: &Envelope| {
+            let said = Words::NUMBERS.message(&envelope.message);
+            let pairs = said.split(' ').zip(wanted);
+            let same = pairs.take_while(|(said, wanted)| bare(said) == bare(wanted)).count();
+            (same, said == whole)
+        };
+        let on_link = self.network.iter().enumerate().filter(|(_, each)| ends(each) == link);
+        let best = on_link.map(|(at, each)| (likeness(each), Reverse(at))).max();
+        best.filter(|((same, _), _)| *same > 0).map(|(_, Reverse(at))| at)
+    }
+
+    /// Ends the connections between two nodes, which both hear of.
+    pub(crate) fn break_link(&mut self, one: u64, other: u64) {
+        let links = [(one, other), (other, one)];
+        self.network.retain(|envelope| !links.contains(&ends(envelope)));
+        for (name, peer) in links {
+            self.step(name, Input::Broken { node: NodeId(peer) });
+        }
+    }
+}

@@ -1,0 +1,122 @@
+//! The members, the quorum system and the options with which a cluster begins.
+
+use std::str::FromStr;
+use std::time::Duration;
+
+use paxos::{ClusterId, LeaseOptions, MemberId, Options};
+use quorum::{Configuration, Epoch, Incarnation, Member, NodeId, Proposal, Role};
+
+pub(crate) const CLUSTER: ClusterId = ClusterId(1);
+
+/// A cluster before it starts, parsed from the words after `cluster`. A change of an option reaches a node at its next start.
+#[derive(Clone, Debug)]
+pub struct Setup {
+    pub(crate) genesis: Configuration,
+    /// From this the replicas draw their timeouts.
+    pub seed: u64,
+    /// Time plays no part, so that a scene needs no command that is not about its harm.
+    pub(crate) untimed: bool,
+    max_log_slots: u64,
+    page_bytes: usize,
+    cache_bytes: usize,
+    pub(crate) max_backlog_bytes: usize,
+    pub(crate) lease: Option<LeaseOptions>,
+    /// With this, the reluctance of a node is its number less one.
+    pub(crate) hand_back: Option<Duration>,
+    /// Only this node leads reluctantly.
+    pub(crate) reluctant: Option<u64>,
+}
+
+impl Setup {
+    pub(crate) fn options(&self, me: MemberId, boot: u64) -> Options {
+        let reluctance = match self.reluctant {
+            Some(reluctant) => u32::from(reluctant == me.node.0),
+            None => self.hand_back.map_or(0, |_| me.node.0 as u32 - 1),
+        };
+        Options {
+            reluctance,
+            lease: self.lease,
+            hand_back: self.hand_back,
+            batch_interval: Duration::from_millis(1),
+            eager_slots: 4,
+            max_log_slots: self.max_log_slots,
+            max_backlog_bytes: self.max_backlog_bytes,
+            page_bytes: self.page_bytes,
+            cache_bytes: self.cache_bytes,
+            trim_step: if self.untimed {
+                1
+            } else {
+                self.max_log_slots.clamp(1, 4096)
+            },
+            ..Options::new(CLUSTER, me, boot, self.genesis.clone())
+        }
+    }
+}
+
+impl FromStr for Setup {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Setup, String> {
+        let mut words: Vec<&str> = text.split_whitespace().collect();
+        let untimed = words.pop_if(|last| *last == "untimed").is_some();
+        let mut option = |name: &str, usual: u32| match words.windows(2).position(|pair| pair[0] == name) {
+            Some(at) => number(words.drain(at..at + 2).as_slice()[1]),
+            None => Ok(usual),
+        };
+        let (alpha, log) = (option("alpha", 16)?, option("log", 1 << 20)?);
+        let (page, cache) = (option("page", 1 << 20)?, option("cache", 1 << 20)?);
+        let (size, system) = words.split_first().ok_or("write it as: cluster 3 majority")?;
+        let members: Vec<_> = (1..=number::<u8>(size)?)
+            .map(|node| (node.into(), 1, Role::Voter))
+            .collect();
+        Ok(Setup {
+            genesis: configuration(Epoch(1), alpha, &system.join(" "), &members)?,
+            seed: 1,
+            untimed,
+            max_log_slots: log.into(),
+            page_bytes: page as usize,
+            cache_bytes: cache as usize,
+            max_backlog_bytes: 1 << 30,
+            lease: None,
+            hand_back: None,
+            reluctant: None,
+        })
+    }
+}
+
+pub(crate) fn number<T: FromStr>(word: &str) -> Result<T, String> {
+    word.parse().map_err(|_| format!("{word} is no number"))
+}
+
+/// The configuration after `newest`. Each of `members` is a node, the incarnation of its disk, and its role.
+///
+/// # Errors
+/// Why these members and this quorum system make no configuration.
+pub fn successor(newest: &Configuration, system: &str, members: &[(u64, u64, Role)]) -> Result<Configuration, String> {
+    configuration(Epoch(newest.epoch().0 + 1), newest.alpha() as u32, system, members)
+}
+
+fn configuration(
+    epoch: Epoch,
+    alpha: u32,
+    system: &str,
+    members: &[(u64, u64, Role)],
+) -> Result<Configuration, String> {
+    let member = |(node, incarnation, role): &(u64, u64, Role)| Member {
+        node: NodeId(*node),
+        incarnation: Incarnation(*incarnation),
+        name: format!("n{node}"),
+        region: format!("r{}", node.div_ceil(2)),
+        zone: format!("z{node}"),
+        address: format!("127.0.0.1:{}", 7000 + node),
+        client_url: String::new(),
+        role: *role,
+    };
+    let proposal = Proposal {
+        epoch,
+        alpha,
+        system: system.parse().map_err(|fault| format!("{fault}"))?,
+        members: members.iter().map(member).collect(),
+    };
+    Configuration::new(proposal).map_err(|fault| fault.to_string())
+}

@@ -1,0 +1,221 @@
+//! The steps of the nodes as the lines of a script.
+
+use paxos::{Envelope, Event, Extent, Logged, Outcome, Record, Refusal, ServedBy, Standing, Status, Value, Write};
+
+use crate::cluster::{Cluster, Node};
+use crate::step::Step;
+use crate::words::{Words, snapshot};
+
+impl Cluster {
+    /// Takes the steps so far, and returns the lines of those that a script shows.
+    pub fn transcript(&mut self) -> Vec<String> {
+        let steps = std::mem::take(&mut self.steps);
+        let mut lines = Vec::new();
+        for run in steps.chunk_by(|a, b| matches!((a, b), ((a, Step::Sent(_)), (b, Step::Sent(_))) if a == b)) {
+            let (name, first) = &run[0];
+            let sent = run.iter().filter_map(|(_, step)| match step {
+                Step::Sent(envelope) => Some(envelope),
+                _ => None,
+            });
+            lines.extend(envelopes(sent).iter().map(|line| format!("{name} sends {line}")));
+            lines.extend(line(*name, first));
+        }
+        lines
+    }
+
+    /// Adds a line about a node to the transcript.
+    pub(crate) fn say(&mut self, name: u64, words: String) {
+        self.note(name, Step::Said(format!("{name} {words}")));
+    }
+
+    /// Adds a line for each node: its role, and the content of its disk.
+    pub(crate) fn show(&mut self) {
+        for name in self.names() {
+            let words = state(self.node(name));
+            self.say(name, words);
+        }
+    }
+}
+
+fn line(name: u64, step: &Step) -> Option<String> {
+    let extent = |extent: &Extent| format!("promised {}, chosen {}", extent.promised, extent.chosen);
+    let words = match step {
+        Step::Said(line) => return Some(line.clone()),
+        Step::Wrote(it, false) => write(it),
+        Step::Wrote(it, true) => format!("{}, when its disk wakes", write(it)),
+        Step::Applied(slot, it) => format!("applies s{slot} {}", value(it)),
+        Step::Trimmed(slot) => format!("trims up to {slot}"),
+        Step::Reported(Event::PhaseOne { .. } | Event::Rejected { .. } | Event::Called(_)) => return None,
+        Step::Reported(it) => event(it),
+        Step::Done(text) => format!("tells its client: {text} is done"),
+        Step::Answered(text, it) => format!(
+            "tells its client: {}: {}",
+            text.as_deref().unwrap_or("read"),
+            outcome(it)
+        ),
+        Step::Condemned(held, by, remembered) => {
+            format!(
+                "ends: its disk has {}, and {by} remembers {}",
+                extent(held),
+                extent(remembered)
+            )
+        }
+        _ => return None,
+    };
+    Some(format!("{name} {words}"))
+}
+
+/// Messages with their receivers; equal ones to several receivers share a line.
+pub(crate) fn envelopes<'a>(envelopes: impl IntoIterator<Item = &'a Envelope>) -> Vec<String> {
+    let said = |each: &Envelope| (Words::NUMBERS.message(&each.message), each.to.node.to_string());
+    let said: Vec<(String, String)> = envelopes.into_iter().map(said).collect();
+    let line = |equal: &[(String, String)]| {
+        let receivers: Vec<&str> = equal.iter().map(|(_, to)| to.as_str()).collect();
+        format!("{} -> {}", equal[0].0, receivers.join(" "))
+    };
+    said.chunk_by(|a, b| a.0 == b.0).map(line).collect()
+}
+
+fn write(write: &Write) -> String {
+    let records: Vec<String> = write.records.iter().filter_map(record).collect();
+    let (records, then) = (records.join(", "), envelopes(&write.then).join(", "));
+    match (records.is_empty(), then.is_empty()) {
+        (true, _) => format!("answers {then}"),
+        (false, true) => format!("writes {records}"),
+        (false, false) => format!("writes {records}, then {then}"),
+    }
+}
+
+fn record(record: &Record) -> Option<String> {
+    Some(match record {
+        Record::Promised(ballot) => format!("promised {ballot}"),
+        Record::Voted { slot, ballot, value: v } => format!("vote s{slot} {} in {ballot}", value(v)),
+        Record::Learned { slot, value: v } => format!("learned s{slot} {}", value(v)),
+        Record::Chosen(slot) => format!("chosen {slot}"),
+        Record::Configurations(configurations) => format!("configuration {}", configurations.newest().epoch()),
+        // The extents of other disks travel with other records, and would stand in every script.
+        Record::Heard(_) => return None,
+    })
+}
+
+/// Brackets keep the commands of a slot together, where a line has several slots.
+fn value(value: &Value) -> String {
+    match value {
+        Value::Commands(_) => format!("[{}]", Words::NUMBERS.value(value)),
+        _ => Words::NUMBERS.value(value),
+    }
+}
+
+fn state(node: &Node) -> String {
+    let Some(replica) = &node.replica else {
+        let found = &node.disk.found;
+        return format!(
+            "is down; its disk: promised {}, chosen {}",
+            found.promised, found.chosen
+        );
+    };
+    let entries = node.disk.log.iter().map(|(slot, logged)| match logged {
+        Logged::Voted(ballot, voted) => format!("s{slot} {} in {ballot}", value(voted)),
+        Logged::Learned(learned) => format!("s{slot} {} learned", value(learned)),
+    });
+    let log = match entries.len() {
+        0 => "empty".to_owned(),
+        1..=8 => entries.collect::<Vec<_>>().join(", "),
+        many => format!("{many} slots"),
+    };
+    let status = replica.status();
+    let (role, promised) = (standing(&status), status.promised);
+    format!(
+        "{role:12} promised {promised}, chosen {}, applied {} | {log}",
+        status.chosen, status.applied
+    )
+}
+
+fn standing(status: &Status) -> String {
+    let ballot = status
+        .leader
+        .map_or("no leader".to_string(), |ballot| ballot.to_string());
+    match status.standing {
+        Standing::Leading if status.healthy => format!("leads {ballot}"),
+        Standing::Leading => format!("leads {ballot}, no quorum"),
+        Standing::Follower => format!("follows {ballot}"),
+        Standing::Canvassing => "canvasses".to_string(),
+        Standing::Preparing => format!("prepares {}", status.promised),
+    }
+}
+
+fn event(event: &Event) -> String {
+    match event {
+        Event::Canvassing => "asks whether others miss the leader too".to_string(),
+        Event::Preparing(ballot) => format!("stands for {ballot}"),
+        Event::Called(ballot) => format!("hears that {ballot} succeeds the leader at its wish"),
+        Event::Leading(ballot) => format!("leads under {ballot}"),
+        Event::Following(ballot) => format!("follows {ballot}"),
+        Event::SteppedDown { from, to } => format!("gives way: {from} < {to}"),
+        Event::Overtaken { from, slot } => {
+            format!("gives way: another value than that of {from} was chosen in s{slot}")
+        }
+        Event::HandingOver { to } => format!("hands over to {to}"),
+        Event::HandedOver { to, .. } => format!("has handed over to {to}"),
+        Event::HandOverFailed { to, reason } => {
+            let to = to.map_or("any member".to_string(), |to| to.to_string());
+            format!("has not handed over to {to}: {reason}")
+        }
+        Event::ReadsTaken { by, .. } => match by {
+            ServedBy::Itself => "needs no other node for that",
+            ServedBy::ItselfLater => "waits for the slot of its read lease",
+            ServedBy::Leader => "has no lease for that",
+        }
+        .to_string(),
+        Event::PrepareWithheld { ballot, wait } => format!("does not answer {ballot} for {}ms", wait.as_millis()),
+        Event::ClockBeyond { node, parts } if *parts < 0 => format!("finds the clock of {node} too slow"),
+        Event::ClockBeyond { node, .. } => format!("finds the clock of {node} too fast"),
+        Event::ClockWithin { node } => format!("finds the clock of {node} right again"),
+        Event::QuorumLost => "hears no phase-2 quorum".to_string(),
+        Event::QuorumRegained => "hears a phase-2 quorum again".to_string(),
+        Event::Misaddressed(from) => format!("ignores what {from:?} says: not for this node as it is now"),
+        Event::Rejected { ballot, promised } => format!("is refused: {ballot} < {promised}"),
+        Event::ChosenAt { slot, last, .. } => format!("sees s{slot} chosen with the vote of {last}"),
+        Event::PhaseOne { .. } => "has a phase-1 quorum".to_string(),
+        Event::OutOfReach { trimmed } => format!("cannot catch up: peers have trimmed up to {trimmed}"),
+        Event::SpaceExhausted => "has no room on its disk".to_string(),
+        Event::RelayBypassed { member, relay } if member == relay => format!("passes by relay {}", relay.node),
+        Event::RelayBypassed { member, relay } => format!("speaks to {} without {}", member.node, relay.node),
+        Event::ReaderLetGo { peer, reason } => format!("keeps no log for {peer} any more: {reason:?}"),
+        Event::SpaceRegained => "has room on its disk again".to_string(),
+        Event::Stalled { since } => format!("gives way: its disk has not finished a write for {since:?}"),
+        Event::SnapshotBegun { peer, snapshot: id } => format!("begins a snapshot {} from {peer}", snapshot(*id)),
+        Event::ChangeChosen { epoch, slot, from } => {
+            format!("has epoch {epoch} chosen in s{slot}, in force from s{from}")
+        }
+        Event::ChangeVoid { slot, objection } => {
+            format!("has a change chosen in s{slot} that takes no effect: {objection}")
+        }
+        Event::ConfigurationOpened { epoch } => format!("may propose in the slots of epoch {epoch}"),
+        Event::InForce { epoch } => format!("finds epoch {epoch} in force"),
+        Event::ConfigurationRetired { epoch, left } if left.is_empty() => {
+            format!("finds all before epoch {epoch} retired")
+        }
+        Event::ConfigurationRetired { epoch, left } => {
+            format!("finds all before epoch {epoch} retired; not needed any more: {left:?}")
+        }
+        Event::MayStop { epoch } => format!("may be switched off: epoch {epoch} does without it"),
+        Event::LeftOut { epoch } => format!("leads no more: it is not to lead in epoch {epoch}"),
+        Event::SnapshotAbandoned { peer, reason } => format!("gives up the snapshot from {peer}: {reason:?}"),
+    }
+}
+
+fn outcome(outcome: &Outcome) -> String {
+    match outcome {
+        Outcome::Read(slot) => format!("read at {slot}"),
+        Outcome::Told(answer) => format!("told {answer:?}"),
+        Outcome::Reconfigured { epoch, slot, from } => {
+            format!("epoch {epoch} chosen in s{slot}, in force from s{from}")
+        }
+        Outcome::HandedOver(to) => format!("{to} leads"),
+        Outcome::Stays(reason) => format!("no, {reason}"),
+        Outcome::Refused(Refusal::Change(objection)) => format!("refused, {objection}"),
+        Outcome::Refused(refusal) => format!("refused, {refusal:?}"),
+        Outcome::Unknown(doubt) => format!("unknown, {doubt:?}"),
+    }
+}

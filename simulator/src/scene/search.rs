@@ -1,0 +1,240 @@
+//! Finding scenes: random commands on a tiny cluster until something does not hold, then taking away every command without which
+//! it still does not.
+
+use paxos::{Message, Standing};
+use stage::{Cluster, Words};
+
+use super::{Performance, Scene, play};
+use crate::judge::checker::Property;
+use crate::mutant::Mutant;
+use crate::random::{Concern, Random};
+
+/// The shares of events in a search, beside the delivery of messages, which has a hundred shares.
+#[derive(Copy, Clone, Debug)]
+pub(crate) struct Odds {
+    pub(crate) stand: u32,
+    pub(crate) write: u32,
+    pub(crate) read: u32,
+    /// Crashes and restarts.
+    pub(crate) crash: u32,
+    pub(crate) wipe: u32,
+    /// Disks that hold back and catch up.
+    pub(crate) hold: u32,
+    /// State machines that fall behind and catch up.
+    pub(crate) stall: u32,
+    pub(crate) flush: u32,
+    pub(crate) wake: u32,
+    /// How many deliveries in a hundred leave a copy under way.
+    pub(crate) again: u32,
+    /// How many heartbeats, acknowledgements of them and commits in a hundred are delivered when they are drawn.
+    pub(crate) chatter: u32,
+    pub(crate) moves: usize,
+}
+
+impl Odds {
+    /// Rival candidates, few writes, nothing else.
+    pub(crate) const DUEL: Odds = Odds {
+        stand: 16,
+        write: 12,
+        read: 0,
+        crash: 0,
+        wipe: 0,
+        hold: 0,
+        stall: 0,
+        flush: 0,
+        wake: 0,
+        again: 0,
+        chatter: 5,
+        moves: 40,
+    };
+}
+
+/// Where to look, and how.
+#[derive(Clone, Debug)]
+pub(crate) struct Hunt {
+    /// The cluster, and the commands that every attempt begins with.
+    pub(crate) scene: Scene,
+    pub(crate) odds: Odds,
+}
+
+impl Hunt {
+    /// Tries attempts `0..attempts`; the shortest of the first `enough` scenes that break the property.
+    pub(crate) fn search(&self, mutant: Mutant, property: Property, attempts: u64, enough: usize) -> Option<Scene> {
+        let mut best: Option<(usize, Scene)> = None;
+        let mut found = 0;
+        for seed in 0..attempts {
+            let Some(scene) = self.attempt(seed, Some(mutant), Some(property)) else {
+                continue;
+            };
+            let scene = shrink(scene, mutant, property);
+            let length = play(&scene, Some(mutant), Some(property)).story.len();
+            if best.as_ref().is_none_or(|(shortest, _)| length < *shortest) {
+                best = Some((length, scene));
+            }
+            found += 1;
+            if found >= enough {
+                break;
+            }
+        }
+        best.map(|(_, scene)| scene)
+    }
+
+    /// Plays at random; the scene up to the violation, if there was one.
+    pub(crate) fn attempt(&self, seed: u64, mutant: Option<Mutant>, property: Option<Property>) -> Option<Scene> {
+        let mut random = Random::new(seed, Concern::Process);
+        let mut performance = Performance::of(&self.scene, mutant, property);
+        for _ in 0..self.odds.moves {
+            if performance.is_over {
+                break;
+            }
+            if let Some(command) = self.draw(&performance.cluster, &mut random) {
+                performance.play(&command);
+            }
+        }
+        assert_eq!(
+            performance.malformed, None,
+            "a search draws only commands of the language"
+        );
+        performance.violation.map(|_| self.scene.with(performance.played))
+    }
+
+    /// A command by the odds.
+    fn draw(&self, cluster: &Cluster, random: &mut Random) -> Option<String> {
+        let odds = &self.odds;
+        let shares = [
+            100, odds.stand, odds.write, odds.read, odds.crash, odds.wipe, odds.hold, odds.stall, odds.flush, odds.wake,
+        ];
+        let mut at = random.below(shares.iter().map(|share| u64::from(*share)).sum());
+        let kind = shares.iter().position(|share| {
+            let here = at < u64::from(*share);
+            at = at.wrapping_sub(u64::from(*share));
+            here
+        });
+        let mut names: Vec<u64> = cluster.nodes.keys().copied().collect();
+        let who = *random.pick(&names);
+        let node = &cluster.nodes[&who];
+        let leads = |name: &u64| cluster.nodes[name].standing() == Some(Standing::Leading);
+        let leaders: Vec<u64> = names.iter().copied().filter(leads).collect();
+        let turn = |verb: &str| Some(format!("{verb} {who}"));
+        match kind? {
+            0 => self.draw_delivery(cluster, random),
+            1 => {
+                names.retain(|peer| *peer != who && random.chance(700));
+                Some(
+                    names
+                        .iter()
+                        .fold(format!("stand {who}"), |command, peer| format!("{command} {peer}")),
+                )
+            }
+            2 if random.chance(850) && leaders.is_empty() => None,
+            2 if !leaders.is_empty() && random.chance(850) => Some(format!("propose {}", random.pick(&leaders))),
+            2 => turn("propose"),
+            3 if !leaders.is_empty() && random.chance(600) => Some(format!("read {}", random.pick(&leaders))),
+            3 => turn("read"),
+            4 => turn(if node.replica.is_some() { "crash" } else { "restart" }),
+            5 => turn("wipe"),
+            6 => turn(if node.holds { "persist" } else { "hold-writes" }),
+            7 => turn(if node.asleep { "wake" } else { "sleep" }),
+            8 => turn("flush"),
+            _ => turn("wait"),
+        }
+    }
+
+    fn draw_delivery(&self, cluster: &Cluster, random: &mut Random) -> Option<String> {
+        if cluster.network.is_empty() {
+            return None;
+        }
+        for _ in 0..8 {
+            let envelope = random.pick(&cluster.network);
+            let chatter = matches!(
+                envelope.message,
+                Message::Heartbeat(_)
+                    | Message::HeartbeatAck(_)
+                    | Message::Commit(_)
+                    | Message::Canvass(_)
+                    | Message::CanvassReply(_)
+            );
+            if chatter && !random.chance(self.odds.chatter * 10) {
+                continue;
+            }
+            let again = random.chance(self.odds.again * 10);
+            let verb = if again { "deliver-copy" } else { "deliver-one" };
+            let message = Words::NUMBERS.message(&envelope.message);
+            return Some(format!("{verb} {}->{} {message}", envelope.from.node, envelope.to.node));
+        }
+        None
+    }
+}
+
+/// Takes away every command that the violation does not need.
+pub(crate) fn shrink(scene: Scene, mutant: Mutant, property: Property) -> Scene {
+    let dies = |commands: &[String]| {
+        let performance = Performance::of(&scene.with(commands.to_vec()), Some(mutant), Some(property));
+        performance.violation.map(|_| performance.played)
+    };
+    let mut best = scene.commands.clone();
+    loop {
+        let before = best.clone();
+        // Removes the impossible commands; the others get the words under which they were played.
+        best = dies(&best).unwrap_or(best);
+        let mut span = best.len() / 2;
+        while span > 0 {
+            let mut at = 0;
+            while at + span <= best.len() {
+                let shorter = [&best[..at], &best[at + span..]].concat();
+                if dies(&shorter).is_some() {
+                    best = shorter;
+                } else {
+                    at += 1;
+                }
+            }
+            span /= 2;
+        }
+        for at in 0..best.len() {
+            for simpler in simpler(&best[at]) {
+                let mut other = best.clone();
+                other[at] = simpler;
+                if dies(&other).is_some() {
+                    best = other;
+                }
+            }
+        }
+        if best == before {
+            return scene.with(best);
+        }
+    }
+}
+
+/// Commands that do less: a canvass of one peer fewer, a delivery without a copy.
+fn simpler(command: &str) -> Vec<String> {
+    let words: Vec<&str> = command.split(' ').collect();
+    match words[0] {
+        "stand" => (2..words.len())
+            .map(|at| [&words[..at], &words[at + 1..]].concat().join(" "))
+            .collect(),
+        "deliver-copy" => vec![command.replacen("copy", "one", 1)],
+        _ => Vec::new(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_search_finds_a_scene_that_needs_each_of_its_commands() {
+        let (mutant, property) = (Mutant::ReadLocally, Property::RealTime);
+        let hunt = Hunt {
+            scene: "> cluster 3 majority untimed".parse().expect("a scene"),
+            odds: Odds { read: 15, ..Odds::DUEL },
+        };
+        let found = hunt.search(mutant, property, 20_000, 1).expect("a stale read");
+        let found: Scene = found.to_string().parse().expect("a scene that can be kept");
+        let harms = |scene: &Scene, mutant| play(scene, mutant, Some(property)).violation.is_some();
+        assert!(harms(&found, Some(mutant)) && !harms(&found, None), "{found}");
+        for at in 0..found.len() {
+            let shorter = found.with([&found.commands[..at], &found.commands[at + 1..]].concat());
+            assert!(!harms(&shorter, Some(mutant)), "{shorter}");
+        }
+    }
+}
