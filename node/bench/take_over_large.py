@@ -19,6 +19,8 @@ from take_over_stage import New, Old, Store, require, running, succeeds, take_ov
 VALUE = 2000
 # Seconds of each measurement.
 WINDOW = 10
+# The number of measurements before the copy, and of those after it.
+ALONE = 3
 # The old etcd's writers must keep this part of their rate.
 KEPT = 0.8
 
@@ -78,7 +80,9 @@ def run(arguments: argparse.Namespace) -> None:
 
 
 def copy(arguments: argparse.Namespace, etcd: Old, synod: New) -> None:
-    before = tell("before", [measure(arguments, etcd, synod) for _ in range(2)])
+    # An etcd that has just started is faster than later.
+    measure(arguments, etcd, synod)
+    alone = [measure(arguments, etcd, synod) for _ in range(ALONE)]
     with on_half(1):
         command = take_over(arguments, etcd.clients, synod.pages, "orders", *(["--rate", arguments.rate] if arguments.rate else []))
     with running(command):
@@ -88,8 +92,9 @@ def copy(arguments: argparse.Namespace, etcd: Old, synod: New) -> None:
             require(command.poll() is None, "the command has ended")
             runs.append(measure(arguments, etcd, synod))
         took = time.monotonic() - begun
-        # The copy has ended within the last one.
-        during = tell(f"while it is copied, {took:.0f} s at most", runs[:-1] or runs)
+    # The copy has ended within the last one.
+    during = tell(f"while it is copied, {took:.0f} s at most", runs[:-1] or runs)
+    before = tell("before and after", alone + [measure(arguments, etcd, synod) for _ in range(ALONE)])
     begun = time.monotonic()
     print(succeeds(take_over(arguments, etcd.clients, synod.pages, "orders", "--switch", "--yes"), 1800), end="")
     print(f"the switch with its comparison took {time.monotonic() - begun:.0f} s")

@@ -18,6 +18,8 @@ use crate::requests::Failure;
 pub(super) const WRITE: u64 = 4;
 /// So many bytes of a write are one more unit.
 const UNIT_BYTES: usize = 2 << 10;
+/// So many keys of a comparison are one unit.
+const SCANNED: u64 = 4;
 
 /// Requests that wait begin together at these intervals: they share batches, and between them the processors are free.
 const TICK: Duration = Duration::from_millis(20);
@@ -33,14 +35,14 @@ pub enum Cost {
     Read,
     /// A write of so many bytes.
     Write(usize),
-    /// A page of a copy: as much as a write for each key. No limit of writes counts it.
+    /// A page of a copy: its keys cost less than as many writes, and no limit of writes counts it.
     Page {
         /// The number of its keys.
         keys: u64,
         /// Its size.
         bytes: usize,
     },
-    /// A comparison of so many keys with their original: as much as a read for each.
+    /// A comparison of so many keys with their original.
     Comparison(u64),
 }
 
@@ -49,8 +51,8 @@ impl Cost {
         match self {
             Cost::Read => 1,
             Cost::Write(bytes) => WRITE + (bytes / UNIT_BYTES) as u64,
-            Cost::Page { keys, bytes } => keys * WRITE + (bytes / UNIT_BYTES) as u64,
-            Cost::Comparison(keys) => keys.min(u32::MAX.into()),
+            Cost::Page { keys, bytes } => keys + (bytes / UNIT_BYTES) as u64,
+            Cost::Comparison(keys) => keys.min(u32::MAX.into()) / SCANNED,
         }
     }
 }
