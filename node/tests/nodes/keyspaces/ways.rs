@@ -5,6 +5,7 @@
 use std::process::Command;
 use std::sync::Arc;
 
+use futures_util::future::join_all;
 use prost::Message;
 use proto::etcdserverpb::RangeResponse;
 use rustls::ClientConfig;
@@ -180,24 +181,29 @@ async fn expect(caller: &Caller, protocol: Protocol, right: Right) {
     );
 }
 
+/// All at once: a request to a keyspace that is being opened waits ten seconds for its refusal.
 async fn every_cell(node: &Node, ways: &[Way]) {
-    for (way, (name, right)) in ways.iter().flat_map(|way| STATES.map(|state| (*way, state))) {
-        let caller = node.caller(way, name);
-        for protocol in PROTOCOLS {
-            let right = match (way, protocol) {
-                (Way::HostName | Way::TlsName | Way::Port, _) => right,
-                // The port for operators speaks HTTP/1.1, and has pages only.
-                (_, Protocol::Range | Protocol::Status | Protocol::Json(Http::Two) | Protocol::Page(Http::Two)) => {
-                    Right::Refused(400, Code::Unavailable, "this is the port for operators")
-                }
-                // Any name may lead there.
-                (Way::HostOfOperators, Protocol::Page(_)) if name == "unknown" => Right::Served(DEFAULT),
-                (_, Protocol::Page(_)) => right,
-                (Way::Path, _) if name != "orders" => right,
-                _ => Right::Refused(404, Code::NotFound, "the API is at listen.clients"),
-            };
-            expect(&caller, protocol, right).await;
-        }
+    let rows = ways.iter().flat_map(|way| STATES.map(|state| (*way, state)));
+    join_all(rows.map(|(way, (name, right))| row(node.caller(way, name), way, name, right))).await;
+}
+
+async fn row(caller: Caller, way: Way, name: &str, right: Right) {
+    let cells = PROTOCOLS.map(|protocol| {
+        let right = match (way, protocol) {
+            (Way::HostName | Way::TlsName | Way::Port, _) => right,
+            // The port for operators speaks HTTP/1.1, and has pages only.
+            (_, Protocol::Range | Protocol::Status | Protocol::Json(Http::Two) | Protocol::Page(Http::Two)) => {
+                Right::Refused(400, Code::Unavailable, "this is the port for operators")
+            }
+            // Any name may lead there.
+            (Way::HostOfOperators, Protocol::Page(_)) if name == "unknown" => Right::Served(DEFAULT),
+            (_, Protocol::Page(_)) => right,
+            (Way::Path, _) if name != "orders" => right,
+            _ => Right::Refused(404, Code::NotFound, "the API is at listen.clients"),
+        };
+        expect(&caller, protocol, right)
+    });
+    let health = async {
         if let Right::Refused(status, ..) = right
             && way != Way::HostOfOperators
         {
@@ -207,7 +213,8 @@ async fn every_cell(node: &Node, ways: &[Way]) {
                 "{way:?} {name}: {got} {body}"
             );
         }
-    }
+    };
+    tokio::join!(join_all(cells), health);
 }
 
 /// Each path answers in a keyspace as it does in `default`.
