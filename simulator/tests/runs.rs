@@ -10,8 +10,8 @@ const HUNT: u64 = 1200;
 /// What these found is mended: 500952 read a prefix confirmed before its node froze, and 1795240545015131 adopted a vote
 /// from the first page of a promise whose second never came. Both times the judge was wrong. 1795241896000287 had no leader
 /// for long: with slow disks, each phase 1 of many pages was interrupted by the next candidate. In 1797841517001126 followers passed over each
-/// value that came with the word that the last one was chosen, because the two did not fit into their memory. In 1798240747016259 a heartbeat
-/// outlasted the restore of its receiver's disk, which no connection does.
+/// value that came with the word that the last one was chosen, because the two did not fit into their memory. In 1798240747016259 a disk was
+/// put back while a heartbeat as old as its copy was under way, which A10 does not claim to survive.
 const ONCE_FAILED: [u64; 7] = [
     1815,
     10_852,

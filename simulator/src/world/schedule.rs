@@ -49,6 +49,11 @@ impl<E> Schedule<E> {
         self.heap.peek().map_or(Moment(u64::MAX), |Reverse(key)| key.at)
     }
 
+    /// All events, in no order.
+    pub(crate) fn pending(&self) -> impl Iterator<Item = &E> {
+        self.places.iter().flatten()
+    }
+
     pub(crate) fn pop(&mut self) -> Option<(Moment, E)> {
         let Reverse(key) = self.heap.pop()?;
         self.free.push(key.place);

@@ -3,7 +3,8 @@
 
 use std::time::Duration;
 
-use paxos::{Extent, Slot};
+use paxos::message::{Canvass, CanvassReply, Heartbeat, Prepare};
+use paxos::{Envelope, Extent, Message, Slot};
 use quorum::{Configuration, QuorumSystem};
 use storage::tables::MemoryTables;
 
@@ -134,11 +135,9 @@ impl Cluster {
         Ok(())
     }
 
-    /// The disk of a node that is down has its earlier content again. No message to it outlasts that, as no connection does: one that
-    /// is as old as the copy would vouch for it (A10).
+    /// The disk of a node that is down has its earlier content again.
     pub(super) fn restore_disk(&mut self, seat: Seat, copy: DiskCopy) {
         self.tally.faults.hit(Fault::OldDisk);
-        Seat::all(self.nodes.len()).for_each(|from| self.network.reset(from, seat));
         let node = &mut self.nodes[seat.index()];
         node.once_kept = node.ever_kept();
         (node.tables, node.flushed) = (copy.tables, copy.flushed);
@@ -148,9 +147,32 @@ impl Cluster {
         self.restart_later(seat);
     }
 
-    /// Whether each node that its node may hear can tell that the copy is an old one.
+    /// Whether each node that its node may hear can tell that the copy is an old one, and no message from before says otherwise.
     pub(super) fn is_noticed(&self, seat: Seat, copy: &DiskCopy) -> bool {
-        self.all_remember_more(seat, copy) && !self.needs_no_peer(seat, copy)
+        let extent = Extent {
+            promised: copy.store.promised,
+            chosen: copy.store.chosen,
+        };
+        self.all_remember_more(seat, extent) && !self.needs_no_peer(seat, copy) && !self.is_vouched_for(seat, extent)
+    }
+
+    /// Whether a message to the node is under way that is as old as a copy of this extent.
+    fn is_vouched_for(&self, seat: Seat, extent: Extent) -> bool {
+        let frames = self.schedule.pending().filter_map(|event| match event {
+            Event::At {
+                seat: to,
+                what: Happening::Deliver { frame, .. },
+                ..
+            } if *to == seat => Envelope::decode(frame.clone()).ok(),
+            _ => None,
+        });
+        frames.map(|envelope| envelope.message).any(|message| match message {
+            Message::Canvass(Canvass { remembered, .. })
+            | Message::CanvassReply(CanvassReply { remembered, .. })
+            | Message::Prepare(Prepare { remembered, .. })
+            | Message::Heartbeat(Heartbeat { remembered, .. }) => extent.covers(remembered),
+            _ => false,
+        })
     }
 
     /// Whether the node is a quorum by itself, by what the copy knows: it asks no other node then.
@@ -169,11 +191,7 @@ impl Cluster {
         }
     }
 
-    fn all_remember_more(&self, seat: Seat, copy: &DiskCopy) -> bool {
-        let extent = Extent {
-            promised: copy.store.promised,
-            chosen: copy.store.chosen,
-        };
+    fn all_remember_more(&self, seat: Seat, extent: Extent) -> bool {
         let member = self.member(seat);
         let others = Seat::all(self.nodes.len()).filter(|other| *other != seat);
         let others = others.map(|other| &self.nodes[other.index()]);
