@@ -320,7 +320,7 @@ impl Replica {
             }
         }
         if !records.is_empty() {
-            if self.extents.is_trusted(&self.cx) {
+            if self.extents.is_trusted(&self.cx) || mutated(Mutant::JudgedLate) {
                 // A10: the extent of an old copy must not grow before a peer has judged it, for the next start is judged by it.
                 records.extend(self.learner.chosen_record(self.cx.log.chosen()));
             }
