@@ -42,8 +42,8 @@ C is in both quorums, and tells A of x. So A proposes x again in slot 1, and y i
 ## How to read this page
 
 Each *mutant* is one condition in the core, in the state machine, or in the simulator around them, that a test can switch off. Real replicas produced the diagram under it \
-with that condition off. With it on, the same messages do no harm, which is tested too. Diagrams under the word *sketch* are drawn by hand: they need clocks, leases, snapshots or other members, \
-which the replicas of these short scenes do not have. `simulate explain NAME` prints each diagram step by step.
+with that condition off. With it on, the same messages do no harm, which is tested too. Diagrams under the word *sketch* are drawn by hand, \
+for mutants that have no such scene. `simulate explain NAME` prints each diagram step by step.
 
 - A, B, C are nodes. Ballot 2.B is round 2 of node B (elsewhere `2.2`, with the node's number), and 1.C < 2.A < 2.B. Clients write x, y, z in that order.
 - A node answers a `Prepare` with a promise, and an `Accept` with a vote, at once and with a record on its disk. A note marks every exception.
