@@ -164,6 +164,13 @@ class Patroni(Program):
         self.stack.callback(process.terminate)
         wait_for("Patroni leads", lambda: fetch(f"http://{rest}/primary"), 180)
 
+    def pause(self, paused: bool) -> None:
+        """As `patronictl pause` and `resume` do."""
+        rest = f"http://127.0.0.1:{self.port}"
+        change = urllib.request.Request(f"{rest}/config", json.dumps({"pause": paused}).encode(), method="PATCH")
+        wait_for("Patroni takes the change", lambda: urllib.request.urlopen(change, timeout=10).read())
+        wait_for("Patroni follows the change", lambda: fetch(f"{rest}/patroni").get("pause", False) == paused)
+
     def check(self, store: Store, lock: Any) -> None:
         require(store.keys("/service/trial/leader") == lock, "Patroni has lost its lock")
         require(fetch(f"http://127.0.0.1:{self.port}/primary")["timeline"] == 1, "Patroni has promoted its PostgreSQL anew")
@@ -205,9 +212,12 @@ def run(arguments: argparse.Namespace) -> None:
         etcd.kill()
         pause = judge("to Synod", since, new, programs, patroni, lock)
 
+        # It demotes its primary if the restore takes longer than its `retry_timeout`.
+        patroni.pause(True)
         since, backup = time.monotonic(), os.path.join(etcd.folder, "back.db")
         print(succeeds(take_over(arguments, etcd.clients, synod.pages, "orders", "--back")), end="")
         etcd.run_once(["etcdctl", "--endpoints", new.urls()[0], "snapshot", "save", backup])
         etcd.restore(backup)
+        patroni.pause(False)
         judge("back to etcd", since, old, programs, patroni, lock)
         require(pause <= PAUSE, f"a writer has paused for {pause:.2f} s at the switch")
