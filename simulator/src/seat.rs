@@ -2,8 +2,8 @@
 
 use std::fmt;
 
-use paxos::{Ballot, ClusterId, Envelope, Extent, MemberId, Message, Slot, message};
-use quorum::{Epoch, Incarnation, NodeId, NodeSet};
+use paxos::MemberId;
+use quorum::{Incarnation, NodeId, NodeSet};
 
 /// A node's place, from 0; also its index in every [`NodeSet`], because node ids follow the seats.
 #[derive(Copy, Clone, Eq, PartialEq, Ord, PartialOrd)]
@@ -30,25 +30,6 @@ impl Seat {
         MemberId {
             node: self.node(),
             incarnation: Incarnation(1),
-        }
-    }
-
-    /// What a process hears first where disks keep what they hold: another node remembers no more of its disk (A10).
-    pub(crate) fn reassurance(self, cluster: ClusterId) -> Envelope {
-        let other = Seat(u8::from(self.0 == 0));
-        Envelope {
-            cluster,
-            from: other.member(),
-            to: self.member(),
-            epoch: Epoch(1),
-            message: Message::CanvassReply(message::CanvassReply {
-                attempt: 0,
-                granted: false,
-                promised: Ballot::ZERO,
-                chosen: Slot::ZERO,
-                remembered: Extent::default(),
-                others: Vec::new(),
-            }),
         }
     }
 

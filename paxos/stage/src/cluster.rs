@@ -238,7 +238,8 @@ fn member(name: u64, incarnation: u64) -> MemberId {
 }
 
 /// A peer's word that it remembers no more of the first disk of this node than the disk holds (A10).
-fn reassurance(name: u64) -> Envelope {
+#[must_use]
+pub fn reassurance(name: u64) -> Envelope {
     Envelope {
         cluster: CLUSTER,
         from: member(1 + u64::from(name == 1), 1),

@@ -32,7 +32,7 @@ mod step;
 mod transcript;
 mod words;
 
-pub use cluster::{Cluster, Node};
+pub use cluster::{Cluster, Node, reassurance};
 pub use commands::{COMMANDS, Fault};
 pub use disk::Disk;
 pub use driver::Flaw;

@@ -121,7 +121,7 @@ impl Node {
             };
             node.step(input, facts);
         }
-        node.step(Input::Receive(seat.reassurance(ClusterId(1))), facts);
+        node.step(Input::Receive(stage::reassurance(seat.node().0)), facts);
         node
     }
 
