@@ -116,6 +116,8 @@ async fn an_error_of_the_disk_ends_the_node_at_once_and_loses_nothing() {
         ("fail sync state/0*.sst 0 * 5", "the state"),
         ("fail write state/0*.sst 0 * 5", "the state"),
     ] {
+        // The others acknowledge writes while this node still opens its folder.
+        cluster.members[0].serves().await;
         writers.wait_for(&cluster, 20).await;
         disk.order(fault);
         let (code, last) = cluster.members[0].ended().await;

@@ -30,11 +30,7 @@ use crate::watches::script::Watcher;
 /// Three nodes, which have a port for the keyspace `orders` and a domain for all.
 fn prepare() -> (Cluster, Vec<u16>) {
     let mut cluster = Cluster::prepare(3, "majority");
-    let ports: Vec<u16> = cluster
-        .members
-        .iter()
-        .map(|_| crate::support::free_tcp_port())
-        .collect();
+    let ports: Vec<u16> = cluster.members.iter().map(|_| crate::support::free_port()).collect();
     for (member, port) in cluster.members.iter_mut().zip(&ports) {
         name_keyspaces(member, *port);
     }
@@ -199,7 +195,7 @@ async fn a_keyspace_has_its_own_keys_home_and_end() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn clients_that_name_a_keyspace_are_told_its_name_and_leave_with_a_drain() {
     let mut cluster = Cluster::prepare(3, "majority");
-    let port = crate::support::free_tcp_port();
+    let port = crate::support::free_port();
     name_keyspaces(&mut cluster.members[0], port);
     cluster.members.iter_mut().for_each(|member| member.start(true));
     cluster.leader().await;
@@ -244,7 +240,7 @@ async fn members_of_a_keyspace_follow_those_of_the_cluster() {
     put_soon(&cluster, ports[0], put("k", "v")).await;
 
     let address = cluster.newcomer(4);
-    ports.push(crate::support::free_tcp_port());
+    ports.push(crate::support::free_port());
     name_keyspaces(&mut cluster.members[3], ports[3]);
     certify(&cluster, 4).await;
     let addition = ["member", "add", "n4", "--region", "region-4", "--address", &address];

@@ -16,7 +16,7 @@ use tonic::{Code, Request, Status};
 
 use crate::etcd_semantics::switched_on::switch_on;
 use crate::support::operator::{done, move_leader};
-use crate::support::{Cluster, PATIENCE, free_tcp_port, put};
+use crate::support::{Cluster, PATIENCE, free_port, put};
 use crate::watches::script::Watcher;
 
 const NO_LEADER: &str = "etcdserver: no leader";
@@ -24,7 +24,7 @@ const NO_LEADER: &str = "etcdserver: no leader";
 /// Starts nodes of which the first leads `default` and `orders`; returns its ports for the two.
 async fn start(count: u64) -> (Cluster, [u16; 2]) {
     let mut cluster = Cluster::prepare(count, "majority");
-    let ports = [cluster.members[0].clients, free_tcp_port()];
+    let ports = [cluster.members[0].clients, free_port()];
     let orders = format!("listen.keyspaces=orders=127.0.0.1:{}", ports[1]);
     cluster.members[0].arguments.extend(["--set".to_owned(), orders]);
     cluster.members.iter_mut().for_each(|member| member.start(true));

@@ -16,7 +16,7 @@ use transport::wire::{READS_EVERYWHERE_SINCE, VERSIONS};
 use super::{name_keyspaces, put_soon, soon, value, value_soon};
 use crate::catch_up::{SETTINGS, fill, trimmed_everywhere};
 use crate::support::operator::{done, move_leader, refused, synod};
-use crate::support::{Cluster, Member, free_tcp_port, put};
+use crate::support::{Cluster, Member, free_port, put};
 
 /// The index of the node that only reads, and fails.
 const READER: usize = 2;
@@ -174,7 +174,7 @@ async fn switch_on(cluster: &Cluster) {
 async fn every_node_serves_fresh_reads_and_no_write_needs_a_reader() {
     let mut cluster = Cluster::prepare_with(3, "majority", &[], SETTINGS);
     let relay = cluster.spread(&[], |_, _| Duration::from_millis(20));
-    let ports: Vec<u16> = cluster.members.iter().map(|_| free_tcp_port()).collect();
+    let ports: Vec<u16> = cluster.members.iter().map(|_| free_port()).collect();
     for (member, port) in cluster.members.iter_mut().zip(&ports) {
         name_keyspaces(member, *port);
         match std::env::var_os("UPGRADE_FROM") {

@@ -8,7 +8,7 @@ use tonic::Status;
 
 use super::soon;
 use crate::support::operator::{done, synod};
-use crate::support::{Cluster, free_tcp_port, put};
+use crate::support::{Cluster, free_port, put};
 
 const KEYSPACES: usize = 10;
 /// Enough for some of them.
@@ -38,7 +38,7 @@ async fn a_node_is_ready_when_each_keyspace_is_served_or_refused_and_no_limit_en
     let node = &mut cluster.members[0];
     node.stop();
     // Opening takes long then.
-    let port = free_tcp_port();
+    let port = free_port();
     let own_port = format!("listen.keyspaces=tenant-{}=127.0.0.1:{port}", KEYSPACES - 1);
     node.arguments = ["--set", "sync_delay=100ms", "--set", &own_port]
         .map(str::to_owned)

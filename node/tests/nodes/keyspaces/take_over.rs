@@ -262,7 +262,7 @@ async fn assert_handed_back(cluster: &Cluster, new: &Channel, line: &str) {
 /// Each line changes nothing, and says why.
 async fn assert_refusals(cluster: &Cluster, old: &Channel, url: &str, other: &str) {
     let own = cluster.members[0].endpoint();
-    let closed = format!("127.0.0.1:{}", crate::support::free_tcp_port());
+    let closed = format!("127.0.0.1:{}", crate::support::free_port());
     done(
         cluster,
         &words("keyspace create used --home region-1 --accept-risk one-disk"),

@@ -10,7 +10,7 @@ use tonic::Status;
 use super::caller::{Caller, Outcome, Protocol, trusting, with_tls};
 use super::soon;
 use crate::support::operator::done;
-use crate::support::{Cluster, free_tcp_port};
+use crate::support::{Cluster, free_port};
 
 /// A node, a client of the cluster's authority, and one of the tenant's.
 struct Scene {
@@ -72,7 +72,7 @@ impl Scene {
 
 async fn start() -> Scene {
     let settings = "[client_tls]\ntrusted_ca_file = \"certs/ca.pem\"\n";
-    let (mut cluster, port) = (Cluster::prepare_with(1, "majority", &[], settings), free_tcp_port());
+    let (mut cluster, port) = (Cluster::prepare_with(1, "majority", &[], settings), free_port());
     let folder = cluster.folder.path().to_owned();
     let (certs, tenants) = (folder.join("certs"), folder.join("tenants"));
     let tenant = Authority::create("tenant", 30).expect("an authority");

@@ -15,7 +15,7 @@ use tonic::{Code, Status};
 use super::caller::{Caller, Http, Outcome, PROTOCOLS, Protocol, RANGE, revision, trusting, with_tls};
 use super::soon;
 use crate::support::operator::{done, synod};
-use crate::support::{Cluster, free_tcp_port};
+use crate::support::{Cluster, free_port};
 
 const DEFAULT: i64 = 2;
 const ORDERS: i64 = 3;
@@ -70,7 +70,7 @@ struct Node {
 
 impl Node {
     async fn start() -> Node {
-        let (mut cluster, ports) = (Cluster::prepare(1, "majority"), STATES.map(|_| free_tcp_port()));
+        let (mut cluster, ports) = (Cluster::prepare(1, "majority"), STATES.map(|_| free_port()));
         let own = STATES
             .iter()
             .zip(ports)

@@ -23,7 +23,7 @@ use tonic::transport::Endpoint;
 
 use crate::backup::{facts, keys, synod};
 use crate::support::operator::done;
-use crate::support::{Cluster, free_tcp_port, put};
+use crate::support::{Cluster, free_port, put};
 
 type Keys = BTreeMap<Vec<u8>, (Vec<u8>, i64, i64, i64)>;
 
@@ -121,7 +121,7 @@ async fn leases_and_users_of_a_release_are_there() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn the_keyspaces_of_a_release_are_there() {
     let mut cluster = Cluster::prepare_as("kept", 3, "majority");
-    let ports = [(); 3].map(|()| free_tcp_port());
+    let ports = [(); 3].map(|()| free_port());
     for (member, port) in cluster.members.iter_mut().zip(ports) {
         member.arguments = vec!["--set".to_owned(), format!("listen.keyspaces=orders=127.0.0.1:{port}")];
     }

@@ -1,6 +1,5 @@
 //! One etcd process on loopback.
 
-use std::net::TcpListener;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
@@ -8,6 +7,8 @@ use std::time::{Duration, Instant};
 use proto::etcdserverpb::RangeRequest;
 use proto::etcdserverpb::kv_client::KvClient;
 use tonic::transport::Channel;
+
+use crate::support::free_port;
 
 const BINARY: &str = "/usr/bin/etcd";
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -33,16 +34,9 @@ impl Etcd {
 
     /// Continues with the data in the folder.
     pub(crate) async fn start_in(folder: &Path) -> Etcd {
-        let port = || {
-            TcpListener::bind("127.0.0.1:0")
-                .expect("loopback has ports")
-                .local_addr()
-                .expect("bound")
-                .port()
-        };
         let (client, peer) = (
-            format!("http://127.0.0.1:{}", port()),
-            format!("http://127.0.0.1:{}", port()),
+            format!("http://127.0.0.1:{}", free_port()),
+            format!("http://127.0.0.1:{}", free_port()),
         );
         let child = Command::new(BINARY)
             .args(["--name", "a", "--data-dir"])

@@ -3,14 +3,13 @@
 
 pub(crate) mod holder;
 pub(crate) mod operator;
+mod ports;
 pub(crate) mod progress;
 pub(crate) mod writer;
 
-use std::collections::BTreeSet;
-use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
-use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use cli::certs::Authority;
@@ -21,6 +20,8 @@ use relay::Relay;
 use status::NodeStatus;
 use tonic::transport::Channel;
 use transport::Identity;
+
+pub(crate) use ports::free_port;
 
 /// Timeout for everything in these tests.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
@@ -43,33 +44,6 @@ pub(crate) struct Member {
 pub(crate) struct Cluster {
     pub(crate) folder: tempfile::TempDir,
     pub(crate) members: Vec<Member>,
-}
-
-/// Ports already in use by tests: the system may offer one again as soon as it is free.
-static GIVEN: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
-
-/// A port from `offer` that was not used before.
-fn fresh_port(offer: impl Fn() -> SocketAddr) -> u16 {
-    loop {
-        let port = offer().port();
-        if GIVEN.lock().expect("no panic under this lock").insert(port) {
-            return port;
-        }
-    }
-}
-
-pub(crate) fn free_tcp_port() -> u16 {
-    fresh_port(|| {
-        let listener = TcpListener::bind("127.0.0.1:0").expect("loopback has ports");
-        listener.local_addr().expect("it is bound")
-    })
-}
-
-fn free_udp_port() -> u16 {
-    fresh_port(|| {
-        let socket = UdpSocket::bind("127.0.0.1:0").expect("loopback has ports");
-        socket.local_addr().expect("it is bound")
-    })
 }
 
 impl Cluster {
@@ -113,7 +87,7 @@ impl Cluster {
                 .expect("issued")
                 .write(&certificates, &identity, false)
                 .expect("written");
-            let (clients, http, peers) = (free_tcp_port(), free_tcp_port(), free_udp_port());
+            let (clients, http, peers) = (free_port(), free_port(), free_port());
             tables += &format!(
                 "[[member]]\nnode = {node}\nname = \"n{node}\"\nregion = \"region-{node}\"\naddress = \"127.0.0.1:{peers}\"\n\
                  client_url = \"http://127.0.0.1:{clients}\"\n{}\n",
@@ -154,7 +128,7 @@ impl Cluster {
 
     /// Adds a node that is no founder, without members in its settings; returns its address for peers. It is not started.
     pub(crate) fn newcomer(&mut self, node: u64) -> String {
-        let (clients, http, peers) = (free_tcp_port(), free_tcp_port(), free_udp_port());
+        let (clients, http, peers) = (free_port(), free_port(), free_port());
         let settings = self.folder.path().join(format!("n{node}.toml"));
         let text = format!(
             "data_dir = \"data-{node}\"\n\n\
@@ -392,6 +366,25 @@ impl Member {
                 self.logged()
             );
             tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    }
+
+    /// Waits until a put through this node is acknowledged: it has started, and has caught up.
+    pub(crate) async fn serves(&self) {
+        let begin = Instant::now();
+        loop {
+            if let Some(mut client) = self.client().await
+                && client.put(put("serves", "")).await.is_ok()
+            {
+                return;
+            }
+            assert!(
+                begin.elapsed() < PATIENCE,
+                "node {} takes no write after {PATIENCE:?}\n{}",
+                self.node,
+                self.logged()
+            );
+            tokio::time::sleep(Duration::from_millis(20)).await;
         }
     }
 
