@@ -105,12 +105,14 @@ fn a_write_without_records_waits_for_those_before_it_and_costs_no_sync() {
         .submit(vec![write(1, vec![voted(1, 1)])])
         .expect("an empty queue");
     await_write(&heard, 1);
-    let log = content(dir.path());
+    // Other files may still change: the journal tidies up after it has reported a write.
+    let log = || std::fs::read(log_file(dir.path())).expect("the log file");
+    let before = log();
     for id in 2..10 {
         journal.submit(vec![write(id, vec![])]).expect("a short queue");
         assert_eq!(await_write(&heard, id), vec![accepted(id)]);
     }
-    assert_eq!(content(dir.path()), log);
+    assert_eq!(log(), before);
     let families = registry.gather();
     let syncs = families
         .iter()

@@ -161,6 +161,6 @@ pub(crate) fn log_file(dir: &Path) -> std::path::PathBuf {
         .expect("the folder")
         .map(|file| file.expect("a file").path())
         .filter(|path| path.extension().is_some_and(|extension| extension == "log"))
-        .max_by_key(|path| std::fs::metadata(path).expect("a file").len())
+        .max_by_key(|path| std::fs::metadata(path).map_or(0, |file| file.len()))
         .expect("a log file")
 }
