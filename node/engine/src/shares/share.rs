@@ -275,6 +275,30 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn pages_of_a_copy_take_turns_and_no_limit_counts_them() {
+        let share = Share::new(&Registry::new());
+        share.limit_writes(Some(1));
+        share.0.set_pace(Some(10_000.0));
+        let (begun, writes) = (Instant::now(), lock(&share.0.writes).next);
+        for cost in [
+            Cost::Page {
+                keys: 900,
+                bytes: 100 * UNIT_BYTES,
+            },
+            Cost::Comparison(1000 * SCANNED),
+        ] {
+            drop(share.admit(cost, 4 * PATIENCE).await.expect("a turn is never refused"));
+        }
+        assert_eq!(share.0.take_demand().1, 2000);
+        let paced = Duration::from_millis(200);
+        assert!(
+            lock(&share.0.turns).next >= begun + paced - TICK,
+            "the next work waits for both"
+        );
+        assert_eq!(lock(&share.0.writes).next, writes);
+    }
+
+    #[tokio::test]
     async fn requests_are_a_crowd_by_their_size_until_they_end() {
         let share = Share::new(&Registry::new());
         let read = share.admit(Cost::Read, PATIENCE).await;
