@@ -242,6 +242,7 @@ impl Replica {
 
     /// D14: a read lease also serves the reads that wait for a higher slot.
     pub(crate) fn on_read_lease(&mut self, lease: message::ReadLease) {
+        wrong!(LateLeaseServes => self.reads.lower_borrowed(&mut self.cx, lease.prefix));
         self.lending.borrow(&self.cx, lease);
         if let Some(prefix) = self.lending.borrowed(self.cx.now) {
             self.reads.lower_borrowed(&mut self.cx, prefix);

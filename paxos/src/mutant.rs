@@ -341,6 +341,8 @@ mutants! {
     BorrowedUnapplied = "borrowed-unapplied", "D14";
     /// A process takes the read lease of an earlier one.
     ReadLeaseInherited = "read-lease-inherited", "D14";
+    /// A read lease that has ended before it arrives serves the reads that wait.
+    LateLeaseServes = "late-lease-serves", "D14";
     /// A slot is lent again that the chosen prefix has passed.
     LevelOutlived = "level-outlived", "D15";
     /// A lender that leads no more learns from the votes for its own ballot.

@@ -58,6 +58,7 @@ impl Favour {
                 | Core::ReadLeaseOfChosen
                 | Core::BorrowedUnapplied
                 | Core::ReadLeaseInherited
+                | Core::LateLeaseServes
                 | Core::LevelOutlived
                 | Core::WitnessWhileLending,
             ) => &[Readers],

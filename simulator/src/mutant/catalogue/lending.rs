@@ -97,6 +97,14 @@ its state, too late.",
             expected: Killed(RealTime),
         },
         Entry {
+            name: "late-lease-serves",
+            title: "A late read lease for a read that waits",
+            change: "A node serves its waiting reads from the slot of any read lease that arrives, even if that lease has ended.",
+            outcome: "A lower slot is enough only if its lease runs at some moment after the read has arrived. This one had ended before, \
+and a later write has shown since.",
+            expected: Killed(RealTime),
+        },
+        Entry {
             name: "level-outlived",
             title: "A slot that has been passed",
             change: "To gather writes, a leader lends the same slot again although its chosen prefix has passed it.",
