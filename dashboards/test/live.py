@@ -170,7 +170,7 @@ def uses():
             used.setdefault(name, set()).add("recording rules")
     for alert in generate.source("alerts")["alert"]:
         for name in names_in(alert["expr"]):
-            used.setdefault(name, set()).add(f"alert {alert['name']}")
+            used.setdefault(name, set()).add(alert["name"])
     return used
 
 
@@ -179,7 +179,7 @@ def catalogue_page(metrics):
     lines = [
         "# Metrics",
         "",
-        "All metrics that a node serves at `/metrics`, and the panels and alerts that use them. Made by `dashboards/test/live.py --write` from a running cluster and",
+        "All metrics that a node serves at `/metrics`, and the dashboards and alerts (`Synod…`) that use them. Made by `dashboards/test/live.py --write` from a running cluster and",
         "compared with one in the tests. `cluster`, `region` and `node` are added by Prometheus.",
         "",
         "| metric | type | labels | meaning | used by |",
@@ -187,7 +187,7 @@ def catalogue_page(metrics):
     ]
     for name, entry in sorted(metrics.items()):
         labels = ", ".join(f"`{label}`" for label in sorted(entry["labels"]))
-        by = ", ".join(sorted(used.get(name, {"for debugging"})))
+        by = ", ".join(sorted(used.get(name, ())))
         lines.append(f"| `{name}` | {entry['type']} | {labels} | {entry['help']} | {by} |")
     return "\n".join(lines) + "\n"
 

@@ -1,4 +1,7 @@
 //! Phase 1: standing under a new ballot, and collecting promises until the node leads (rules L1, L2, L3 ii, L7, L9).
+//!
+//! A candidate asks for each page of a promise with a `Prepare`, and again after a loss (N1) and after growing pauses. An acceptor does not
+//! write an answer again that still waits for its disk.
 
 use alloc::vec::Vec;
 use core::time::Duration;

@@ -1,4 +1,8 @@
 //! Catching up: fetching chosen values that this node missed, nearest peer first (rules C1, C3, C4, L7).
+//!
+//! A node prefers a peer that has sent slots which another lacked, then the nearest. Its leader is a peer even if no known configuration
+//! contains it. Entries are cheaper than a snapshot, so it asks for one only when all answers are `Trimmed`, and the other peers have ignored
+//! two requests.
 
 use alloc::vec::Vec;
 use core::time::Duration;

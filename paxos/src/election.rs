@@ -1,6 +1,13 @@
 //! Elections: suspecting, canvassing, following, and giving way (rules E1, E2, L6). Phase 1 is in `candidacy`.
 //!
 //! Safety needs only the rules with an L; the time of a candidacy matters for speed and stability.
+//!
+//! E1: a node waits for its leader for one to two election timeouts, at random, and at least four of the longest round trips. It denies a
+//! canvass if it hears a working leader or a candidate, is a candidate itself, or has trimmed slots that the asking node lacks. The side with
+//! the lower chosen prefix fetches the rest. A node that cannot stand reports after the same time that there is no leader. One that its
+//! configuration forbids to stand still canvasses: a newer one may have made it the only voter.
+//!
+//! E2: growing waits end duels, and do not interrupt a slow phase 1 that makes progress.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;

@@ -5,7 +5,10 @@
 //! that the leases they granted are returned. Commands that arrive meanwhile wait in the queue and go to the next
 //! leader. If the successor does not take over in time, the leader continues as before: it never gave up its ballot.
 //!
-//! Safety does not depend on any of this. The successor's ballot goes through phase 1 like any other.
+//! It waits for one election timeout, and then uses only leases of later heartbeats. The successor's `Prepare`s name the returned leases by
+//! ballot and last heartbeat, so a late one does not override newer leases.
+//!
+//! The safety of the log depends on none of this. The successor's ballot goes through phase 1 like any other.
 
 use alloc::vec;
 use alloc::vec::Vec;

@@ -3,6 +3,12 @@
 //! With its heartbeats a leader tells every member: "until that moment, nothing above slot `p` is applied anywhere." Meanwhile a node that has
 //! applied `p` serves reads by itself. No node asks for such a read lease, confirms it or returns it: the leader alone keeps its word, by holding
 //! its chosen prefix back. So a write waits for the leader's clock, and never for a node that reads.
+//!
+//! A read lease lasts one heartbeat (50 ms), the round trip to the farthest member that answers, and an eighth of that or 10 ms: so the next
+//! one arrives in time. The estimate of round trips falls at once and rises slowly, so a node that was frozen lengthens no lease.
+//!
+//! D15: a hidden write waits for those that follow within two heartbeats; a lone write waits for none. With a longer `write_within`, the leader
+//! raises `p` only so often that no write waits longer than that.
 
 use core::time::Duration;
 

@@ -3,6 +3,8 @@
 //! A client's command crosses the long way to the leader, and as part of a proposal it would cross it again. But the node that forwarded it keeps
 //! it until it is answered. So the proposal that this node gets has the names of its own commands only, and a checksum of the whole value. If the
 //! node lacks one of these commands, it ignores the proposal like a lost one, and gets it again with all bytes (N2).
+//!
+//! Values that an earlier leader may have proposed are sent whole, because their node may have dropped their commands.
 
 use alloc::vec::Vec;
 

@@ -1,4 +1,6 @@
 //! This node's requests that were proposed or forwarded, and of which nothing was heard yet (rules X2, E7).
+//!
+//! A time without a leader is no overload, nor is the wait of `write_within` (D15).
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;

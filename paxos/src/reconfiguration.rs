@@ -3,6 +3,9 @@
 //! Its safety comes from `configurations` (the configuration of each slot) and from the leader's rule that it
 //! proposes in a slot only under the promises of that slot's configuration (L3 ii). This file has the conditions for a proposal of a change,
 //! phase 1 with a new configuration under the ballot that leads already, and filling the window.
+//!
+//! R5: new members count towards the phase-1 quorum before they have started. If the present configuration has no reachable one either, members
+//! that have promised count, too.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;

@@ -4,6 +4,10 @@
 //! way is paid once. Regions whose votes come too late to count get it from the farthest region whose votes do count, so that the leader's
 //! region need not send them copies at all. All members answer the leader directly, and forwarded messages name the leader as their sender:
 //! nothing else in the protocol knows of relays.
+//!
+//! A member that was silent for an election timeout is no relay. No slot waits for the votes of the farthest regions (N8), and their copy
+//! arrives no later than its `Commit`; so N7 applies to them only after four election timeouts. In a log that is read everywhere `Commit`s go
+//! directly, because reads wait for them (D14).
 
 use alloc::vec::Vec;
 use core::hash::{Hash, Hasher};

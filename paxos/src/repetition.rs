@@ -6,6 +6,9 @@
 //!
 //! A peer may also pass over what it receives: its disk is full or busy, or it is too far behind. It does not say so. A leader notices
 //! because answers come in order, and asks once in a while where nothing is answered at all.
+//!
+//! The transport reports a loss when messages get through again. The end of either connection matters, because votes use the one that their
+//! sender has dialled.
 
 use alloc::vec::Vec;
 

@@ -1,4 +1,9 @@
 //! The end of an old configuration, and of a leader or member that the new one leaves out (rules R6 and R8).
+//!
+//! A leader that is left out could lead safely, but will be switched off soon.
+//!
+//! A leader that knows only a retired configuration learns this from the answers to its heartbeats, and gives way if it lacks more than a
+//! window. The leader tells removed members when they may stop; one that missed this asks any node.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;

@@ -4,6 +4,8 @@
 //! gives way. Tasks without new records continue: it follows, serves its log to peers, and serves reads of its applied state.
 //! A leader whose own disk stalls gives way as well, if the others can elect another: it could lead, but everything that
 //! needs its own copy, its state machine first of all, would wait for that disk.
+//!
+//! A leader without space tells its followers, which stop waiting for it, and the clients that it refuses.
 
 use core::time::Duration;
 

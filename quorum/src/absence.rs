@@ -1,6 +1,9 @@
 //! Whether a configuration can spare one more member (rule V2).
 //!
 //! Deaths cannot be planned, but planned absences need not add up to one another, or to a death that is known.
+//!
+//! One leave may use up the last reserve, so a dead node does not block upgrades. If no node is away, waiting would not help. The stop of a
+//! node that the leader does not hear changes nothing, so it is judged only beside those on leave, which may have counted on it.
 
 use crate::{Configuration, NodeSet, Phase, QuorumSystem};
 

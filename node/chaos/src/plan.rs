@@ -1,4 +1,7 @@
 //! The plan, which the seed determines: regions of the nodes, their settings, and their distances.
+//!
+//! Round trips are 4 to 50 ms, and clocks may drift by 0.1, 2 or 10 %. Six of ten rounds have leases of 300 to 900 ms, and half of them reads
+//! at every node.
 
 use std::time::Duration;
 

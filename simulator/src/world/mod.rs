@@ -1,5 +1,10 @@
 //! The simulated cluster, and the surroundings of the real code in it.
 //!
+//! In runs with small logs, members need snapshots, which the code of `storage` reads, checks and rebuilds on tables in memory. A node whose
+//! state is lost, or older than its journal's beginning, counts as whole only after a snapshot.
+//!
+//! In the calm every chosen change must finish. Runs for the model and for mutants of other rules keep their members.
+//!
 //! | file | content |
 //! |---|---|
 //! | [`cluster`] | the event loop; the driver's contract; clients' requests; faults; the calm at the end |

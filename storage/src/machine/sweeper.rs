@@ -9,6 +9,8 @@
 //! received the events that need its versions, because events may contain the previous value of a key.
 //!
 //! The progress of a sweep is stored together with the removals. After a crash it continues from there, and may read some rows again.
+//!
+//! A step takes at most 2000 rows or 1 MiB, and the sweeper rests twice as long as it has worked.
 
 use std::sync::Arc;
 

@@ -1,4 +1,7 @@
 //! Whether every log can spare a node (V2, V3).
+//!
+//! The node that is asked reads the list, then asks each leader whom it hears (K2). So the state machine reads nothing outside its log. Of two
+//! nodes that ask at once, one is judged again (V4).
 
 use std::collections::BTreeSet;
 use std::fmt;

@@ -1,7 +1,8 @@
 //! Leave of absence: the nodes that may stop, as part of the replicated state of `default` (V1).
 //!
-//! A process stops in all its logs at once, so there is one list for all of them. The list has no clock: nodes measure the time of
-//! each leave, and a command ends it.
+//! A process stops in all its logs at once, so there is one list for all of them: with a list in each log, two nodes could each get half of what
+//! they need. The list has no clock. Each node measures the time from when it learned of a leave, and the leader ends it by a command; so after a
+//! restart or an election a leave may last longer, never shorter (V5).
 //!
 //! * `judge`: whether every log can spare a node (V2, V3)
 //! * `worlds`: random deaths, partitions and upgrades, which test all of it

@@ -10,6 +10,10 @@
 //!
 //! `CRASH_CYCLES` is the number of cycles (`./dev crash 2000`), `CRASH_SEED` repeats a run's choices. Several independent
 //! stores run in parallel, because a cycle consists mostly of waiting.
+//!
+//! The child has 64 puts in flight, some in files of values, and may die during a start. Each store begins anew after a hundred crashes. In one
+//! of four runs the child builds a snapshot under load, and the next start installs it. Another test kills a store at each step of its
+//! creation.
 
 mod cycles;
 mod lone;
