@@ -10,7 +10,7 @@ use settings::parse_duration;
 use settings::spelling::host_and_port;
 
 use super::keep_alives::KeepAlive;
-use super::plan::{End, Plan, Work};
+use super::plan::{Length, Plan, Work};
 
 /// Measures the speed of a cluster
 #[derive(Debug, Args)]
@@ -218,9 +218,9 @@ impl Arguments {
         {
             return Err(format!("--rate {rate} is not a positive number"));
         }
-        let end = match (common.total, common.duration) {
-            (Some(total), _) => End::Requests(total),
-            (None, duration) => End::After(duration.unwrap_or(Duration::from_secs(10))),
+        let length = match (common.total, common.duration) {
+            (Some(total), _) => Length::Requests(total),
+            (None, duration) => Length::Time(duration.unwrap_or(Duration::from_secs(10))),
         };
         Ok(Plan {
             work,
@@ -229,7 +229,7 @@ impl Arguments {
             clients,
             connections: connections.clamp(threads, clients),
             threads,
-            end,
+            length,
             warm_up: common.warm_up,
             key_space: work.keys(common.key_space),
             key_size: common.key_size,

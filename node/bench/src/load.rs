@@ -13,7 +13,7 @@ use tokio::task::LocalSet;
 use super::cluster::{self, Cluster, status};
 use super::connection::{CallError, Client, Connection, PERMISSION_DENIED};
 use super::keep_alives;
-use super::plan::{End, Plan, Work};
+use super::plan::{Length, Plan, Work};
 use super::report::Report;
 use super::series::Series;
 use super::tally::Tally;
@@ -54,7 +54,7 @@ impl Load {
         }
         let measured = clock.is_warm(now);
         let is_one_too_many = measured
-            && matches!(self.plan.end, End::Requests(total) if self.begun.fetch_add(1, Ordering::Relaxed) >= total);
+            && matches!(self.plan.length, Length::Requests(total) if self.begun.fetch_add(1, Ordering::Relaxed) >= total);
         (!is_one_too_many).then_some(measured)
     }
 }
@@ -269,9 +269,9 @@ impl Clock {
     fn new(plan: &Plan) -> Clock {
         let start = Instant::now();
         let measure = start + plan.warm_up;
-        let end = match plan.end {
-            End::After(duration) => Some(measure + duration),
-            End::Requests(_) => None,
+        let end = match plan.length {
+            Length::Time(duration) => Some(measure + duration),
+            Length::Requests(_) => None,
         };
         Clock {
             start,

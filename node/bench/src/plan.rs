@@ -97,10 +97,10 @@ impl Work {
     }
 }
 
-/// When the measurement ends.
+/// How long the measurement is.
 #[derive(Copy, Clone, Debug, PartialEq)]
-pub(super) enum End {
-    After(Duration),
+pub(super) enum Length {
+    Time(Duration),
     Requests(u64),
 }
 
@@ -113,7 +113,7 @@ pub(super) struct Plan {
     pub(super) clients: usize,
     pub(super) connections: usize,
     pub(super) threads: usize,
-    pub(super) end: End,
+    pub(super) length: Length,
     pub(super) warm_up: Duration,
     pub(super) key_space: u64,
     pub(super) key_size: usize,

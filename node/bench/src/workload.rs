@@ -21,7 +21,7 @@ pub(super) enum Kind {
 }
 
 /// A request ready to be sent.
-pub(super) struct Call {
+pub(super) struct Prepared {
     pub(super) kind: Kind,
     pub(super) path: &'static str,
     /// The request in gRPC's framing.
@@ -68,7 +68,7 @@ impl Workload {
     }
 
     /// The next request; `stamp` is its scheduled time, for [clients that watch](super::watchers).
-    pub(super) fn next(&mut self, stamp: u64) -> Call {
+    pub(super) fn next(&mut self, stamp: u64) -> Prepared {
         match self.work {
             // Each client of keep-alives has a stream instead.
             Work::Put | Work::KeepAlive(_) => self.put(),
@@ -100,7 +100,7 @@ impl Workload {
     }
 
     /// A transaction that sets these keys.
-    pub(super) fn txn(&mut self, numbers: Vec<u64>) -> Call {
+    pub(super) fn txn(&mut self, numbers: Vec<u64>) -> Prepared {
         let success = numbers
             .into_iter()
             .map(|number| RequestOp {
@@ -111,7 +111,7 @@ impl Workload {
             success,
             ..TxnRequest::default()
         };
-        Call {
+        Prepared {
             kind: Kind::Write,
             path: "/etcdserverpb.KV/Txn",
             frame: frame(&request),
@@ -119,10 +119,10 @@ impl Workload {
         }
     }
 
-    fn put(&mut self) -> Call {
+    fn put(&mut self) -> Prepared {
         let number = self.random.below(self.key_space);
         let request = self.put_of(number);
-        Call {
+        Prepared {
             kind: Kind::Write,
             path: "/etcdserverpb.KV/Put",
             frame: frame(&request),
@@ -130,11 +130,11 @@ impl Workload {
         }
     }
 
-    fn watched_put(&mut self, stamp: u64, watchers: u64, prefix: bool) -> Call {
+    fn watched_put(&mut self, stamp: u64, watchers: u64, prefix: bool) -> Prepared {
         let number = self.random.below(self.key_space);
         let mut request = self.put_of(number);
         request.value = [&stamp.to_be_bytes()[..], &request.value[8..]].concat().into();
-        Call {
+        Prepared {
             kind: Kind::Write,
             path: "/etcdserverpb.KV/Put",
             frame: frame(&request),
@@ -146,14 +146,14 @@ impl Workload {
         }
     }
 
-    fn range(&mut self, serializable: bool) -> Call {
+    fn range(&mut self, serializable: bool) -> Prepared {
         let number = self.random.below(self.key_space);
         let request = RangeRequest {
             key: key(number, self.key_size),
             serializable,
             ..RangeRequest::default()
         };
-        Call {
+        Prepared {
             kind: Kind::Read,
             path: "/etcdserverpb.KV/Range",
             frame: frame(&request),
@@ -162,13 +162,13 @@ impl Workload {
     }
 
     /// A request for all keys of the generator.
-    fn list(&self, request: RangeRequest) -> Call {
+    fn list(&self, request: RangeRequest) -> Prepared {
         let request = RangeRequest {
             key: Bytes::from_static(b"k"),
             range_end: Bytes::from_static(b"l"),
             ..request
         };
-        Call {
+        Prepared {
             kind: Kind::Read,
             path: "/etcdserverpb.KV/Range",
             frame: frame(&request),

@@ -29,18 +29,18 @@ static CONNECTIONS: AtomicUsize = AtomicUsize::new(0);
 /// The other open files, and the time of their count.
 static OTHERS: Mutex<Option<(usize, Instant)>> = Mutex::new(None);
 
-/// Counts as an open file until it is dropped.
-pub struct Connection(());
+/// A connection, which counts as an open file until this is dropped.
+pub struct OpenFile(());
 
-impl Connection {
+impl OpenFile {
     /// Counts a new connection until it is dropped.
-    pub fn count() -> Connection {
+    pub fn count() -> OpenFile {
         CONNECTIONS.fetch_add(1, Ordering::Relaxed);
-        Connection(())
+        OpenFile(())
     }
 }
 
-impl Drop for Connection {
+impl Drop for OpenFile {
     fn drop(&mut self) {
         CONNECTIONS.fetch_sub(1, Ordering::Relaxed);
     }

@@ -22,7 +22,7 @@ pub const HAND_OVER: Duration = Duration::from_secs(2);
 
 /// How to drain.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
-pub struct Terms {
+pub struct Timeouts {
     /// Time to continue serving while balancers notice that this node is not ready.
     pub linger: Duration,
     /// Maximum time for the whole drain, including `linger`.
@@ -81,11 +81,11 @@ impl Drain {
 
     /// Drains the node, and resolves when its clients are gone or the time is over; unfinished requests then continue. A
     /// second call waits for the same drain.
-    pub async fn run(&self, requests: &Requests, terms: Terms) -> Drained {
+    pub async fn run(&self, requests: &Requests, timeouts: Timeouts) -> Drained {
         let now = Instant::now();
-        let (linger, end) = (now + terms.linger, now + terms.timeout);
+        let (linger, end) = (now + timeouts.linger, now + timeouts.timeout);
         if !self.begun.send_replace(true) {
-            info!(linger = ?terms.linger, timeout = ?terms.timeout, "draining: this node sends its clients elsewhere");
+            info!(linger = ?timeouts.linger, timeout = ?timeouts.timeout, "draining: this node sends its clients elsewhere");
             tokio::spawn(keep_from_leading(requests.clone()));
         }
         leave_to_another(requests).await;
@@ -139,8 +139,8 @@ mod tests {
 
     use super::*;
 
-    fn terms(linger: u64, timeout: u64) -> Terms {
-        Terms {
+    fn timeouts(linger: u64, timeout: u64) -> Timeouts {
+        Timeouts {
             linger: Duration::from_millis(linger),
             timeout: Duration::from_millis(timeout),
         }
@@ -155,18 +155,18 @@ mod tests {
             assert!(signs.shut.wait_for(|shut| *shut).await.is_ok());
             signs.empty.send_replace(true);
         });
-        let drained = drain.run(&requests, terms(1, 60_000)).await;
+        let drained = drain.run(&requests, timeouts(1, 60_000)).await;
         clients.await.expect("no panic");
         assert!(drained.done && !drained.leads, "{drained:?}");
         // A second request is answered at once.
-        assert_eq!(drain.run(&requests, terms(0, 60_000)).await, drained);
+        assert_eq!(drain.run(&requests, timeouts(0, 60_000)).await, drained);
     }
 
     #[tokio::test]
     async fn clients_that_stay_do_not_hold_the_answer_up_for_ever() {
         let (requests, _inbox) = crate::requests::open(Clock::start(), 1, NodeStatus::default());
         let (drain, signs) = Drain::new();
-        let drained = drain.run(&requests, terms(0, 1)).await;
+        let drained = drain.run(&requests, timeouts(0, 1)).await;
         assert!(!drained.done && *signs.shut.borrow(), "{drained:?}");
     }
 }

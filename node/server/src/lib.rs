@@ -23,7 +23,7 @@ use std::time::Duration;
 use base::clock::Clock;
 use base::failure::during;
 use engine::builds::Builds;
-use engine::drain::{Drain, HAND_OVER, Terms};
+use engine::drain::{Drain, HAND_OVER, Timeouts};
 use engine::driver::Neighbours;
 use engine::metrics::{AbsenceMetrics, RenewalMetrics};
 use paxos::MemberId;
@@ -161,11 +161,11 @@ async fn serve(settings: Arc<Settings>, start: Start, wish: stop::StopSignal) ->
         let reason = wish.wished().await;
         info!(reason, "stopping");
         // All other parts still run: requests in flight are answered, through the next leader if this node led.
-        let terms = Terms {
+        let timeouts = Timeouts {
             linger: Duration::ZERO,
             timeout: HAND_OVER + GOODBYE,
         };
-        drain.run(&requests, terms).await
+        drain.run(&requests, timeouts).await
     };
     let ended = tokio::select! {
         _ = left => Ok(()),

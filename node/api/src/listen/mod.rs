@@ -190,7 +190,7 @@ where
                     let (tls, turned_away, serve) = (tls.clone(), turned_away.clone(), serve.clone());
                     let traffic = traffic.clone();
                     let stop = stopped(stop.clone());
-                    let counted = allowance::Connection::count();
+                    let counted = allowance::OpenFile::count();
                     connections.spawn(async move {
                         let _counted = counted;
                         // On the heap, so that the memory for the handshake is freed afterwards.

@@ -141,7 +141,10 @@ impl Api {
 
     /// Waits for a leader, as long after `since` as open streams do.
     async fn finds_leader(&self, since: Instant) -> bool {
-        let longest = self.watches.as_ref().map(|watches| watches.terms().leaderless + LOOK);
+        let longest = self
+            .watches
+            .as_ref()
+            .map(|watches| watches.intervals().leaderless + LOOK);
         let left = longest.map_or(Duration::ZERO, |longest| longest.saturating_sub(since.elapsed()));
         let led = self.inner.requests.status_with(NodeStatus::is_led);
         timeout(left, led).await.is_ok()

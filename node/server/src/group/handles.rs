@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use api::AppliedState;
-use api::watch::{Terms, Watches};
+use api::watch::{Intervals, Watches};
 use base::clock::Clock;
 use engine::guard::StateGuard;
 use engine::leases::{self, Keeper, LeaseClient, Leases};
@@ -88,7 +88,7 @@ impl Handles {
             share: Share::new(registry),
             state: Arc::new(state),
             leases,
-            watches: Watches::new(Terms::new(&settings.timing)),
+            watches: Watches::new(Intervals::new(&settings.timing)),
             present,
             guard,
             consensus: Arc::new(ConsensusMetrics::new(registry)),

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use api::watch::{Dispatcher, Terms};
+use api::watch::{Dispatcher, Intervals};
 use base::failure::{Failure, during};
 use engine::driver::{Applier, Breaks, Contacts, Driver, Ended, Outbound, Publisher, Stopped};
 use engine::leases;
@@ -74,7 +74,7 @@ impl Run {
         handles.swept.send_replace(reader.swept());
         handles.leases.keeper.begin(machine.leases());
         let dispatcher = dispatcher(log, machine.hub(Bounds::default()), watches)?;
-        let restoring = restoring::run(handles.clone(), &recovered, Terms::new(&settings.timing).leaderless);
+        let restoring = restoring::run(handles.clone(), &recovered, Intervals::new(&settings.timing).leaderless);
         let replica = Replica::new(
             options::options(settings, me, boot, settings.home(&reader.keyspaces().home)),
             recovered,

@@ -9,7 +9,7 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use engine::drain::Terms;
+use engine::drain::Timeouts;
 use serde::{Deserialize, Serialize};
 
 use super::Pages;
@@ -41,7 +41,7 @@ pub(super) async fn drain(State(pages): State<Arc<Pages>>, Json(wish): Json<Drai
     }
     // The drain continues if the client disconnects.
     let (drain, requests) = (pages.drain.clone(), pages.requests.clone());
-    match tokio::spawn(async move { drain.run(&requests, Terms { linger, timeout }).await }).await {
+    match tokio::spawn(async move { drain.run(&requests, Timeouts { linger, timeout }).await }).await {
         Ok(drained) => Json(drained).into_response(),
         Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, format!("drain failed: {error}\n")).into_response(),
     }

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::{Arc, Condvar, Mutex};
 use std::time::Duration;
 
-use api::watch::{Dispatcher, Terms, Watches};
+use api::watch::{Dispatcher, Intervals, Watches};
 use api::{Api, AppliedState, Identity, Unread};
 use base::clock::Clock;
 use bytes::Bytes;
@@ -85,13 +85,13 @@ impl Node {
         let (stop, stopped) = watch::channel(false);
         let counted = LeaseMetrics::new(&registry);
         let keeper = Arc::new(Keeper::new(clock, 0, machine.leases(), counted.clone()));
-        let terms = Terms {
+        let intervals = Intervals {
             progress: Duration::from_secs(600),
             leaderless: patience,
         };
         let sound = |error: &TablesError| panic!("memory does not fail: {error}");
         let hub = machine.hub(Bounds::default());
-        let watches = Watches::new(terms);
+        let watches = Watches::new(intervals);
         let dispatcher = watches
             .serve(hub, WatchMetrics::new(&registry), sound)
             .expect("there is room for a thread");

@@ -23,20 +23,20 @@ const TURNS: usize = 8;
 /// Number of versions that a pass through the tables visits before other passes continue.
 const STRIDE: usize = 20_000;
 
-/// The limits for clients.
+/// The times that clients of watches notice.
 #[derive(Copy, Clone, Debug)]
-pub struct Terms {
+pub struct Intervals {
     /// Interval of progress notifications without events, if the client requests them; up to a tenth longer.
     pub progress: Duration,
     /// Time without a known leader after which streams that require a leader end.
     pub leaderless: Duration,
 }
 
-impl Terms {
+impl Intervals {
     /// As this node is set up.
     #[must_use]
-    pub fn new(timing: &Timing) -> Terms {
-        Terms {
+    pub fn new(timing: &Timing) -> Intervals {
+        Intervals {
             progress: timing.watch_progress,
             leaderless: 3 * timing.election_timeout,
         }
@@ -47,7 +47,7 @@ impl Terms {
 #[derive(Clone)]
 pub struct Watches {
     inbox: Arc<Inbox>,
-    terms: Terms,
+    intervals: Intervals,
 }
 
 /// The thread; dropping this ends it, and every watch.
@@ -126,10 +126,10 @@ impl Inbox {
 impl Watches {
     /// Also for clients that arrive before the thread has started.
     #[must_use]
-    pub fn new(terms: Terms) -> Watches {
+    pub fn new(intervals: Intervals) -> Watches {
         Watches {
             inbox: Arc::default(),
-            terms,
+            intervals,
         }
     }
 
@@ -170,8 +170,8 @@ impl Watches {
         })
     }
 
-    pub(crate) fn terms(&self) -> Terms {
-        self.terms
+    pub(crate) fn intervals(&self) -> Intervals {
+        self.intervals
     }
 
     /// Registers a client.

@@ -23,7 +23,7 @@ use storage::machine::watch::Closed;
 use tokio::sync::watch;
 use tonic::{Request, Response, Status, Streaming};
 
-pub use dispatcher::{Dispatcher, Terms, Watches};
+pub use dispatcher::{Dispatcher, Intervals, Watches};
 use proto::etcdserverpb::WatchRequest;
 use proto::etcdserverpb::watch_server::Watch;
 use status::NodeStatus;
@@ -101,7 +101,7 @@ impl Api {
             }
             if status.is_led() {
                 self.note_leader();
-            } else if self.last_led().elapsed() > watches.terms().leaderless {
+            } else if self.last_led().elapsed() > watches.intervals().leaderless {
                 watches.dismiss(Closed::NoLeader);
                 self.inner.leaderless.notify_waiters();
             }

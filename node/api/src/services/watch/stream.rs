@@ -121,7 +121,7 @@ impl Stream {
 
     /// Up to a tenth longer than the interval, so that notifications of clients that connected together spread out.
     fn interval(&self) -> Duration {
-        let interval = self.watches.terms().progress;
+        let interval = self.watches.intervals().progress;
         interval + interval.mul_f64(self.seat.number as f64 * 0.618 % 1.0 / 10.0)
     }
 }
