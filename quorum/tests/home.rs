@@ -47,6 +47,7 @@ fn the_system_of_the_cluster_stays_unless_another_is_noticeably_faster() {
         (&["a", "b", "c", "d", "e"], 0),
         (&["a", "a", "a"], 0),
         (&["a"], 0),
+        (&["a", "b"], 70_000),
     ] {
         let system = chosen(regions, "majority", apart).spec().to_string();
         assert_eq!(system, "majority", "{regions:?}, {apart} apart");

@@ -29,6 +29,10 @@ pub fn at_home(cluster: &Configuration, home: &str, measured: &RoundTrips) -> Re
     let from_home = |choices: Vec<Choice>| choices.into_iter().find(|choice| choice.region == home);
     let nobody = || Impossible(format!("no member in {home} may lead"));
     let own = from_home(appraise(&usual, cluster.spec())?).ok_or_else(nobody)?;
+    // Of two voters the fastest quorum is one disk.
+    if usual.electing.nodes == 0 {
+        return Ok(own.system);
+    }
     let fastest = from_home(plan(&usual)?.choices).ok_or_else(nobody)?;
     let is_as_fast = |choice: &Choice| choice.commit / STEP <= fastest.commit / STEP;
     if is_as_fast(&own) && own.electing.covers(usual.electing) && own.committing.covers(usual.committing) {
