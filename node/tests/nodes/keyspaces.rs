@@ -184,8 +184,12 @@ async fn a_keyspace_has_its_own_keys_home_and_end() {
     assert_eq!(shown(&cluster, "orders").await.home, "region-3");
 
     done(&cluster, &["keyspace", "delete", "orders"]).await;
-    let gone = put_at(ports[0], put("k", "too late")).await.expect_err("it is deleted");
-    assert!(gone.message().contains("keyspace"), "{gone}");
+    // While the node closes the keyspace, it only says that it has stopped.
+    soon(&cluster, async || {
+        let gone = put_at(ports[0], put("k", "too late")).await.expect_err("it is deleted");
+        gone.message().contains("keyspace").then_some(()).ok_or(gone)
+    })
+    .await;
     assert!(shown(&cluster, "orders").await.deleted.is_some());
     done(&cluster, &["keyspace", "undelete", "orders"]).await;
     put_soon(&cluster, ports[0], put("m", "again")).await;

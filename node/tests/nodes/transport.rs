@@ -380,7 +380,8 @@ async fn a_full_queue_drops_and_counts_and_classes_do_not_wait_for_each_other() 
     until("the bulk queue to fill", || {
         let sent = one.transport.send(NodeId(2), Class::Bulk, large.clone());
         accepted += u32::from(sent);
-        !sent && accepted > 32
+        // The stream's window ends within the 32nd frame. After a drop the queue may take no further one.
+        !sent && accepted >= 32
     })
     .await;
     assert!(

@@ -223,9 +223,8 @@ impl Caller {
         let (status, head, mut stream) = self.begin("GET", "/v3/watch", &rest).await?;
         let length = if status == 101 {
             let create = br#"{"create_request":{"key":"aw=="}}"#;
-            stream
-                .write_all(&[&[0x81, 0x80 | create.len() as u8, 0, 0, 0, 0][..], create].concat())
-                .await?;
+            let frame = [&[0x81, 0x80 | create.len() as u8, 0, 0, 0, 0][..], create].concat();
+            deliver(&mut stream, &frame).await?;
             match stream.read_u16().await? & 0x7f {
                 126 => stream.read_u16().await?,
                 length => length,
@@ -246,7 +245,7 @@ impl Caller {
             "{method} {}{path} HTTP/1.1\r\nHost: {}\r\n{rest}",
             self.prefix, self.host
         );
-        stream.write_all(request.as_bytes()).await?;
+        deliver(&mut stream, request.as_bytes()).await?;
         let mut head = String::new();
         while !head.ends_with("\r\n\r\n") {
             head.push(stream.read_u8().await?.into());
@@ -275,6 +274,12 @@ impl Caller {
         };
         sent.await.map_err(io::Error::other)
     }
+}
+
+/// TLS may keep written bytes until it is flushed.
+async fn deliver(stream: &mut impl Stream, bytes: &[u8]) -> io::Result<()> {
+    stream.write_all(bytes).await?;
+    stream.flush().await
 }
 
 async fn gather(mut body: h2::RecvStream) -> io::Result<Vec<u8>> {
