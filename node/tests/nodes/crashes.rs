@@ -4,8 +4,9 @@
 use std::time::Duration;
 
 use crate::faulty_disk::FaultyDisk;
-use crate::support::Cluster;
+use crate::keyspaces::put_soon;
 use crate::support::writer::{Writers, assert_all_there};
+use crate::support::{Cluster, put};
 
 /// Default number of kills.
 const KILLS: u64 = 20;
@@ -117,7 +118,7 @@ async fn an_error_of_the_disk_ends_the_node_at_once_and_loses_nothing() {
         ("fail write state/0*.sst 0 * 5", "the state"),
     ] {
         // The others acknowledge writes while this node still opens its folder.
-        cluster.members[0].serves().await;
+        put_soon(&cluster, cluster.members[0].clients, put("started", "")).await;
         writers.wait_for(&cluster, 20).await;
         disk.order(fault);
         let (code, last) = cluster.members[0].ended().await;
@@ -141,8 +142,9 @@ async fn an_error_of_the_disk_ends_the_node_at_once_and_loses_nothing() {
 /// A put through one node; returns the code and the text of its answer.
 async fn put_through(cluster: &Cluster, index: usize, key: &str) -> Result<(), (tonic::Code, String)> {
     let mut client = cluster.members[index].client().await.expect("the node answers");
-    let put = client.put(crate::support::put(key, "x")).await;
-    put.map(|_| ())
+    let answer = client.put(put(key, "x")).await;
+    answer
+        .map(|_| ())
         .map_err(|status| (status.code(), status.message().to_owned()))
 }
 

@@ -104,7 +104,7 @@ async fn soon<T>(cluster: &Cluster, mut ask: impl AsyncFnMut() -> Result<T, Stat
     }
 }
 
-async fn put_soon(cluster: &Cluster, port: u16, request: PutRequest) -> i64 {
+pub(crate) async fn put_soon(cluster: &Cluster, port: u16, request: PutRequest) -> i64 {
     soon(cluster, async || put_at(port, request.clone()).await).await
 }
 

@@ -369,25 +369,6 @@ impl Member {
         }
     }
 
-    /// Waits until a put through this node is acknowledged: it has started, and has caught up.
-    pub(crate) async fn serves(&self) {
-        let begin = Instant::now();
-        loop {
-            if let Some(mut client) = self.client().await
-                && client.put(put("serves", "")).await.is_ok()
-            {
-                return;
-            }
-            assert!(
-                begin.elapsed() < PATIENCE,
-                "node {} takes no write after {PATIENCE:?}\n{}",
-                self.node,
-                self.logged()
-            );
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-    }
-
     /// All keys in this node's own state, each with its value and the revision of its last change.
     pub(crate) async fn content(&self) -> Option<Vec<(Vec<u8>, Vec<u8>, i64)>> {
         let mut client = self.client().await?.max_decoding_message_size(1 << 30);
