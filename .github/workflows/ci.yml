@@ -5,6 +5,7 @@ on:
   push:
     branches: [main]
   pull_request:
+  workflow_call:
 
 permissions:
   contents: read
@@ -28,7 +29,13 @@ jobs:
             ~/.cargo/bin
             ~/.cargo/registry
             ~/.cache/synod-target
-          # RocksDB is rebuilt when the toolchain, the flags or its version change, and the lock file knows its version.
-          key: cargo-${{ runner.os }}-${{ hashFiles('rust-toolchain.toml', '.cargo/config.toml', 'Cargo.lock') }}
+          key: cargo-${{ runner.os }}-${{ hashFiles('rust-toolchain.toml', '.cargo/config.toml', '**/Cargo.lock') }}
           restore-keys: cargo-${{ runner.os }}-
+      # A cache is saved only under a new key, so the key has every input of storage/rocksdb/build: the script, the crates and the compiler.
+      - id: rocksdb
+        run: echo "inputs=$({ grep -A1 -E '^name = "(librocksdb|lz4)-sys"' Cargo.lock; clang++ --version; } | sha256sum | cut -c 1-16)" >>"$GITHUB_OUTPUT"
+      - uses: actions/cache@v4
+        with:
+          path: ~/.cache/synod-rocksdb
+          key: rocksdb-${{ runner.os }}-${{ runner.arch }}-${{ steps.rocksdb.outputs.inputs }}-${{ hashFiles('storage/rocksdb/build') }}
       - run: .ci/run
