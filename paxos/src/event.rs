@@ -75,7 +75,7 @@ pub enum Event {
         /// What serves them.
         by: ServedBy,
     },
-    /// D8: that member's clock and this leader's differ by more than leases allow for. Its grants do not count.
+    /// D8: this node's clock and that of a follower, or of its leader, differ by more than leases allow for. The two use no leases.
     ClockBeyond {
         /// The member.
         node: NodeId,

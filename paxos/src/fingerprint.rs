@@ -21,6 +21,7 @@ impl Replica {
             extents,
             // Without leases nothing is lent, and the age of the state decides nothing.
             leases: _,
+            leader_clock: _,
             lending: _,
             learner,
             witness,

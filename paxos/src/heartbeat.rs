@@ -163,7 +163,7 @@ impl Reign<'_> {
         if let Some(follower) = self.leading.followers.get_mut(from) {
             follower.note_ack(self.cx, ack);
         }
-        self.leading.note_reading(self.cx, from, &ack.echo);
+        self.note_reading(from, &ack.echo);
         self.confirm_rounds();
     }
 }
@@ -200,9 +200,11 @@ impl Replica {
             .note_everywhere(&mut self.cx, &self.reconfiguration, everywhere);
         self.note_oldest(oldest);
         self.leases.note_pulse(&self.cx, &pulse, chosen.max(horizon));
+        self.leader_clock.note_pulse(&mut self.cx, ballot, &pulse);
         // E3: a leader without a quorum holds no follower back from electing another.
-        let granted =
-            (healthy || mutated(Mutant::AilingFollowed)) && self.leases.grant(&self.cx, ballot, round, pulse.lease);
+        let granted = (healthy || mutated(Mutant::AilingFollowed))
+            && self.leader_clock.keeps_time(&self.cx)
+            && self.leases.grant(&self.cx, ballot, round, pulse.lease);
         let echo = self.echo(pulse.sent, granted);
         let (chosen, flushed, extent) = (self.cx.log.chosen(), self.cx.spare(), self.extents.own());
         self.cx.send(

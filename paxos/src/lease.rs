@@ -24,6 +24,7 @@ use crate::event::Event;
 use crate::follower::Follower;
 use crate::leader::Leading;
 use crate::mutant::{Mutant, mutated, wrong};
+use crate::options::Options;
 use crate::read_lease::Distance;
 use crate::replica::{Replica, members};
 use crate::time::Time;
@@ -121,9 +122,13 @@ pub(crate) struct Leases {
 }
 
 impl Leases {
-    /// D4: at the start of a process. What it granted before is forgotten.
-    pub(crate) fn new(options: Option<LeaseOptions>, now: Time) -> Leases {
-        let wait = options.map_or(Duration::ZERO, |lease| lease.duration);
+    /// D4: at the start of a process. What it granted before is forgotten, so it waits for the longest lease that it may have granted.
+    pub(crate) fn new(options: &Options, now: Time) -> Leases {
+        let configured = options.lease.map(|lease| lease.duration);
+        let implicit = options.lending.earlier_lease().map(|lease| lease.duration);
+        let mut longest = configured.max(implicit);
+        wrong!(ImplicitLeaseForgotten => longest = configured.or(implicit));
+        let wait = longest.unwrap_or_default();
         let forgets = mutated(Mutant::GrantForgotten);
         Leases {
             free_at: if forgets { now } else { now + wait },

@@ -248,6 +248,10 @@ impl Replica {
 
     /// D14: a read lease also serves the reads that wait for a higher slot.
     pub(crate) fn on_read_lease(&mut self, lease: message::ReadLease) {
+        if !self.leader_clock.keeps_time(&self.cx) {
+            // D8: a new leader, or one that has restarted, does not know that yet.
+            return;
+        }
         wrong!(LateLeaseServes => self.reads.lower_borrowed(&mut self.cx, lease.prefix));
         self.lending.borrow(&self.cx, lease);
         if let Some(prefix) = self.lending.borrowed(self.cx.now) {

@@ -317,6 +317,8 @@ mutants! {
     LeaseOfOldConfiguration = "lease-of-old-configuration", "D3";
     /// A lease rests on grants whatever clock they are counted by.
     WrongClockTrusted = "wrong-clock-trusted", "D8";
+    /// A wrong clock is trusted again under a new leader, or in a new process.
+    WrongClockForgotten = "wrong-clock-forgotten", "D8";
     /// A read lease counts from its arrival.
     ReadLeaseFromArrival = "read-lease-from-arrival", "D10";
     /// A read lease allows for no difference of clocks.
@@ -331,6 +333,8 @@ mutants! {
     LenderUnbound = "lender-unbound", "D12";
     /// A restarted node waits only for the leases of its settings.
     LendingForgotten = "lending-forgotten", "D12";
+    /// A restarted node waits for the lease of its settings, although the implicit one was longer.
+    ImplicitLeaseForgotten = "implicit-lease-forgotten", "D12";
     /// Reads are lent before the horizon is known.
     ReadsLentEarly = "reads-lent-early", "D13";
     /// A leader hands over while read leases run.

@@ -4,6 +4,7 @@
 //! writes to the disk, is a method of [`Replica`].
 
 use crate::acceptor::Acceptor;
+use crate::clock_rate::LeaderClock;
 use crate::context::Context;
 use crate::election::Election;
 use crate::extent::Extents;
@@ -25,6 +26,7 @@ pub(crate) struct Reign<'a> {
     pub(crate) election: &'a mut Election,
     pub(crate) extents: &'a Extents,
     pub(crate) leases: &'a mut Leases,
+    pub(crate) leader_clock: &'a mut LeaderClock,
     pub(crate) lending: &'a mut Lending,
     pub(crate) trimming: &'a mut Trimming,
     pub(crate) reconfiguration: &'a Reconfiguration,
@@ -43,6 +45,7 @@ impl Replica {
             election: &mut self.election,
             extents: &self.extents,
             leases: &mut self.leases,
+            leader_clock: &mut self.leader_clock,
             lending: &mut self.lending,
             trimming: &mut self.trimming,
             reconfiguration: &self.reconfiguration,

@@ -10,6 +10,7 @@ use quorum::{Configuration, NodeSet, QuorumSystem};
 use crate::acceptor::Acceptor;
 use crate::ballot::Ballot;
 use crate::catch_up::CatchUp;
+use crate::clock_rate::LeaderClock;
 use crate::configurations::{Configurations, index_of};
 use crate::context::Context;
 use crate::effect::{Input, Outcome, Output, Record, Refusal, WriteId};
@@ -65,6 +66,7 @@ pub struct Replica {
     pub(crate) reconfiguration: Reconfiguration,
     pub(crate) extents: Extents,
     pub(crate) leases: Leases,
+    pub(crate) leader_clock: LeaderClock,
     pub(crate) lending: Lending,
     pub(crate) learner: Learner,
     pub(crate) witness: Witness,
@@ -111,7 +113,8 @@ impl Replica {
             succession: Succession::default(),
             reconfiguration: Reconfiguration::new(recorded, oldest, recovered.chosen),
             extents: Extents::new(extent, recovered.heard),
-            leases: Leases::new(options.lease.or(options.lending.earlier_lease()), now),
+            leases: Leases::new(&options, now),
+            leader_clock: LeaderClock::default(),
             lending: Lending::default(),
             learner: Learner::default(),
             witness: Witness::default(),

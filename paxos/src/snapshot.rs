@@ -349,6 +349,18 @@ impl Replica {
         }
     }
 
+    /// E5: the state machine refuses `snapshot` because the disk lacks the space for it. Call this before [`Input::SnapshotRefused`](crate::Input),
+    /// so that the next attempt waits as it does after a full disk.
+    pub fn postpone_snapshot(&mut self, snapshot: SnapshotId) {
+        if self
+            .snapshots
+            .progress()
+            .is_some_and(|(current, _)| current == snapshot)
+        {
+            self.make_room();
+        }
+    }
+
     /// E5: gives up a snapshot that fills the disk. Its pieces would take the room for good, and this node would never vote again.
     pub(crate) fn make_room(&mut self) {
         let transfer = self.snapshots.transfer.as_ref();

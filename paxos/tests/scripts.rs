@@ -114,6 +114,8 @@ fn scripts_see_the_rules_that_no_checker_can() {
         Mutant::GrantForgotten,
         Mutant::DriftIgnored,
         Mutant::WrongClockTrusted,
+        Mutant::WrongClockForgotten,
+        Mutant::ImplicitLeaseForgotten,
         Mutant::LeaseKept,
         Mutant::ReleaseForEver,
         Mutant::BreakIgnored,

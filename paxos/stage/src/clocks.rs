@@ -2,16 +2,19 @@
 
 use std::time::Duration;
 
-use paxos::{Envelope, Input, Message, Replica, Standing, Time, Wake};
+use paxos::{Envelope, Event, Input, Message, Replica, Standing, Time, Wake};
 use quorum::NodeId;
 
 use crate::cluster::Cluster;
 use crate::network::ends;
+use crate::step::Step;
 
 /// Longer than any election timeout: after it no node remembers having heard a leader.
 const LONG: Duration = Duration::from_secs(10);
 /// Timers after which a node that should lose patience does not.
 const TIMERS: usize = 1000;
+/// How far clocks move at once while they all run.
+const TICK: Duration = Duration::from_millis(10);
 
 impl Cluster {
     /// The next timer of a node, if it runs and has one.
@@ -36,6 +39,28 @@ impl Cluster {
         if self.is_due(name) {
             self.step(name, Input::Tick);
         }
+    }
+
+    /// Lets `span` pass everywhere, at node `odd` with `rate` thousandths of it. Of the steps, only findings about clocks are kept.
+    pub(crate) fn run_with_rate(&mut self, span: Duration, odd: u64, rate: u32) {
+        let shown = self.steps.len();
+        for _ in 0..span.as_millis() / TICK.as_millis() {
+            for name in self.names() {
+                self.silence(name, if name == odd { TICK * rate / 1000 } else { TICK });
+            }
+            for name in self.names() {
+                self.pass(name, Duration::ZERO);
+            }
+            self.deliver_all();
+        }
+        let mut steps = self.steps.split_off(shown);
+        steps.retain(|(_, step)| {
+            matches!(
+                step,
+                Step::Reported(Event::ClockBeyond { .. } | Event::ClockWithin { .. })
+            )
+        });
+        self.steps.extend(steps);
     }
 
     /// Lets time pass at a node from timer to timer; false if none was the `last`.

@@ -29,6 +29,8 @@ everywhere N.. SPAN|off         these nodes learn that reads are served at every
 
 tick N SPAN                     time passes at N, and it is woken if it asked for that
 silence N.. SPAN                clocks of these nodes move on; no node is woken
+run SPAN N RATE                 time passes everywhere, at N with RATE thousandths of it, and everything is delivered; only
+                                findings about clocks are shown
 wait N                          time passes at N until it has something to do; a leader repeats messages without an answer
 campaign N                      time passes at N alone until it does something about leadership
 elect N                         a second passes without a leader, then N campaigns and everything is delivered
@@ -136,6 +138,7 @@ impl Cluster {
                     self.silence(name, span(long)?);
                 }
             }
+            ["run", long, name, rate] => self.run_with_rate(span(long)?, self.name(name)?, number(rate)?),
             ["flush", ref names @ ..] => self.named(names)?.into_iter().for_each(|name| self.flush(name)),
             ["join", who] => {
                 let (name, incarnation, _) = member(who)?;

@@ -71,6 +71,14 @@ checkers allow that (D7), so a script covers it.",
             expected: Survives(&[]),
         },
         Entry {
+            name: "wrong-clock-forgotten",
+            title: "A wrong clock that is forgotten",
+            change: "The comparison of two clocks begins without prior knowledge under each new leader, and after each restart.",
+            outcome: "No harm while clocks keep to their bound. Beyond it the node uses leases until the difference is proven again, and a read \
+may be stale. The checkers allow that (D7), so a script covers it.",
+            expected: Survives(&[]),
+        },
+        Entry {
             name: "wall-clock",
             title: "The wall clock",
             change: "Nodes read a clock that is set back now and then.",

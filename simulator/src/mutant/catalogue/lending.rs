@@ -1,6 +1,6 @@
 //! Reads at every node.
 
-use super::Expected::{Elsewhere, Killed, Stuck};
+use super::Expected::{Elsewhere, Killed, Stuck, Survives};
 use super::{Chapter, Entry};
 use crate::judge::checker::Property::{Liveness, RealTime};
 
@@ -60,6 +60,14 @@ gives way. The read leases of others go on.",
             outcome: "Its last process has granted a lease all the same, because the keyspace is read everywhere. The new one learns that from \
 its state, too late.",
             expected: Killed(RealTime),
+        },
+        Entry {
+            name: "implicit-lease-forgotten",
+            title: "A restart with a shorter lease",
+            change: "A restarted node waits for the lease in its settings, although its last process had none and granted the longer implicit one.",
+            outcome: "It may promise while its grant still counts, and a read may be stale. Simulated nodes never change their settings, so a \
+script covers it.",
+            expected: Survives(&[]),
         },
         Entry {
             name: "handed-over-lending",
