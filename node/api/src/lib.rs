@@ -36,6 +36,8 @@ use tokio::sync::{Notify, Semaphore};
 
 pub use edge::callers::Callers;
 pub use edge::entrance::{Names, OnlyDefault};
+#[cfg(any(test, feature = "fuzzing"))]
+pub use edge::fast_path::fuzz;
 use edge::intake::Intake;
 pub use edge::serve::{Served, serve, serve_one};
 use reads::budget::ResponseBudget;

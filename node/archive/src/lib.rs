@@ -17,6 +17,8 @@ mod encoder;
 mod export;
 mod file;
 mod folder;
+#[cfg(any(test, feature = "fuzzing"))]
+pub mod fuzz;
 mod import;
 mod part;
 pub mod recover;

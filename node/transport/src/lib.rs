@@ -50,6 +50,8 @@ mod call;
 mod congestion;
 mod error;
 pub mod frames;
+#[cfg(any(test, feature = "fuzzing"))]
+pub mod fuzz;
 mod handle;
 pub mod identity;
 mod link;

@@ -17,6 +17,8 @@
 mod block;
 mod cover;
 mod field;
+#[cfg(any(test, feature = "fuzzing"))]
+pub(super) mod fuzz;
 mod incoming;
 mod pieces;
 mod reassembly;

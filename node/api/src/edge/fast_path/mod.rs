@@ -18,7 +18,11 @@
 //! * [`mod@pipe`]: the way to the library
 
 pub(crate) mod call;
+#[cfg(any(test, feature = "fuzzing"))]
+mod fixtures;
 mod frame;
+#[cfg(any(test, feature = "fuzzing"))]
+pub mod fuzz;
 mod headers;
 mod pipe;
 mod requests;

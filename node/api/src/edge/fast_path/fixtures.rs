@@ -1,0 +1,274 @@
+//! A KV service and client frames, shared by the tests and the fuzz target.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use bytes::{Bytes, BytesMut};
+use h2::Reason;
+use http::HeaderMap;
+use hyper::body::Incoming;
+use hyper::service::Service;
+use prometheus::IntGauge;
+use proto::etcdserverpb::kv_server::{Kv, KvServer};
+use proto::etcdserverpb::*;
+use proto::mvccpb::KeyValue;
+use storage::machine::{Found, Page, Summary};
+use tokio::sync::watch;
+use tokio::task::yield_now;
+use tonic::body::Body;
+use tonic::codegen::Service as _;
+use tonic::{Request, Response, Status};
+
+use super::super::connection::MAX_RESET_STREAMS;
+use super::super::http2::Responding;
+use super::call::{self, Calls, Message, Replying};
+use super::{Call, Serves, frame};
+use crate::reads::answer::{self, Keys};
+use crate::reads::budget::ResponseBudget;
+
+/// Limits of the work that one request can ask of the service.
+const MAX_TURNS: i32 = 8;
+const MAX_VALUE_BYTES: usize = 200_000;
+
+/// Answers with as many bytes as it is asked for, and with what it was told.
+pub(super) struct Echo {
+    budget: Arc<ResponseBudget>,
+    /// Whether puts are answered.
+    pub(super) gate: watch::Sender<bool>,
+}
+
+/// What `note` in the metadata says, after as many turns as `turns` says.
+async fn note<M>(request: &Request<M>) -> Result<Bytes, Status> {
+    let metadata: &HeaderMap = request.metadata().as_ref();
+    let number = |name: &str| {
+        metadata
+            .get(name)
+            .and_then(|value| value.to_str().ok()?.parse::<i32>().ok())
+    };
+    for _ in 0..number("turns").unwrap_or(0).min(MAX_TURNS) {
+        yield_now().await;
+    }
+    match number("code") {
+        Some(code) => Err(Status::new(code.into(), "no: \u{fc} %\n")),
+        None => Ok(metadata
+            .get("note")
+            .map(|note| Bytes::copy_from_slice(note.as_bytes()))
+            .unwrap_or_default()),
+    }
+}
+
+#[tonic::async_trait]
+impl Kv for Echo {
+    async fn range(&self, request: Request<RangeRequest>) -> Result<Response<RangeResponse>, Status> {
+        let note = note(&request).await?;
+        let RangeRequest { key, limit, .. } = request.into_inner();
+        let mut keys = Keys::new(usize::MAX);
+        let value = vec![b'v'; usize::try_from(limit).unwrap_or(0).min(MAX_VALUE_BYTES)];
+        for key in [&key, &note] {
+            keys.take(&Found {
+                key,
+                value: &value,
+                create_revision: 1,
+                mod_revision: 2,
+                version: 3,
+                lease: 0,
+            });
+        }
+        keys.send(
+            &ResponseHeader::default(),
+            Summary { more: false, count: 2 },
+            &self.budget,
+        )
+    }
+
+    type RangeStreamStream = crate::reads::range_stream::Pieces;
+
+    async fn range_stream(&self, _: Request<RangeRequest>) -> Result<Response<Self::RangeStreamStream>, Status> {
+        Err(Status::unimplemented("not here"))
+    }
+
+    async fn put(&self, request: Request<PutRequest>) -> Result<Response<PutResponse>, Status> {
+        _ = self.gate.subscribe().wait_for(|is_open| *is_open).await;
+        let note = note(&request).await?;
+        let PutRequest { key, value, lease, .. } = request.into_inner();
+        let value = [&value[..], &note].concat().into();
+        let prev_kv = Some(KeyValue {
+            key,
+            value,
+            lease,
+            ..KeyValue::default()
+        });
+        Ok(Response::new(PutResponse { header: None, prev_kv }))
+    }
+
+    async fn delete_range(
+        &self,
+        request: Request<DeleteRangeRequest>,
+    ) -> Result<Response<DeleteRangeResponse>, Status> {
+        let deleted = note(&request).await?.len() as i64;
+        Ok(Response::new(DeleteRangeResponse {
+            deleted,
+            ..DeleteRangeResponse::default()
+        }))
+    }
+
+    async fn txn(&self, request: Request<TxnRequest>) -> Result<Response<TxnResponse>, Status> {
+        note(&request).await?;
+        let succeeded = request.get_ref().success.is_empty();
+        Ok(Response::new(TxnResponse {
+            succeeded,
+            ..TxnResponse::default()
+        }))
+    }
+
+    async fn compact(&self, request: Request<CompactionRequest>) -> Result<Response<CompactionResponse>, Status> {
+        note(&request).await?;
+        Ok(Response::new(CompactionResponse::default()))
+    }
+}
+
+/// Serves the echo both ways, and counts the calls of each.
+#[derive(Clone)]
+pub(super) struct Shop {
+    pub(super) echo: Arc<Echo>,
+    pub(super) fast: Arc<AtomicUsize>,
+    pub(super) slow: Arc<AtomicUsize>,
+}
+
+impl Shop {
+    pub(super) fn new() -> Shop {
+        let gauge = IntGauge::new("bytes", "under way").expect("a name");
+        let budget = ResponseBudget::new(gauge);
+        let gate = watch::Sender::new(true);
+        Shop {
+            echo: Arc::new(Echo { budget, gate }),
+            fast: Arc::default(),
+            slow: Arc::default(),
+        }
+    }
+}
+
+impl Service<http::Request<Incoming>> for Shop {
+    type Response = http::Response<Body>;
+    type Error = Infallible;
+    type Future = Responding;
+
+    fn call(&self, request: http::Request<Incoming>) -> Responding {
+        self.slow.fetch_add(1, Ordering::Relaxed);
+        let answer = KvServer::from_arc(self.echo.clone()).call(request);
+        Responding::plain(Box::pin(async move { answer.await.map(answer::unpack) }))
+    }
+}
+
+impl Calls for Shop {
+    fn begin(&self, call: &Call, message: Message) -> Replying {
+        self.fast.fetch_add(1, Ordering::Relaxed);
+        let metadata = tonic::metadata::MetadataMap::from_headers(call.metadata.clone());
+        let request = Request::from_parts(metadata, http::Extensions::new(), message);
+        Box::pin(call::answer(self.echo.clone(), request))
+    }
+}
+
+impl Serves for Shop {}
+
+/// What a connection begins with, and settings that change nothing.
+pub(super) const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
+
+/// The header block of a call, without any table.
+pub(super) fn block(method: &str) -> Vec<u8> {
+    let path = format!("/etcdserverpb.KV/{method}");
+    [
+        &b"\x83\x86\x04"[..],
+        &[path.len() as u8],
+        path.as_bytes(),
+        b"\x0f\x10\x10application/grpc",
+    ]
+    .concat()
+}
+
+/// A call with an empty message.
+pub(super) fn request(stream: u32, method: &str) -> BytesMut {
+    let mut bytes = BytesMut::new();
+    frame::write_headers(0, stream, &block(method), &mut bytes);
+    frame::write(frame::DATA, frame::END_STREAM, stream, &[0; 5], &mut bytes);
+    bytes
+}
+
+/// Connections that violate the protocol, each with a description.
+pub(super) fn violations() -> Vec<(&'static str, BytesMut)> {
+    let frames = |write: &dyn Fn(&mut BytesMut)| {
+        let mut bytes = BytesMut::from(PREFACE);
+        write(&mut bytes);
+        bytes
+    };
+    vec![
+        (
+            "DATA on no stream",
+            frames(&|to| frame::write(frame::DATA, 1, 0, b"x", to)),
+        ),
+        (
+            "DATA on an idle stream",
+            frames(&|to| frame::write(frame::DATA, 1, 5, b"x", to)),
+        ),
+        (
+            "RST_STREAM on an idle stream",
+            frames(&|to| frame::write_reset(5, Reason::CANCEL, to)),
+        ),
+        (
+            "WINDOW_UPDATE by nothing",
+            frames(&|to| frame::write_window_update(0, 0, to)),
+        ),
+        (
+            "too wide a window",
+            frames(&|to| frame::write_window_update(0, u32::MAX >> 1, to)),
+        ),
+        (
+            "CONTINUATION of nothing",
+            frames(&|to| frame::write(frame::CONTINUATION, 4, 1, b"", to)),
+        ),
+        (
+            "a stream of the server",
+            frames(&|to| frame::write_headers(1, 2, &block("Put"), to)),
+        ),
+        (
+            "a field that the table does not have",
+            frames(&|to| frame::write_headers(1, 1, b"\xff\x00", to)),
+        ),
+        (
+            "a frame between a block's",
+            frames(&|to| {
+                frame::write(frame::HEADERS, 0, 1, &block("Put"), to);
+                frame::write(frame::PING, 0, 0, &[0; 8], to);
+            }),
+        ),
+        (
+            "a frame that is too long",
+            frames(&|to| frame::write(frame::DATA, 0, 1, &vec![0; frame::LONGEST + 1], to)),
+        ),
+        (
+            "a stream that begins again",
+            frames(&|to| {
+                to.extend_from_slice(&request(3, "Put"));
+                to.extend_from_slice(&request(1, "Put"));
+                to.extend_from_slice(&request(3, "Put"));
+            }),
+        ),
+        (
+            "endless header blocks",
+            frames(&|to| {
+                frame::write(frame::HEADERS, 0, 1, b"", to);
+                (0..20).for_each(|_| frame::write(frame::CONTINUATION, 0, 1, b"", to));
+            }),
+        ),
+        (
+            "streams that are given up at once",
+            frames(&|to| {
+                for stream in 0..=MAX_RESET_STREAMS as u32 {
+                    to.extend_from_slice(&request(2 * stream + 1, "Put"));
+                    frame::write_reset(2 * stream + 1, Reason::CANCEL, to);
+                }
+            }),
+        ),
+    ]
+}

@@ -1,0 +1,7 @@
+//! Backup files, Synod's and etcd's.
+
+#![no_main]
+
+libfuzzer_sys::fuzz_target!(init: synod_fuzz::add_seeds("backup", archive::fuzz::seeds()), |input: &[u8]| {
+    archive::fuzz::run(input);
+});
