@@ -45,7 +45,7 @@ export class Demo {
   static async start() {
     const demo = new Demo();
     demo.folder = await mkdtemp(join(tmpdir(), "synod-console-"));
-    const base = 20_000 + (process.pid % 600) * 20;
+    const [base] = await freePorts();
     demo.nodes = ["us-east-1-1", "us-east-1-2", "eu-west-1-1", "eu-west-1-2", "ap-northeast-1"].map((name, index) => ({
       name, clients: base + 10 * index, http: base + 10 * index + 1, settings: `node-${index + 1}.toml`,
     }));
@@ -78,18 +78,27 @@ export class Demo {
   }
 }
 
-async function freePorts(count) {
-  const servers = await Promise.all(Array.from({ length: count }, () => new Promise((resolve) => {
-    const server = createServer().listen(0, "127.0.0.1", () => resolve(server));
-  })));
-  const ports = servers.map((server) => server.address().port);
-  await Promise.all(servers.map((server) => new Promise((resolve) => server.close(resolve))));
-  return ports;
+/** Below the kernel's range for outgoing connections, so that none takes the port of a node that has not started yet. */
+const [FIRST_PORT, PORT_BLOCKS, BLOCK_SIZE] = [20_000, 240, 50];
+let nextBlock = process.pid;
+
+const isFree = (port) => new Promise((resolve) => {
+  const server = createServer().once("error", () => resolve(false)).listen(port, "127.0.0.1", () => server.close(() => resolve(true)));
+});
+
+/** Consecutive free ports that no other caller gets. */
+async function freePorts() {
+  for (let tries = 0; tries < PORT_BLOCKS; tries++) {
+    const first = FIRST_PORT + (nextBlock++ % PORT_BLOCKS) * BLOCK_SIZE;
+    const ports = Array.from({ length: BLOCK_SIZE }, (_, index) => first + index);
+    if ((await Promise.all(ports.map(isFree))).every(Boolean)) return ports;
+  }
+  throw new Error("no block of ports is free");
 }
 
 /** A single node that requires this token from operators, and has a port for the keyspace `orders`. It borrows a certificate of the demo. */
 export async function guarded(demo, token) {
-  const [peers, clients, http, orders] = await freePorts(4);
+  const [peers, clients, http, orders] = await freePorts();
   const folder = await mkdtemp(join(demo.folder, "guarded-"));
   const certificate = (name) => JSON.stringify(join(demo.folder, "demo", "certs", name));
   await writeFile(join(folder, "token"), token);

@@ -164,11 +164,14 @@ async fn a_late_member_gets_a_copy_although_nodes_are_killed_meanwhile() {
         .expect("a write through the learner");
     assert_eq!(read_prefix(&mut client, "after/").await.kvs.len(), 1);
     alike(&cluster).await;
-    let page = cluster.members[learner]
-        .get("/readyz")
-        .await
-        .expect("the learner answers");
-    assert_eq!(page.trim(), "ok");
+    eventually!(
+        cluster,
+        "the learner is ready",
+        cluster.members[learner]
+            .get("/readyz")
+            .await
+            .filter(|page| page.trim() == "ok")
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

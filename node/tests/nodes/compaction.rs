@@ -102,6 +102,10 @@ async fn a_compaction_reaches_every_node_and_survives_a_kill() {
         assert!(told.starts_with("key 00\n2"), "{told}");
         let told = etcdctl(&cluster, &["defrag"]).expect("it is installed");
         assert_eq!(told.matches("Finished defragmenting etcd member").count(), 3, "{told}");
+        // Each node answers from its own state, so all must have applied the compaction.
+        for member in &cluster.members {
+            hash(&cluster, member, last, 250).await;
+        }
         let told = etcdctl(&cluster, &["endpoint", "hashkv", "--rev", "300"]).expect("it is installed");
         let hashes: Vec<&str> = told.lines().filter_map(|line| line.split(", ").nth(1)).collect();
         assert!(

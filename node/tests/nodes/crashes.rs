@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use crate::faulty_disk::FaultyDisk;
 use crate::keyspaces::put_soon;
+use crate::support::operator::move_leader;
 use crate::support::writer::{Writers, assert_all_there};
 use crate::support::{Cluster, put};
 
@@ -178,6 +179,8 @@ async fn a_node_that_runs_out_of_room_says_so_and_recovers_by_itself() {
         member.start(true);
     }
     cluster.leader().await;
+    // The harder case: the node whose disk fills up is the leader.
+    move_leader(&cluster, 1).await;
     assert_eq!(put_through(&cluster, 0, "before").await, Ok(()));
 
     let used = FaultyDisk::count(&disk.order("count"), "used");
@@ -212,11 +215,13 @@ async fn a_node_that_runs_out_of_room_says_so_and_recovers_by_itself() {
             "memberID:1 alarm:NOSPACE"
         );
     }
-    // The others have room, and their clients notice nothing.
+    // The others have room: one of them takes over, and their clients go on.
+    cluster.leader_among(&[1, 2]).await;
     assert_eq!(put_through(&cluster, 1, "others").await, Ok(()));
 
     disk.order("space 17179869184");
-    page_says(&cluster, 0, "/readyz", "ok", true).await;
+    let is_ready = async || cluster.members[0].get("/readyz").await.filter(|page| page == "ok\n");
+    cluster.until("the node is ready again", is_ready).await;
     page_says(&cluster, 0, "/metrics", "synod_alarm{alarm=\"NOSPACE\"} 0", true).await;
     assert_eq!(put_through(&cluster, 0, "after").await, Ok(()));
     let keys: Vec<_> = cluster.agreement().await.into_iter().map(|(key, _, _)| key).collect();

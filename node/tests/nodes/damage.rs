@@ -95,22 +95,33 @@ async fn recovers(mut cluster: Cluster, victim: usize, met: &str) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_client_that_reads_a_spoilt_block_gets_no_answer_and_the_node_gets_a_new_state() {
-    let (cluster, victim) = spoilt().await;
+    let (mut cluster, victim) = spoilt().await;
     let everything = RangeRequest {
         key: vec![0].into(),
         range_end: vec![0].into(),
         serializable: true,
         ..RangeRequest::default()
     };
-    loop {
+    // Counting the keys after the start may end the node before a client reaches it.
+    let begin = std::time::Instant::now();
+    while cluster.members[victim].is_alive() {
+        assert!(
+            begin.elapsed() < crate::support::PATIENCE,
+            "no read has found the damage: {}",
+            cluster.logs()
+        );
         let Some(mut client) = cluster.members[victim].client().await else {
+            tokio::time::sleep(std::time::Duration::from_millis(2)).await;
             continue;
         };
         match client.range(everything.clone()).await {
             Ok(answer) => panic!("{} keys were read from a spoilt disk", answer.into_inner().kvs.len()),
             // It has not its old state yet, or this read has found the damage.
             Err(status) if status.message().contains("no state to show") => {}
-            Err(status) => break println!("{}", status.message()),
+            Err(status) => {
+                println!("{}", status.message());
+                break;
+            }
         }
     }
     recovers(cluster, victim, "read for a client").await;

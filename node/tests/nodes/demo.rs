@@ -161,6 +161,18 @@ fn load(client: &str) -> Child {
     command.stdout(Stdio::piped()).spawn().expect("the binary starts")
 }
 
+/// Polls until `ask` succeeds; panics with its last error after the timeout.
+fn until<T>(mut ask: impl FnMut() -> Result<T, String>) -> T {
+    let begin = Instant::now();
+    loop {
+        match ask() {
+            Ok(found) => return found,
+            Err(last) => assert!(begin.elapsed() < PATIENCE, "{last}"),
+        }
+        std::thread::sleep(Duration::from_millis(100));
+    }
+}
+
 #[test]
 fn a_demo_cluster_serves_another_programs_client_and_outlives_its_leader() {
     let folder = tempfile::tempdir().expect("a temporary folder");
@@ -195,18 +207,23 @@ fn a_demo_cluster_serves_another_programs_client_and_outlives_its_leader() {
         assert_eq!(etcdctl(client, &["get", "greeting"]), "greeting\nhello\n", "{client}");
     }
 
-    let said = overview(pages[4]);
-    assert_eq!(
-        said[0],
-        "writes work; a new leader can be elected; any 1 node may still be lost, but no region; no node is down"
-    );
-    let rows = said
-        .iter()
-        .filter(|line| line.contains("127.0.0.1:") && line.contains(" ok "))
-        .count();
-    assert_eq!(rows, 5, "the others are found: {said:#?}");
+    // The demo waits for a common leader, not for a connection between each two nodes.
+    until(|| {
+        let said = overview(pages[4]);
+        let rows = said
+            .iter()
+            .filter(|line| line.contains("127.0.0.1:") && line.contains(" ok "));
+        let summary =
+            "writes work; a new leader can be elected; any 1 node may still be lost, but no region; no node is down";
+        let is_complete = said.first().is_some_and(|line| line == summary) && rows.count() == 5;
+        is_complete.then_some(()).ok_or(format!("{said:#?}"))
+    });
 
-    let first = leader(pages[0]).expect("there is a leader");
+    // A node of another region that has won the first election hands the leadership back.
+    let first = until(|| {
+        let leader = leader(pages[0]);
+        leader.filter(|node| *node <= 2).ok_or(format!("{leader:?} leads"))
+    });
     let load = load(&clients[0]);
     let before = status(pages[0])["revision"].as_i64();
     let begin = Instant::now();

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use proto::etcdserverpb::RangeRequest;
 use tokio::task::JoinHandle;
 
-use crate::support::{Cluster, Member, PATIENCE, progress, put};
+use crate::support::{Cluster, Member, progress, put};
 
 /// The error for a write of unknown outcome.
 const IN_DOUBT: &str = "possibly due to previous leader failure";
@@ -92,15 +92,39 @@ fn signal(member: &Member, name: &str) {
     assert!(sent.expect("kill runs").success(), "{name} to node {}", member.node);
 }
 
+/// Three nodes whose election timeout outlasts the pauses of a busy machine, so that leadership moves only by hand-over.
+async fn start_stable_cluster() -> Cluster {
+    let mut cluster = Cluster::prepare_with(3, "majority", &[], "[timing]\nelection_timeout = \"3s\"");
+    cluster.members.iter_mut().for_each(|member| member.start(true));
+    cluster.leader().await;
+    cluster
+}
+
+/// How often these members have asked for pre-votes, and how often they have begun phase 1. A successor skips the pre-vote.
+async fn election_counts(members: &[&Member]) -> [f64; 2] {
+    let mut counts = [0.0; 2];
+    for member in members {
+        for (count, event) in counts.iter_mut().zip(["canvass", "candidacy"]) {
+            *count += member
+                .metric_sum(&format!("synod_consensus_events_total{{event=\"{event}\"}}"))
+                .await;
+        }
+    }
+    counts
+}
+
 fn bare(endpoint: &str) -> &str {
     endpoint.trim_start_matches("http://")
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_write_is_refused_while_leadership_moves() {
-    let cluster = Cluster::start(3, "majority").await;
+    let cluster = start_stable_cluster().await;
     let first = cluster.leader().await;
-    let clients = Clients::start(&cluster.members.iter().collect::<Vec<_>>()).await;
+    let members: Vec<&Member> = cluster.members.iter().collect();
+    let [pre_votes, candidacies] = election_counts(&members).await;
+    assert!(pre_votes >= 1.0 && candidacies >= 1.0, "the first election is counted");
+    let clients = Clients::start(&members).await;
     let mut leader = first;
     for round in 1..=6 {
         clients.wait_for(20, &cluster).await;
@@ -124,13 +148,11 @@ async fn no_write_is_refused_while_leadership_moves() {
         "six hand-overs; the slowest of all writes took {:?}",
         clients.stop(&cluster, 6).await
     );
-    let logs: String = cluster.members.iter().map(Member::logged).collect();
-    // Only the first leader was elected after a timeout.
-    let begun = logs.matches("phase 1 begins").count();
-    let asked = logs.matches("asking the others whether they miss the leader").count();
-    assert!(
-        begun >= 7 && asked <= begun - 6,
-        "{asked} canvasses, {begun} candidacies\n{logs}"
+    assert_eq!(
+        election_counts(&members).await,
+        [pre_votes, candidacies + 6.0],
+        "{}",
+        cluster.logs()
     );
 
     let endpoint = cluster.members[leader].endpoint();
@@ -145,28 +167,35 @@ async fn no_write_is_refused_while_leadership_moves() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_that_is_told_to_stop_hands_over_first() {
-    let mut cluster = Cluster::start(3, "majority").await;
+    let mut cluster = start_stable_cluster().await;
     let leader = cluster.leader().await;
     let others: Vec<&Member> = cluster
         .members
         .iter()
         .filter(|member| member.node as usize != leader + 1)
         .collect();
+    let [pre_votes, candidacies] = election_counts(&others).await;
     let clients = Clients::start(&others).await;
     clients.wait_for(20, &cluster).await;
     signal(&cluster.members[leader], "TERM");
+    let followers: Vec<usize> = (0..3).filter(|index| *index != leader).collect();
+    cluster.leader_among(&followers).await;
     clients.wait_for(100, &cluster).await;
     println!("the slowest write took {:?}", clients.stop(&cluster, 1).await);
+    assert_eq!(
+        election_counts(&others).await,
+        [pre_votes, candidacies + 1.0],
+        "{}",
+        cluster.logs()
+    );
     let (code, _) = cluster.members[leader].ended().await;
     assert_eq!(code, Some(0), "{}", cluster.logs());
-    let logged = cluster.members[leader].logged();
-    assert!(logged.contains("another node leads"), "{logged}");
 }
 
 /// Every write that reached the leader is answered as done; later ones are refused at the connection, and certainly not done.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_that_stops_leaves_none_of_its_clients_in_doubt() {
-    let mut cluster = Cluster::start(3, "majority").await;
+    let mut cluster = start_stable_cluster().await;
     let leader = cluster.leader().await;
     let written = Arc::new(AtomicU64::new(0));
     let mut writers = Vec::new();
@@ -211,12 +240,11 @@ async fn a_frozen_leader_reads_nothing_stale_when_it_wakes() {
         member.start(true);
     }
     for round in 0..3 {
-        let old = cluster.leader().await;
-        leased(&cluster, old).await;
+        let old = lease_holder(&cluster).await;
         let mut reader = cluster.members[old].client().await.expect("the leader answers");
         signal(&cluster.members[old], "STOP");
         // A read waits at its port meanwhile, and must see the next write.
-        let new = other_leader(&cluster, old).await;
+        let new = cluster.leader_among(&[(old + 1) % 3, (old + 2) % 3]).await;
         let mut writer = cluster.members[new].client().await.expect("the new leader answers");
         let value = format!("written in round {round}");
         writer.put(put("k", &value)).await.expect("it is done");
@@ -241,33 +269,11 @@ async fn a_frozen_leader_reads_nothing_stale_when_it_wakes() {
     }
 }
 
-/// Waits until a leader reports a lease.
-async fn leased(cluster: &Cluster, leader: usize) {
-    let begin = Instant::now();
-    loop {
-        let status = cluster.members[leader].status().await;
-        if status.is_some_and(|status| status.lease_ms.is_some()) {
-            return;
-        }
-        assert!(begin.elapsed() < PATIENCE, "no lease\n{}", cluster.logs());
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
-}
-
-/// Waits until another node than `old`, which is frozen, leads.
-async fn other_leader(cluster: &Cluster, old: usize) -> usize {
-    let begin = Instant::now();
-    loop {
-        for (index, member) in cluster.members.iter().enumerate() {
-            if index != old
-                && let Some(status) = member.status().await
-                && status.leader == Some(member.node)
-                && status.healthy
-            {
-                return index;
-            }
-        }
-        assert!(begin.elapsed() < PATIENCE, "no other leader\n{}", cluster.logs());
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
+/// Waits until the leader, whichever node that is by then, reports a lease.
+async fn lease_holder(cluster: &Cluster) -> usize {
+    let holder = async || {
+        let leader = cluster.leader().await;
+        cluster.members[leader].status().await?.lease_ms.map(|_| leader)
+    };
+    cluster.until("the leader holds a lease", holder).await
 }

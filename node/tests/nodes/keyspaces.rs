@@ -1,7 +1,7 @@
 //! Several keyspaces on the same nodes, each an independent store with a home region.
 
 mod burial;
-mod caller;
+pub(crate) mod caller;
 mod commands;
 mod everywhere;
 mod folders;
@@ -258,13 +258,23 @@ async fn members_of_a_keyspace_follow_those_of_the_cluster() {
     assert!(told.contains("node 1 (n1) may be switched off"), "{told}");
     cluster.members.remove(0).kill();
     put_soon(&cluster, ports[3], put("k", "without the first")).await;
-    let page = cluster.members[0].get("/keyspaces/orders/v1/status").await;
-    let status: NodeStatus = serde_json::from_str(&page.expect("it answers")).expect("a status");
-    let members: Vec<(u64, bool)> = status
-        .members
-        .iter()
-        .map(|member| (member.node, member.voter))
-        .collect();
-    assert_eq!(members, [(2, true), (3, true), (4, true)]);
-    assert_eq!(shown(&cluster, "orders").await.following, None);
+    // This node may learn of the change later than the one that the command asked.
+    soon(&cluster, async || {
+        let page = cluster.members[0]
+            .get("/keyspaces/orders/v1/status")
+            .await
+            .unwrap_or_default();
+        let status: NodeStatus = serde_json::from_str(&page).map_err(|_| Status::unknown(page))?;
+        let members: Vec<(u64, bool)> = status
+            .members
+            .iter()
+            .map(|member| (member.node, member.voter))
+            .collect();
+        let following = shown(&cluster, "orders").await.following;
+        let is_done = members == [(2, true), (3, true), (4, true)] && following.is_none();
+        is_done
+            .then_some(())
+            .ok_or(Status::unknown(format!("{members:?} {following:?}")))
+    })
+    .await;
 }

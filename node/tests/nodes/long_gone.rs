@@ -1,10 +1,8 @@
 //! A node that was down while the members changed: it comes back, or learns that it was removed, although it and the present members do
 //! not know each other.
 
-use std::time::{Duration, Instant};
-
 use crate::support::operator::{certify, done, move_leader};
-use crate::support::{Cluster, PATIENCE, put};
+use crate::support::{Cluster, put};
 
 /// One node joins as a voter, another leaves for good.
 async fn replace(cluster: &mut Cluster, old: u64, new: u64) {
@@ -63,13 +61,7 @@ async fn a_node_that_was_removed_while_it_was_away_is_told_so() {
     cluster.leader().await;
 
     away.start(false);
-    let begin = Instant::now();
-    while !away
-        .logged()
-        .contains("this node is no member any more and may be switched off")
-    {
-        assert!(begin.elapsed() < PATIENCE, "{}\n{}", away.logged(), cluster.logs());
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+    let is_told = async || away.status().await?.may_stop;
+    assert_eq!(cluster.until("the node learns of its removal", is_told).await, 2);
     assert!(away.is_alive());
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use quorum::NodeId;
 
 use crate::support::writer::assert_all_there;
-use crate::support::{Cluster, Member, put};
+use crate::support::{Cluster, put};
 
 const ROUND_TRIP: Duration = Duration::from_millis(70);
 const LOSS: f64 = 0.01;
@@ -59,14 +59,6 @@ async fn every_write_is_answered_and_kept_although_links_lose_packets() {
     println!("{} writes over links that lost {lost} packets", acknowledged.len());
 }
 
-/// The sum of a counter over a node's peers.
-async fn counted(member: &Member, name: &str) -> u64 {
-    let page = member.get("/metrics").await.expect("a page");
-    let series = page.lines().filter(|line| line.starts_with(name));
-    let values = series.map(|line| line.rsplit(' ').next().and_then(|value| value.parse::<u64>().ok()));
-    values.sum::<Option<u64>>().expect("numbers")
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn packets_that_overtake_each_other_do_not_count_as_lost() {
     let mut cluster = Cluster::prepare_with(2, "majority", &[], "[timing]\nrequest_timeout = \"60s\"");
@@ -93,10 +85,15 @@ async fn packets_that_overtake_each_other_do_not_count_as_lost() {
         }
     };
     futures_util::future::join_all((0..20).map(writer)).await;
-    let lost = counted(leader, "synod_peer_lost_packets_total").await;
+    let lost = leader.metric_sum("synod_peer_lost_packets_total").await as u64;
     let sent = relay.traffic(NodeId(leader.node), NodeId(3 - leader.node)).forwarded;
-    let log = leader.logged();
-    assert_eq!(log.matches("overtake each other; dialling again").count(), 1, "{log}");
+    let reconnects = leader.metric_sum("synod_peer_reconnects_total").await;
+    assert_eq!(
+        reconnects,
+        1.0,
+        "it reconnects once, to tolerate reordering\n{}",
+        cluster.logs()
+    );
     println!("{lost} of {sent} packets counted as lost");
     // With QUIC's own rule it is every second one, and the control yields at every eighth.
     assert!(sent > 500 && lost * 12 < sent, "{lost} of {sent}");

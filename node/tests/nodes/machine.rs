@@ -1,6 +1,5 @@
 //! A node and its machine: open files, expiry of certificates, and the drain before a stop.
 
-use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -58,14 +57,7 @@ async fn until_metric(cluster: &Cluster, name: &str, fits: impl Fn(f64) -> bool)
 #[tokio::test]
 async fn a_node_may_open_as_many_files_as_its_system_allows() {
     let mut cluster = Cluster::prepare(1, "majority");
-    let script = cluster.folder.path().join("limited");
-    let text = format!(
-        "#!/bin/sh\nulimit -S -n 600\nexec '{}' \"$@\"\n",
-        env!("CARGO_BIN_EXE_synod")
-    );
-    std::fs::write(&script, text).expect("written");
-    std::fs::set_permissions(&script, PermissionsExt::from_mode(0o755)).expect("a file of ours");
-    cluster.members[0].binary = script;
+    cluster.members[0].ulimit = Some("-S -n 600".to_owned());
     cluster.members[0].start(true);
     cluster.leader().await;
     let limits = std::fs::read_to_string(format!("/proc/{}/limits", cluster.members[0].pid())).expect("it runs");

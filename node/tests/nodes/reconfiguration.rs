@@ -12,6 +12,7 @@ use proto::etcdserverpb::{
 };
 use quorum::{Proposal, Role};
 use relay::rtt::RttTable;
+use status::NodeStatus;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
@@ -311,7 +312,12 @@ async fn a_learner_gets_no_vote_before_it_has_run_and_caught_up() {
         is_learner: true,
     };
     nodes[0].member_add(add).await.expect("added");
-    wait_for_change(&cluster, 2).await;
+    for index in 0..cluster.members.len() {
+        let is_added = |status: &NodeStatus| status.epoch == 2 && !status.is_changing();
+        cluster
+            .await_status(index, "every node knows the learner", is_added)
+            .await;
+    }
     let promote = || MemberPromoteRequest { id: 4 };
     for node in &mut nodes {
         let refused = node.member_promote(promote()).await.expect_err("it never ran");

@@ -81,7 +81,15 @@ fn a_dropped_relay_closes_its_sockets() {
     let (relay, a, _b) = pair();
     let address = a.peer_addr().expect("connected");
     drop(relay);
-    UdpSocket::bind(address).expect("the address is free again");
+    // A process that another test is just starting has copies of all sockets for a moment.
+    let begin = Instant::now();
+    while let Err(error) = UdpSocket::bind(address) {
+        assert!(
+            begin.elapsed() < crate::support::PATIENCE,
+            "the address stays in use: {error}"
+        );
+        std::thread::sleep(Duration::from_millis(5));
+    }
 }
 
 /// Not a test: prints the errors of delays, for single datagrams and for bursts like those of QUIC.

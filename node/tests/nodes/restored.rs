@@ -13,7 +13,7 @@ use tonic::{Code, Request};
 
 use crate::backup::{facts, keys, synod, told};
 use crate::etcd_semantics::switched_on::switch_on;
-use crate::support::{Cluster, Member, PATIENCE, put};
+use crate::support::{Cluster, Member, put};
 use crate::watches::script::Watcher;
 
 /// Puts a key; returns the revision of that.
@@ -108,18 +108,12 @@ async fn nodes_that_were_restored_differently_never_serve_together() {
         assert!(restored.status.success(), "{}", told(&restored));
         member.start(false);
     }
-    assert!(new.leader().await < 2, "two of three lead");
+    new.leader_among(&[0, 1]).await;
     write(&new.members[0], "2").await;
-    let begun = std::time::Instant::now();
-    while !new.members[2].logged().contains("restored from the same file") {
-        assert!(
-            begun.elapsed() < PATIENCE,
-            "the node does not log the reason\n{}",
-            new.logs()
-        );
-        tokio::time::sleep(std::time::Duration::from_millis(20)).await;
-    }
-    let status = new.members[2].status().await.expect("it answers");
+    new.await_message(2, "restored from the same file").await;
+    let status = new
+        .await_status(2, "the refused node answers", |status| status.recovered)
+        .await;
     assert_eq!((status.leader, status.healthy), (None, false));
     // A node that was restored like the others is accepted.
     new.members[2].kill();

@@ -8,6 +8,7 @@ use prost::Message;
 use proto::etcdserverpb::kv_client::KvClient;
 use proto::mvccpb::Event;
 use rustix::process::Signal;
+use status::NodeStatus;
 use tokio::io::copy_bidirectional;
 use tokio::net::{TcpListener, TcpStream};
 use tonic::transport::Channel;
@@ -79,6 +80,7 @@ async fn clients_keep_their_connection_and_their_watches_while_a_peers_state_is_
     let (clients, pid) = (cluster.members[late].clients, cluster.members[late].pid());
     let channel = only_connection(&cluster.members[late]).await;
     let mut client = KvClient::new(channel.clone());
+    let started = Instant::now();
     // One reads its events at once, the other at the end.
     let mut eager = Watcher::over(channel.clone(), false).await.expect("it may watch");
     let mut lazy = Watcher::over(channel.clone(), false).await.expect("it may watch");
@@ -128,19 +130,23 @@ async fn clients_keep_their_connection_and_their_watches_while_a_peers_state_is_
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     }
+    let uptime = started.elapsed().as_secs();
     cluster.members[late].signal(Signal::CONT);
 
     let stop = Arc::new(AtomicBool::new(false));
     let asking = tokio::spawn(ask(channel, clients, stop.clone()));
-    let begin = Instant::now();
-    while !cluster.members[late].logged().contains("a peer's state is installed") {
-        assert!(
-            begin.elapsed() < PATIENCE,
-            "it catches up otherwise\n{}",
-            cluster.logs()
-        );
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    // No journal has the slots after `seen`, so only a snapshot takes the node to the end of its peers' logs.
+    let end = cluster.members[leader].status().await.expect("it answers").applied;
+    let is_installed = |status: &NodeStatus| status.catching_up.is_none() && status.applied >= end;
+    cluster.await_status(late, "the node catches up", is_installed).await;
+    let received = cluster.members[late]
+        .metric_sum("synod_snapshot_received_bytes_total")
+        .await;
+    assert!(
+        received > 0.0,
+        "it has caught up without a snapshot\n{}",
+        cluster.logs()
+    );
     client
         .put(put("w/after", "x"))
         .await
@@ -160,10 +166,9 @@ async fn clients_keep_their_connection_and_their_watches_while_a_peers_state_is_
         assert!(told == happened, "{} of {} events", told.len(), happened.len());
     }
     assert!(cluster.members[late].is_alive() && cluster.members[late].pid() == pid);
-    let logged = cluster.members[late].logged();
-    let took = logged
-        .lines()
-        .find(|line| line.contains("goes on with the peer's state"));
-    println!("{}", took.expect("it says so"));
-    assert_eq!(logged.matches("ready to serve client requests").count(), 1);
+    let status = cluster.members[late].status().await.expect("it answers");
+    assert!(
+        status.uptime_seconds >= uptime,
+        "it has started again within its process"
+    );
 }

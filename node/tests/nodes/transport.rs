@@ -132,7 +132,8 @@ fn peer(node: u64, port: u16) -> PeerAddress {
 }
 
 fn settings(node: u64, credentials: Credentials) -> TransportSettings {
-    let listen = "127.0.0.1:0".parse().expect("an address");
+    // Not port 0: any socket could take that port while a node restarts.
+    let listen = ([127, 0, 0, 1], crate::support::free_port()).into();
     TransportSettings::new(listen, identity(node), 1, CLUSTER_ID, credentials, Vec::new())
 }
 
@@ -176,7 +177,10 @@ async fn three_nodes_exchange_frames_of_all_classes_in_order() {
         for other in (1..=3).filter(|other| *other != me) {
             node.connected(other).await;
             assert!(node.transport.round_trip(NodeId(other)).is_some());
-            assert_eq!(node.metric("synod_peer_up", &[("peer", &other.to_string())]), 1.0);
+            until("the gauge to show the connection", || {
+                node.metric("synod_peer_up", &[("peer", &other.to_string())]) == 1.0
+            })
+            .await;
         }
         assert!(!node.transport.is_connected(NodeId(me)), "a node is not its own peer");
     }
@@ -339,7 +343,10 @@ async fn a_restarted_peer_is_dialled_again() {
     two.meet(&[(1, one.port())]);
     one.connected(2).await;
     two.connected(1).await;
-    assert!(one.metric("synod_peer_reconnects_total", &[("peer", "2")]) >= 1.0);
+    until("the reconnection to be counted", || {
+        one.metric("synod_peer_reconnects_total", &[("peer", "2")]) >= 1.0
+    })
+    .await;
     assert!(
         two.transport
             .send(NodeId(1), Class::Control, Bytes::from_static(b"back"))
@@ -491,7 +498,8 @@ async fn a_long_lossy_link_still_delivers_everything_in_order() {
 async fn a_cut_in_one_direction_is_noticed_and_heals() {
     let office = Office::open(CLUSTER);
     let (relay, one, mut two) = across_a_relay(&office, Duration::from_millis(2), |settings| {
-        settings.idle_timeout = Duration::from_millis(600);
+        // Longer than the pauses of a busy machine, which would end the healed connection.
+        settings.idle_timeout = Duration::from_secs(3);
         settings.keep_alive = Duration::from_millis(100);
     })
     .await;

@@ -106,11 +106,7 @@ async fn nodes_of_two_builds_work_together_while_a_cluster_is_upgraded_under_loa
     }
     writers.wait_for(&cluster, 30).await;
     let advice = format!("the peer speaks wire version {new} and this node speaks");
-    let begin = Instant::now();
-    while !cluster.members[2].logged().contains(&advice) {
-        assert!(begin.elapsed() < PATIENCE, "it does not say why\n{}", cluster.logs());
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    cluster.await_message(2, &advice).await;
     cluster.members[2].stop();
     cluster.members[2].arguments = speaking(new, new);
     cluster.members[2].start(false);

@@ -177,8 +177,7 @@ async fn an_authority_is_replaced_without_a_restart_and_a_broken_file_changes_no
         })
         .await;
     }
-    let logged = cluster.members[0].logged();
-    assert!(logged.contains("the old certificate stays in use"), "{logged}");
+    cluster.await_message(0, "the old certificate stays in use").await;
     cluster.members[1].kill();
     cluster.members[1].start(false);
     all_meet(&cluster).await;

@@ -372,6 +372,7 @@ impl Link {
                     if order == Order::Kept && Order::seen_by(connection.congestion_state()) == Order::Mixed {
                         info!(peer = self.node.0, "packets to the peer overtake each other; dialling again to wait longer for them");
                         connection.close(CLOSE_REPLACED, b"packets overtake each other");
+                        self.metrics.reconnects.inc();
                         return self.disconnect();
                     }
                 }

@@ -1,14 +1,15 @@
 //! TLS for clients and operators.
 
 use std::path::Path;
-use std::time::Duration;
 
 use cli::certs::{Authority, CertificateFiles};
 use quorum::NodeId;
 use transport::Identity;
 
 use super::{etcdctl, expect, refused, said, synod};
+use crate::keyspaces::caller::{Caller, Http, trusting};
 use crate::support::Cluster;
+use crate::support::observe::sum_of_series;
 
 const SETTINGS: &str = "\
 [client_tls]\ncert_file = \"certs/node-1.pem\"\nkey_file = \"certs/node-1.key\"\ntrusted_ca_file = \"certs/ca.pem\"\n\n\
@@ -18,15 +19,18 @@ fn path(folder: &Path, name: &str) -> String {
     folder.join("certs").join(name).display().to_string()
 }
 
-/// Waits for this line in the log, which the node writes after it has checked the connection.
-async fn logged(cluster: &Cluster, part: &str) {
-    for _ in 0..600 {
-        if cluster.members[0].logged().contains(part) {
-            return;
-        }
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
-    panic!("nothing in the log about {part:?}:\n{}", cluster.logs());
+/// A page of the port for operators, which speaks TLS.
+async fn page(cluster: &Cluster, path: &str) -> Option<String> {
+    let caller = Caller::new(cluster.members[0].http, "127.0.0.1");
+    let caller = caller.over(&trusting(cluster.folder.path(), None), "127.0.0.1");
+    let (status, body) = caller.fetch(Http::One, path, "").await.ok()?;
+    (status == 200).then_some(body)
+}
+
+/// When the certificate of the port for clients expires.
+async fn expiry(cluster: &Cluster) -> Option<f64> {
+    let series = "synod_tls_certificate_expiry_timestamp_seconds{cert=\"client_tls\"}";
+    Some(sum_of_series(&page(cluster, "/metrics").await?, series)).filter(|expiry| *expiry > 0.0)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -54,7 +58,9 @@ async fn clients_show_and_see_certificates_and_are_told_what_is_wrong_with_them(
         .write_to(&CertificateFiles::of_client(&certs, "mallory"), false)
         .expect("written");
     cluster.members[0].start(true);
-    logged(&cluster, "ready to serve client requests").await;
+    cluster
+        .until("the node is healthy", async || page(&cluster, "/health").await)
+        .await;
 
     let (clients, http) = (cluster.members[0].clients, cluster.members[0].http);
     let endpoint = format!("https://127.0.0.1:{clients}");
@@ -148,7 +154,7 @@ async fn clients_show_and_see_certificates_and_are_told_what_is_wrong_with_them(
     ] {
         let refused = synod(&save, files);
         assert!(!refused.status.success(), "{}", said(&refused));
-        logged(&cluster, reason).await;
+        cluster.await_message(0, reason).await;
     }
     if let Some(plain) = etcdctl(&["--endpoints", &format!("http://127.0.0.1:{clients}"), "get", "a"]) {
         assert!(
@@ -159,7 +165,11 @@ async fn clients_show_and_see_certificates_and_are_told_what_is_wrong_with_them(
     }
 
     // A renewed certificate is used, but not one with a wrong key.
+    let before = cluster
+        .until("the expiry is reported", async || expiry(&cluster).await)
+        .await;
     renew(60);
-    logged(&cluster, "the certificate was renewed").await;
+    let is_renewed = async || expiry(&cluster).await.filter(|expiry| *expiry > before);
+    cluster.until("the renewed certificate is in use", is_renewed).await;
     expect(&[&known[..], &["get", "a"]].concat(), "1");
 }

@@ -44,6 +44,8 @@ async fn found_anew(cluster: &Cluster, node: usize) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_keyspace_without_its_home_holds_up_nothing_and_its_home_cannot_go_on_alone() {
     let (cluster, ports) = with_orders(&["--system", "counts 3/1", "--accept-risk", "one-disk"]).await;
+    // A pause of the machine may have moved the leadership since the keyspace was created.
+    done(&cluster, &["keyspace", "move", "orders", "--home", "region-1"]).await;
     // It is cut off as the leader, and commits without any other node.
     cluster.members[0].signal(Signal::STOP);
     put_soon(&cluster, cluster.members[1].clients, put("default", "works")).await;

@@ -43,7 +43,7 @@ pub(super) fn with_tls(cluster: &Cluster) -> Vec<String> {
 }
 
 /// A client that trusts the cluster's authority, and may show a certificate.
-pub(super) fn trusting(folder: &Path, shown: Option<&CertificateFiles>) -> Arc<ClientConfig> {
+pub(crate) fn trusting(folder: &Path, shown: Option<&CertificateFiles>) -> Arc<ClientConfig> {
     let mut roots = RootCertStore::empty();
     let authority = CertificateDer::from_pem_file(folder.join("certs/ca.pem")).expect("an authority");
     roots.add(authority).expect("it is one");
@@ -77,7 +77,7 @@ pub(super) enum Protocol {
 }
 
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
-pub(super) enum Http {
+pub(crate) enum Http {
     One,
     Two,
 }
@@ -103,7 +103,7 @@ pub(super) enum Outcome {
 
 /// How a client calls.
 #[derive(Clone)]
-pub(super) struct Caller {
+pub(crate) struct Caller {
     pub(super) port: u16,
     /// With the name for the handshake.
     pub(super) tls: Option<(Arc<ClientConfig>, String)>,
@@ -117,7 +117,7 @@ pub(super) trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
 impl<S: AsyncRead + AsyncWrite + Unpin + Send> Stream for S {}
 
 impl Caller {
-    pub(super) fn new(port: u16, host: &str) -> Caller {
+    pub(crate) fn new(port: u16, host: &str) -> Caller {
         Caller {
             port,
             tls: None,
@@ -126,7 +126,7 @@ impl Caller {
         }
     }
 
-    pub(super) fn over(self, tls: &Arc<ClientConfig>, name: &str) -> Caller {
+    pub(crate) fn over(self, tls: &Arc<ClientConfig>, name: &str) -> Caller {
         let tls = Some((tls.clone(), name.to_owned()));
         Caller { tls, ..self }
     }
@@ -193,7 +193,7 @@ impl Caller {
     }
 
     /// Status and body for a `POST` of this JSON, or for a `GET` without. A stream that never ends has no body here.
-    pub(super) async fn fetch(&self, http: Http, path: &str, json: &str) -> io::Result<(u16, String)> {
+    pub(crate) async fn fetch(&self, http: Http, path: &str, json: &str) -> io::Result<(u16, String)> {
         let is_endless = path.ends_with("/watch") || path.ends_with("/observe");
         let mut body = Vec::new();
         let status = if http == Http::One {

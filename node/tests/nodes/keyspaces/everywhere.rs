@@ -227,13 +227,10 @@ async fn every_node_serves_fresh_reads_and_no_write_needs_a_reader() {
     std::fs::remove_dir_all(cluster.members[READER].data().join("state")).expect("it has one");
     cluster.members[READER].start(false);
     all_read(counters, &cluster).await;
-    assert!(
-        cluster.members[READER]
-            .logged()
-            .contains("goes on with the peer's state"),
-        "{}",
-        cluster.logs()
-    );
+    let received = cluster.members[READER]
+        .metric_sum("synod_snapshot_received_bytes_total")
+        .await;
+    assert!(received > 0.0, "it has fetched no snapshot\n{}", cluster.logs());
 
     for name in ["default", "orders"] {
         let told = done(&cluster, &["keyspace", "reads", name, "--at-leader"]).await;

@@ -228,7 +228,8 @@ async fn clients_see_nothing_of_a_restore_until_all_is_there() {
     for member in &cluster.members {
         for revision in [0, 4, 9] {
             let original = content(member, "default", revision).await.expect("a read");
-            assert!(content(member, "orders", revision).await.expect("it is open") == original);
+            // A node that has not applied the last step refuses the read.
+            assert!(soon(&cluster, async || content(member, "orders", revision).await).await == original);
         }
         content(member, "orders", 3).await.expect_err("it is compacted");
     }
@@ -250,7 +251,7 @@ async fn clients_see_nothing_of_a_restore_until_all_is_there() {
     );
     let member = &cluster.members[1];
     let original = content(member, "default", 0).await.expect("a read");
-    assert!(content(member, "later", last + 1000).await.expect("it is open") == original);
+    assert!(soon(&cluster, async || content(member, "later", last + 1000).await).await == original);
     content(member, "later", last).await.expect_err("it is compacted");
 }
 

@@ -1,7 +1,5 @@
 //! A node that starts with many keyspaces: when it is ready, and what it does at its limit of open files.
 
-use std::os::unix::fs::PermissionsExt;
-
 use status::KeyspaceStatus;
 use tokio::net::TcpStream;
 use tonic::Status;
@@ -57,15 +55,9 @@ async fn a_node_is_ready_when_each_keyspace_is_served_or_refused_and_no_limit_en
     );
     assert_eq!(unserved, Vec::<String>::new());
 
-    let (limited, node) = (cluster.folder.path().join("limited"), &mut cluster.members[0]);
+    let node = &mut cluster.members[0];
     node.stop();
-    let script = format!(
-        "#!/bin/sh\nulimit -n {FILES}\nexec '{}' \"$@\"\n",
-        node.binary.display()
-    );
-    std::fs::write(&limited, script).expect("written");
-    std::fs::set_permissions(&limited, PermissionsExt::from_mode(0o700)).expect("it is ours");
-    (node.binary, node.arguments) = (limited, Vec::new());
+    (node.ulimit, node.arguments) = (Some(format!("-n {FILES}")), Vec::new());
     node.start(false);
     let refused = unserved_when_ready(&cluster).await;
     assert!((1..KEYSPACES).contains(&refused.len()), "{refused:?}");
@@ -88,13 +80,7 @@ async fn a_node_is_ready_when_each_keyspace_is_served_or_refused_and_no_limit_en
                 .expect("it queues"),
         );
     }
-    soon(&cluster, async || {
-        let is_full = node.logged().contains("no more connections are accepted");
-        is_full
-            .then_some(())
-            .ok_or_else(|| Status::unavailable("it accepts more"))
-    })
-    .await;
+    cluster.await_message(0, "no more connections are accepted").await;
     assert!(node.status().await.is_some());
     client.put(put("k", "after")).await.expect("it writes");
     assert!(!node.logged().contains("Too many open files"), "{}", node.logged());

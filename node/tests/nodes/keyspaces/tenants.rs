@@ -145,14 +145,13 @@ async fn a_tenants_authority_opens_no_other_keyspace_and_its_loss_opens_none() {
         scene.shows("/metrics", "synod_tls_certificate_stale 1").await;
         scene.restart().await;
     }
-    let log = scene.cluster.members[0].logged();
     for part in [
         "orders.pem is gone",
         "orders.none",
         "odrers.pem guards nothing",
         "Misspelt.crt is not named misspelt.pem",
     ] {
-        assert!(log.contains(part), "{part} is not in\n{log}");
+        scene.cluster.await_message(0, part).await;
     }
 
     fs::rename(file("odrers.pem"), file("orders.pem")).expect("renamed");
@@ -163,9 +162,8 @@ async fn a_tenants_authority_opens_no_other_keyspace_and_its_loss_opens_none() {
     arguments.truncate(arguments.len() - 2);
     scene.restart().await;
     scene.until("orders", OURS).await;
-    assert!(
-        scene.cluster.members[0]
-            .logged()
-            .contains("keyspace_ca_dir is not set any more")
-    );
+    scene
+        .cluster
+        .await_message(0, "keyspace_ca_dir is not set any more")
+        .await;
 }

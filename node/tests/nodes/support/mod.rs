@@ -2,6 +2,7 @@
 #![allow(dead_code, reason = "each test uses its part")]
 
 pub(crate) mod holder;
+pub(crate) mod observe;
 pub(crate) mod operator;
 mod ports;
 pub(crate) mod progress;
@@ -36,6 +37,8 @@ pub(crate) struct Member {
     pub(crate) arguments: Vec<String>,
     /// The program: the new build of `synod`, unless a test sets another one.
     pub(crate) binary: PathBuf,
+    /// Arguments of the shell's `ulimit` for the process.
+    pub(crate) ulimit: Option<String>,
     settings: PathBuf,
     child: Option<Child>,
 }
@@ -105,6 +108,7 @@ impl Cluster {
                 peers,
                 arguments: Vec::new(),
                 binary: env!("CARGO_BIN_EXE_synod").into(),
+                ulimit: None,
                 settings,
                 child: None,
             });
@@ -143,6 +147,7 @@ impl Cluster {
             peers,
             arguments: Vec::new(),
             binary: env!("CARGO_BIN_EXE_synod").into(),
+            ulimit: None,
             settings,
             child: None,
         });
@@ -170,35 +175,6 @@ impl Cluster {
         relay
     }
 
-    /// The index of the leader, once it has a quorum and a second node follows it.
-    pub(crate) async fn leader(&self) -> usize {
-        let begin = Instant::now();
-        loop {
-            let mut votes = vec![0; self.members.len()];
-            for member in &self.members {
-                if let Some(status) = member.status().await
-                    && status.healthy
-                    && let Some(leader) = status.leader
-                    && let Some(index) = self.members.iter().position(|member| member.node == leader)
-                {
-                    votes[index] += 1;
-                }
-            }
-            let needed = self.members.len().min(2);
-            if let Some(index) = votes.iter().position(|count| *count >= needed)
-                && self.members[index].is_running()
-            {
-                return index;
-            }
-            assert!(
-                begin.elapsed() < PATIENCE,
-                "no leader within {PATIENCE:?}; logs:\n{}",
-                self.logs()
-            );
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-    }
-
     /// Waits until all nodes have applied the same slots, and returns their common content.
     pub(crate) async fn agreement(&self) -> Vec<(Vec<u8>, Vec<u8>, i64)> {
         let begin = Instant::now();
@@ -211,7 +187,10 @@ impl Cluster {
             let mut differences = Vec::new();
             if equal && let Some(first) = self.members[0].content().await {
                 for member in &self.members[1..] {
-                    let other = member.content().await.expect("it answers");
+                    let Some(other) = member.content().await else {
+                        differences.push(format!("node {} does not serve reads", member.node));
+                        continue;
+                    };
                     if other != first {
                         let pair = first.iter().zip(&other).find(|(one, another)| one != another);
                         differences.push(format!("{pair:?}, {} keys and {}", first.len(), other.len()));
@@ -292,6 +271,13 @@ impl Member {
             .open(self.log())
             .expect("a log file");
         let mut command = Command::new(&self.binary);
+        if let Some(limit) = &self.ulimit {
+            // No script file: a concurrent fork could inherit it while it is open for writing, and it would not be executable then.
+            command = Command::new("sh");
+            command
+                .args(["-c", &format!("ulimit {limit} && exec \"$0\" \"$@\"")])
+                .arg(&self.binary);
+        }
         command
             .arg("start")
             .arg("--settings")
@@ -349,7 +335,7 @@ impl Member {
         self.child.is_some()
     }
 
-    /// Waits until the process ends by itself; returns its exit code and the last line it logged.
+    /// Waits until the process ends by itself; returns its exit code and the last line of its error message.
     pub(crate) async fn ended(&mut self) -> (Option<i32>, String) {
         let begin = Instant::now();
         loop {
@@ -357,7 +343,15 @@ impl Member {
             if let Some(status) = child.try_wait().expect("a child") {
                 self.child = None;
                 let log = std::fs::read_to_string(self.log()).unwrap_or_default();
-                return (status.code(), log.lines().last().unwrap_or_default().to_owned());
+                // Other threads may log after the message. Their lines begin with a timestamp.
+                let message = log
+                    .lines()
+                    .rfind(|line| !line.starts_with(|first: char| first.is_ascii_digit()));
+                let message = message.filter(|_| status.code().is_some_and(|code| code != 0));
+                return (
+                    status.code(),
+                    message.or(log.lines().last()).unwrap_or_default().to_owned(),
+                );
             }
             assert!(
                 begin.elapsed() < PATIENCE,

@@ -259,9 +259,12 @@ async fn a_cluster_is_upgraded_node_by_node_and_versions_too_far_apart_say_so() 
         // The next node stops, and comes back as a newer build.
         if round == 0 {
             one.transport.shutdown().await;
+            // Otherwise the next round could take the old connection for the new one.
+            until("node 2 to notice", || !two.transport.is_connected(NodeId(1))).await;
             one = Node::start(build(1, 1, 2)).await;
         } else if round == 1 {
             two.transport.shutdown().await;
+            until("node 1 to notice", || !one.transport.is_connected(NodeId(2))).await;
             two = Node::start(build(2, 1, 2)).await;
         }
     }
@@ -284,7 +287,7 @@ async fn handshakes_that_are_never_completed_leave_places_for_peers() {
     one.meet(&[(2, two.port())]);
     let dialler = quinn::Endpoint::client("127.0.0.1:0".parse().expect("an address")).expect("binds");
     let config = bare_quic(&office);
-    let (mut dials, mut asked_to_retry) = (Vec::new(), Vec::new());
+    let (mut dials, mut sockets, mut asked_to_retry) = (Vec::new(), Vec::new(), Vec::new());
     for _ in 0..70 {
         // The first datagram of a dial, forwarded from an address that cannot receive the answer.
         let nobody = tokio::net::UdpSocket::bind("127.0.0.1:0").await.expect("binds");
@@ -297,6 +300,8 @@ async fn handshakes_that_are_never_completed_leave_places_for_peers() {
         while nobody.recv_from(&mut datagram).await.expect("an answer").1 != node {}
         // Two bits in a long header are the packet's type; both are set in a Retry, which makes the dialler prove its address.
         asked_to_retry.push(datagram[0] & 0xb0 == 0xb0);
+        // Retransmissions go to this port, so no other socket may get it.
+        sockets.push(nobody);
     }
     assert!(!asked_to_retry[0] && asked_to_retry[69], "{asked_to_retry:?}");
     two.meet(&[(1, one.port())]);
