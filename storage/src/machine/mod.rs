@@ -87,7 +87,7 @@ pub use command::{
 pub use contents::{Content, Version, progress_row};
 pub use copying::{
     Copied, CopiedPut, CopiedVersion, CopyChange, CopyStep, Extent, Fingerprint, Inventory, Mirror, MirrorChange,
-    MirrorStep, Objection, Origin, Outcome, Round, Sighting, Switch,
+    MirrorPage, MirrorStep, Objection, Origin, Outcome, Round, Sighting, Switch,
 };
 pub use encoding::{FORMAT, MAX_DEPTH, Undecodable};
 pub use error::KvError;

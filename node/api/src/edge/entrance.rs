@@ -27,6 +27,11 @@ pub trait Names: Send + Sync {
     /// The keyspace that has this port of the node for itself.
     fn at_port(&self, port: u16) -> Option<&str>;
 
+    /// Whether clients could name such a keyspace at this node, by host name or by port.
+    fn has_address(&self, _name: &str) -> bool {
+        self.domain().is_some()
+    }
+
     /// Whether this node has heard of such a keyspace, be it served or not.
     fn has(&self, name: &str) -> bool;
 

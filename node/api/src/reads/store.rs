@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use paxos::Slot;
 use storage::machine::auth::Auth;
-use storage::machine::{Alarms, Hash, KvError, Page, Range, Revision, Summary, Txn, TxnReply, Wanted};
+use storage::machine::{Alarms, Copied, Hash, KvError, Page, Range, Revision, Summary, Txn, TxnReply, Wanted};
 use storage::snapshot::Origin;
 use tokio::sync::watch;
 
@@ -64,6 +64,11 @@ pub trait AppliedState: Send + Sync + 'static {
 
     /// The alarms that are raised.
     fn alarms(&self) -> Arc<Alarms>;
+
+    /// The progress of the restore or migration that has filled this store, if there was one.
+    fn copied(&self) -> Option<Arc<Copied>> {
+        None
+    }
 
     /// The keys that are attached to a lease, in order.
     ///

@@ -33,7 +33,7 @@ pub fn backup_page(api: Api, has_token: bool) -> MethodRouter {
         let mut pieces = api.backup(&wish).await.map_err(unavailable)?;
         // After the first piece the state of the backup is fixed, so users that are checked now are not older.
         let first = pieces.recv().await;
-        if !has_token && api.may_tell().is_err() {
+        if !has_token && api.check_logged_in().is_err() {
             return Err((StatusCode::FORBIDDEN, LOCKED.to_owned()));
         }
         let blobs = iter(first).chain(ReceiverStream::new(pieces));

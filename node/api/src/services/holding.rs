@@ -32,7 +32,7 @@ const MAINTENANCE: &str = "/etcdserverpb.Maintenance/";
 const STATUS: &str = "/etcdserverpb.Maintenance/Status";
 
 /// The one error of a server after which etcd's Go client repeats even a write, at its next endpoint.
-const ELSEWHERE: &str = "there is no connection available";
+pub(super) const ELSEWHERE: &str = "there is no connection available";
 
 /// Timeout for learning whether such a restore has ended.
 const INQUIRY: Duration = Duration::from_secs(2);

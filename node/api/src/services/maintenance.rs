@@ -156,10 +156,11 @@ impl Maintenance for Api {
         let (deadline, SnapshotRequest {}) = self.admit(request)?;
         self.state_is_whole()?;
         self.hear_of_users(deadline).await?;
+        self.confirm_backup(deadline).await?;
         let mut receiver = self.stream_state(own)?;
         // After the first piece, the state of the snapshot is fixed, so rights that are checked now are not older.
         let first = receiver.recv().await.transpose()?;
-        self.may_tell()?;
+        self.check_logged_in()?;
         let pieces = iter(first.map(Ok)).chain(ReceiverStream::new(receiver));
         let pieces = pieces.map(move |piece| standing.holds().and(piece));
         Ok(Response::new(pieces.boxed()))

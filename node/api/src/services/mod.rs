@@ -10,6 +10,7 @@
 //! | [`health`], [`health_page`] | health for gRPC and for HTTP |
 //! | [`convert`], [`quota`], [`proposal`] | a write: converted, admitted and proposed |
 //! | [`holding`], [`open_stream`] | calls that wait before they are served; streams that must end |
+//! | [`handed_back`] | reads and backups of a keyspace whose clients go back to etcd |
 
 pub(crate) mod auth;
 pub(crate) mod backup;
@@ -18,6 +19,7 @@ pub(crate) mod client_url;
 pub(crate) mod cluster;
 pub(crate) mod convert;
 pub(crate) mod election;
+pub(crate) mod handed_back;
 pub(crate) mod health;
 pub(crate) mod health_page;
 pub(crate) mod holding;

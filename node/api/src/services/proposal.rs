@@ -7,8 +7,8 @@ use engine::requests::Failure;
 use engine::shares::Cost;
 use storage::machine::auth::AuthChange;
 use storage::machine::{
-    AlarmChange, Applied, Command, Compact, DeleteRange, DeleteRangeReply, LeaseGrant, LeaseRevoke, Put, PutReply,
-    Reply, Revision, Txn, TxnReply, validate,
+    AlarmChange, Applied, Command, Compact, DeleteRange, DeleteRangeReply, KvError, LeaseGrant, LeaseRevoke, Put,
+    PutReply, Reply, Revision, Txn, TxnReply, validate,
 };
 use tonic::Status;
 
@@ -90,6 +90,9 @@ impl Api {
 
     fn read_reply<P: Proposal>(&self, answer: Result<Applied, Failure>) -> Result<(Revision, P::Reply), Status> {
         let Applied { revision, result } = answer.map_err(|failure| of_failure(failure, &self.status()))?;
+        if matches!(result, Err(KvError::Corrupt)) {
+            self.check_not_handed_back()?;
+        }
         let reply = P::read(result.map_err(of_kv)?);
         Ok((revision, reply.expect("each command has its own kind of reply")))
     }

@@ -144,8 +144,8 @@ impl Publisher {
     }
 
     fn is_handed_back(&self) -> bool {
-        let fence = self.reader.copied().and_then(|copied| copied.fence());
-        fence.is_some_and(|fence| self.reader.alarms().0.contains(&(fence.alarm, fence.member)))
+        let copied = self.reader.copied();
+        copied.is_some_and(|copied| copied.is_handed_back(&self.reader.alarms()))
     }
 
     fn reads(&self, status: &paxos::Status, transport: &Transport) -> ReadsStatus {

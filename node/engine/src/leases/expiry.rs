@@ -41,8 +41,9 @@ pub async fn run(keeper: Arc<Keeper>, requests: Requests, patience: Duration, mu
         {
             beginning.push(begin(term, requests.clone(), patience));
         }
-        // Without a quorum no keep-alive can be confirmed either, so no lease may end (K1).
-        if !status.healthy {
+        // Without a quorum no keep-alive can be confirmed either, so no lease may end (K1). A keyspace that was handed back to etcd must
+        // stay equal to its backup.
+        if !status.healthy || status.handed_back {
             continue;
         }
         while ends.len() < AT_ONCE

@@ -98,13 +98,16 @@ impl Keeper {
         }
     }
 
-    /// The answer to a question that the core has confirmed; `None` if a newer build sends an unknown question.
+    /// The answer to a question that the core has confirmed; `None` if a newer build sends an unknown question, and for a renewal after the
+    /// keyspace was handed back to etcd.
     pub fn answer(&self, question: &paxos::Question) -> Option<Bytes> {
         let (ballot, arrived) = (question.ballot, question.arrived);
         let Some(asked) = LeaseQuestion::decode(&question.text) else {
             return requests::answer(&question.text, &self.node.get()?.status());
         };
         match asked {
+            // The lease runs in etcd now, and the node that asks may not know that yet.
+            LeaseQuestion::Renew(_) if self.node.get().is_some_and(|node| node.status().handed_back) => None,
             LeaseQuestion::Renew(leases) => {
                 let mut lessor = self.lessor();
                 Some(encode_renewals(

@@ -12,7 +12,9 @@ use engine::guard::StateGuard;
 use engine::present::{Absent, Present};
 use paxos::Slot;
 use storage::machine::auth::Auth;
-use storage::machine::{Alarms, Hash, Page, Range, ReadError, Reader, Revision, Summary, Txn, TxnReply, Wanted};
+use storage::machine::{
+    Alarms, Copied, Hash, Page, Range, ReadError, Reader, Revision, Summary, Txn, TxnReply, Wanted,
+};
 use storage::snapshot::{Origin, PIECE_BYTES, Source};
 use storage::tables::{RocksTables, TablesError};
 use tokio::sync::watch;
@@ -123,6 +125,10 @@ impl AppliedState for LocalState {
 
     fn alarms(&self) -> Arc<Alarms> {
         self.present.alarms()
+    }
+
+    fn copied(&self) -> Option<Arc<Copied>> {
+        self.present.copied()
     }
 
     fn lease_keys(&self, lease: i64) -> Result<Vec<Bytes>, Unread> {

@@ -7,16 +7,21 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use axum::Json;
-use axum::extract::State;
+use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
 use engine::builds;
 use engine::requests::Failure;
 use engine::shares::Cost;
 use paxos::Refusal;
 use serde::{Deserialize, Serialize};
-use storage::machine::{Applied, Command, Copied, CopyChange, CopyStep, KvError, MirrorStep, Objection, Reply};
+use storage::machine::{
+    Alarm, Applied, Command, Copied, CopyChange, CopyStep, Guarded, KvError, MirrorPage, MirrorStep, Objection, Reader,
+    Reply,
+};
+use storage::tables::{RocksTables, TablesError};
 use tracing::info;
 use transport::frames::MAX_FRAME;
 use transport::wire::COPIES_SINCE;
@@ -28,6 +33,15 @@ pub const PATH: &str = "/v1/copy";
 
 /// A `POST` here fences a keyspace that has taken over from an etcd, and sends its clients to their other endpoints.
 pub const BACK: &str = "/v1/copy/back";
+
+/// A `POST` here changes nothing, and is refused if steps would be. The answer is whether a copy has begun or could begin.
+pub const CHECK: &str = "/v1/copy/check";
+
+/// A `POST` of a key answers with the [`MirrorPage`] that begins there, while the keyspace follows an etcd.
+pub const PAGE: &str = "/v1/copy/page";
+
+/// A `GET` of `ADDRESS/NAME` in `default` answers whether clients could reach such a keyspace at this node.
+pub const ADDRESS: &str = "/v1/copy/address";
 
 /// Maximum size of a request: no larger step reaches a peer.
 pub(super) const LONGEST: usize = MAX_FRAME / 3 * 4;
@@ -107,14 +121,67 @@ pub(super) async fn propose(
     Ok(Json(Ok(copied)))
 }
 
+pub(super) async fn has_address(State(pages): State<Arc<Pages>>, Path(name): Path<String>) -> Json<bool> {
+    Json(
+        pages
+            .others
+            .as_ref()
+            .is_none_or(|others| others.names.has_address(&name)),
+    )
+}
+
+pub(super) async fn check(State(pages): State<Arc<Pages>>) -> Result<Json<bool>, Refused> {
+    check_builds(&pages)?;
+    let is_usable = read_current(&pages, |reader| Ok(reader.copied().is_some() || reader.is_blank()?)).await?;
+    let alarms = pages.present.alarms();
+    for (alarm, error) in [(Alarm::Corrupt, KvError::Corrupt), (Alarm::NoSpace, KvError::NoSpace)] {
+        if is_usable && alarms.has(alarm) {
+            return Err(of_error(error));
+        }
+    }
+    Ok(Json(is_usable))
+}
+
+pub(super) async fn page(
+    State(pages): State<Arc<Pages>>,
+    Json(first): Json<Bytes>,
+) -> Result<Json<MirrorPage>, Refused> {
+    let page = read_current(&pages, |reader| {
+        let follows = reader
+            .copied()
+            .is_some_and(|copied| !copied.open && copied.mirror.is_some());
+        follows.then(|| reader.mirror_page(first)).transpose()
+    });
+    let page = page.await?.map(Json);
+    page.ok_or_else(|| (StatusCode::CONFLICT, "it follows no etcd".to_owned()))
+}
+
+/// Reads a state that has everything that was acknowledged before the call.
+async fn read_current<T: Send + 'static>(
+    pages: &Pages,
+    read: impl FnOnce(&Reader<RocksTables>) -> Result<T, TablesError> + Send + 'static,
+) -> Result<T, Refused> {
+    let unavailable = |reason: String| (StatusCode::SERVICE_UNAVAILABLE, reason);
+    let barrier = pages.requests.read_barrier(pages.request_timeout).await;
+    barrier.map_err(of_failure)?;
+    let reader = pages.present.reader(&|| false);
+    let reader = reader.map_err(|_| unavailable("this node is installing a snapshot, or stops".to_owned()))?;
+    let read = tokio::task::spawn_blocking(move || read(&reader)).await;
+    let read = read.map_err(|error| unavailable(error.to_string()))?;
+    read.map_err(|error| unavailable(error.to_string()))
+}
+
 /// The answer is the keyspace's last revision.
 pub(super) async fn hand_back(State(pages): State<Arc<Pages>>) -> Result<Json<i64>, Refused> {
-    let Some(fence) = pages.present.copied().and_then(|copied| copied.fence()) else {
-        return Err((StatusCode::CONFLICT, "it has not taken over from an etcd".to_owned()));
+    let (copied, auth) = read_current(&pages, |reader| Ok((reader.copied(), reader.auth().revision))).await?;
+    let Some(fence) = copied.and_then(|copied| copied.fence()) else {
+        let reason = "it has not taken over from an etcd. Before the switch, --give-up goes back";
+        return Err((StatusCode::CONFLICT, reason.to_owned()));
     };
-    let answer = pages
-        .requests
-        .propose(Command::Alarm(fence).encode(), pages.request_timeout);
+    // U2: with authentication enabled, an alarm takes effect only with the revision of the users. This port has admitted the administrator.
+    let payload = Command::Alarm(fence).encode();
+    let command = Command::Guarded(Guarded { auth, payload }).encode();
+    let answer = pages.requests.propose(command, pages.request_timeout);
     let Applied { revision, result } = answer.await.map_err(of_failure)?;
     result.map_err(of_error)?;
     info!(
@@ -173,7 +240,7 @@ fn of_failure(failure: Failure) -> Refused {
 fn of_error(error: KvError) -> Refused {
     let anew = "Restore under another name, or first remove this keyspace with `synod keyspace delete NAME` and `synod keyspace purge NAME`";
     let reason = match error {
-        KvError::TooLate => return (StatusCode::SERVICE_UNAVAILABLE, error.to_string()),
+        KvError::TooLate | KvError::AuthMoved => return (StatusCode::SERVICE_UNAVAILABLE, error.to_string()),
         KvError::NotEmpty => format!("the keyspace has data, and a backup is restored only into an empty one. {anew}"),
         KvError::OtherCopy => format!(
             "the restore of another file, or with another --bump-revision, has begun in this keyspace, and repeating that command finishes it. {anew}"

@@ -168,6 +168,8 @@ pub fn of_a_log(pages: Arc<Pages>) -> Router {
             post(copy::propose).layer(DefaultBodyLimit::max(copy::LONGEST)),
         )
         .route(copy::BACK, post(copy::hand_back))
+        .route(copy::CHECK, post(copy::check))
+        .route(copy::PAGE, post(copy::page))
         .route_service(BACKUP, pages.backup.clone())
         .route_layer(middleware::from_fn_with_state(pages.clone(), operators::admit));
     Router::new()
@@ -181,6 +183,7 @@ pub fn of_a_log(pages: Arc<Pages>) -> Router {
         .route("/health", get(health))
         .route("/v1/status", get(status))
         .route(copy::PATH, get(copy::terms))
+        .route(&format!("{}/{{name}}", copy::ADDRESS), get(copy::has_address))
         .with_state(pages.clone())
         .merge(pages.checks.clone())
 }

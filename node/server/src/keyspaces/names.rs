@@ -52,6 +52,10 @@ impl Names for Lookup {
         found.map(|(name, _)| name.as_str())
     }
 
+    fn has_address(&self, name: &str) -> bool {
+        self.domain.is_some() || self.ports.iter().any(|(own, _)| own == name)
+    }
+
     fn has(&self, name: &str) -> bool {
         let known = || self.present.keyspaces();
         self.directory.find(name).is_some() || known().is_some_and(|known| known.catalogue.contains_key(name))

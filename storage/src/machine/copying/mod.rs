@@ -19,7 +19,8 @@ use serde::{Deserialize, Serialize};
 
 pub use change::{CopiedPut, CopiedVersion, CopyChange, CopyStep, Inventory};
 pub use mirror::{
-    Extent, Fingerprint, Mirror, MirrorChange, MirrorStep, Objection, Origin, Outcome, Round, Sighting, Switch,
+    Extent, Fingerprint, Mirror, MirrorChange, MirrorPage, MirrorStep, Objection, Origin, Outcome, Round, Sighting,
+    Switch,
 };
 
 use super::apply::Machine;
@@ -29,7 +30,7 @@ use super::keys;
 use super::reader::Reader;
 use super::reply::{Reply, Revision};
 use super::slip::{Slip, slips};
-use crate::tables::{Finder, TableBatch, Tables, TablesError};
+use crate::tables::{Finder, Step, TableBatch, Tables, TablesError};
 
 /// The progress of a copy. It stays in the state after the copy is open.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -247,5 +248,19 @@ impl<T: Tables> Reader<T> {
     #[must_use]
     pub fn copied(&self) -> Option<Arc<Copied>> {
         self.shared().copied()
+    }
+
+    /// Whether a copy could begin here (B1): nothing was written, and there is no lease, user or role.
+    ///
+    /// # Errors
+    /// [`TablesError`].
+    pub fn is_blank(&self) -> Result<bool, TablesError> {
+        let mut has_lease = false;
+        self.tables().scan(keys::LEASES, Some(keys::ATTACHED), &mut |_, _| {
+            has_lease = true;
+            Step::Stop
+        })?;
+        let auth = self.auth();
+        Ok(self.revision() == Revision::FIRST && !has_lease && auth.users.is_empty() && auth.roles.is_empty())
     }
 }

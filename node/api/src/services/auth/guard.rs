@@ -133,9 +133,14 @@ impl Api {
         }
     }
 
-    /// Whether the result of a read may be sent. If users were switched on after the request arrived without a user, the client must repeat
-    /// it and log in.
+    /// Whether the result of a read may be sent.
     pub(crate) fn may_tell(&self) -> Result<(), Status> {
+        self.check_not_handed_back()?;
+        self.check_logged_in()
+    }
+
+    /// If users were switched on after the request arrived without a user, the client must repeat it and log in.
+    pub(crate) fn check_logged_in(&self) -> Result<(), Status> {
         if self.asks_who() && self.rights.is_none() {
             Err(of_kv(KvError::AuthMoved))
         } else {

@@ -145,7 +145,15 @@ impl Guard {
         self.pass(request, root, |api, request| async move {
             let (deadline, message) = api.admit(request)?;
             let change = change(api.clone(), message).await?;
+            // The alarm of a hand-back does not stop changes of users.
+            if api.may_be_handed_back() {
+                api.barrier(deadline).await?;
+                api.check_not_handed_back()?;
+            }
             let header = api.change_users(change, deadline).await?;
+            // The backup may lack a change that has raced with the hand-back, so its outcome is unknown.
+            let unknown = |_| Status::unavailable("etcdserver: server stopped");
+            api.check_not_handed_back().map_err(unknown)?;
             Ok(Response::new(response(Some(header))))
         })
         .await
@@ -162,6 +170,7 @@ impl Guard {
         self.show(request, check, |api, request| async move {
             let (deadline, message) = api.admit(request)?;
             api.barrier(deadline).await?;
+            api.check_not_handed_back()?;
             let header = Some(api.header(api.inner.store.revision()));
             tell(&api.inner.store.auth(), message, header).map(Response::new)
         })

@@ -18,9 +18,23 @@ impl Desk {
         &self,
         name: String,
         home: String,
-        mut proposal: Proposal,
+        proposal: Proposal,
         for_restore: bool,
     ) -> Result<(), Refused> {
+        match self.plan_creation(name, home, proposal, for_restore).await? {
+            Some(keyspace) => self.enter(KeyspaceChange::Create(keyspace)).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Makes all checks of a creation; returns the new row of the catalogue, unless the keyspace exists.
+    pub(super) async fn plan_creation(
+        &self,
+        name: String,
+        home: String,
+        mut proposal: Proposal,
+        for_restore: bool,
+    ) -> Result<Option<Keyspace>, Refused> {
         check_name(&name).map_err(Refused::for_good)?;
         proposal.epoch = if for_restore { FOR_RESTORE } else { Epoch(1) };
         // These URLs lead to `default`. Each node tells clients the present one of this keyspace.
@@ -28,7 +42,7 @@ impl Desk {
         let genesis = Configuration::new(proposal).map_err(Refused::for_good)?;
         let known = self.current().await?;
         if let Some(row) = known.catalogue.get(&name) {
-            return self.check_same(row, &home, &genesis);
+            return self.check_same(row, &home, &genesis).map(|()| None);
         }
         self.check_builds(&known)?;
         if let Some(others) = &self.pages.others {
@@ -40,8 +54,7 @@ impl Desk {
         // With the room that a start needs to open all keyspaces again.
         admits_keyspaces(OPENED_AT_ONCE, 0).map_err(Refused::for_good)?;
         let id = RandomState::new().hash_one(&name);
-        let keyspace = Keyspace::new(name, id, home, genesis);
-        self.enter(KeyspaceChange::Create(keyspace)).await
+        Ok(Some(Keyspace::new(name, id, home, genesis)))
     }
 
     /// Needs no quorum of `default`, unless that is the one to move.

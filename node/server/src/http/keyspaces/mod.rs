@@ -61,6 +61,15 @@ pub enum KeyspaceRequest {
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         for_restore: bool,
     },
+    /// Checks that [`KeyspaceRequest::Create`] would be granted, and changes nothing.
+    CheckCreate {
+        /// Its name.
+        name: String,
+        /// The region where it would be led.
+        home: String,
+        /// Its first members and quorum system.
+        configuration: Proposal,
+    },
     /// Moves the home of a keyspace to another region.
     Move {
         /// Its name.
@@ -142,6 +151,11 @@ async fn change(State(desk): State<Arc<Desk>>, Json(wish): Json<KeyspaceRequest>
             configuration,
             for_restore,
         } => desk.create(name, home, configuration, for_restore).await.map(|()| None),
+        KeyspaceRequest::CheckCreate {
+            name,
+            home,
+            configuration,
+        } => desk.plan_creation(name, home, configuration, false).await.map(|_| None),
         KeyspaceRequest::Move { name, home } => desk.move_home(&name, home).await.map(|()| None),
         KeyspaceRequest::Reads {
             name,

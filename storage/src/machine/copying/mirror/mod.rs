@@ -17,6 +17,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 pub use change::{Extent, Fingerprint, MirrorChange, MirrorStep, Objection, Origin, Sighting};
+pub use rounds::MirrorPage;
 pub use switch::{Outcome, Switch};
 
 use super::super::apply::Machine;

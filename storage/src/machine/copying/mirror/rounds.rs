@@ -1,17 +1,62 @@
 //! Rounds through all keys of a mirror: they copy, compare and repair (B8, B9).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
+use serde::{Deserialize, Serialize};
 
 use super::super::super::keys;
 use super::super::super::slip::{Slip, slips};
 use super::super::super::span::Span;
 use super::super::CopiedVersion;
 use super::{Extent, Fingerprint, Mirroring, Objection, Round, Verdict};
-use crate::machine::view::Values;
+use crate::machine::reader::Reader;
+use crate::machine::view::{Values, View};
 use crate::tables::{Tables, TablesError};
+
+/// Limits of a [`MirrorPage`], whose comparison blocks the applier.
+const PAGE_KEYS: u64 = 5000;
+const PAGE_BYTES: usize = 8 << 20;
+
+/// A range of a mirror's own keys. Rounds of such pages let a mirror open whose original is lost.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct MirrorPage {
+    /// The range.
+    pub extent: Extent,
+    /// The fingerprint of its keys.
+    pub fingerprint: Fingerprint,
+    /// The leases to which they are attached.
+    pub leases: BTreeSet<i64>,
+}
+
+impl<T: Tables> Reader<T> {
+    /// The page that begins at `first`, at the present revision.
+    ///
+    /// # Errors
+    /// [`TablesError`].
+    pub fn mirror_page(&self, first: Bytes) -> Result<MirrorPage, TablesError> {
+        let at = self.revision().0;
+        let (mut fingerprint, mut leases) = (Fingerprint::default(), BTreeSet::new());
+        let (mut bytes, mut end) = (0, None);
+        let view = View::new(self.tables(), None, at).once();
+        view.walk(Span::From(&first), at, Values::Needed, &mut |found| {
+            if fingerprint.keys >= PAGE_KEYS || bytes >= PAGE_BYTES {
+                end = Some(Bytes::copy_from_slice(found.key));
+                return ControlFlow::Break(());
+            }
+            bytes += found.key.len() + found.value.len();
+            leases.extend((found.lease != 0).then_some(found.lease));
+            fingerprint.add(found);
+            ControlFlow::Continue(())
+        })?;
+        Ok(MirrorPage {
+            extent: Extent { at, first, end },
+            fingerprint,
+            leases,
+        })
+    }
+}
 
 impl Extent {
     fn span(&self) -> Span<'_> {

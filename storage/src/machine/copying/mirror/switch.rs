@@ -1,9 +1,9 @@
 //! The order of a switch: the original stops taking writes before its mirror begins, and takes them again only if the mirror never will (B11).
 //!
-//! The original is stopped by a *fence*: an alarm that has the number of the command's turn. Each turn has its own fence, and the
+//! The original is stopped by a *fence*: alarms that have the number of the command's turn. Each turn has its own fence, and the
 //! original takes no writes while any fence is up. So a command that removes a fence never removes that of a later switch.
 
-use super::super::super::alarms::{Alarm, AlarmChange};
+use super::super::super::alarms::{Alarm, AlarmChange, Alarms};
 use super::super::super::slip::{Slip, slips};
 use super::super::Copied;
 use super::{Mirror, Objection};
@@ -84,5 +84,12 @@ impl Copied {
             alarm: Alarm::Corrupt,
             member: mirror.turn,
         })
+    }
+
+    /// Whether that [fence](Copied::fence) is among these alarms.
+    #[must_use]
+    pub fn is_handed_back(&self, alarms: &Alarms) -> bool {
+        self.fence()
+            .is_some_and(|fence| alarms.0.contains(&(fence.alarm, fence.member)))
     }
 }
