@@ -51,6 +51,7 @@ impl Create {
             accept: &self.accept,
             dry_run: self.dry_run,
             for_restore: false,
+            nodes_check: false,
             everywhere: self.everywhere.then_some(&self.writes),
         };
         if !self.everywhere {
@@ -79,6 +80,8 @@ pub(crate) struct Wanted<'a> {
     pub(crate) dry_run: bool,
     /// A new keyspace refuses clients until a backup or a live etcd is copied into it.
     pub(crate) for_restore: bool,
+    /// A dry run has the nodes check the request. Nodes of version 0.2.0 cannot.
+    pub(crate) nodes_check: bool,
     /// Shows the price of reads at every node, too.
     pub(crate) everywhere: Option<&'a Writes>,
 }
@@ -100,6 +103,13 @@ impl Wanted<'_> {
             // If the name is taken, the nodes create nothing, and say what to do.
             if present.is_none() || self.dry_run {
                 self.show(&live, &configuration, home)?;
+            }
+            if self.dry_run && self.nodes_check {
+                nodes.ask(&KeyspaceRequest::CheckCreate {
+                    name: name.to_owned(),
+                    home: home.to_owned(),
+                    configuration: configuration.proposal().clone(),
+                })?;
             }
             let wish = KeyspaceRequest::Create {
                 name: name.to_owned(),
@@ -179,7 +189,8 @@ impl Wanted<'_> {
             let trades = planned.trades(wanted, leader, &round_trips, known.leases);
             self.say(&reads::table(&trades, &planned));
         }
-        object(&comparison, self.accept, self.dry_run)
+        // The dry run of a migration refuses whatever its real run would.
+        object(&comparison, self.accept, self.dry_run && !self.for_restore)
     }
 }
 

@@ -1,10 +1,12 @@
 //! The command line of `synod take-over`.
 
 use std::path::PathBuf;
+use std::sync::LazyLock;
 use std::time::Duration;
 
-use clap::Args;
-use client::reach::{Endpoint, Login, Trust};
+use clap::builder::PossibleValue;
+use clap::{Args, ValueEnum};
+use client::reach::{ConnectError, ForeignEndpoint, Login, Trust};
 use client::survey::get::Operator;
 use client::survey::live::Endpoints;
 use settings::keyspace::{DEFAULT, check_name};
@@ -13,6 +15,48 @@ use settings::{parse_bytes, parse_duration};
 use super::Aim;
 use crate::keyspace::Whom;
 use crate::quorum::danger::Accepted;
+
+/// The default timeouts for a node, and for a call to the old etcd, which is etcdctl's.
+const NODE_TIMEOUT: Duration = Duration::from_secs(3);
+const ETCD_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The risks that an administrator may accept by name.
+#[derive(Copy, Clone, Debug, PartialEq, Eq)]
+pub(super) enum Risk {
+    /// One of the keyspace's quorum system.
+    Quorum(Accepted),
+    V2Data,
+    LostWrites,
+    NoAuthentication,
+}
+
+impl ValueEnum for Risk {
+    fn value_variants<'a>() -> &'a [Risk] {
+        static ALL: LazyLock<Vec<Risk>> = LazyLock::new(|| {
+            let of_quorums = Accepted::value_variants().iter().copied().map(Risk::Quorum);
+            of_quorums
+                .chain([Risk::V2Data, Risk::LostWrites, Risk::NoAuthentication])
+                .collect()
+        });
+        &ALL
+    }
+
+    fn to_possible_value(&self) -> Option<PossibleValue> {
+        let (name, help) = match self {
+            Risk::Quorum(risk) => return risk.to_possible_value(),
+            Risk::V2Data => ("v2-data", "Keys of etcd's v2 API are neither copied nor fenced"),
+            Risk::LostWrites => (
+                "lost-writes",
+                "The old etcd is lost, and the copy opens without its last writes",
+            ),
+            Risk::NoAuthentication => (
+                "no-authentication",
+                "The copy of a lost etcd opens without users, for every client",
+            ),
+        };
+        Some(PossibleValue::new(name).help(help))
+    }
+}
 
 /// Moves a running etcd into a keyspace: copies it, follows it, and switches within about a second
 #[derive(Debug, Args)]
@@ -27,6 +71,7 @@ Examples:
   synod take-over 10.9.0.1:2379 --keyspace orders --switch
   synod take-over 10.9.0.1:2379 --keyspace orders --give-up
   synod take-over 10.9.0.1:2379 --keyspace orders --back
+  synod take-over 10.9.0.1:2379 --keyspace orders --switch --accept-risk lost-writes --users-from etcd.db
 
 Exit codes: 0 done; 1 something stops the move, or the switch was called off; 2 the command itself was wrong.")]
 pub(crate) struct Arguments {
@@ -42,11 +87,11 @@ pub(crate) struct Arguments {
     /// Its quorum system [default: as for `synod keyspace create`]
     #[arg(long, value_name = "SYSTEM")]
     pub(super) system: Option<String>,
-    /// Accepts a risk of that system; may be repeated
+    /// Accepts a risk of that system or of the migration; may be repeated
     #[arg(long = "accept-risk", value_name = "RISK", value_enum)]
-    pub(super) accept: Vec<Accepted>,
+    accept: Vec<Risk>,
     /// Reads all keys, says what would stop the move, and changes nothing
-    #[arg(long, conflicts_with_all = ["switch", "give_up"])]
+    #[arg(long, conflicts_with = "give_up")]
     pub(super) dry_run: bool,
     /// Opens the copy for a rehearsal, and leaves the old etcd as it is. Such a keyspace cannot be switched to
     #[arg(long, conflicts_with = "switch")]
@@ -66,9 +111,22 @@ pub(crate) struct Arguments {
     /// Bytes a second that are read from the old etcd's keys, such as 20MiB [default: no limit]
     #[arg(long, value_name = "BYTES", value_parser = rate)]
     pub(super) rate: Option<usize>,
-    /// Timeout for each node and member
-    #[arg(long, value_parser = parse_duration, default_value = "3s")]
-    pub(super) timeout: Duration,
+    /// If the old etcd is lost: a backup of it (`etcdctl snapshot save`), from which the copy takes users and roles
+    #[arg(long, value_name = "FILE", requires = "switch")]
+    pub(super) users_from: Option<PathBuf>,
+    /// If the old etcd is lost: the time to live of the leases to which keys are attached
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration, default_value = "60s")]
+    pub(super) lease_ttl: Duration,
+    /// Timeout for each node and for each call to the old etcd, and the least time for which a switch may keep its fence up
+    /// [default: 3s for nodes, 5s for the old etcd]
+    #[arg(long, value_parser = parse_duration)]
+    timeout: Option<Duration>,
+    /// As --timeout, for the old etcd only
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
+    command_timeout: Option<Duration>,
+    /// As --command-timeout; the longer one counts
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
+    dial_timeout: Option<Duration>,
     #[command(flatten)]
     pub(super) trust: Trust,
     #[command(flatten)]
@@ -113,14 +171,37 @@ impl Arguments {
         }
     }
 
+    pub(super) fn accepts(&self, risk: Risk) -> bool {
+        self.accept.contains(&risk)
+    }
+
+    pub(super) fn quorum_risks(&self) -> Vec<Accepted> {
+        let risks = self.accept.iter().filter_map(|risk| match risk {
+            Risk::Quorum(risk) => Some(*risk),
+            _ => None,
+        });
+        risks.collect()
+    }
+
+    /// The timeout for a node.
+    pub(super) fn timeout(&self) -> Duration {
+        self.timeout.unwrap_or(NODE_TIMEOUT)
+    }
+
+    pub(super) fn etcd_timeout(&self) -> Duration {
+        let of_calls = self.command_timeout.or(self.timeout).unwrap_or(ETCD_TIMEOUT);
+        of_calls.max(self.dial_timeout.unwrap_or_default())
+    }
+
     pub(super) fn whom(&self) -> Whom {
         let synod = &self.synod;
         let trust = Trust {
             cacert: synod.synod_cacert.clone(),
             cert: synod.synod_cert.clone(),
             key: synod.synod_key.clone(),
+            ..Trust::default()
         };
-        let (endpoints, timeout) = (synod.endpoints.clone(), self.timeout);
+        let (endpoints, timeout) = (synod.endpoints.clone(), self.timeout());
         Whom {
             operator: synod.operator.clone(),
             nodes: Endpoints {
@@ -132,8 +213,8 @@ impl Arguments {
     }
 }
 
-fn url(text: &str) -> Result<String, String> {
-    text.parse::<Endpoint>().map(|_| text.trim().to_owned())
+fn url(text: &str) -> Result<String, ConnectError> {
+    text.parse::<ForeignEndpoint>().map(|_| text.trim().to_owned())
 }
 
 fn name(text: &str) -> Result<String, String> {

@@ -7,11 +7,12 @@ use server::http::copy::BACK;
 use storage::machine::{Copied, MirrorStep, Objection};
 
 use super::etcd::Etcd;
-use super::follower::Follower;
+use super::follower::{CHECK, Follower};
 use super::report::{line, listed};
 use super::switch::Opened;
 use super::{Aim, Move};
-use crate::copy::{ANSWER, PATIENCE, Sender, Trouble, until};
+use crate::copy::{ANSWER, PATIENCE, PAUSE, Sender, Trouble, until};
+use crate::keyspace::seen_by;
 
 impl Move<'_> {
     /// B11: first the log, then the fences.
@@ -56,26 +57,65 @@ impl Move<'_> {
     }
 
     /// `--back`.
-    pub(super) fn hand_back(&self, copied: Option<&Copied>) -> Result<(), String> {
+    pub(super) fn hand_back(&self) -> Result<(), String> {
         let name = self.name;
-        if copied.is_none_or(|copied| !copied.open) {
-            return Err(format!(
-                "{name} has not taken over from an etcd. Before the switch, --give-up goes back"
-            ));
+        if self.keyspace().is_none_or(|keyspace| keyspace.deleted.is_some()) {
+            return Err(format!("there is no keyspace {name}: see `synod keyspace list`"));
         }
         let mut sender = Sender::new(name, self.whom)?;
-        let fenced = until(Instant::now() + PATIENCE, || sender.post(BACK, "", ANSWER));
-        let revision = HumanCount(
-            fenced.map_err(|trouble| format!("{trouble}. {name} may still take writes: repeat the command"))?,
-        );
+        let revision = match until(Instant::now() + PATIENCE, || sender.post(BACK, "", ANSWER)) {
+            Ok(revision) => HumanCount(revision),
+            Err(Trouble::Final(reason)) => return Err(reason),
+            Err(trouble) => return Err(format!("{trouble}. {name} may still take writes: repeat the command")),
+        };
         let copy = format!(
             "{name} has ended at revision {revision}; `etcdctl alarm disarm` at its address would open it again"
         );
+        println!("{}", line("copy", &copy));
+        self.warn_of_unfrozen_nodes();
         let next = format!(
-            "1. `etcdctl snapshot save` at {name}   2. `etcdutl snapshot restore` into new folders for the old members   3. start them"
+            "1. `etcdctl snapshot save` at {name}; `etcdutl snapshot status` must show that revision   2. `etcdutl snapshot restore` into new \
+             directories for the old members   3. start them"
         );
-        println!("{}\n{}", line("copy", &copy), line("next", &next));
+        println!("{}", line("next", &next));
         Ok(())
+    }
+
+    /// Names the nodes that may not treat the keyspace as handed back.
+    fn warn_of_unfrozen_nodes(&self) {
+        let (name, deadline) = (self.name, Instant::now() + CHECK);
+        let has_applied = |endpoint: &str| loop {
+            let all = seen_by(endpoint, self.arguments.timeout()).unwrap_or_default();
+            let has_applied = all.iter().any(|one| one.name == name && one.handed_back);
+            if has_applied || Instant::now() > deadline {
+                return has_applied;
+            }
+            std::thread::sleep(PAUSE);
+        };
+        let (mut unconfirmed, mut outdated) = (Vec::new(), Vec::new());
+        for member in self.live.newest().members() {
+            let node = self.live.nodes.iter().find(|(_, node)| node.node == member.node.0);
+            if !node.is_some_and(|(endpoint, _)| has_applied(endpoint)) {
+                unconfirmed.push(member.name.as_str());
+            }
+            if node.is_some_and(|(endpoint, _)| self.has_address(endpoint).is_none()) {
+                outdated.push(member.name.as_str());
+            }
+        }
+        for (nodes, consequence) in [
+            (
+                unconfirmed,
+                "not confirmed. A node that is cut off still answers serializable reads with old data",
+            ),
+            (
+                outdated,
+                "an older build, which lets leases expire, and sends a backup even if it is behind",
+            ),
+        ] {
+            if !nodes.is_empty() {
+                println!("{}", line("warning", &format!("{}: {consequence}", nodes.join(", "))));
+            }
+        }
     }
 
     /// The last lines for a keyspace that was opened at `revision`.

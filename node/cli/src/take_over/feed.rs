@@ -8,15 +8,17 @@ use futures_util::{StreamExt, stream};
 use proto::Message;
 use proto::etcdserverpb::watch_client::WatchClient;
 use proto::etcdserverpb::watch_request::RequestUnion;
-use proto::etcdserverpb::{WatchCreateRequest, WatchRequest};
+use proto::etcdserverpb::{WatchCreateRequest, WatchRequest, WatchResponse};
 use proto::mvccpb::event::EventType;
 use proto::mvccpb::{Event, KeyValue};
 use storage::machine::{CopiedPut, CopiedVersion};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::task::JoinHandle;
-use tonic::{Request, Status};
+use tonic::{Request, Status, Streaming};
 
-use super::etcd::{Caller, Etcd, revision_in, told};
+use super::error::CallError;
+use super::etcd::{Caller, Etcd, revision_in};
+use crate::copy::Trouble;
 
 /// Bounds of the changes that wait here. Beyond them, etcd keeps the rest.
 const WAITING_BYTES: usize = 32 << 20;
@@ -50,7 +52,8 @@ impl Feed {
         let (sender, arrivals) = mpsc::channel(WAITING_ANSWERS);
         let task = etcd.runtime.spawn(async move {
             let end = watch(caller, cluster, (start, known), &sender).await;
-            let end = end.unwrap_or_else(|status| End::Broken(format!("the watch at {url}: {}", told(&status))));
+            let end =
+                end.unwrap_or_else(|status| End::Broken(format!("the watch at {url}: {}", CallError::from(status))));
             // Without a receiver nobody wants to know.
             let _ = sender.send(Err(end)).await;
         });
@@ -81,12 +84,18 @@ impl Drop for Feed {
     }
 }
 
-async fn watch(
-    caller: Caller,
-    cluster: u64,
-    (start, mut known): (i64, u64),
-    arrivals: &mpsc::Sender<Arrival>,
-) -> Result<End, Status> {
+/// Checks that the old etcd begins a watch on all keys. Some gateways pass single calls, and no streams.
+pub(super) fn probe(etcd: &Etcd) -> Result<(), Trouble> {
+    let begun = etcd.any(2 * etcd.timeout(), async |caller| {
+        match begin(caller, 0).await?.message().await? {
+            Some(answer) if !answer.canceled => Ok(()),
+            answer => Err(Status::aborted(answer.unwrap_or_default().cancel_reason)),
+        }
+    });
+    begun.map_err(|error| Trouble::Passing(format!("the old etcd begins no watch: {error}")))
+}
+
+async fn begin(caller: Caller, start: i64) -> Result<Streaming<WatchResponse>, Status> {
     let request_union = Some(RequestUnion::CreateRequest(WatchCreateRequest {
         key: "\0".into(),
         range_end: "\0".into(),
@@ -100,7 +109,16 @@ async fn watch(
         .metadata_mut()
         .insert("hasleader", "true".parse().expect("ASCII"));
     let mut client = WatchClient::new(caller).max_decoding_message_size(usize::MAX);
-    let mut answers = client.watch(request).await?.into_inner();
+    Ok(client.watch(request).await?.into_inner())
+}
+
+async fn watch(
+    caller: Caller,
+    cluster: u64,
+    (start, mut known): (i64, u64),
+    arrivals: &mpsc::Sender<Arrival>,
+) -> Result<End, Status> {
+    let mut answers = begin(caller, start).await?;
     let (room, mut versions) = (Arc::new(Semaphore::new(WAITING_BYTES)), Vec::new());
     while let Some(answer) = answers.message().await? {
         revision_in(cluster, answer.header)?;

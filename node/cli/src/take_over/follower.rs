@@ -19,9 +19,6 @@ pub(super) const CHECK: Duration = Duration::from_secs(3);
 /// Interval in which changes are sent, unless somebody waits for them.
 const GATHER: Duration = Duration::from_millis(50);
 
-/// For how long a watch may be silent while somebody waits for its changes.
-const SILENCE: Duration = Duration::from_secs(1);
-
 /// A watch from further back costs the old etcd much memory, and a round less.
 const FAR_BEHIND: i64 = 100_000;
 
@@ -35,9 +32,11 @@ pub(super) struct Follower<'a> {
     pub(super) etcd: &'a Etcd,
     pub(super) sender: Sender<'a>,
     /// The cluster's `limits.max_request_bytes`.
-    largest: usize,
+    pub(super) largest: usize,
     /// Timeout for each step at each node.
     pub(super) timeout: Duration,
+    /// For how long a watch may be silent while somebody waits for its changes.
+    pub(super) silence: Duration,
     /// The mirror after the last step with an answer.
     pub(super) mirror: Mirror,
     pub(super) revision: i64,
@@ -62,6 +61,7 @@ impl<'a> Follower<'a> {
             sender,
             largest,
             timeout: ANSWER,
+            silence: etcd.timeout(),
             mirror: Mirror::default(),
             revision: 0,
             seen: 0,
@@ -159,7 +159,7 @@ impl<'a> Follower<'a> {
             if Instant::now() > deadline {
                 return Ok(false);
             }
-            if self.fed.elapsed() > SILENCE {
+            if self.fed.elapsed() > self.silence {
                 self.watch_elsewhere();
             }
             let pumped = if self.checked.is_none() {
@@ -192,22 +192,19 @@ impl<'a> Follower<'a> {
         }
         self.report()?;
         self.lift_fences()?;
-        if self.revision < before && self.fed.elapsed() > CHECK {
+        if self.revision < before && self.fed.elapsed() > CHECK.max(self.silence) {
             self.stalls += 1;
             self.watch_elsewhere();
         }
         self.compact()
     }
 
-    /// B11: returns whether there was a fence to remove.
-    pub(super) fn lift_fences(&self) -> Result<bool, Trouble> {
-        let mut fences = self.etcd.alarms()?.corrupt;
-        fences.retain(|alarm| self.mirror.has_outlived(*alarm));
-        for fence in &fences {
-            self.etcd.disarm(*fence)?;
+    /// B11.
+    pub(super) fn lift_fences(&self) -> Result<(), Trouble> {
+        if self.etcd.disarm(|alarm| self.mirror.has_outlived(alarm))? {
             eprintln!("the fence of an unfinished switch is removed from the old etcd");
         }
-        Ok(!fences.is_empty())
+        Ok(())
     }
 
     fn watch_elsewhere(&mut self) {
@@ -274,8 +271,14 @@ impl<'a> Follower<'a> {
     }
 }
 
-/// What goes through the log has the limit of a put.
+/// Checks that the mirror can take a version. What goes through the log has the limit of a put.
 pub(super) fn fits(version: &CopiedVersion, largest: usize) -> Result<(), String> {
+    if !version.is_possible(i64::MAX) {
+        let key = shown(&version.key);
+        return Err(format!(
+            "the old etcd has impossible revisions or an impossible version for the key {key}: delete it, and put it again"
+        ));
+    }
     let size = payload(version) + PUT;
     if size <= largest {
         return Ok(());

@@ -1,21 +1,21 @@
 //! The first look at both sides, and what would stop a move.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
 use client::survey::get::{get, in_keyspace};
 use client::survey::live::Live;
 use indicatif::{DecimalBytes, HumanCount};
-use proto::etcdserverpb::StatusResponse;
+use proto::etcdserverpb::{AlarmType, Member, StatusResponse};
 use status::{KeyspaceStatus, NodeStatus};
-use storage::machine::{CopiedVersion, Mirror};
+use storage::machine::Mirror;
+use thiserror::Error;
 
-use super::etcd::{Alarms, Etcd, Stamp};
-use super::feed::payload;
-use super::rounds::Rounds;
+use super::error::{EtcdError, retry};
+use super::etcd::{Etcd, Stamp};
+use super::fence::Alarms;
 use super::switch::foreign_alarm;
-use crate::copy::{Trouble, until};
 
 /// For how long the first calls are repeated: the old etcd may be electing a leader.
 const ELECTION: Duration = Duration::from_secs(4);
@@ -26,92 +26,81 @@ const ROOM: u64 = 3;
 /// The old etcd when the command began.
 pub(super) struct Look {
     status: StatusResponse,
-    members: usize,
-    /// The number of those that answer.
-    answering: usize,
+    /// The number of voting members.
+    pub(super) voters: usize,
+    /// Those that answer.
+    pub(super) statuses: Vec<(usize, StatusResponse)>,
     pub(super) revision: i64,
-    alarms: Alarms,
+    pub(super) alarms: Alarms,
     stamp: Stamp,
 }
 
+/// Why the given addresses lead to no etcd.
+#[derive(Debug, Error)]
+pub(super) enum GreetingError {
+    #[error("{0} and {1} are two etcds: each needs a keyspace and a command of its own")]
+    TwoClusters(String, String),
+    #[error("{}", .0.with_advice())]
+    Unanswered(EtcdError),
+}
+
 /// Learns the cluster id at the given addresses; returns the status at one of them.
-pub(super) fn greet(etcd: &mut Etcd, timeout: Duration) -> Result<StatusResponse, String> {
-    let (mut first, mut reasons) = (None::<(usize, StatusResponse)>, Vec::new());
-    for (member, answer) in etcd.roll_call(timeout).into_iter().enumerate() {
+pub(super) fn greet(etcd: &mut Etcd) -> Result<StatusResponse, GreetingError> {
+    let (mut first, mut errors) = (None::<(usize, StatusResponse)>, Vec::new());
+    for (member, answer) in etcd.roll_call().into_iter().enumerate() {
+        let url = |member| etcd.url(member).to_owned();
         match (answer, &first) {
             (Ok(status), None) => first = Some((member, status)),
             (Ok(status), Some((other, known))) if cluster_of(&status) != cluster_of(known) => {
-                let (one, other) = (etcd.url(*other), etcd.url(member));
-                return Err(format!(
-                    "{one} and {other} are two etcds: each needs a keyspace and a command of its own"
-                ));
+                return Err(GreetingError::TwoClusters(url(*other), url(member)));
             }
             (Ok(_), Some(_)) => {}
-            (Err(reason), _) => reasons.push(format!("{}: {reason}", etcd.url(member))),
+            (Err(error), _) => errors.push((url(member), error)),
         }
     }
-    let (member, status) = first.ok_or_else(|| advised(&reasons.join("; ")))?;
+    let (member, status) = first.ok_or(GreetingError::Unanswered(EtcdError(errors)))?;
     etcd.cluster = cluster_of(&status);
     etcd.prefer(member);
     Ok(status)
 }
 
-/// Adds the other members at the addresses that they advertise, and prefers one that does not lead. Returns the number of all members,
-/// and of those that answer.
-pub(super) fn find_members(etcd: &mut Etcd, timeout: Duration) -> Result<(usize, usize), Trouble> {
-    let listed = etcd.member_list()?;
+/// Adds the other voting members at the addresses that they advertise, and prefers one that does not lead. Returns the number of all
+/// voting members, and the status of each that answers.
+pub(super) fn find_members(etcd: &mut Etcd) -> Result<(usize, Vec<(usize, StatusResponse)>), EtcdError> {
+    let mut voters: Vec<Member> = etcd.member_list()?;
+    voters.retain(|member| !member.is_learner);
     let id = |status: &StatusResponse| status.header.map_or(0, |header| header.member_id);
-    let given = etcd.roll_call(timeout);
-    let known: Vec<u64> = given.iter().flatten().map(id).collect();
-    for member in listed
-        .iter()
-        .filter(|member| !member.is_learner && !known.contains(&member.id))
-    {
-        // Some are of no use here, such as those of sockets.
-        let _ = member.client_ur_ls.iter().find(|url| etcd.add(url).is_ok());
+    let mut statuses = etcd.roll_call();
+    let known: Vec<u64> = statuses.iter().flatten().map(id).collect();
+    let unknown: Vec<&Member> = voters.iter().filter(|member| !known.contains(&member.id)).collect();
+    for member in &unknown {
+        // The socket of another machine is of no use here.
+        let mut urls = member.client_ur_ls.iter().filter(|url| !url.starts_with("unix"));
+        let _ = urls.find(|url| etcd.add(url).is_ok());
     }
-    let mut statuses = Vec::new();
-    let mut strangers = Vec::new();
-    for (member, status) in etcd.roll_call(timeout).into_iter().enumerate() {
-        match status {
-            // An advertised address such as localhost means another server here.
-            Ok(status) if cluster_of(&status) != etcd.cluster => strangers.push(etcd.url(member).to_owned()),
-            status => statuses.push(status.ok()),
-        }
+    if !unknown.is_empty() {
+        statuses = etcd.roll_call();
     }
-    if statuses.is_empty() {
-        return Err(Trouble::Passing(format!(
-            "another etcd answers at {}",
-            strangers.join(", ")
-        )));
+    // An advertised address such as localhost means another server here, and a learner serves few calls.
+    let is_useless = |status: &StatusResponse| cluster_of(status) != etcd.cluster || status.is_learner;
+    let statuses = statuses.into_iter().map(Result::ok).enumerate();
+    let (kept, statuses): (Vec<_>, Vec<_>) = statuses
+        .filter(|(_, status)| !status.as_ref().is_some_and(is_useless))
+        .unzip();
+    if !kept.is_empty() {
+        etcd.retain(&kept);
     }
-    etcd.retain(|url| !strangers.iter().any(|stranger| stranger == url));
-    let follows =
-        |status: &Option<StatusResponse>| status.as_ref().is_some_and(|it| id(it) != it.leader && !it.is_learner);
-    etcd.prefer(statuses.iter().position(follows).unwrap_or(0));
-    let answers = |member: &&proto::etcdserverpb::Member| statuses.iter().flatten().any(|it| id(it) == member.id);
-    Ok((listed.len(), listed.iter().filter(answers).count()))
+    let statuses = statuses.into_iter().enumerate();
+    let statuses: Vec<_> = statuses
+        .filter_map(|(member, status)| Some((member, status?)))
+        .collect();
+    let follower = statuses.iter().find(|(_, status)| id(status) != status.leader);
+    etcd.prefer(follower.or(statuses.first()).map_or(0, |(member, _)| *member));
+    Ok((voters.len(), statuses))
 }
 
 fn cluster_of(status: &StatusResponse) -> u64 {
     status.header.map_or(0, |header| header.cluster_id)
-}
-
-/// An error of the old etcd, with the next step.
-pub(super) fn advised(reason: &str) -> String {
-    let has = |texts: &[&str]| texts.iter().any(|text| reason.contains(text));
-    let advice = if has(&["authentication failed"]) {
-        "Check --user and its password"
-    } else if has(&["permission denied", "user name"]) {
-        "The old etcd has users, and the command needs one with the role root: give --user, or a certificate with such a name"
-    } else if has(&["broken pipe", "connection closed", "connection reset", "Certificate"]) {
-        "The old etcd may want TLS (https://), or a client's certificate (--cert, --key)"
-    } else if has(&["not supported", "not implemented", "unknown service"]) {
-        "This server lacks alarms, leases or users, as kine does, so it cannot be fenced. Stop its clients, and copy its keys with `etcdctl make-mirror`"
-    } else {
-        "Give the addresses and flags with which `etcdctl endpoint status` reaches the old etcd"
-    };
-    format!("{reason}. {advice}")
 }
 
 /// Refuses an old etcd that is a keyspace of this cluster.
@@ -140,31 +129,49 @@ pub(super) fn check_foreign(
 }
 
 impl Look {
-    pub(super) fn at(etcd: &mut Etcd, status: StatusResponse, timeout: Duration) -> Result<Look, String> {
-        let (deadline, told) = (Instant::now() + ELECTION, |trouble: Trouble| {
-            advised(&trouble.to_string())
-        });
-        let (members, answering) = find_members(etcd, timeout).map_err(told)?;
-        // Before the calls that need a quorum: they are repeated, and a wrong user would be, too.
-        let stamp = match etcd.stamp() {
-            Err(Trouble::Passing(reason)) if reason.contains("no answer") => until(deadline, || etcd.stamp()),
-            stamp => stamp,
-        };
+    pub(super) fn at(etcd: &mut Etcd, status: StatusResponse) -> Result<Look, EtcdError> {
+        let (voters, statuses) = find_members(etcd)?;
+        let deadline = Instant::now() + ELECTION;
         Ok(Look {
             status,
-            members,
-            answering,
-            stamp: stamp.map_err(told)?,
-            alarms: until(deadline, || etcd.alarms()).map_err(told)?,
-            revision: until(deadline, || etcd.revision()).map_err(told)?,
+            voters,
+            statuses,
+            stamp: retry(deadline, || etcd.stamp())?,
+            alarms: retry(deadline, || etcd.alarms())?,
+            revision: retry(deadline, || etcd.revision())?,
         })
+    }
+
+    /// The members that answer, each at one address.
+    pub(super) fn answering(&self) -> Vec<usize> {
+        let id = |status: &StatusResponse| status.header.map_or(0, |header| header.member_id);
+        let by_id: BTreeMap<u64, usize> = self
+            .statuses
+            .iter()
+            .map(|(member, status)| (id(status), *member))
+            .collect();
+        by_id.into_values().collect()
+    }
+
+    /// The major and minor version of the oldest member that answers.
+    pub(super) fn oldest_version(&self) -> Option<(u32, u32)> {
+        let versions = self.statuses.iter().filter_map(|(_, status)| {
+            let mut numbers = status.version.split('.').map(|number| number.parse().ok());
+            Some((numbers.next()??, numbers.next()??))
+        });
+        versions.min()
+    }
+
+    /// etcd 3.4 does not tell whether authentication is enabled, so there any user counts.
+    pub(super) fn has_authentication(&self) -> bool {
+        !self.stamp.users.is_empty() && self.stamp.status.is_none_or(|(enabled, _)| enabled)
     }
 
     /// What stops a move into a keyspace that has this mirror already, or none.
     pub(super) fn obstacles(&self, mirror: Option<&Mirror>, live: &Live) -> Vec<String> {
-        let is_foreign = |alarm: &&u64| mirror.is_none_or(|mirror| !mirror.has_fence(**alarm));
-        let foreign = self.alarms.corrupt.iter().find(is_foreign);
-        let mut obstacles: Vec<String> = foreign.map(|alarm| foreign_alarm(*alarm)).into_iter().collect();
+        let is_foreign = |alarm: &u64| mirror.is_none_or(|mirror| !mirror.has_fence(*alarm));
+        let foreign = self.alarms.of(AlarmType::Corrupt).find(is_foreign);
+        let mut obstacles: Vec<String> = foreign.map(foreign_alarm).into_iter().collect();
         let data = self.bytes();
         // A copy that has begun takes some of the room itself.
         let wanted = if mirror.is_some() { data } else { ROOM * data };
@@ -195,36 +202,23 @@ impl Look {
 
 impl fmt::Display for Look {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} member{}", self.members, if self.members == 1 { "" } else { "s" })?;
-        if self.answering < self.members {
-            write!(f, " ({} of them not reached)", self.members - self.answering)?;
+        write!(f, "{} member{}", self.voters, if self.voters == 1 { "" } else { "s" })?;
+        if let silent @ 1.. = self.voters.saturating_sub(self.answering().len()) {
+            write!(f, " ({silent} of them not reached)")?;
         }
-        let alarm = match (self.alarms.corrupt.is_empty(), self.alarms.no_space) {
-            (true, false) => "no alarm",
-            (true, true) => "alarm NOSPACE",
-            (false, _) => "alarm CORRUPT",
+        let has = |kind| self.alarms.of(kind).next().is_some();
+        let alarm = match (has(AlarmType::Corrupt), has(AlarmType::Nospace)) {
+            (false, false) => "no alarm",
+            (false, true) => "alarm NOSPACE",
+            (true, _) => "alarm CORRUPT",
         };
-        let users = match (self.stamp.users.len(), self.stamp.status) {
-            (0, _) | (_, Some((false, _))) => "users off".to_owned(),
-            (1, _) => "1 user".to_owned(),
-            (users, _) => format!("{users} users"),
+        let users = match self.stamp.users.len() {
+            _ if !self.has_authentication() => "users off".to_owned(),
+            1 => "1 user".to_owned(),
+            users => format!("{users} users"),
         };
         let (version, bytes) = (&self.status.version, DecimalBytes(self.bytes()));
         let revision = HumanCount(self.revision.cast_unsigned());
         write!(f, ", {version}, {bytes}, revision {revision}, {alarm}, {users}")
     }
-}
-
-/// Reads all keys; returns their number, and the largest.
-pub(super) fn largest(etcd: &Etcd, mut rounds: Rounds) -> Result<(u64, Option<CopiedVersion>), Trouble> {
-    let (mut next, mut keys, mut largest) = (Some(Bytes::new()), 0, None);
-    while let Some(first) = next {
-        let Some(page) = rounds.read(etcd, &first, 0)? else {
-            break;
-        };
-        keys += page.versions.len() as u64;
-        largest = page.versions.into_iter().chain(largest).max_by_key(payload);
-        next = page.end;
-    }
-    Ok((keys, largest))
 }

@@ -10,11 +10,17 @@
 
 mod arguments;
 mod bound;
+mod checks;
 mod ending;
+mod error;
 mod etcd;
 mod feed;
+mod fence;
 mod follower;
+mod forced;
 mod look;
+mod members;
+mod prepared;
 mod report;
 mod rounds;
 mod switch;
@@ -26,19 +32,21 @@ use std::net::IpAddr;
 use std::process::ExitCode;
 use std::time::Instant;
 
+use client::reach::login::Credentials;
 use client::survey::get::{in_keyspace, parted};
 use client::survey::live::Live;
-use indicatif::{DecimalBytes, HumanCount};
 use status::KeyspaceStatus;
 use storage::machine::{Copied, Objection, Origin};
 
 pub(crate) use arguments::Arguments;
 
-use crate::copy::{Sender, Trouble, terms, until};
+use crate::copy::{PATIENCE, Sender, Trouble, terms, until};
 use crate::keyspace::{Wanted, Whom, seen_by};
+use crate::quorum::danger::Accepted;
 use etcd::Etcd;
 use follower::{CHECK, Follower};
-use look::Look;
+use forced::FORCE_HINT;
+use look::{GreetingError, Look};
 use report::line;
 use rounds::Rounds;
 
@@ -61,6 +69,10 @@ struct Move<'a> {
     keyspaces: Vec<KeyspaceStatus>,
     /// The cluster's `limits.max_request_bytes`.
     largest: usize,
+    /// The accepted risks of the keyspace's quorum system.
+    quorum_risks: Vec<Accepted>,
+    /// The user at the old etcd.
+    user: Option<Credentials>,
 }
 
 pub(super) fn run(arguments: &Arguments) -> ExitCode {
@@ -80,9 +92,19 @@ impl<'a> Move<'a> {
         let mut nodes = whom.nodes.clone();
         (nodes.endpoints.iter_mut()).for_each(|endpoint| *endpoint = parted(endpoint).0.to_owned());
         let largest = terms(&nodes.endpoints, nodes.timeout)?.max_request_bytes;
-        let live = Live::ask_all(&nodes)?;
+        let mut live = Live::ask_all(&nodes)?;
+        // A node that is cut off has an old state, so the most current one is asked first.
+        live.nodes
+            .sort_by_key(|(_, node)| std::cmp::Reverse((node.is_led(), node.applied)));
         Ok(Move {
             keyspaces: seen_by(&live.nodes[0].0, nodes.timeout)?,
+            quorum_risks: arguments.quorum_risks(),
+            // `--back` does not call the old etcd, so it asks for no password.
+            user: if arguments.back {
+                None
+            } else {
+                arguments.login.credentials()?
+            },
             name: &arguments.keyspace,
             arguments,
             whom,
@@ -93,15 +115,14 @@ impl<'a> Move<'a> {
 
     fn run(&self) -> Result<(), String> {
         let (arguments, aim) = (self.arguments, self.arguments.aim());
-        let (trust, user) = (arguments.trust.clone().or_environment(), arguments.login.credentials()?);
-        let mut etcd = Etcd::new(&arguments.urls, trust, user)?;
-        let copied = self.copied()?;
         if arguments.back {
-            return self.hand_back(copied.as_ref());
+            return self.hand_back();
         }
-        let greeting = look::greet(&mut etcd, arguments.timeout);
+        let mut etcd = self.connect(&arguments.urls).map_err(|trouble| trouble.to_string())?;
+        let copied = self.copied()?;
+        let greeting = look::greet(&mut etcd);
         if let Ok(status) = &greeting {
-            look::check_foreign(status, &self.live, &self.keyspaces, arguments.timeout)?;
+            look::check_foreign(status, &self.live, &self.keyspaces, arguments.timeout())?;
         }
         if let Some(copied) = &copied {
             if self.is_handed_back() {
@@ -115,44 +136,82 @@ impl<'a> Move<'a> {
             }
             if copied.open {
                 // The old etcd should be off by now.
-                let _ = greeting.is_ok() && look::find_members(&mut etcd, arguments.timeout).is_ok();
+                let _ = greeting.is_ok() && look::find_members(&mut etcd).is_ok();
                 etcd.cluster = copied.source;
                 let is_trial = copied.mirror.as_ref().is_some_and(|mirror| mirror.origin.trial);
                 return self.tell(&etcd, is_trial, copied.revision, None);
             }
         }
-        let look = Look::at(&mut etcd, greeting?, arguments.timeout)?;
+        let mirrored = copied
+            .as_ref()
+            .and_then(|copied| Some((copied, copied.mirror.as_ref()?)));
+        let status = match (greeting, mirrored) {
+            (Ok(status), _) => status,
+            (Err(GreetingError::Unanswered(error)), Some((copied, mirror))) if error.is_down() => {
+                if aim != Aim::Switch {
+                    return Err(format!("{}.\n{FORCE_HINT}", error.with_advice()));
+                }
+                return self
+                    .open_without_etcd(copied, mirror, &error)
+                    .map_err(|trouble| self.explain(trouble));
+            }
+            (Err(error), _) => return Err(error.to_string()),
+        };
+        let look = Look::at(&mut etcd, status).map_err(|error| match mirrored {
+            Some(_) if !error.is_permanent() => format!("{}.\n{FORCE_HINT}", error.with_advice()),
+            _ => error.with_advice(),
+        })?;
         println!("{}", line("old etcd", &look.to_string()));
-        let mut follower = Follower::new(&etcd, Sender::new(self.name, self.whom)?, self.largest, self.rounds());
+        self.migrate(&etcd, &look, copied.as_ref())
+    }
+
+    /// Goes on with an old etcd that works, and a keyspace that is not open.
+    fn migrate(&self, etcd: &Etcd, look: &Look, copied: Option<&Copied>) -> Result<(), String> {
+        let (arguments, aim) = (self.arguments, self.arguments.aim());
+        let explain = |trouble| self.explain(trouble);
+        let mut follower = Follower::new(etcd, Sender::new(self.name, self.whom)?, self.largest, self.rounds());
         follower.seen = look.revision;
         if aim == Aim::GiveUp {
-            return self.give_up(follower, copied.as_ref());
+            return self.give_up(follower, copied);
         }
-        let mut obstacles = look.obstacles(copied.as_ref().and_then(|copied| copied.mirror.as_ref()), &self.live);
-        obstacles.extend(copied.as_ref().and_then(|copied| self.mismatch(copied, look.revision)));
         if arguments.dry_run {
-            return self.rehearse(&etcd, obstacles);
+            return self
+                .rehearse(etcd, copied, self.check(etcd, look, copied))
+                .map_err(explain);
         }
-        if aim == Aim::Switch && !arguments.yes && self.clients().is_empty() {
-            obstacles.push(format!(
-                "no client has called {0} in the last minute. Give all clients the address of {0} beside the old ones, or add --yes",
-                self.name
-            ));
+        // Writes must not stay fenced while the checks run, or because one of them fails.
+        let usable = copied.filter(|copied| self.mismatch(copied, look.revision).is_none());
+        let mirror = usable.and_then(|copied| copied.mirror.as_ref());
+        if mirror.is_some_and(|mirror| look.alarms.has(|alarm| mirror.has_fence(alarm))) {
+            match follower.claim(&self.origin()) {
+                // The switch that has raised the fence has just ended.
+                Err(Trouble::Refused(Objection::Open)) => return self.run(),
+                claimed => claimed.map_err(explain)?,
+            }
+            until(Instant::now() + PATIENCE, || follower.lift_fences()).map_err(explain)?;
         }
-        if !obstacles.is_empty() {
-            return Err(obstacles.join("\n"));
-        }
+        self.check(etcd, look, copied).conclude().map_err(explain)?;
         if copied.is_none() {
             self.wanted().create(self.whom)?;
         }
         let opened = self.pursue(&mut follower).map_err(|trouble| self.explain(trouble))?;
         // Another command may have opened it.
-        let terms = terms(&follower.sender.endpoints, arguments.timeout);
+        let terms = terms(&follower.sender.endpoints, arguments.timeout());
         let revision = terms
             .ok()
             .and_then(|terms| terms.copied)
             .map_or(0, |copied| copied.revision);
-        self.tell(&etcd, aim == Aim::Trial, revision.max(follower.revision), opened)
+        self.tell(etcd, aim == Aim::Trial, revision.max(follower.revision), opened)
+    }
+
+    /// The old etcd at these addresses, with the flags of the command line.
+    fn connect(&self, urls: &[String]) -> Result<Etcd, Trouble> {
+        let arguments = self.arguments;
+        let (trust, user) = (arguments.trust.clone().or_environment(), self.user.clone());
+        let etcd = Etcd::new(trust, user, arguments.etcd_timeout());
+        let mut etcd = etcd.map_err(|error| Trouble::Final(format!("cannot start the runtime: {error}")))?;
+        let added = urls.iter().try_for_each(|url| etcd.add(url));
+        added.map(|()| etcd).map_err(|error| Trouble::Final(error.to_string()))
     }
 
     fn rounds(&self) -> Rounds {
@@ -172,9 +231,10 @@ impl<'a> Move<'a> {
             name: self.name,
             home: self.arguments.home.as_deref(),
             system: self.arguments.system.as_deref(),
-            accept: &self.arguments.accept,
+            accept: &self.quorum_risks,
             dry_run: self.arguments.dry_run,
             for_restore: true,
+            nodes_check: false,
             everywhere: None,
         }
     }
@@ -198,8 +258,9 @@ impl<'a> Move<'a> {
                  was deleted in the middle of a switch, undelete it and give up, so that the old etcd takes writes again"
             ));
         }
-        let endpoints = Sender::new(name, self.whom)?.endpoints;
-        let ask = || terms(&endpoints, self.arguments.timeout).map_err(Trouble::Passing);
+        let nodes = self.live.nodes.iter().map(|(node, _)| in_keyspace(node, name));
+        let endpoints = nodes.collect::<Result<Vec<_>, _>>()?;
+        let ask = || terms(&endpoints, self.arguments.timeout()).map_err(Trouble::Passing);
         let terms = until(Instant::now() + CHECK, ask).map_err(|trouble| trouble.to_string())?;
         match terms.copied {
             Some(copied) if copied.mirror.is_some() => Ok(Some(copied)),
@@ -226,30 +287,7 @@ impl<'a> Move<'a> {
     fn clients(&self) -> BTreeSet<IpAddr> {
         let nodes = self.live.nodes.iter();
         let endpoints = nodes.filter_map(|(endpoint, _)| in_keyspace(endpoint, self.name).ok());
-        let all = endpoints.filter_map(|endpoint| terms(&[endpoint], self.arguments.timeout).ok());
+        let all = endpoints.filter_map(|endpoint| terms(&[endpoint], self.arguments.timeout()).ok());
         all.flat_map(|terms| terms.callers).collect()
-    }
-
-    /// `--dry-run`.
-    fn rehearse(&self, etcd: &Etcd, mut obstacles: Vec<String>) -> Result<(), String> {
-        let (keys, largest) = look::largest(etcd, self.rounds()).map_err(|trouble| trouble.to_string())?;
-        let bytes = DecimalBytes(largest.as_ref().map_or(0, feed::payload) as u64);
-        println!(
-            "{}",
-            line("keys", &format!("{}, the largest with {bytes}", HumanCount(keys)))
-        );
-        obstacles.extend(largest.and_then(|largest| follower::fits(&largest, self.largest).err()));
-        obstacles.extend(self.wanted().create(self.whom).err());
-        if !obstacles.is_empty() {
-            return Err(obstacles.join("\n"));
-        }
-        println!(
-            "{}",
-            line(
-                "next",
-                "nothing stops the move: the same line without --dry-run begins it"
-            )
-        );
-        Ok(())
     }
 }

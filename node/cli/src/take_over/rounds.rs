@@ -1,6 +1,6 @@
 //! The rounds through all keys of the old etcd, and the compactions that they allow.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -45,6 +45,8 @@ pub(super) struct Rounds {
     next_compaction: Instant,
     /// The number of the old etcd's keys, at the last read without an end.
     pub(super) total: u64,
+    /// One key of each lease that keys of the last round are attached to.
+    pub(super) leased: BTreeMap<i64, Bytes>,
 }
 
 /// Keys of the old etcd.
@@ -68,6 +70,7 @@ impl Rounds {
             compacted: 1,
             next_compaction: Instant::now(),
             total: 0,
+            leased: BTreeMap::new(),
         }
     }
 
@@ -92,6 +95,14 @@ impl Rounds {
         let read = etcd.read(&request).inspect_err(|_| self.limit = 1);
         let Some(answer) = read? else { return Ok(None) };
         let versions: VecDeque<_> = answer.kvs.into_iter().map(|kv| version(kv, true)).collect();
+        if first.is_empty() {
+            self.leased.clear();
+        }
+        for version in versions.iter().filter(|version| version.lease() != 0) {
+            // A copy, because the key shares its memory with the whole page.
+            let key = || Bytes::copy_from_slice(&version.key);
+            self.leased.entry(version.lease()).or_insert_with(key);
+        }
         let bytes = versions.iter().map(size).sum::<usize>().max(1);
         let wanted = self.rate.map_or(PAGE_BYTES, |rate| rate.min(PAGE_BYTES));
         let ends = versions.front().zip(versions.back());

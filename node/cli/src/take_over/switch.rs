@@ -1,38 +1,19 @@
 //! Opens the keyspace: behind a fence in the order that [`Switch`] gives, or beside the old etcd for a trial.
 
-use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use archive::Accounts;
+use proto::etcdserverpb::AlarmType;
 use storage::machine::{Inventory, MirrorStep, Objection, Outcome, Switch};
 
-use super::etcd::{Etcd, Stamp};
+use super::error::retry;
+use super::fence::FENCE;
 use super::follower::{CHECK, Follower};
+use super::prepared::{AccountSteps, FENCE_TIMEOUTS, Prepared, WAIT};
 use super::report::Report;
 use crate::copy::{PAUSE, Trouble, until};
 
-/// For how long the old etcd stays fenced, at most, before `Open` is proposed.
-const FENCED: Duration = Duration::from_secs(5);
-
-/// The switch begins only if the mirror gets the old etcd's newest revision in this time.
-const IN_STEP: Duration = Duration::from_secs(1);
-
-/// For how long a switch waits for both sides before it begins.
-const WAIT: Duration = Duration::from_secs(30);
-
-/// Bytes of a lease in a step, at most; and the number of users or roles in one.
+/// Bytes of a lease in a step, at most.
 const LEASE_BYTES: usize = 20;
-const ACCOUNTS: usize = 16;
-
-/// What no watch tells, as far as it is read before the fence.
-struct Prepared {
-    stamp: Stamp,
-    accounts: Accounts,
-    /// The granted seconds of leases.
-    times: BTreeMap<i64, i64>,
-    /// The members that answer.
-    members: Vec<usize>,
-}
 
 /// A keyspace was opened.
 #[derive(Default)]
@@ -50,18 +31,28 @@ impl Follower<'_> {
         // A terminal that closes must not leave the fence up.
         let _ = signal_hook::flag::register(signal_hook::consts::SIGHUP, std::sync::Arc::default());
         report.end();
-        self.timeout = CHECK;
+        self.timeout = CHECK.max(prepared.call_timeout);
+        let usual_timeout = self.etcd.timeout();
+        self.etcd.set_timeout(prepared.call_timeout);
         let (begun, turn) = (Instant::now(), self.mirror.turn);
-        let (deadline, mut open) = (begun + FENCED, MirrorStep::Report);
+        let (deadline, mut open) = (begun + FENCE_TIMEOUTS * prepared.call_timeout, MirrorStep::Report);
         let (mut next, mut failure, mut told) = (Switch::Fence, None, None);
         loop {
+            if !matches!(next, Switch::Fence | Switch::Drain) {
+                self.etcd.set_timeout(usual_timeout);
+            }
             let result = match next {
-                Switch::Fence => until(deadline, || self.etcd.raise(turn, &prepared.members)),
+                Switch::Fence => self.fence(turn, &prepared.members, deadline),
                 Switch::Drain => self.drain(&mut prepared, deadline).map(|step| open = step),
                 Switch::Open => until(deadline, || self.send(open.clone())),
                 Switch::Void => self.void(turn),
                 Switch::Lift => self.lift(turn),
-                Switch::Opened => return Ok(prepared.opened(begun)),
+                Switch::Opened => {
+                    return Ok(Opened {
+                        paused: begun.elapsed(),
+                        shortest_lease: prepared.times.values().min().copied(),
+                    });
+                }
                 Switch::Undone => return Err(undone(failure)),
             };
             let (step, outcome) = (next, outcome(&result));
@@ -100,28 +91,31 @@ impl Follower<'_> {
     fn prepare(&mut self, report: &mut Report<'_>) -> Result<Prepared, Trouble> {
         self.rounds.hurry();
         self.follow_until(report, Follower::is_compared)?;
-        let etcd = self.etcd;
+        let (etcd, leased, largest) = (self.etcd, self.rounds.leased.clone(), self.largest);
         let prepared = std::thread::scope(|scope| {
-            let reading = scope.spawn(|| Prepared::read(etcd));
+            let reading = scope.spawn(|| Prepared::read(etcd, &leased, largest));
             self.follow_until(report, |_| reading.is_finished())?;
             reading.join().expect("it does not panic")
         })?;
-        let Accounts { users, roles, .. } = &prepared.accounts;
-        let users = users.chunks(ACCOUNTS).map(|users| (users.to_vec(), Vec::new()));
-        for (users, roles) in users.chain(roles.chunks(ACCOUNTS).map(|roles| (Vec::new(), roles.to_vec()))) {
-            let step = MirrorStep::Users { users, roles };
-            until(Instant::now() + WAIT, || self.send(step.clone()))?;
-        }
+        self.send_accounts(&prepared.accounts)?;
+        let in_step = prepared.call_timeout;
+        self.silence = in_step;
         let deadline = Instant::now() + WAIT;
         while Instant::now() < deadline {
             self.follow_until(report, |follower| follower.mirror.equal.is_some())?;
-            let revision = until(deadline, || etcd.revision())?;
-            if self.catch_up(revision, Instant::now() + IN_STEP)? && self.mirror.equal.is_some() {
+            let revision = retry(deadline, || etcd.revision())?;
+            if self.catch_up(revision, Instant::now() + in_step)? && self.mirror.equal.is_some() {
                 return Ok(prepared);
             }
         }
-        let reason = "the copy stays more than a second behind: switch when the old etcd has fewer writes";
-        Err(Trouble::Passing(reason.to_owned()))
+        Err(Trouble::Passing(format!(
+            "the copy stays more than {in_step:.0?} behind: switch when the old etcd has fewer writes, or raise --timeout"
+        )))
+    }
+
+    pub(super) fn send_accounts(&mut self, accounts: &AccountSteps) -> Result<(), Trouble> {
+        let mut steps = accounts.steps.iter();
+        steps.try_for_each(|step| until(Instant::now() + WAIT, || self.send(step.clone())))
     }
 
     fn follow_until(&mut self, report: &mut Report<'_>, is_done: impl Fn(&Self) -> bool) -> Result<(), Trouble> {
@@ -135,16 +129,39 @@ impl Follower<'_> {
         Ok(())
     }
 
+    /// B11: the fence is confirmed only when the old etcd has refused a write.
+    fn fence(&self, turn: u64, members: &[usize], deadline: Instant) -> Result<(), Trouble> {
+        for alarm in FENCE {
+            retry(deadline, || self.etcd.raise(alarm, turn, members))?;
+        }
+        if retry(deadline, || self.etcd.refuses_writes())? {
+            return Ok(());
+        }
+        let reason = "the old etcd does not enforce the alarm CORRUPT, because another alarm has changed meanwhile";
+        Err(Trouble::Passing(reason.to_owned()))
+    }
+
     /// Behind the fence: brings the mirror to the old etcd's end; returns its `Open`.
     fn drain(&mut self, prepared: &mut Prepared, deadline: Instant) -> Result<MirrorStep, Trouble> {
         let etcd = self.etcd;
-        let last = until(deadline, || etcd.last())?;
-        let alarms = until(deadline, || etcd.alarms())?.corrupt;
-        if let Some(alarm) = alarms.iter().find(|alarm| !self.mirror.has_fence(**alarm)) {
-            return Err(Trouble::Final(foreign_alarm(*alarm)));
+        let last = retry(deadline, || etcd.last())?;
+        let alarms = retry(deadline, || etcd.alarms())?;
+        if let Some(alarm) = alarms
+            .of(AlarmType::Corrupt)
+            .find(|alarm| !self.mirror.has_fence(*alarm))
+        {
+            return Err(Trouble::Final(foreign_alarm(alarm)));
+        }
+        if !FENCE
+            .iter()
+            .all(|kind| alarms.of(*kind).any(|alarm| alarm == self.mirror.turn))
+        {
+            return Err(Trouble::Passing(
+                "somebody has disarmed an alarm of the fence".to_owned(),
+            ));
         }
         // The fence does not stop changes of users.
-        if until(deadline, || etcd.stamp())? != prepared.stamp {
+        if retry(deadline, || etcd.stamp())? != prepared.stamp {
             return Err(Trouble::Passing(
                 "the old etcd's users or roles have just changed".to_owned(),
             ));
@@ -156,8 +173,9 @@ impl Follower<'_> {
                 .trouble
                 .take()
                 .map_or(String::new(), |(reason, _)| format!(" ({reason})"));
+            let limit = FENCE_TIMEOUTS * prepared.call_timeout;
             return Err(Trouble::Passing(format!(
-                "the copy was not complete within {FENCED:?}{why}"
+                "the copy was not complete within {limit:.0?}{why}"
             )));
         }
         let (at, versions) = (last.revision, last.keys);
@@ -169,20 +187,20 @@ impl Follower<'_> {
     fn send_leases(&mut self, prepared: &mut Prepared, ids: &[i64], deadline: Instant) -> Result<Inventory, Trouble> {
         let times = &mut prepared.times;
         let new: Vec<i64> = ids.iter().copied().filter(|id| !times.contains_key(id)).collect();
-        times.extend(until(deadline, || self.etcd.times(&new))?);
+        times.extend(retry(deadline, || self.etcd.times(&new))?);
         *times = ids.iter().map(|id| (*id, times[id].max(1))).collect();
         let leases: Vec<_> = times.iter().map(|(id, ttl)| (*id, *ttl)).collect();
-        for leases in leases.chunks(self.step_bytes() / LEASE_BYTES) {
-            until(deadline, || self.send(MirrorStep::Leases(leases.to_vec())))?;
-        }
-        let accounts = &prepared.accounts;
+        self.send_lease_times(&leases, deadline)?;
         Ok(Inventory {
-            versions: 0,
             leases: leases.len() as u64,
-            accounts: (accounts.users.len() + accounts.roles.len()) as u64,
-            auth_enabled: accounts.enabled,
-            auth_revision: accounts.revision,
+            ..prepared.accounts.inventory
         })
+    }
+
+    /// Each lease has its id and its granted seconds.
+    pub(super) fn send_lease_times(&mut self, leases: &[(i64, i64)], deadline: Instant) -> Result<(), Trouble> {
+        let mut steps = leases.chunks(self.step_bytes() / LEASE_BYTES);
+        steps.try_for_each(|leases| until(deadline, || self.send(MirrorStep::Leases(leases.to_vec()))))
     }
 
     fn void(&mut self, turn: u64) -> Result<(), Trouble> {
@@ -192,63 +210,14 @@ impl Follower<'_> {
 
     /// The fence was sent to all members, and a slow one may still raise it.
     fn lift(&self, turn: u64) -> Result<(), Trouble> {
-        self.etcd.disarm(turn)?;
-        std::thread::sleep(IN_STEP);
-        if self.etcd.alarms()?.corrupt.contains(&turn) {
+        let is_own = |alarm| alarm == turn || self.mirror.has_fence(alarm) && alarm < turn;
+        self.etcd.disarm(is_own)?;
+        std::thread::sleep(self.silence);
+        if self.etcd.alarms()?.has(is_own) {
             return Err(Trouble::Passing("a slow member has raised the fence again".to_owned()));
         }
         Ok(())
     }
-}
-
-impl Prepared {
-    fn read(etcd: &Etcd) -> Result<Prepared, Trouble> {
-        let patient = || Instant::now() + WAIT;
-        let leases = until(patient(), || etcd.leases())?;
-        let mut times: BTreeMap<_, _> = until(patient(), || etcd.times(&leases))?.into_iter().collect();
-        // The id of a lease that has ended may be granted again.
-        times.retain(|_, ttl| *ttl > 0);
-        let (stamp, accounts) = until(patient(), || read_accounts(etcd))?;
-        let members = until(patient(), || {
-            let members = Some(etcd.present()).filter(|members| !members.is_empty());
-            members.ok_or_else(|| Trouble::Passing("no member of the old etcd answers".to_owned()))
-        })?;
-        Ok(Prepared {
-            stamp,
-            accounts,
-            times,
-            members,
-        })
-    }
-
-    fn opened(&self, fenced: Instant) -> Opened {
-        Opened {
-            paused: fenced.elapsed(),
-            shortest_lease: self.times.values().min().copied(),
-        }
-    }
-}
-
-/// The users and roles, and a stamp from before.
-fn read_accounts(etcd: &Etcd) -> Result<(Stamp, Accounts), Trouble> {
-    let stamp = etcd.stamp()?;
-    if stamp.users.is_empty() && stamp.roles.is_empty() {
-        return Ok((stamp, Accounts::default()));
-    }
-    let file = tempfile::NamedTempFile::new();
-    let file = file.map_err(|error| Trouble::Final(format!("no file can be made in TMPDIR: {error}")))?;
-    etcd.save(file.as_file())?;
-    let accounts = Accounts::read(file.path()).map_err(|reason| format!("the old etcd's backup: {reason}"));
-    let accounts = accounts.map_err(Trouble::Passing)?;
-    let is_same = stamp
-        .status
-        .is_none_or(|status| status == (accounts.enabled, accounts.revision));
-    if !is_same || (accounts.users.len(), accounts.roles.len()) != (stamp.users.len(), stamp.roles.len()) {
-        return Err(Trouble::Passing(
-            "the old etcd's users or roles keep changing".to_owned(),
-        ));
-    }
-    Ok((stamp, accounts))
 }
 
 fn outcome(result: &Result<(), Trouble>) -> Outcome {

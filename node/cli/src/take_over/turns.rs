@@ -78,7 +78,7 @@ impl Move<'_> {
     fn stand_by(&self, endpoints: &[String]) -> Result<(), Trouble> {
         let (mut last, mut changed) = (None, Instant::now());
         while changed.elapsed() < ABSENCE {
-            let Ok(terms) = terms(endpoints, self.arguments.timeout) else {
+            let Ok(terms) = terms(endpoints, self.arguments.timeout()) else {
                 self.check_present()?;
                 std::thread::sleep(CHECK);
                 continue;
@@ -104,7 +104,7 @@ impl Move<'_> {
             .live
             .nodes
             .iter()
-            .filter_map(|(node, _)| seen_by(node, self.arguments.timeout).ok());
+            .filter_map(|(node, _)| seen_by(node, self.arguments.timeout()).ok());
         // A node that has just started knows only `default`, and no leader.
         let Some(all) = lists.find(|all| all.first().is_some_and(KeyspaceStatus::is_led)) else {
             return Ok(());

@@ -11,13 +11,7 @@ use tonic::codegen::{InterceptedService, Service};
 use tonic::transport::Channel;
 
 use super::login::{self, AddToken};
-use super::{AsyncStream, Endpoint, Trust, dial_with, trust};
-
-/// Bytes that a foreign server may send on one stream before they are read.
-const WINDOW: u32 = 8 << 20;
-
-/// The silence after which a foreign server is asked for a sign of life, and the timeout for it. etcd forbids less than 5 s.
-const PING: Duration = Duration::from_secs(10);
+use super::{AsyncStream, Endpoint, HTTP2, Trust, dial_with, trust};
 
 /// Calls a node as this process's user, if it has one.
 pub type Caller = InterceptedService<Channel, AddToken>;
@@ -44,21 +38,6 @@ pub(super) async fn connect(endpoint: &str, timeout: Duration) -> Result<Channel
     connected.map_err(|error| named(innermost(&error)))
 }
 
-/// A channel to a server with authorities of its own. It connects at each call that finds no connection. Must be called within the runtime.
-///
-/// # Errors
-/// A sentence: the endpoint is none, or the files of `trust` are of no use.
-pub fn foreign_channel(endpoint: &str, trust: &Trust, timeout: Duration) -> Result<Channel, String> {
-    let endpoint: Endpoint = endpoint.parse()?;
-    trust.towards(&endpoint, &[])?;
-    let builder = Channel::from_shared(format!("http://{endpoint}")).map_err(|error| format!("{endpoint}: {error}"))?;
-    let builder = builder
-        .initial_stream_window_size(WINDOW)
-        .initial_connection_window_size(4 * WINDOW);
-    let builder = builder.http2_keep_alive_interval(PING).keep_alive_timeout(PING);
-    Ok(builder.connect_with_connector_lazy(Dialler(trust.clone(), endpoint, timeout)))
-}
-
 /// The reason of an error, which the library's own text hides.
 pub fn innermost(error: &dyn Error) -> String {
     let mut error = error;
@@ -81,6 +60,6 @@ impl Service<Uri> for Dialler {
 
     fn call(&mut self, _: Uri) -> Self::Future {
         let (trust, endpoint, timeout) = (self.0.clone(), self.1.clone(), self.2);
-        Box::pin(async move { Ok(TokioIo::new(dial_with(&trust, &endpoint, timeout).await?)) })
+        Box::pin(async move { Ok(TokioIo::new(dial_with(&trust, &endpoint, HTTP2, timeout).await?)) })
     }
 }

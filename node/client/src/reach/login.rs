@@ -45,6 +45,7 @@ impl std::fmt::Debug for Login {
 }
 
 /// A name and its password.
+#[derive(Clone)]
 pub struct Credentials {
     /// The name.
     pub name: String,

@@ -5,14 +5,19 @@
 //! * [`Login`]: the user and the password from the same sources
 //! * [`mod@channel`]: gRPC, at the port for clients
 //! * [`dial`], [`connect`]: a connection for other protocols, async and blocking
+//! * [`ForeignServer`]: a server with other certificates than the nodes, such as an etcd
 //!
 //! TLS is used for endpoints with `https://`, and for those without a scheme if an authority or a certificate is given. A node on
 //! the command's own machine is reached without any of these ([`connect_here`]).
 
 mod channel;
 mod endpoint;
+mod error;
+mod foreign;
 pub mod login;
+mod p521;
 mod trust;
+mod verifier;
 
 use std::io;
 use std::net::{TcpStream, ToSocketAddrs};
@@ -23,14 +28,19 @@ use rustls::{ClientConfig, ClientConnection, StreamOwned};
 use rustls_pki_types::ServerName;
 use tokio_rustls::TlsConnector;
 
-pub use channel::{Caller, channel, foreign_channel, innermost};
+pub use channel::{Caller, channel, innermost};
 pub use endpoint::Endpoint;
+pub use error::ConnectError;
+pub use foreign::{ForeignEndpoint, ForeignServer};
 pub use login::Login;
 pub use trust::{ClientCertificate, Trust};
 
 /// The error for a client without TLS at a port with TLS.
 pub const PLAIN: &str =
     "this port speaks TLS only: name the endpoint https://HOST:PORT and the authority of its certificate (--cacert)";
+
+/// The protocols that a TLS handshake offers for gRPC.
+const HTTP2: &[&[u8]] = &[b"h2"];
 
 /// A connection that is read and written.
 pub trait Socket: io::Read + io::Write {}
@@ -94,48 +104,51 @@ fn open(endpoint: &Endpoint, timeout: Duration, tls: Option<Arc<ClientConfig>>) 
 /// # Errors
 /// As [`connect`].
 pub async fn dial(endpoint: &Endpoint, timeout: Duration) -> Result<Box<dyn AsyncStream>, String> {
-    dial_with(trust::given(), endpoint, timeout).await
+    let dialled = dial_with(trust::given(), endpoint, HTTP2, timeout).await;
+    dialled.map_err(|error| error.to_string())
 }
 
-async fn dial_with(trust: &Trust, endpoint: &Endpoint, timeout: Duration) -> Result<Box<dyn AsyncStream>, String> {
-    let told = |error: &io::Error| explain(error, timeout);
+async fn dial_with(
+    trust: &Trust,
+    endpoint: &Endpoint,
+    protocols: &[&[u8]],
+    timeout: Duration,
+) -> Result<Box<dyn AsyncStream>, ConnectError> {
+    let connecting = async {
+        let stream = tokio::net::TcpStream::connect((endpoint.host.as_str(), endpoint.port)).await?;
+        stream.set_nodelay(true).map(|()| stream)
+    };
+    secure(trust, endpoint, protocols, timeout, connecting).await
+}
+
+/// Waits for a connection, and adds TLS if the endpoint uses it.
+async fn secure(
+    trust: &Trust,
+    endpoint: &Endpoint,
+    protocols: &[&[u8]],
+    timeout: Duration,
+    connecting: impl Future<Output = io::Result<impl AsyncStream + 'static>>,
+) -> Result<Box<dyn AsyncStream>, ConnectError> {
+    let failed = |error: io::Error| ConnectError::of(&error, timeout);
     let dialling = async {
-        let stream = tokio::net::TcpStream::connect((endpoint.host.as_str(), endpoint.port)).await;
-        let stream = stream.map_err(|error| told(&error))?;
-        stream.set_nodelay(true).map_err(|error| told(&error))?;
-        let Some(config) = trust.towards(endpoint, &[b"h2"])? else {
+        let stream = connecting.await.map_err(failed)?;
+        let config = trust.towards(endpoint, protocols);
+        let Some(config) = config.map_err(ConnectError::Configuration)? else {
             return Ok(Box::new(stream) as Box<dyn AsyncStream>);
         };
-        let stream = TlsConnector::from(config).connect(name(endpoint)?, stream).await;
-        Ok(Box::new(stream.map_err(|error| told(&error))?) as Box<dyn AsyncStream>)
+        let name = name(endpoint).map_err(ConnectError::Configuration)?;
+        let stream = TlsConnector::from(config).connect(name, stream).await;
+        Ok(Box::new(stream.map_err(failed)?) as Box<dyn AsyncStream>)
     };
-    match tokio::time::timeout(timeout, dialling).await {
-        Ok(done) => done,
-        Err(_elapsed) => Err(silence(timeout)),
-    }
+    let dialled = tokio::time::timeout(timeout, dialling).await;
+    dialled.unwrap_or(Err(ConnectError::Timeout(timeout)))
 }
 
 fn name(endpoint: &Endpoint) -> Result<ServerName<'static>, String> {
     ServerName::try_from(endpoint.host.clone()).map_err(|_| "the host's name cannot stand in a certificate".to_owned())
 }
 
-fn silence(timeout: Duration) -> String {
-    format!("no answer within {timeout:?}")
-}
-
 /// A clearer text for an error.
 pub fn explain(error: &io::Error, timeout: Duration) -> String {
-    if let Some(known) = error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>()) {
-        return trust::explain(known);
-    }
-    match error.kind() {
-        io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut => silence(timeout),
-        io::ErrorKind::ConnectionRefused => {
-            "nothing listens there: is the node up, and is this the right port (listen.clients, usually 2379, for clients; listen.http, usually 7480, for operators)?".to_owned()
-        }
-        io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset => {
-            "the connection was closed without an answer: does the port want TLS (https://), or a client's certificate (--cert, --key)? The node's log says why".to_owned()
-        }
-        _ => error.to_string(),
-    }
+    ConnectError::of(error, timeout).to_string()
 }

@@ -4,15 +4,14 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
 use clap::Args;
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
-use rustls::{
-    AlertDescription, CertificateError, ClientConfig, DigitallySignedStruct, InvalidMessage, SignatureScheme,
-};
-use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
+use rustls::{AlertDescription, CertificateError, ClientConfig, InvalidMessage};
 use transport::pem::{self, provider};
+use x509_parser::certificate::X509Certificate;
+use x509_parser::prelude::FromDer;
 
-use super::Endpoint;
+use super::verifier::ServerVerifier;
+use super::{Endpoint, p521};
 
 /// The values of command line and environment; the same for all connections of one run.
 static GIVEN: OnceLock<Trust> = OnceLock::new();
@@ -37,6 +36,13 @@ pub struct Trust {
     /// Its private key, PEM [env: ETCDCTL_KEY]
     #[arg(long, value_name = "FILE")]
     pub key: Option<PathBuf>,
+    /// Accepts any certificate from the server, so that whoever controls the network can read and change all traffic
+    /// [env: ETCDCTL_INSECURE_SKIP_TLS_VERIFY]
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    pub insecure_skip_tls_verify: Option<bool>,
+    /// With false, endpoints without a scheme use TLS even without --cacert and --cert [env: ETCDCTL_INSECURE_TRANSPORT]
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    pub insecure_transport: Option<bool>,
 }
 
 impl Trust {
@@ -57,7 +63,16 @@ impl Trust {
             let path = std::env::var_os(variable).filter(|path| !path.is_empty());
             path.map(PathBuf::from)
         };
+        // The spellings of Go's `strconv.ParseBool`.
+        let flag = |variable| match std::env::var(variable).ok()?.to_ascii_lowercase().as_str() {
+            "1" | "t" | "true" => Some(true),
+            "0" | "f" | "false" => Some(false),
+            _ => None,
+        };
         Trust {
+            insecure_skip_tls_verify: (self.insecure_skip_tls_verify)
+                .or_else(|| flag("ETCDCTL_INSECURE_SKIP_TLS_VERIFY")),
+            insecure_transport: self.insecure_transport.or_else(|| flag("ETCDCTL_INSECURE_TRANSPORT")),
             cacert: self.cacert.or_else(|| file("ETCDCTL_CACERT")),
             cert: self.cert.or_else(|| file("ETCDCTL_CERT")),
             key: self.key.or_else(|| file("ETCDCTL_KEY")),
@@ -65,7 +80,7 @@ impl Trust {
     }
 
     fn is_given(&self) -> bool {
-        self.cacert.is_some() || self.cert.is_some()
+        self.cacert.is_some() || self.cert.is_some() || self.insecure_transport == Some(false)
     }
 
     /// The TLS configuration for a server; `None`: without TLS.
@@ -81,23 +96,19 @@ impl Trust {
     }
 
     fn configuration(&self, protocols: &[&[u8]]) -> Result<ClientConfig, String> {
-        let authorities = match &self.cacert {
-            Some(path) => read(path, |pem| pem::certificates("CA certificate", pem))?,
-            None => system()?,
+        let verifier = if self.insecure_skip_tls_verify == Some(true) {
+            ServerVerifier::Insecure
+        } else {
+            let listed = match &self.cacert {
+                Some(path) => read(path, |pem| pem::certificates("CA certificate", pem))?,
+                None => system()?,
+            };
+            let roots = pem::roots(&listed)?;
+            ServerVerifier::Trusting { listed, roots }
         };
-        let builder = ClientConfig::builder_with_provider(provider())
-            .with_safe_default_protocol_versions()
-            .map_err(|error| error.to_string())?
-            .with_root_certificates(pem::roots(&authorities)?);
         let mut config = match (&self.cert, &self.key) {
-            (None, None) => builder.with_no_client_auth(),
-            (Some(cert), Some(key)) => {
-                let chain = read(cert, |pem| pem::certificates("certificate", pem))?;
-                let secret = read(key, pem::private_key)?;
-                builder
-                    .with_client_auth_cert(chain, secret)
-                    .map_err(|error| format!("{} and {}: {error}", cert.display(), key.display()))?
-            }
+            (None, None) => client_config(verifier, None)?,
+            (Some(cert), Some(key)) => client_config(verifier, Some((cert, key)))?,
             _ => return Err("--cert and --key (ETCDCTL_CERT and ETCDCTL_KEY) go together".to_owned()),
         };
         config.alpn_protocols = protocols.iter().map(|protocol| protocol.to_vec()).collect();
@@ -121,61 +132,34 @@ pub struct ClientCertificate {
 
 /// The TLS configuration for a node on this machine, without any options.
 pub(super) fn of_this_machine(shown: Option<&ClientCertificate>) -> Result<Arc<ClientConfig>, String> {
-    let anybody = Arc::new(Anybody(provider().signature_verification_algorithms));
+    let files = shown.map(|shown| (shown.certificate.as_path(), shown.key.as_path()));
+    client_config(ServerVerifier::Insecure, files).map(Arc::new)
+}
+
+/// `shown` has the files of a client certificate and of its key.
+fn client_config(verifier: ServerVerifier, shown: Option<(&Path, &Path)>) -> Result<ClientConfig, String> {
     let builder = ClientConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()
         .map_err(|error| error.to_string())?
         .dangerous()
-        .with_custom_certificate_verifier(anybody);
-    let config = match shown {
-        None => builder.with_no_client_auth(),
-        Some(ClientCertificate { certificate, key }) => builder
-            .with_client_auth_cert(
-                read(certificate, |pem| pem::certificates("certificate", pem))?,
-                read(key, pem::private_key)?,
-            )
-            .map_err(|error| format!("{} and {}: {error}", certificate.display(), key.display()))?,
+        .with_custom_certificate_verifier(Arc::new(verifier));
+    let Some((certificate, key)) = shown else {
+        return Ok(builder.with_no_client_auth());
     };
-    Ok(Arc::new(config))
-}
-
-/// Accepts every certificate if the node has its key.
-#[derive(Debug)]
-struct Anybody(WebPkiSupportedAlgorithms);
-
-impl ServerCertVerifier for Anybody {
-    fn verify_server_cert(
-        &self,
-        _: &CertificateDer<'_>,
-        _: &[CertificateDer<'_>],
-        _: &ServerName<'_>,
-        _: &[u8],
-        _: UnixTime,
-    ) -> Result<ServerCertVerified, rustls::Error> {
-        Ok(ServerCertVerified::assertion())
+    let chain = read(certificate, |pem| pem::certificates("certificate", pem))?;
+    let secret = read(key, |pem| {
+        let secret = pem::private_key(pem)?;
+        let loaded = provider().key_provider.load_private_key(secret.clone_key());
+        loaded.or_else(|error| p521::signing_key(&secret).ok_or_else(|| error.to_string()))
+    })?;
+    // rustls would compare the keys, but it cannot parse certificates of X.509 version 1, which `openssl x509 -req` makes.
+    let (_, leaf) = X509Certificate::from_der(&chain[0])
+        .map_err(|error| format!("{}: the certificate does not parse: {error}", certificate.display()))?;
+    if secret.public_key().is_some_and(|own| own[..] != *leaf.public_key().raw) {
+        return Err(format!("{} is not the key of {}", key.display(), certificate.display()));
     }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls12_signature(message, certificate, signed, &self.0)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls13_signature(message, certificate, signed, &self.0)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.0.supported_schemes()
-    }
+    let resolver = SingleCertAndKey::from(CertifiedKey::new(chain, secret));
+    Ok(builder.with_client_cert_resolver(Arc::new(resolver)))
 }
 
 fn read<T>(path: &Path, parse: impl FnOnce(&[u8]) -> Result<T, String>) -> Result<T, String> {
@@ -212,6 +196,11 @@ pub(super) fn explain(error: &rustls::Error) -> String {
         }
         rustls::Error::AlertReceived(AlertDescription::CertificateRequired) => {
             "the node wants a client's certificate: --cert and --key, or ETCDCTL_CERT and ETCDCTL_KEY".to_owned()
+        }
+        rustls::Error::AlertReceived(AlertDescription::HandshakeFailure) => {
+            "the server refused the TLS handshake (HandshakeFailure): it may want a client certificate (--cert, --key), or offer no cipher suite \
+             with ECDHE and AES-GCM or ChaCha20"
+                .to_owned()
         }
         rustls::Error::AlertReceived(alert) => {
             format!("the node refused the connection ({alert:?}); its log says why")

@@ -1,5 +1,10 @@
 //! A real etcd moves into a keyspace while it runs. `./dev take-over` has foreign clients, kills at each step, and a large store.
 
+mod back;
+mod checks;
+mod reach;
+mod source;
+
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -32,7 +37,7 @@ const LIMIT: usize = 64 << 10;
 /// Keys of one lease. Their deletion is one revision, and several steps.
 const MANY: usize = 3000;
 
-/// A command that follows, until it is dropped.
+/// A command that follows, or another process, until it is dropped.
 struct Following(Child);
 
 impl Following {

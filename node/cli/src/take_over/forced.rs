@@ -1,0 +1,182 @@
+//! Opens the copy of an etcd that is lost for good.
+//!
+//! The mirror's rules stay as they are. The command skips to a revision beyond all that clients may have seen, and has the mirror compared
+//! with its own keys: the first round makes the history begin there, and the second one is equal (B10).
+
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+
+use archive::Accounts;
+use indicatif::HumanCount;
+use server::http::copy::PAGE;
+use status::TakeOver;
+use storage::machine::{Copied, Inventory, Mirror, MirrorPage, MirrorStep, Objection};
+
+use super::Move;
+use super::arguments::Risk;
+use super::checks::Findings;
+use super::error::EtcdError;
+use super::follower::{CHECK, Follower};
+use super::prepared::AccountSteps;
+use super::report::line;
+use crate::copy::{ANSWER, PATIENCE, Sender, Trouble, terms, until};
+
+/// How far the revision is raised, as after the restore of an old backup.
+const REVISION_BUMP: i64 = 1_000_000_000;
+
+/// A command that follows reports to the mirror within this time, if it reaches the old etcd.
+const FOLLOWER_TIMEOUT: Duration = CHECK.saturating_mul(2);
+
+/// The way out, for errors about an old etcd that does not work.
+pub(super) const FORCE_HINT: &str = "If the old etcd is lost for good, stop what is left of it; then --switch --accept-risk lost-writes opens the copy as it is";
+
+impl Move<'_> {
+    /// `--switch` when no given address answers, as `error` says.
+    pub(super) fn open_without_etcd(&self, copied: &Copied, mirror: &Mirror, error: &EtcdError) -> Result<(), Trouble> {
+        let (arguments, name) = (self.arguments, self.name);
+        if let Some(reason) = self.mismatch(copied, copied.revision) {
+            return Err(Trouble::Final(reason));
+        }
+        if mirror.unfilled.is_some() {
+            return Err(Trouble::Final(format!(
+                "{}. {name} never got all keys, so it cannot open without the old etcd: restore a backup with `synod snapshot restore`",
+                error.with_advice()
+            )));
+        }
+        self.check_risks(copied, mirror, error)?;
+        let accounts = match &arguments.users_from {
+            Some(file) => {
+                Accounts::read(file).map_err(|reason| Trouble::Final(format!("{}: {reason}", file.display())))?
+            }
+            None => Accounts::default(),
+        };
+        let accounts = AccountSteps::of(accounts, self.largest)?;
+        let mut findings = Findings::default();
+        self.check_address(true, &mut findings);
+        findings.conclude()?;
+
+        let mut etcd = self.connect(std::slice::from_ref(&mirror.origin.address))?;
+        etcd.cluster = copied.source;
+        let sender = Sender::new(name, self.whom).map_err(Trouble::Final)?;
+        if !etcd.present().is_empty() || self.is_followed(&sender, mirror) {
+            return Err(Trouble::Final(format!(
+                "the old etcd is not lost: it answers at {}, or to a command that follows it. Give that address, and switch without --accept-risk lost-writes",
+                mirror.origin.address
+            )));
+        }
+        let mut follower = Follower::new(&etcd, sender, self.largest, self.rounds());
+        follower.seen = mirror.sighting.revision;
+        // Before the first change, because a node of version 0.2.0 lacks the page.
+        follower.own_page()?;
+        if arguments.dry_run {
+            println!(
+                "{}",
+                line("next", &format!("the same line without --dry-run opens {name}"))
+            );
+            return Ok(());
+        }
+        follower.claim(&self.origin())?;
+        let leases = follower.compare_with_itself()?;
+        let ttl = i64::try_from(arguments.lease_ttl.as_secs()).unwrap_or(i64::MAX).max(1);
+        let leases: Vec<_> = leases.into_iter().map(|lease| (lease, ttl)).collect();
+        follower.send_accounts(&accounts)?;
+        follower.send_lease_times(&leases, Instant::now() + PATIENCE)?;
+        let (at, auth_enabled) = (follower.revision, accounts.inventory.auth_enabled);
+        let inventory = Inventory {
+            versions: follower.mirror.keys,
+            leases: leases.len() as u64,
+            ..accounts.inventory
+        };
+        match until(Instant::now() + PATIENCE, || {
+            follower.send(MirrorStep::Open { at, inventory })
+        }) {
+            // The answer to an earlier attempt was lost.
+            Ok(()) | Err(Trouble::Refused(Objection::Open)) => {}
+            Err(trouble) => return Err(trouble),
+        }
+        let copy = format!(
+            "{name} is open at revision {}, with authentication {}",
+            HumanCount(at.cast_unsigned()),
+            if auth_enabled { "enabled" } else { "disabled" }
+        );
+        let next = "never start the old etcd again, because it has no fence. Take its addresses from the clients";
+        println!("{}\n{}", line("copy", &copy), line("next", next));
+        Ok(())
+    }
+
+    /// Refuses unless the administrator has accepted each loss by name.
+    fn check_risks(&self, copied: &Copied, mirror: &Mirror, error: &EtcdError) -> Result<(), Trouble> {
+        let arguments = self.arguments;
+        let mut state = format!(
+            "{} has revision {}, and last heard from the old etcd {} ago",
+            self.name,
+            HumanCount(copied.revision.cast_unsigned()),
+            TakeOver::age(mirror.sighting.time)
+        );
+        if mirror.equal.is_none() || mirror.part > 0 {
+            state += ". It was being repaired or updated, so earlier changes may be missing, too";
+        }
+        println!("{}", line("copy", &state));
+        let mut risks = Vec::new();
+        if !arguments.accepts(Risk::LostWrites) {
+            risks.push("--accept-risk lost-writes, because later writes are lost");
+        }
+        if !arguments.accepts(Risk::NoAuthentication) && arguments.users_from.is_none() {
+            risks.push("--users-from with any backup of that etcd, or --accept-risk no-authentication, because the copy has no users");
+        }
+        if risks.is_empty() {
+            return Ok(());
+        }
+        Err(Trouble::Final(format!(
+            "{}.\nIf the old etcd is lost for good, the copy can open as it is. Add:\n  {}",
+            error.with_advice(),
+            risks.join("\n  ")
+        )))
+    }
+
+    /// Whether another command still reaches the old etcd, perhaps by another route.
+    fn is_followed(&self, sender: &Sender<'_>, before: &Mirror) -> bool {
+        let begun = Instant::now();
+        // Its last changes may arrive a moment after the old etcd has died.
+        while begun.elapsed() < FOLLOWER_TIMEOUT {
+            std::thread::sleep(CHECK / 6);
+            let copied = terms(&sender.endpoints, self.arguments.timeout())
+                .ok()
+                .and_then(|terms| terms.copied);
+            if (copied.and_then(|copied| copied.mirror)).is_some_and(|now| now.sighting.time > before.sighting.time + 1)
+            {
+                return true;
+            }
+        }
+        false
+    }
+}
+
+impl Follower<'_> {
+    /// The mirror's own keys, from where its round goes on.
+    fn own_page(&mut self) -> Result<MirrorPage, Trouble> {
+        let first = serde_json::to_string(&self.mirror.round.next).expect("bytes are JSON");
+        until(Instant::now() + PATIENCE, || self.sender.post(PAGE, &first, ANSWER))
+    }
+
+    /// Proposes a step; if that has taken effect before, learns the mirror's progress instead.
+    fn send_once(&mut self, step: &MirrorStep) -> Result<(), Trouble> {
+        until(Instant::now() + PATIENCE, || match self.send(step.clone()) {
+            Err(Trouble::Refused(Objection::Misplaced)) => self.send(MirrorStep::Report),
+            sent => sent,
+        })
+    }
+
+    /// Raises the revision, and runs rounds until one is equal; returns the leases of the keys.
+    fn compare_with_itself(&mut self) -> Result<BTreeSet<i64>, Trouble> {
+        let (after, revision) = (self.revision, self.revision.saturating_add(REVISION_BUMP));
+        self.send_once(&MirrorStep::Skip { after, revision })?;
+        let mut leases = BTreeSet::new();
+        while self.mirror.equal.is_none() {
+            let page = self.own_page()?;
+            leases.extend(page.leases);
+            self.send_once(&MirrorStep::Compare(page.extent, page.fingerprint))?;
+        }
+        Ok(leases)
+    }
+}

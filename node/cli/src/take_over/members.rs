@@ -1,0 +1,128 @@
+//! Checks of the old etcd's single members: equal data, proxies, and the v2 API.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use proto::etcdserverpb::cluster_client::ClusterClient;
+use proto::etcdserverpb::maintenance_client::MaintenanceClient;
+use proto::etcdserverpb::{HashKvRequest, MemberListRequest, StatusResponse};
+
+use super::etcd::Etcd;
+use crate::copy::PAUSE;
+
+/// Timeout of a hash, for which a member reads its whole database.
+const HASH_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// The result of comparing members.
+pub(super) enum Comparison {
+    /// So many have the same data; the others could not be compared.
+    Equal(usize),
+    /// What each member has.
+    Different(String),
+}
+
+/// What a member serves on the v2 API.
+#[derive(Copy, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum V2Api {
+    Disabled,
+    Empty,
+    /// It has keys, or wants a password to list them.
+    InUse,
+}
+
+#[derive(Copy, Clone, PartialEq, Eq)]
+struct StoreHash {
+    /// The hashed revision and the compacted one. Hashes are comparable only if both are equal.
+    range: (i64, i64),
+    hash: u32,
+}
+
+impl Etcd {
+    pub(super) fn compare(&self, members: &[usize]) -> Comparison {
+        let revisions = || self.each(members, self.timeout(), async |caller| self.revision_at(caller).await);
+        let mut verdict = Comparison::Equal(1);
+        // A compaction may come between the calls. An idle etcd may be compacted at its newest revision, which only "now" can hash.
+        for at_present in [false, true, false] {
+            let first = revisions();
+            let Some(newest) = first
+                .iter()
+                .map(|(_, revision)| *revision)
+                .max()
+                .filter(|_| first.len() > 1)
+            else {
+                break;
+            };
+            // Reads are linearizable, so a member that is merely behind catches up first.
+            let second = revisions();
+            if second.iter().any(|(_, revision)| *revision < newest) {
+                return self.describe(&second, |revision| format!("revision {revision}"));
+            }
+            let current: Vec<usize> = second.iter().map(|(member, _)| *member).collect();
+            let hashes = self.hashes(&current, if at_present { 0 } else { newest });
+            let peers = |one: StoreHash| hashes.iter().filter(move |(_, other)| other.range == one.range);
+            if hashes.iter().any(|(_, one)| peers(*one).any(|(_, other)| other != one)) {
+                verdict = self.describe(&hashes, |one| format!("hash {} at revision {}", one.hash, one.range.0));
+            } else if hashes
+                .first()
+                .is_some_and(|(_, one)| peers(*one).count() == current.len())
+            {
+                return Comparison::Equal(current.len());
+            }
+            std::thread::sleep(PAUSE);
+        }
+        verdict
+    }
+
+    fn describe<A>(&self, answers: &[(usize, A)], show: impl Fn(&A) -> String) -> Comparison {
+        let each = answers
+            .iter()
+            .map(|(member, answer)| format!("{} has {}", self.url(*member), show(answer)));
+        Comparison::Different(each.collect::<Vec<_>>().join(", "))
+    }
+
+    /// Up to a revision; 0 is the present one of each member.
+    fn hashes(&self, members: &[usize], revision: i64) -> Vec<(usize, StoreHash)> {
+        self.each(members, self.timeout().max(HASH_TIMEOUT), async |caller| {
+            let answer = MaintenanceClient::new(caller)
+                .hash_kv(HashKvRequest { revision })
+                .await?;
+            let answer = answer.into_inner();
+            let present = self.revision_in(answer.header)?;
+            Ok(StoreHash {
+                range: (if revision == 0 { present } else { revision }, answer.compact_revision),
+                hash: answer.hash,
+            })
+        })
+    }
+
+    /// Whether `etcd grpc-proxy` answers at this address. It passes on the status of a member, but lists itself as the only one, without
+    /// an id. One that advertises no address passes on the list, too, and is known by its HTTP pages.
+    pub(super) fn is_proxy(&self, member: usize, status: &StatusResponse) -> bool {
+        let id = status.header.map_or(0, |header| header.member_id);
+        let lists = self.each(&[member], self.timeout(), async |caller| {
+            let list = ClusterClient::new(caller)
+                .member_list(MemberListRequest::default())
+                .await?;
+            Ok(list.get_ref().members.iter().all(|listed| listed.id != id))
+        });
+        let page = |path| self.runtime.block_on(self.server(member).get(path)).ok();
+        lists.iter().any(|(_, is_unlisted)| *is_unlisted)
+            || matches!(page("/version"), Some((404, _))) && matches!(page("/health"), Some((200 | 503, _)))
+    }
+
+    /// The most that one of these members serves.
+    pub(super) fn v2_api(&self, members: &[usize]) -> V2Api {
+        let pages = members.iter().map(|member| self.server(*member).get("/v2/keys"));
+        let states = self
+            .runtime
+            .block_on(join_all(pages))
+            .into_iter()
+            .map(|page| match page {
+                Ok((200, body)) if body.contains("\"nodes\"") => V2Api::InUse,
+                Ok((200, body)) if body.contains("\"action\"") => V2Api::Empty,
+                Ok((401, body)) if body.contains("\"errorCode\"") => V2Api::InUse,
+                _ => V2Api::Disabled,
+            });
+        states.max().unwrap_or(V2Api::Disabled)
+    }
+}

@@ -1,0 +1,159 @@
+//! What the fence stops, and what the command finds before it fences anything.
+
+use super::source::{Source, etcdctl, free_address, is_installed, run};
+use super::*;
+
+/// Both the dry run and the real one refuse with this reason.
+async fn assert_refused(cluster: &Cluster, rest: &str, reason: &str) {
+    for mode in ["--dry-run", "--switch --yes"] {
+        refused(cluster, &format!("take-over {rest} {mode}"), reason).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_fence_outlasts_a_full_quota_and_its_gaps_are_named() {
+    if !is_installed() {
+        return;
+    }
+    let cluster = start(1, "").await;
+    let flags = "--quota-backend-bytes 1000000 --enable-v2";
+    let etcd = Source::start(&cluster, "old", "http", flags).await;
+    let (address, old) = (&etcd.address, etcd.channel());
+    soon(&cluster, async || write(&old, put("job", "1")).await).await;
+    let v2 = format!("ETCDCTL_API=2 {ETCDCTL} --endpoints http://{address} set /config 1");
+    run(&cluster, "env", &v2).await.expect("written");
+    let token = switch_on(old.clone()).await;
+    let rest = format!("{address} --keyspace orders --user root:secret");
+    assert_refused(&cluster, &rest, "--accept-risk v2-data").await;
+    let line = format!("take-over {rest} --accept-risk v2-data --switch --yes");
+    let text = done(&cluster, &words(&line)).await;
+    assert!(
+        text.contains("without a password") && text.contains("NOSPACE"),
+        "{text}"
+    );
+
+    let mut client = KvClient::with_interceptor(old, move |mut request: tonic::Request<()>| {
+        request.metadata_mut().insert("token", token.parse().expect("ASCII"));
+        Ok(request)
+    });
+    let refusal = client.put(put("large", &"x".repeat(1_200_000))).await;
+    assert_eq!(refusal.expect_err("over the quota").code(), Code::ResourceExhausted);
+    let deletion = DeleteRangeRequest {
+        key: "job".into(),
+        ..DeleteRangeRequest::default()
+    };
+    let refusal = client.delete_range(deletion).await.expect_err("it is fenced");
+    assert_eq!(refusal.code(), Code::DataLoss);
+}
+
+/// Starts one cluster with a member from each of these backups.
+async fn restore(cluster: &Cluster, backups: &[&str]) -> Vec<Source> {
+    let members: Vec<_> = backups.iter().map(|name| (*name, free_address())).collect();
+    let all = members.iter().map(|(name, peer)| format!("{name}=http://{peer}"));
+    let all = format!("--initial-cluster {}", all.collect::<Vec<_>>().join(","));
+    let mut sources = Vec::new();
+    for (name, peer) in &members {
+        let own = format!("--name {name} --data-dir {name} --initial-advertise-peer-urls http://{peer}");
+        etcdctl(
+            cluster,
+            &format!("snapshot restore {name}.db --skip-hash-check {own} {all}"),
+        )
+        .await;
+        let address = free_address();
+        let line = Source::line(name, &format!("http://{address}"), peer);
+        sources.push(Source::run(cluster, address, &format!("{line} {all}")).await);
+    }
+    for source in &sources {
+        soon(cluster, async || content(&source.channel(), 0).await).await;
+    }
+    sources
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_dry_run_and_the_switch_refuse_the_same_before_any_fence() {
+    if !is_installed() {
+        return;
+    }
+    let mut cluster = Cluster::prepare(1, "majority");
+    let port = format!("--set=listen.keyspaces=orders={}", free_address());
+    cluster.members[0].arguments.push(port);
+    cluster.members[0].start(true);
+    cluster.leader().await;
+    let etcd = Source::start(&cluster, "old", "http", "").await;
+    let (address, old) = (&etcd.address, etcd.channel());
+    let save = async |name| etcdctl(&cluster, &format!("--endpoints {address} snapshot save {name}.db")).await;
+    soon(&cluster, async || write(&old, put("shop/a", "1")).await).await;
+    save("behind").await;
+    let (id, ttl) = (0x0123_4567_89ab, 3600);
+    let mut leases = LeaseClient::new(old.clone());
+    leases
+        .lease_grant(LeaseGrantRequest { id, ttl })
+        .await
+        .expect("granted");
+    let leased = PutRequest {
+        lease: id,
+        ..put("billing/a", "1")
+    };
+    write(&old, leased).await.expect("written");
+    save("ahead").await;
+
+    assert_refused(&cluster, &format!("{address} --keyspace order"), "listen.keyspaces").await;
+    assert_refused(&cluster, &format!("{address} --keyspace orders --home moon"), "moon").await;
+    for advertises in [true, false] {
+        let proxy = free_address();
+        let line = format!(
+            "grpc-proxy start --endpoints {address} --listen-addr {proxy} --advertise-client-url={} --namespace shop/",
+            if advertises { &proxy } else { "" }
+        );
+        let proxy = Source::run(&cluster, proxy, &line).await;
+        assert_refused(
+            &cluster,
+            &format!("{} --keyspace orders", proxy.address),
+            "is a gRPC proxy",
+        )
+        .await;
+    }
+    write(&old, put("billing/b", "1")).await.expect("nothing is fenced");
+
+    // Members differ in their revisions, or only in their hashes.
+    let members = restore(&cluster, &["behind", "ahead"]).await;
+    let rest = format!("{} --keyspace orders", members[0].address);
+    assert_refused(&cluster, &rest, "different data").await;
+    drop(members);
+    let directory = cluster.folder.path();
+    let backup = std::fs::read(directory.join("ahead.db")).expect("a file");
+    let patched = |name: &str, from: &[u8], to: &[u8]| {
+        let mut bytes = backup.clone();
+        let places = backup
+            .windows(from.len())
+            .enumerate()
+            .filter(|(_, found)| *found == from);
+        places.for_each(|(at, _)| bytes[at..at + to.len()].copy_from_slice(to));
+        assert!(bytes != backup);
+        std::fs::write(directory.join(name), bytes).expect("written");
+    };
+    patched("one.db", b"shop/a", b"shop/b");
+    patched("other.db", b"shop/a", b"shop/c");
+    let members = restore(&cluster, &["one", "other"]).await;
+    assert_refused(
+        &cluster,
+        &format!("{} --keyspace orders", members[0].address),
+        "has hash",
+    )
+    .await;
+    drop(members);
+
+    // The record of a lease begins like its grant, but with the id first. It gets another id, and its key keeps the old one.
+    let record = |id: i64| prost::Message::encode_to_vec(&LeaseGrantRequest { ttl: id, id: ttl });
+    patched("orphan.db", &record(id), &record(id + 1));
+    let orphan = restore(&cluster, &["orphan"]).await;
+    assert_refused(
+        &cluster,
+        &format!("{} --keyspace orders", orphan[0].address),
+        "which does not exist",
+    )
+    .await;
+    write(&orphan[0].channel(), put("k", "v"))
+        .await
+        .expect("nothing is fenced");
+}

@@ -1,0 +1,91 @@
+//! Old etcds with flags of their own.
+
+use std::net::TcpStream;
+use std::path::Path;
+use std::process::{Command, Stdio};
+
+use tonic::Status;
+use tonic::transport::Channel;
+
+use super::super::soon;
+use super::Following;
+use crate::backup::{ETCDCTL, told};
+use crate::support::{Cluster, free_port};
+
+const ETCD: &str = "/usr/bin/etcd";
+
+pub(super) fn is_installed() -> bool {
+    let is_installed = [ETCD, ETCDCTL].iter().all(|binary| Path::new(binary).exists());
+    if !is_installed {
+        eprintln!("etcd is not installed (Debian: etcd-server, etcd-client)");
+    }
+    is_installed
+}
+
+/// One process of etcd in the cluster's directory. It runs until it is dropped.
+pub(super) struct Source {
+    /// For clients, as `host:port`.
+    pub(super) address: String,
+    _process: Following,
+}
+
+pub(super) fn free_address() -> String {
+    format!("127.0.0.1:{}", free_port())
+}
+
+impl Source {
+    /// A cluster of one member.
+    pub(super) async fn start(cluster: &Cluster, name: &str, scheme: &str, flags: &str) -> Source {
+        let (address, peer) = (free_address(), free_address());
+        let line = Source::line(name, &format!("{scheme}://{address}"), &peer);
+        Source::run(
+            cluster,
+            address,
+            &format!("{line} --initial-cluster {name}=http://{peer} {flags}"),
+        )
+        .await
+    }
+
+    /// The flags that every member needs.
+    pub(super) fn line(name: &str, url: &str, peer: &str) -> String {
+        format!(
+            "--name {name} --data-dir {name} --listen-client-urls {url} --advertise-client-urls {url} --listen-peer-urls http://{peer} \
+             --initial-advertise-peer-urls http://{peer} --bcrypt-cost 4"
+        )
+    }
+
+    /// Returns when the process listens at `address`.
+    pub(super) async fn run(cluster: &Cluster, address: String, line: &str) -> Source {
+        let mut command = Command::new(ETCD);
+        command.args(line.split_whitespace()).current_dir(cluster.folder.path());
+        let process = command.stdout(Stdio::null()).stderr(Stdio::null()).spawn();
+        let process = Following(process.expect("etcd starts"));
+        soon(cluster, async || Ok(TcpStream::connect(&address)?)).await;
+        Source {
+            address,
+            _process: process,
+        }
+    }
+
+    pub(super) fn channel(&self) -> Channel {
+        let endpoint = Channel::from_shared(format!("http://{}", self.address));
+        endpoint.expect("a URL").connect_lazy()
+    }
+}
+
+/// Runs a program in the cluster's directory; the error has all that it printed.
+pub(super) async fn run(cluster: &Cluster, program: &str, line: &str) -> Result<String, Status> {
+    let mut command = tokio::process::Command::new(program);
+    command.args(line.split_whitespace()).current_dir(cluster.folder.path());
+    let output = command.output().await.expect("it runs");
+    if output.status.success() {
+        Ok(told(&output))
+    } else {
+        Err(Status::unknown(format!("{program} {line}: {}", told(&output))))
+    }
+}
+
+/// Repeats a command of etcdctl until it succeeds.
+pub(super) async fn etcdctl(cluster: &Cluster, line: &str) -> String {
+    soon(cluster, async || run(cluster, ETCDCTL, line).await).await
+}
