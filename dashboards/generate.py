@@ -19,6 +19,8 @@ CHOICES = 'cluster=~"$cluster",region=~"$region",node=~"$node"'
 # The series of `default` have no such label, those of other keyspaces have.
 DEFAULT = 'keyspace=""'
 CHOSEN = 'keyspace=~"$keyspace"'
+# Prometheus has `up` also for a node that is down, so such a node stays in the dashboard's variables and timelines.
+TARGETS = f'up{{job="synod",{CHOICES}}}'
 KEYSPACES = 'label_values(synod_keyspace_served{cluster=~"$cluster"}, keyspace)'
 # In summaries: the log that an alert is about.
 LOG = "{{ with $labels.keyspace }}keyspace {{ . }} of {{ end }}{{ $labels.cluster }}"
@@ -181,12 +183,38 @@ def strip(value):
 def steps(panel, thresholds):
     base = {"color": "green", "value": 0}
     if "enough" in panel:
-        return [{"color": "red", "value": -1}, {"color": "green", "value": panel["enough"]}]
+        return [{"color": "red", "value": -1}, {"color": "orange", "value": 0}, {"color": "green", "value": panel["enough"]}]
+    if panel.get("faults"):
+        return [base, {"color": "red", "value": 1}]
     if name := panel.get("low"):
         return [{"color": "red", "value": 0}, {"color": "green", "value": thresholds[name]}]
     if name := panel.get("high") or panel.get("line"):
         return [base, {"color": "red", "value": thresholds[name]}]
-    return [base]
+    # Green would claim that the value is good.
+    return [{"color": "text", "value": 0}]
+
+
+def mappings(panel):
+    """Text and colour of the panel's states, and of missing data, which would otherwise get the colour of the lowest threshold."""
+    states = panel.get("states", {})
+    if panel.get("down"):
+        states = states | {"-1": ["down", "dark-purple"]}
+    options = {value: {"text": text, "color": colour, "index": index} for index, (value, (text, colour)) in enumerate(states.items())}
+    result = [{"type": "value", "options": options}] if options else []
+    if panel["type"] in ("stat", "state-timeline"):
+        # The timeline draws a gap only if the match is exactly "null".
+        match, colour = ("null+nan", "orange") if panel["type"] == "stat" else ("null", "#808080")
+        missing = {"text": panel.get("missing", "no data"), "color": colour, "index": len(options)}
+        result.append({"type": "special", "options": {"match": match, "result": missing}})
+    return result
+
+
+def overrides(panel):
+    """Fixed colours of named series: the palette may give green to failures."""
+    return [
+        {"matcher": {"id": "byName", "options": name}, "properties": [{"id": "color", "value": {"mode": "fixed", "fixedColor": colour}}]}
+        for name, colour in panel.get("colors", {}).items()
+    ]
 
 
 def defaults(panel, thresholds):
@@ -195,38 +223,41 @@ def defaults(panel, thresholds):
     if kind == "timeseries":
         custom = {
             "drawStyle": "line",
-            "lineWidth": 1,
-            "fillOpacity": 25 if panel.get("stack") else 5,
-            "showPoints": "never",
+            # In a stack, the line of a series without values lies on top of the others.
+            "lineWidth": 0 if panel.get("stack") else 1,
+            "fillOpacity": 70 if panel.get("stack") else 0,
+            # Without points, a line's value between two gaps is invisible.
+            "showPoints": "never" if panel.get("stack") else "auto",
+            "pointSize": 3,
+            # A hard minimum would hide -1, which means that there is no quorum.
+            "axisSoftMin": 0,
             "spanNulls": False,
             "stacking": {"mode": "normal" if panel.get("stack") else "none", "group": "A"},
             "thresholdsStyle": {"mode": "line" if panel.get("line") else "off"},
         }
     elif kind == "state-timeline":
         custom = {"lineWidth": 0, "fillOpacity": 70}
-    result = {
+    elif kind == "table" and panel.get("states"):
+        custom = {"cellOptions": {"type": "color-text"}}
+    # In the mode "thresholds", a state timeline ignores value mappings.
+    colours = {"stat": {"mode": "thresholds"}, "timeseries": {"mode": "palette-classic"}}
+    return {
         "unit": panel.get("unit", "none"),
         "decimals": panel.get("decimals"),
         "custom": custom,
-        "color": {"mode": "thresholds" if kind in ("stat", "state-timeline") else "palette-classic"},
+        "color": colours.get(kind, {"mode": "fixed", "fixedColor": "text"}),
         "thresholds": {"mode": "absolute", "steps": steps(panel, thresholds)},
-        "mappings": [],
-        "min": 0 if kind == "timeseries" else None,
+        "mappings": mappings(panel),
     }
-    if states := panel.get("states"):
-        colours = {"0": "light-red", "1": "green"} if "no" in states.values() else {"0": "text", "1": "blue"}
-        options = {value: {"text": text, "color": colours[value], "index": int(value)} for value, text in states.items()}
-        result["mappings"] = [{"type": "value", "options": options}]
-    return result
 
 
 def options(panel):
     kind = panel["type"]
     if kind == "stat":
         return {
-            "reduceOptions": {"calcs": ["lastNotNull"], "fields": "", "values": False},
+            "reduceOptions": {"calcs": ["last"], "fields": "", "values": False},
             "colorMode": "value",
-            "graphMode": "none" if panel.get("text") else "area",
+            "graphMode": "none",
             "textMode": panel.get("text", "auto"),
             "justifyMode": "auto",
             "orientation": "auto",
@@ -250,22 +281,36 @@ def options(panel):
             "color": {"mode": "scheme", "scheme": "Oranges", "steps": 64, "exponent": 0.5, "fill": "dark-orange", "reverse": False},
             "yAxis": {"unit": panel["unit"], "axisPlacement": "left"},
             "cellGap": 1,
+            "filterValues": {"le": 1e-9},
             "legend": {"show": True},
             "tooltip": {"mode": "single", "yHistogram": False, "showColorScale": False},
         }
     return {"showHeader": True, "cellHeight": "sm"}
 
 
+def query(spec, expression, choices):
+    """The PromQL of one query of a panel."""
+    expression = " ".join(expression.split()).replace("%", choices)
+    if spec.get("down"):
+        expression = f"max by (node) ({expression}) or max by (node) ({TARGETS} == 0) - 1"
+    if worst := spec.get("worst"):
+        # A step may be longer than an outage, or shorter than the subquery's resolution.
+        expression = f"{worst}_over_time(({expression})[$__interval:]) or ({expression})"
+    return expression
+
+
 def panel(number, spec, place, thresholds, choices):
     kind = spec["type"]
+    # A range query would keep showing the last value of a series that has ended.
+    instant = kind in ("stat", "table")
     targets = [
         {
             "refId": chr(ord("A") + index),
             "datasource": {"type": "prometheus", "uid": "${datasource}"},
-            "expr": fill(expression.replace("%", choices), thresholds),
+            "expr": fill(query(spec, expression, choices), thresholds),
             "legendFormat": legend,
-            "instant": kind == "table",
-            "range": kind != "table",
+            "instant": instant,
+            "range": not instant,
             "format": {"table": "table", "heatmap": "heatmap"}.get(kind, "time_series"),
         }
         for index, (expression, legend) in enumerate(spec["queries"])
@@ -273,20 +318,38 @@ def panel(number, spec, place, thresholds, choices):
     result = {
         "id": number,
         "title": spec["title"],
-        "description": spec.get("help", ""),
+        "description": spec["help"],
         "type": kind,
         "datasource": {"type": "prometheus", "uid": "${datasource}"},
         "gridPos": place,
         "targets": targets,
-        "fieldConfig": {"defaults": defaults(spec, thresholds), "overrides": []},
+        "fieldConfig": {"defaults": defaults(spec, thresholds), "overrides": overrides(spec)},
         "options": options(spec),
         "transformations": [],
         "transparent": False,
     }
     if columns := spec.get("columns"):
-        keep = "|".join([*columns, "Value"])
-        result["transformations"] = [{"id": "filterFieldsByName", "options": {"include": {"pattern": f"^({keep})$"}}}]
+        order = {name: index for index, name in enumerate(columns)}
+        result["transformations"] = [
+            {"id": "filterFieldsByName", "options": {"include": {"names": list(columns)}}},
+            {"id": "organize", "options": {"indexByName": order, "renameByName": columns, "excludeByName": {}}},
+        ]
     return result
+
+
+def annotation(name, colour, expression, title, tags):
+    """Grafana 11 reads `expr` and `step`; later versions read `target`."""
+    return {
+        "name": name,
+        "datasource": {"type": "prometheus", "uid": "${datasource}"},
+        "enable": True,
+        "iconColor": colour,
+        "expr": expression,
+        "step": "30s",
+        "target": {"refId": "Annotation", "expr": expression, "interval": "30s"},
+        "titleFormat": title,
+        "tagKeys": tags,
+    }
 
 
 def board(spec, thresholds, all_boards):
@@ -299,13 +362,11 @@ def board(spec, thresholds, all_boards):
             x, y, height = 0, y + height, 0
         panels.append(panel(number, item, {"x": x, "y": y, "w": width, "h": tall}, thresholds, choices))
         x, height = x + width, max(height, tall)
-    note = lambda name, colour, expression: {
-        "name": name,
-        "datasource": {"type": "prometheus", "uid": "${datasource}"},
-        "enable": True,
-        "iconColor": colour,
-        "target": {"refId": "Annotation", "expr": expression},
-    }
+    leaders = f'synod_leader_info{{cluster=~"$cluster",{CHOSEN if of_keyspaces else DEFAULT}}}'
+    by_leader = "group by (keyspace, leader, leader_region)"
+    new_leaders = f"{by_leader} ({leaders}) unless {by_leader} ({leaders} offset $__interval)"
+    firing = 'ALERTS{alertname=~"Synod.+",alertstate="firing",severity="critical",cluster=~"$cluster"}'
+    alerts = f"group by (alertname, keyspace, region, node) ({firing} or max_over_time({firing}[$__interval]))"
     document = {
         "uid": spec["uid"],
         "title": spec["title"],
@@ -326,16 +387,16 @@ def board(spec, thresholds, all_boards):
             "list": [
                 {"name": "datasource", "label": "Data source", "type": "datasource", "query": "prometheus", "refresh": 1,
                  "multi": False, "includeAll": False, "hide": 0, "options": [], "regex": "", "skipUrlSync": False},
-                variable("cluster", "Cluster", "label_values(synod_build_info, cluster)", False),
-                variable("region", "Region", 'label_values(synod_build_info{cluster=~"$cluster"}, region)', True),
-                variable("node", "Node", 'label_values(synod_build_info{cluster=~"$cluster",region=~"$region"}, node)', True),
+                variable("cluster", "Cluster", 'label_values(up{job="synod"}, cluster)', False),
+                variable("region", "Region", 'label_values(up{job="synod",cluster=~"$cluster"}, region)', True),
+                variable("node", "Node", 'label_values(up{job="synod",cluster=~"$cluster",region=~"$region"}, node)', True),
                 *([variable("keyspace", "Keyspace", KEYSPACES, True, all_of=".+")] if of_keyspaces else []),
             ]
         },
         "annotations": {
             "list": [
-                note("Leader changes", "blue", f'max(changes(synod_leader_changes_total{{cluster=~"$cluster",{CHOSEN if of_keyspaces else DEFAULT}}}[1m])) > 0'),
-                note("Alerts", "red", 'ALERTS{alertstate="firing",severity="critical",cluster=~"$cluster"}'),
+                annotation("Leader changes", "blue", new_leaders, "New leader: {{leader}}", "keyspace,leader_region"),
+                annotation("Alerts", "red", alerts, "{{alertname}}", "keyspace,region,node"),
             ]
         },
         "panels": panels,

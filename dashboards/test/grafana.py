@@ -23,10 +23,12 @@ type Plain<T> = unknown extends T ? T : T extends string ? `${T}` : T extends nu
   : T extends (...args: never[]) => unknown ? T : T extends (infer I)[] ? Plain<I>[] : { [K in keyof T]: Plain<T[K]> };
 // What Prometheus adds to a query. Grafana types only what all data sources share.
 interface Query extends Plain<DataQuery> {
-  expr: string; legendFormat?: string; instant?: boolean; range?: boolean; format?: 'time_series' | 'table' | 'heatmap';
+  expr: string; legendFormat?: string; interval?: string; instant?: boolean; range?: boolean; format?: 'time_series' | 'table' | 'heatmap';
 }
-type Board = Omit<Plain<Dashboard>, 'annotations'>
-  & { annotations: { list: (Omit<Plain<AnnotationQuery>, 'target'> & { target: Query })[] } };
+interface Annotation extends Omit<Plain<AnnotationQuery>, 'target'> {
+  target: Query; expr: string; step: string; titleFormat: string; tagKeys: string;
+}
+type Board = Omit<Plain<Dashboard>, 'annotations'> & { annotations: { list: Annotation[] } };
 """
 
 

@@ -70,11 +70,11 @@ class Stage:
         self.children.append(child)
         return child
 
-    def start(self):
+    def start(self, *demo_options):
         # The demo uses ten ports a node from the first on; the system gives ports from 32768 on to outgoing connections.
-        base = 20000 + os.getpid() % 600 * 20
+        base = int(os.environ.get("BASE_PORT", 20000 + os.getpid() % 600 * 20))
         line = [self.synod, "demo", "--no-compare", "--samples", "2", "--base-port", str(base), "--dir", str(self.folder / "demo")]
-        self.spawn("demo", line)
+        self.demo = self.spawn("demo", [*line, *demo_options])
         pages = [base + 10 * index + 1 for index in range(5)]
         wait_for("the demo cluster is up", lambda: "stays up until" in (self.folder / "demo.log").read_text(), 120)
         for port in pages:
@@ -86,7 +86,7 @@ class Stage:
         subprocess.run([*create, "--read-everywhere"], check=True, capture_output=True, timeout=60)
         served = {node["name"]: node["clients"] for node in (self.nodes[0], self.nodes[2], self.nodes[4])}
         for name, port in (served | {"keyspace": home["clients"] + 3}).items():
-            bench = [self.synod, "bench", "mixed", "--endpoints", f"127.0.0.1:{port}", "--clients", "2", "--rate", "40", "--duration", "10m"]
+            bench = [self.synod, "bench", "mixed", "--endpoints", f"127.0.0.1:{port}", "--clients", "2", "--rate", "40", "--duration", "30m"]
             self.spawn(f"bench-{name}", bench)
         self.port = free_port()
         self.prometheus = f"http://127.0.0.1:{self.port}"
@@ -130,7 +130,7 @@ def concrete(expression):
     """A panel's query as Grafana would send it, for all regions and nodes."""
     for name, value in (("$cluster", "demo"), ("$region", ".*"), ("$node", ".*"), ("$keyspace", ".+"), ("$__rate_interval", "30s")):
         expression = expression.replace(name, value)
-    return expression
+    return expression.replace("$__interval", "10s")
 
 
 def names_in(expression):
