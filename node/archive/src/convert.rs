@@ -12,7 +12,7 @@ use super::encoder::Encoder;
 use super::export::{BackupFacts, Exporter};
 use super::file::{Facts, is_snapshot, read, scan};
 use super::import::Import;
-use super::part::{Part, folder};
+use super::part::{Part, explain, folder};
 use super::restore::rise;
 use super::seal;
 
@@ -113,7 +113,7 @@ fn from_etcd(
     };
     let (part, mut file) = Part::create(into)?;
     let backup = Backup::open(from, sum, &mut |read, all| tell("checking", read, all)).map_err(failed)?;
-    let import = Import::gather(&backup, folder(into), bump, tell).map_err(failed)?;
+    let import = Import::gather(&backup, part.reserve(), bump, tell).map_err(failed)?;
     let mut encoder = Encoder::default();
     import
         .pieces(tell, &mut |piece| Ok(file.write_all(&encoder.piece(&piece.payload))?))
@@ -143,12 +143,15 @@ fn to_etcd(
 ) -> Result<BackupFacts, String> {
     let failed = |error: io::Error| disk(from, into, &error);
     let (part, mut file) = Part::create(into)?;
-    let mut exporter = Exporter::new(folder(into), MEMORY);
+    // The sorted rows, and the result beside them, each have about the size of the source.
+    part.require(length(from) + length(from) / 2)?;
+    let mut exporter = Exporter::new(folder(into), MEMORY).keeping(part.reserve());
     let (_, header) = scan(from, &mut told(from, "reading", tell), &mut |key, value| {
         exporter.row(key, value)
     })?;
     let raised_alarms = exporter.alarms;
     let (laid, facts) = exporter.finish(raised(header.progress, bump)?).map_err(failed)?;
+    part.require(laid.len())?;
     let mut counting = Counting {
         file: &mut file,
         written: 0,
@@ -169,6 +172,7 @@ fn to_etcd(
 /// A snapshot of the same cluster with a higher revision.
 fn raise(from: &Path, into: &Path, bump: u64, tell: &mut Tell<'_>) -> Result<Facts, String> {
     let (part, mut file) = Part::create(into)?;
+    part.require(length(from))?;
     let (facts, header) = scan(from, &mut told(from, "checking", tell), &mut |_, _| Ok(()))?;
     let progress = raised(header.progress, bump)?;
     let founding = Founding {
@@ -207,7 +211,7 @@ fn told<'t>(
     stage: &'static str,
     tell: &'t mut Tell<'_>,
 ) -> impl FnMut(&[u8]) -> Result<(), storage::snapshot::SnapshotError> + 't {
-    let len = from.metadata().map_or(0, |metadata| metadata.len());
+    let len = length(from);
     let mut bytes = 0;
     move |piece| {
         bytes += piece.len() as u64;
@@ -216,17 +220,20 @@ fn told<'t>(
     }
 }
 
+fn length(file: &Path) -> u64 {
+    file.metadata().map_or(0, |metadata| metadata.len())
+}
+
 fn alarms(count: usize) -> String {
     format!("{count} alarms were active, and are not taken over")
 }
 
 fn disk(from: &Path, into: &Path, error: &io::Error) -> String {
-    let (from, into) = (from.display(), into.display());
     if error.kind() == ErrorKind::StorageFull {
-        return format!(
-            "there is too little room beside {into}: sorting {from} takes about its size there, and the result as much again"
-        );
+        let (reason, from) = (explain(into, error), from.display());
+        return format!("{reason}. Sorting {from} takes about its size there, and the result as much again");
     }
+    let (from, into) = (from.display(), into.display());
     format!("{from} cannot be read, or {into} not be written: {error}")
 }
 

@@ -3,11 +3,14 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use base::space::Reserve;
 use etcd_backup::{Export, Laid, messages};
 use serde::Serialize;
 use storage::machine::auth::{Access, Keys, Role, User};
 use storage::machine::{Content, KeyCount, Progress};
 use storage::tables::TablesError;
+
+use super::part::space_check;
 
 /// The content of an etcd backup.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]
@@ -55,6 +58,13 @@ impl Exporter {
             auth: (false, 1),
             alarms: 0,
         }
+    }
+
+    /// Has the sort fail before it reaches the reserve.
+    #[must_use]
+    pub fn keeping(self, reserve: &Reserve) -> Exporter {
+        let export = self.export.with_space_check(space_check(reserve));
+        Exporter { export, ..self }
     }
 
     /// Takes the next row.

@@ -1,9 +1,9 @@
 //! Converts an etcd backup to a snapshot.
 
 use std::collections::BTreeSet;
-use std::path::Path;
 use std::time::Duration;
 
+use base::space::Reserve;
 use engine::leases::shortest;
 use etcd_backup::{Backup, Change, Fault, Sorted, Sorter, messages};
 use paxos::{ClusterId, Slot};
@@ -14,6 +14,7 @@ use storage::tables::TablesError;
 
 use super::accounts::Accounts;
 use super::convert::{MEMORY, Tell, raised};
+use super::part::space_check;
 use super::shown;
 
 /// The cluster's name in the file. No cluster can be called that, so a file can be restored into any.
@@ -39,9 +40,9 @@ pub(super) struct Import {
 }
 
 impl Import {
-    /// Reads the whole backup, and sorts it in `dir`.
-    pub(super) fn gather(backup: &Backup, dir: &Path, bump: u64, tell: &mut Tell<'_>) -> Result<Import, Fault> {
-        let mut rows = Rows(Sorter::new(dir, MEMORY));
+    /// Reads the whole backup, and sorts it in the directory of `reserve`.
+    pub(super) fn gather(backup: &Backup, reserve: &Reserve, bump: u64, tell: &mut Tell<'_>) -> Result<Import, Fault> {
+        let mut rows = Rows(sorter(reserve));
         let plain = rows.users(backup)?;
         let leases = rows.leases(backup)?;
         let compacted = backup.compacted()?;
@@ -56,7 +57,7 @@ impl Import {
         let (key, value) = progress_row(progress, plain && leases.is_empty());
         rows.0.put(&key, &value)?;
         let rows = rows.0.finish()?;
-        let (attached, released, count) = attach(&rows, &leases, dir)?;
+        let (attached, released, count) = attach(&rows, &leases, reserve)?;
         let origin = Origin {
             cluster: CLUSTER.to_owned(),
             cluster_id: ClusterId(0),
@@ -119,14 +120,18 @@ impl Import {
     }
 }
 
+fn sorter(reserve: &Reserve) -> Sorter {
+    Sorter::new(reserve.dir(), MEMORY).with_space_check(space_check(reserve))
+}
+
 /// Finds the newest version of each existing key.
 fn newest() -> Leftovers {
     Leftovers::new(i64::MAX)
 }
 
 /// The keys of each lease, the number of keys whose lease does not exist, and the number of rows.
-fn attach(rows: &Sorted, leases: &BTreeSet<i64>, dir: &Path) -> Result<(Sorted, u64, u64), Fault> {
-    let mut attached = Sorter::new(dir, MEMORY);
+fn attach(rows: &Sorted, leases: &BTreeSet<i64>, reserve: &Reserve) -> Result<(Sorted, u64, u64), Fault> {
+    let mut attached = sorter(reserve);
     let (mut newest, mut released, mut count) = (newest(), 0, 0);
     let mut rows = rows.rows()?;
     while let Some((key, value)) = rows.next()? {

@@ -1,16 +1,37 @@
 //! A file that is being written.
 
 use std::fs::{self, File};
-use std::io::{self, BufWriter};
+use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
-use settings::private;
+use base::space::Reserve;
+use etcd_backup::SpaceCheck;
+use settings::{private, reserve};
 
 /// A temporary file, renamed to its final path once it is complete and checked. Dropping it before removes the file.
 pub(super) struct Part {
     place: PathBuf,
     part: PathBuf,
+    reserve: Reserve,
     kept: bool,
+}
+
+/// Writes a [`Part`], and fails before it reaches the reserve.
+pub(super) struct PartWriter {
+    file: File,
+    reserve: Reserve,
+}
+
+impl Write for PartWriter {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.reserve.check(bytes.len() as u64)?;
+        self.file.write(bytes)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.file.flush()
+    }
 }
 
 impl Part {
@@ -18,7 +39,7 @@ impl Part {
     ///
     /// # Errors
     /// A sentence.
-    pub(super) fn create(place: &Path) -> Result<(Part, BufWriter<File>), String> {
+    pub(super) fn create(place: &Path) -> Result<(Part, BufWriter<PartWriter>), String> {
         if place == Path::new("-") {
             return Err(
                 "the result is read back and checked, so it cannot go to standard output: name a file".to_owned(),
@@ -29,9 +50,15 @@ impl Part {
         }
         let part = Part::of(place);
         let file = private::create(&part).map_err(|error| format!("{}: {error}", part.display()))?;
+        let reserve = reserve::at(folder(place));
+        let file = PartWriter {
+            file,
+            reserve: reserve.clone(),
+        };
         let part = Part {
             place: place.to_owned(),
             part,
+            reserve,
             kept: false,
         };
         Ok((part, BufWriter::with_capacity(1 << 20, file)))
@@ -49,14 +76,32 @@ impl Part {
         &self.part
     }
 
+    /// The reserve on its disk, also for temporary files beside it.
+    pub(super) fn reserve(&self) -> &Reserve {
+        &self.reserve
+    }
+
+    /// Checks in advance that `bytes` more fit on its disk.
+    ///
+    /// # Errors
+    /// A sentence.
+    pub(super) fn require(&self, bytes: u64) -> Result<(), String> {
+        self.reserve.check(bytes).map_err(|error| self.explain(&error.into()))
+    }
+
+    /// The sentence for a failed write.
+    pub(super) fn explain(&self, error: &io::Error) -> String {
+        explain(&self.place, error)
+    }
+
     /// Makes the content durable.
     ///
     /// # Errors
     /// A sentence.
-    pub(super) fn sync(&self, file: BufWriter<File>) -> Result<(), String> {
+    pub(super) fn sync(&self, file: BufWriter<PartWriter>) -> Result<(), String> {
         let file = file.into_inner().map_err(io::IntoInnerError::into_error);
-        file.and_then(|file| file.sync_all())
-            .map_err(|error| format!("{}: {error}", self.part.display()))
+        file.and_then(|writer| writer.file.sync_all())
+            .map_err(|error| self.explain(&error))
     }
 
     /// Renames it to its final path.
@@ -80,6 +125,24 @@ impl Drop for Part {
             let _ = fs::remove_file(&self.part);
         }
     }
+}
+
+/// The sentence for a failed write of `place`, with the next step if space is lacking.
+pub(super) fn explain(place: &Path, error: &io::Error) -> String {
+    let place = place.display();
+    if error.kind() != io::ErrorKind::StorageFull {
+        return format!("{place}: {error}");
+    }
+    format!(
+        "{place} is not written: {error}. Free space there, or write to another disk; {} sets another reserve",
+        reserve::VARIABLE
+    )
+}
+
+/// Keeps a sort above the reserve.
+pub(super) fn space_check(reserve: &Reserve) -> SpaceCheck {
+    let reserve = reserve.clone();
+    Arc::new(move |bytes| Ok(reserve.check(bytes)?))
 }
 
 /// The folder in which a file lies.

@@ -1,6 +1,5 @@
 //! Saves a member's state to a file.
 
-use std::fs::File;
 use std::io::{BufWriter, Write};
 use std::path::Path;
 use std::time::Duration;
@@ -14,7 +13,7 @@ use tonic::metadata::MetadataValue;
 use super::FORMAT;
 use super::decoder::Decoder;
 use super::file::{Facts, read};
-use super::part::Part;
+use super::part::{Part, PartWriter};
 
 /// Timeout for the connection to a member.
 const CONNECT: Duration = Duration::from_secs(5);
@@ -39,12 +38,12 @@ pub fn save_from(
     fetch: impl FnOnce(&mut dyn FnMut(&[u8]) -> Result<(), String>) -> Result<(), String>,
 ) -> Result<Facts, String> {
     let (part, mut file) = Part::create(path)?;
-    let named = |error: std::io::Error| format!("{}: {error}", part.path().display());
+    let named = |error: std::io::Error| part.explain(&error);
     fetch(&mut |bytes| file.write_all(bytes).map_err(named))?;
     keep(part, file)
 }
 
-fn keep(part: Part, file: BufWriter<File>) -> Result<Facts, String> {
+fn keep(part: Part, file: BufWriter<PartWriter>) -> Result<Facts, String> {
     part.sync(file)?;
     // The file is read back, so the content on disk is checked.
     let facts = read(part.path(), &mut |_| Ok(()))?;
@@ -58,7 +57,7 @@ async fn receive(
     file: &mut impl Write,
     progress: &mut dyn FnMut(u64, u64),
 ) -> Result<(), String> {
-    let named = |error: std::io::Error| format!("{}: {error}", part.path().display());
+    let named = |error: std::io::Error| part.explain(&error);
     let asked = |error: &dyn std::fmt::Display| format!("{endpoint}: {error}");
     let channel = reach::channel(endpoint, CONNECT).await?;
     let mut client = MaintenanceClient::new(channel);
@@ -68,6 +67,10 @@ async fn receive(
     let mut stream = answer.map_err(|status| asked(&status.message()))?.into_inner();
     let (mut decoder, mut bytes) = (Decoder::default(), 0);
     while let Some(response) = stream.message().await.map_err(|status| asked(&status.message()))? {
+        if bytes == 0 {
+            // The member's estimate includes garbage, so only half of it is certain.
+            part.require(response.remaining_bytes / 2)?;
+        }
         decoder
             .take(&response.blob, &mut |_| Ok(()), &mut |_, _| Ok(()))
             .map_err(|fault| format!("{endpoint} sent no valid snapshot: {fault}"))?;

@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use base::space::Reserve;
 use etcd_backup::{Backup, Fault, Sum};
 use storage::machine::KeyCount;
 use storage::snapshot::{SnapshotError, Verifier};
@@ -26,11 +27,11 @@ pub(super) enum Saved {
 }
 
 impl Saved {
-    /// Detects the format of a file. The rows of an etcd backup are sorted in the folder `dir`, which is created if it is missing.
+    /// Detects the format of a file. The rows of an etcd backup are sorted in the directory of `reserve`, which is created if it is missing.
     ///
     /// # Errors
     /// A sentence.
-    pub(super) fn open(path: &Path, dir: &Path) -> Result<Saved, String> {
+    pub(super) fn open_with(path: &Path, reserve: &Reserve) -> Result<Saved, String> {
         if is_snapshot(path)? {
             return Ok(Saved::Snapshot(path.to_owned()));
         }
@@ -39,8 +40,9 @@ impl Saved {
             Err(Fault::Stranger | Fault::Empty) => return Ok(Saved::Snapshot(path.to_owned())),
             backup => backup.map_err(|fault| named(path, &fault))?,
         };
+        let dir = reserve.dir();
         fs::create_dir_all(dir).map_err(|error| format!("{}: {error}", dir.display()))?;
-        let import = Import::gather(&backup, dir, 0, &mut |_, _, _| {}).map_err(|fault| match fault {
+        let import = Import::gather(&backup, reserve, 0, &mut |_, _, _| {}).map_err(|fault| match fault {
             Fault::Disk(error) => format!(
                 "{} cannot be read, or its rows cannot be sorted in {}, which takes about as much room: {error}",
                 path.display(),
@@ -54,6 +56,14 @@ impl Saved {
             bytes: bytes.len(),
             import: Box::new(import),
         })
+    }
+
+    /// [`Saved::open_with`] that sorts in `dir`, with the reserve of a command without settings.
+    ///
+    /// # Errors
+    /// A sentence.
+    pub(super) fn open(path: &Path, dir: &Path) -> Result<Saved, String> {
+        Saved::open_with(path, &settings::reserve::at(dir))
     }
 
     /// Checks it, and shows the bytes of each piece of the snapshot.

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
+use base::space::SizeEstimate;
 use ring::digest::{SHA256, digest};
 use storage::machine::auth::{Role, User};
 use storage::machine::{Content, CopiedVersion, CopyStep, Inventory, Leftovers, Progress};
@@ -26,6 +27,10 @@ pub struct Steps {
     pub source: u64,
     /// What the steps add up to.
     pub inventory: Inventory,
+    /// Bytes of all keys and values.
+    pub raw_bytes: u64,
+    /// Their estimated size in a store, which compresses them.
+    pub stored_bytes: u64,
     progress: Progress,
     /// The checksum of each piece, so that no step is made of another file.
     pieces: Vec<[u8; 4]>,
@@ -51,6 +56,7 @@ impl Steps {
     /// A sentence.
     pub fn check(file: &Path, bump: u64, largest: usize) -> Result<Steps, String> {
         let saved = Saved::open(file, &std::env::temp_dir())?;
+        let mut size = SizeEstimate::default();
         let (mut inventory, mut pieces) = (Inventory::default(), Vec::new());
         let (mut leases, mut last_key) = (BTreeSet::from([0]), Default::default());
         let (facts, progress) = read(&saved, bump, &mut |checksum, items, progress| {
@@ -73,6 +79,8 @@ impl Steps {
                             ));
                         }
                         inventory.versions += 1;
+                        size.add(&version.key);
+                        size.add(version.put.as_ref().map_or(&[][..], |put| &put.value[..]));
                         last_key = version.key;
                     }
                 }
@@ -85,6 +93,8 @@ impl Steps {
             source: u64::from_le_bytes(*name.as_ref().first_chunk().expect("a SHA-256 has 32 bytes")),
             facts,
             inventory,
+            raw_bytes: size.raw(),
+            stored_bytes: size.compressed(),
             progress,
             pieces,
             step_bytes: largest.min(PIECE_BYTES),

@@ -8,4 +8,5 @@ pub mod format;
 pub mod output;
 pub mod rate_limit;
 pub mod renewed;
+pub mod space;
 pub mod worker;

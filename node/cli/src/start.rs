@@ -163,7 +163,7 @@ fn start_logging(log: &Log) {
 fn abort_on_panic() {
     std::panic::set_hook(Box::new(|panic| {
         let backtrace = std::backtrace::Backtrace::force_capture();
-        tracing::error!(%panic, "an invariant is broken; the process ends at once\n{backtrace}");
+        tracing::error!(%panic, "an invariant is broken; the process ends at once. Start the node again, and report this message as a bug\n{backtrace}");
         std::process::abort();
     }));
 }

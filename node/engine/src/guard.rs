@@ -21,6 +21,8 @@ use tracing::{error, warn};
 #[derive(Clone)]
 pub struct StateGuard {
     dir: PathBuf,
+    /// Whether it is the state of another keyspace than `default`, which the node reopens by itself.
+    is_keyspace: bool,
     has_peers: Arc<dyn Fn() -> bool + Send + Sync>,
     failed: mpsc::Sender<String>,
 }
@@ -36,9 +38,17 @@ impl StateGuard {
     ) -> StateGuard {
         StateGuard {
             dir: dir.to_owned(),
+            is_keyspace: false,
             has_peers: Arc::new(has_peers),
             failed,
         }
+    }
+
+    /// For the state of this keyspace; `None` is `default`.
+    #[must_use]
+    pub fn of_keyspace(self, name: Option<&str>) -> StateGuard {
+        let is_keyspace = name.is_some();
+        StateGuard { is_keyspace, ..self }
     }
 
     /// The operation `what` on the state failed with `error`: the node ends with the reason and the next steps.
@@ -50,7 +60,8 @@ impl StateGuard {
     }
 
     /// Condemns the state if it is damaged, and returns a sentence with the reason for the end.
-    fn judge(&self, what: &str, error: &TablesError) -> String {
+    #[must_use]
+    pub fn judge(&self, what: &str, error: &TablesError) -> String {
         let dir = self.dir.display();
         let TablesError::Damaged { what: damage } = error else {
             return format!("{what}: {error}");
@@ -58,17 +69,22 @@ impl StateGuard {
         if !(self.has_peers)() {
             return format!(
                 "{what}: the state in {dir} is damaged, and there is no peer to fetch it from: {damage}. `synod disk check \
-                 {dir}` lists all that is wrong; restore the node from a backup"
+                 {dir}` lists all that is wrong; restore a backup as docs/restore.md describes"
             );
         }
+        let restart = if self.is_keyspace {
+            "The node reopens the keyspace within seconds"
+        } else {
+            "Start the node again"
+        };
         match Store::condemn_state(&self.dir, damage) {
             Ok(()) => format!(
-                "{what}: the state in {dir} is damaged: {damage}. The journal is whole: start the node again, and it sets the \
-                 state aside and fetches a peer's"
+                "{what}: the state in {dir} is damaged: {damage}. {restart}: it checks the journal, sets the state aside and \
+                 fetches a peer's snapshot"
             ),
             Err(error) => format!(
-                "{what}: the state in {dir} is damaged: {damage}. It cannot be set aside: {error}. The journal is whole: move \
-                 {dir}/state away, and start the node again"
+                "{what}: the state in {dir} is damaged: {damage}. It cannot be set aside: {error}. Stop the node, move \
+                 {dir}/state away, and start it again"
             ),
         }
     }
@@ -78,6 +94,8 @@ impl StateGuard {
 #[derive(Clone)]
 pub struct JournalGuard {
     node: NodeId,
+    /// Its keyspace, unless that is `default`.
+    keyspace: Option<String>,
     dir: PathBuf,
     failed: mpsc::Sender<String>,
 }
@@ -88,9 +106,22 @@ impl JournalGuard {
     pub fn new(node: NodeId, dir: &Path, failed: mpsc::Sender<String>) -> JournalGuard {
         JournalGuard {
             node,
+            keyspace: None,
             dir: dir.to_owned(),
             failed,
         }
+    }
+
+    /// For the journal of this keyspace; `None` is `default`.
+    #[must_use]
+    pub fn of_keyspace(self, name: Option<&str>) -> JournalGuard {
+        let keyspace = name.map(str::to_owned);
+        JournalGuard { keyspace, ..self }
+    }
+
+    /// The next step, if it differs from that for the journal of `default`.
+    fn keyspace_remedy(&self) -> Option<String> {
+        self.keyspace.as_ref().map(|name| keyspace_readmission(self.node, name))
     }
 
     /// The operation `what` found the journal damaged, as described in `damage`: no start opens it any more, and the node ends.
@@ -100,9 +131,11 @@ impl JournalGuard {
             Ok(()) => String::new(),
             Err(error) => format!(" (this could not be recorded for the next start: {error})"),
         };
+        let remedy = self.keyspace_remedy().unwrap_or_else(|| {
+            "Leave it stopped and keep the folder; docs/node-down.md, \"A node that must not vote\", tells how it comes back".to_owned()
+        });
         self.end(format!(
-            "{what}: the journal in {dir} is damaged, so this node must not vote any more: {damage}{kept}. Leave it stopped and keep \
-             the folder; docs/node-down.md, \"A node that must not vote\", tells how it comes back"
+            "{what}: the journal in {dir} is damaged, so this node must not vote any more: {damage}{kept}. {remedy}"
         ));
     }
 
@@ -121,14 +154,14 @@ impl JournalGuard {
         self.end(format!(
             "the journal in {dir} is not this node's last: {found}. It has forgotten later promises and votes, so this node must not vote any \
              more. {}",
-            readmission(self.node)
+            self.keyspace_remedy().unwrap_or_else(|| readmission(self.node))
         ));
     }
 
     /// The operation `what` cannot read the journal, which may still be whole: the node ends.
     pub fn unreadable(&self, what: &str, reason: &str) {
         self.end(format!(
-            "{what}: the journal in {} cannot be read: {reason}",
+            "{what}: the journal in {} cannot be read: {reason}. The journal may be whole: `synod disk check` reads all of it",
             self.dir.display()
         ));
     }
@@ -146,6 +179,15 @@ pub fn readmission(node: NodeId) -> String {
         "Ask a running node for a join document, and start this node with it on an empty folder:\n  \
          synod member replace {node} --endpoint HOST:PORT --out join.toml\n  \
          synod start --settings FILE --join join.toml"
+    )
+}
+
+/// The command that brings back a node whose journal of one keyspace must not be used any more.
+#[must_use]
+pub fn keyspace_readmission(node: NodeId, name: &str) -> String {
+    format!(
+        "Only the keyspace {name} is affected, and the node may keep running: `synod member replace {node} --keyspace {name}` \
+         brings it back there"
     )
 }
 

@@ -16,10 +16,12 @@
 //! | [`builds`] | what the builds of all members can read |
 //! | [`probes`] | whether the node is alive and ready |
 //! | [`allowance`] | open files, shared among keyspaces and clients |
+//! | [`capacity`] | the disk space of all members, for bulk writes through the log |
 //! | [`metrics`] | all counters and gauges but the transport's |
 
 pub mod allowance;
 pub mod builds;
+pub mod capacity;
 pub mod drain;
 pub mod driver;
 pub mod guard;

@@ -18,7 +18,7 @@ pub(super) fn registry() -> prometheus::Registry {
 pub(super) fn me(settings: &Settings) -> Result<MemberId, Failure> {
     let member = settings.member().ok_or_else(|| {
         Failure(format!(
-            "node {} is not among the members of the configuration",
+            "node {} is not among the members of the configuration: correct `node`, or add it with `synod member add` and start it with --join",
             settings.node
         ))
     })?;

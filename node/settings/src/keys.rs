@@ -13,7 +13,7 @@ use super::fault::Fault;
 use super::spelling::{host_and_port, trimmed};
 
 /// Keys with a single text or number, which the environment or a flag may set, too.
-pub(super) const SCALARS: [&str; 70] = [
+pub(super) const SCALARS: [&str; 72] = [
     "cluster",
     "node",
     "data_dir",
@@ -35,11 +35,13 @@ pub(super) const SCALARS: [&str; 70] = [
     "client_tls.client_cert_auth",
     "client_tls.client_crl_file",
     "client_tls.keyspace_ca_dir",
+    "client_tls.min_version",
     "http_tls.cert_file",
     "http_tls.key_file",
     "http_tls.trusted_ca_file",
     "http_tls.client_cert_auth",
     "http_tls.client_crl_file",
+    "http_tls.min_version",
     "peers.congestion_control",
     "self_join.role",
     "self_join.zone",

@@ -234,6 +234,19 @@ impl Settings {
         })
     }
 
+    /// The name of the keyspace, unless it is `default`.
+    #[must_use]
+    pub fn keyspace_name(&self) -> Option<&str> {
+        self.keyspace.as_ref().map(|keyspace| keyspace.name.as_str())
+    }
+
+    /// The data directory of the node, which contains those of its keyspaces.
+    #[must_use]
+    pub fn node_dir(&self) -> &Path {
+        let of_node = self.keyspace.as_ref().and_then(|_| self.data_dir.ancestors().nth(2));
+        of_node.unwrap_or(&self.data_dir)
+    }
+
     /// The region where the log is at home whose state says `moved`; empty if it is at home nowhere in particular.
     #[must_use]
     pub fn home<'h>(&'h self, moved: &'h str) -> &'h str {

@@ -40,6 +40,7 @@ mod log_level;
 mod origins;
 pub mod private;
 mod remarks;
+pub mod reserve;
 pub mod restored;
 mod self_join;
 pub mod spelling;
@@ -68,7 +69,7 @@ pub use limits::Limits;
 pub use origins::Origins;
 pub use self_join::SelfJoin;
 pub use timing::{TOKEN_LIFE, Timing};
-pub use tls::{Authority, Files};
+pub use tls::{Authority, Files, TlsVersion};
 pub use units::{parse_bytes, parse_duration};
 
 use base::rate_limit::RateLimit;

@@ -19,6 +19,29 @@ pub struct Files {
     /// A folder with authorities of keyspaces, in files such as `orders.pem`. Clients of `orders` need a certificate of that one, which is
     /// good for no other keyspace.
     pub keyspaces: Option<Folder>,
+    /// The oldest version that clients may use.
+    pub min_version: TlsVersion,
+}
+
+/// A version of TLS that a port can speak.
+#[derive(Copy, Clone, Debug, Default, PartialEq, Eq)]
+pub enum TlsVersion {
+    /// TLS 1.2.
+    #[default]
+    Tls12,
+    /// TLS 1.3.
+    Tls13,
+}
+
+impl TlsVersion {
+    /// Reads the values of etcd's `--tls-min-version`.
+    fn parse(text: &str) -> Result<TlsVersion, String> {
+        match text {
+            "TLS1.2" => Ok(TlsVersion::Tls12),
+            "TLS1.3" => Ok(TlsVersion::Tls13),
+            _ => Err("is neither \"TLS1.2\" nor \"TLS1.3\"".to_owned()),
+        }
+    }
 }
 
 /// The authorities for clients.
@@ -40,6 +63,7 @@ struct Names {
     required: &'static str,
     revoked: &'static str,
     keyspaces: Option<&'static str>,
+    min_version: &'static str,
 }
 
 const CLIENTS: Names = Names {
@@ -49,6 +73,7 @@ const CLIENTS: Names = Names {
     required: "client_tls.client_cert_auth",
     revoked: "client_tls.client_crl_file",
     keyspaces: Some("client_tls.keyspace_ca_dir"),
+    min_version: "client_tls.min_version",
 };
 
 const HTTP: Names = Names {
@@ -58,6 +83,7 @@ const HTTP: Names = Names {
     required: "http_tls.client_cert_auth",
     revoked: "http_tls.client_crl_file",
     keyspaces: None,
+    min_version: "http_tls.min_version",
 };
 
 /// The certificates of the two ports; an inner `None` means a port without TLS.
@@ -80,16 +106,17 @@ fn read_port(keys: &mut Keys, names: &Names) -> Option<Option<Files>> {
     let authority = keys.optional_file(names.authority);
     let revoked = keys.optional_file(names.revoked);
     let keyspaces = names.keyspaces.and_then(|key| keys.optional_folder(key));
+    let min_version = keys.or(names.min_version, TlsVersion::default(), TlsVersion::parse);
     let required = keys.or(names.required, None, |text| match text {
         "true" => Ok(Some(true)),
         "false" => Ok(Some(false)),
         _ => Err("is neither true nor false".to_owned()),
     })?;
+    let min_version = min_version?;
+    let is_unset = (&authority, &revoked, &keyspaces, required) == (&None, &None, &None, None);
     let (certificate, key) = match (certificate, key) {
         (Some(certificate), Some(key)) => (certificate, key),
-        (None, None) if (&authority, &revoked, &keyspaces, required) == (&None, &None, &None, None) => {
-            return Some(None);
-        }
+        (None, None) if is_unset && min_version == TlsVersion::default() => return Some(None),
         (certificate, _) => {
             let missing = if certificate.is_none() {
                 names.certificate
@@ -119,6 +146,7 @@ fn read_port(keys: &mut Keys, names: &Names) -> Option<Option<Files>> {
             revoked,
         }),
         keyspaces,
+        min_version,
     }))
 }
 
@@ -172,6 +200,8 @@ mod tests {
                 "client_tls.trusted_ca_file",
             ),
             ("client_cert_auth = \"maybe\"", "client_tls.client_cert_auth"),
+            ("min_version = \"TLS1.1\"", "client_tls.min_version"),
+            ("min_version = \"TLS1.3\"", "client_tls.cert_file"),
             ("client_crl_file = \"crl\"", "client_tls.cert_file"),
             (
                 "cert_file = \"c\"\nkey_file = \"k\"\nclient_crl_file = \"crl\"",

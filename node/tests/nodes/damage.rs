@@ -3,10 +3,13 @@
 
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
+use std::time::{Duration, Instant};
 
 use proto::etcdserverpb::RangeRequest;
 
-use crate::support::{Cluster, put};
+use crate::catch_up;
+use crate::keyspaces::put_soon;
+use crate::support::{Cluster, Member, PATIENCE, put};
 
 const KEYS: u64 = 400;
 
@@ -180,4 +183,85 @@ async fn a_peer_that_needs_a_spoilt_slot_ends_the_node_and_no_start_takes_its_jo
     let (code, line) = cluster.members[asked].ended().await;
     assert_eq!(code, Some(1), "{line}");
     assert!(line.contains("must not vote"), "{line}");
+}
+
+/// Every start reads the first key, to see whether the store is empty.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_damaged_large_value_of_the_first_key_is_fetched_again() {
+    let mut cluster = Cluster::prepare_with(3, "majority", &[], &format!("{SETTINGS}\n{}", catch_up::SETTINGS));
+    cluster.members.iter_mut().for_each(|member| member.start(true));
+    let leader = cluster.leader().await;
+    let (victim, port) = ((leader + 1) % 3, cluster.members[leader].clients);
+    let (data, large) = (cluster.members[victim].data(), "m".repeat(9000));
+    let begun = Instant::now();
+    let file = loop {
+        put_soon(&cluster, port, put("!first", &large)).await;
+        cluster.agreement().await;
+        let mut files = std::fs::read_dir(data.join("state")).expect("a state").flatten();
+        match files.find(|file| file.path().extension() == Some("values".as_ref())) {
+            Some(file) => break file,
+            None => assert!(begun.elapsed() < PATIENCE, "no value log is written"),
+        }
+    };
+    // A new process writes to a new file, so the journal can release this one.
+    cluster.members[victim].stop();
+    cluster.members[victim].start(false);
+    while data.join("journal").join(file.file_name()).exists() {
+        assert!(begun.elapsed() < PATIENCE, "the journal keeps the file");
+        put_soon(&cluster, port, put("filler", &"f".repeat(1_000_000))).await;
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+    let expected = cluster.agreement().await;
+    cluster.members[victim].stop();
+    let mut bytes = std::fs::read(file.path()).expect("the state keeps it");
+    let at = bytes.windows(100).rposition(|run| run == [b'm'; 100]);
+    bytes[at.expect("the value is there")] ^= 1;
+    std::fs::write(file.path(), bytes).expect("it is writable");
+
+    cluster.members[victim].start(false);
+    while cluster.members[victim].is_alive() {
+        assert!(begun.elapsed() < 2 * PATIENCE, "{}", cluster.logs());
+        assert_eq!(cluster.members[victim].content().await, None, "damage is served");
+    }
+    cluster.members[victim].start(false);
+    assert!(cluster.agreement().await == expected);
+    assert!(data.join("state.damaged").exists());
+}
+
+/// The error of a start that must fail.
+async fn refusal(member: &mut Member, arguments: &[&str]) -> String {
+    member.arguments = arguments.iter().map(|word| (*word).to_owned()).collect();
+    member.start(false);
+    let (code, message) = member.ended().await;
+    assert_eq!(code, Some(1), "{message}");
+    message
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_start_that_fails_for_another_reason_than_damage_names_that_reason_and_its_remedy() {
+    let mut cluster = Cluster::start(1, "majority").await;
+    let member = &mut cluster.members[0];
+    member.stop();
+    let taken = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
+    let busy = format!("listen.http={}", taken.local_addr().expect("it is bound"));
+    let file = member.settings().display().to_string();
+    for (arguments, remedy) in [
+        (["--set", &busy], "choose another port"),
+        (["--set", &format!("certificates.key={file}")], "under [certificates]"),
+    ] {
+        let message = refusal(member, &arguments).await;
+        assert!(message.contains(remedy), "{message}");
+    }
+    // RocksDB's error names its lock file, although no process holds the lock.
+    let lock = member.data().join("journal/LOCK");
+    std::fs::remove_file(&lock).expect("it was made");
+    std::fs::create_dir(&lock).expect("it is writable");
+    let message = refusal(member, &[]).await;
+    assert!(
+        message.contains("Is a directory") && !message.contains("in use"),
+        "{message}"
+    );
+    std::fs::remove_dir(&lock).expect("it is empty");
+    member.start(false);
+    cluster.leader().await;
 }

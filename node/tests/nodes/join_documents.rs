@@ -51,7 +51,7 @@ async fn commands_about_a_member_are_safe_to_repeat_at_every_stage_of_its_life()
     let channel = Channel::from_shared(cluster.members[0].endpoint()).expect("a URL");
     let mut etcd = ClusterClient::new(channel.connect_lazy());
     let voter = MemberAddRequest {
-        peer_ur_ls: vec![format!("http://{address}?region=region-2&name=n2")],
+        peer_ur_ls: vec![format!("http://{address}")],
         is_learner: false,
     };
     let early = etcd.member_add(voter).await.expect_err("writes would wait for it");

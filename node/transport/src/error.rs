@@ -14,7 +14,7 @@ pub enum TransportError {
         source: io::Error,
     },
     /// A PEM file is missing, unreadable or has other content.
-    #[error("cannot use {what} file {}: {reason}", path.display())]
+    #[error("cannot use {what} file {}: {reason}. Correct the file, or its path under [certificates]", path.display())]
     Pem {
         /// What the file should hold: "CA certificate", "certificate" or "private key".
         what: &'static str,
@@ -24,10 +24,14 @@ pub enum TransportError {
         reason: String,
     },
     /// The certificate, key and authority do not make a usable TLS configuration.
-    #[error("cannot use the peer certificate: {0}")]
+    #[error(
+        "cannot use the peer certificate: {0}. Check the files under [certificates]; docs/certificates.md tells how to issue them"
+    )]
     Tls(String),
     /// The certificate is valid, but belongs to another node.
-    #[error("the certificate belongs to {found}, but this node is {expected}: every peer would refuse it")]
+    #[error(
+        "the certificate belongs to {found}, but this node is {expected}: every peer would refuse it. Name this node's own certificate under [certificates], or issue one with `synod certs node`"
+    )]
     NotOurCertificate {
         /// The identity in the certificate.
         found: String,

@@ -10,7 +10,7 @@ use crate::backup::SUM;
 use crate::messages::{KeyValue, Lease, Role, User};
 use crate::page::{Meta, PAGE};
 use crate::rows::{AUTH, COMPACTED, ENABLED, INDEX, KEY, LEASE, META, REVISION, ROLES, USERS, revision_key};
-use crate::sorter::{Sorted, Sorter};
+use crate::sorter::{Sorted, Sorter, SpaceCheck};
 use crate::tree::{Bucket, Pages};
 
 /// The buckets, in the order of their names. Rows are sorted by the index of their bucket here, and then by key.
@@ -32,6 +32,13 @@ impl Export {
         Export {
             sorter: Sorter::new(dir, limit),
         }
+    }
+
+    /// Has it ask `space_check` before it writes.
+    #[must_use]
+    pub fn with_space_check(self, space_check: SpaceCheck) -> Export {
+        let sorter = self.sorter.with_space_check(space_check);
+        Export { sorter }
     }
 
     /// Adds a version of a key, put in `kv.mod_revision`.

@@ -31,4 +31,4 @@ pub use backup::{Backup, Sum};
 pub use export::{Export, Laid};
 pub use fault::Fault;
 pub use rows::Change;
-pub use sorter::{Merge, Sorted, Sorter};
+pub use sorter::{Merge, Sorted, Sorter, SpaceCheck};

@@ -9,6 +9,7 @@ use std::fs::File;
 use std::io::{self, BufReader, BufWriter, Read, Write};
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 /// Number of runs of one length that are merged into a longer one.
 const MERGED: usize = 64;
@@ -17,9 +18,13 @@ const READ: usize = 64 << 10;
 /// Memory overhead of a row.
 const OVERHEAD: usize = size_of::<Place>();
 
+/// Asked before so many bytes are written to a run; its error ends the sort.
+pub type SpaceCheck = Arc<dyn Fn(u64) -> io::Result<()> + Send + Sync>;
+
 /// Accepts rows in any order. Of two rows with the same key the later one counts.
 pub struct Sorter {
     dir: PathBuf,
+    space_check: SpaceCheck,
     limit: usize,
     bytes: Vec<u8>,
     places: Vec<Place>,
@@ -40,11 +45,18 @@ impl Sorter {
     pub fn new(dir: &Path, limit: usize) -> Sorter {
         Sorter {
             dir: dir.to_owned(),
+            space_check: Arc::new(|_| Ok(())),
             limit,
             bytes: Vec::new(),
             places: Vec::new(),
             runs: Vec::new(),
         }
+    }
+
+    /// Has it ask `space_check` before it writes.
+    #[must_use]
+    pub fn with_space_check(self, space_check: SpaceCheck) -> Sorter {
+        Sorter { space_check, ..self }
     }
 
     /// Takes a row.
@@ -84,7 +96,7 @@ impl Sorter {
         let key = |place: &Place| &bytes[place.at..place.at + place.key as usize];
         places.sort_unstable_by(|a, b| key(a).cmp(key(b)).then(b.at.cmp(&a.at)));
         places.dedup_by(|later, first| key(later) == key(first));
-        let mut run = Run::new(&self.dir)?;
+        let mut run = Run::new(&self.dir, &self.space_check)?;
         for place in &places {
             let (key, value) = bytes[place.at..].split_at(place.key as usize);
             run.push(key, &value[..place.value as usize])?;
@@ -105,7 +117,7 @@ impl Sorter {
             return Ok(());
         }
         let runs = std::mem::take(&mut self.runs[length]);
-        let mut longer = Run::new(&self.dir)?;
+        let mut longer = Run::new(&self.dir, &self.space_check)?;
         let short = Sorted { runs };
         let mut rows = short.rows()?;
         while let Some((key, value)) = rows.next()? {
@@ -120,11 +132,28 @@ fn length(bytes: &[u8]) -> io::Result<u32> {
 }
 
 /// A run that is written: each row with the lengths of key and value before it.
-struct Run(BufWriter<File>);
+struct Run(BufWriter<CheckedFile>);
+
+struct CheckedFile {
+    file: File,
+    space_check: SpaceCheck,
+}
+
+impl Write for CheckedFile {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        (self.space_check)(bytes.len() as u64)?;
+        self.file.write(bytes)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.file.flush()
+    }
+}
 
 impl Run {
-    fn new(dir: &Path) -> io::Result<Run> {
-        Ok(Run(BufWriter::with_capacity(READ, tempfile::tempfile_in(dir)?)))
+    fn new(dir: &Path, space_check: &SpaceCheck) -> io::Result<Run> {
+        let (file, space_check) = (tempfile::tempfile_in(dir)?, space_check.clone());
+        Ok(Run(BufWriter::with_capacity(READ, CheckedFile { file, space_check })))
     }
 
     fn push(&mut self, key: &[u8], value: &[u8]) -> io::Result<()> {
@@ -135,7 +164,7 @@ impl Run {
     }
 
     fn finish(self) -> io::Result<File> {
-        self.0.into_inner().map_err(io::IntoInnerError::into_error)
+        Ok(self.0.into_inner().map_err(io::IntoInnerError::into_error)?.file)
     }
 }
 

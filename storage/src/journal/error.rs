@@ -12,7 +12,9 @@ pub enum JournalError {
     #[error("a write to the journal failed, so nothing more may be written: {0}")]
     Write(String),
     /// The journal's thread broke an invariant.
-    #[error("the journal's thread panicked; its message is in the log above")]
+    #[error(
+        "the journal's thread panicked; its message is in the log above. Start the node again, and report that message as a bug"
+    )]
     Panicked,
     /// The journal is being closed.
     #[error("the journal is closed")]
@@ -23,7 +25,9 @@ pub enum JournalError {
 #[derive(Clone, PartialEq, Debug, Error)]
 pub enum SubmitError {
     /// Too many writes wait for the disk.
-    #[error("{queued_writes} writes with {queued_bytes} bytes wait for the disk already")]
+    #[error(
+        "{queued_writes} writes with {queued_bytes} bytes wait for the disk already: it hangs, or is far too slow. Repair the disk, then start the node again"
+    )]
     Full {
         /// The writes that were not queued.
         writes: Vec<Write>,
@@ -75,13 +79,13 @@ pub enum OpenError {
         dir: PathBuf,
     },
     /// Its creation was interrupted before any promise.
-    #[error("the creation of the journal in {} was interrupted: remove the data folder and start the node with --bootstrap again", dir.display())]
+    #[error("the journal in {} does not name its node: its creation was interrupted, or it has lost files. Only if this node has never run, remove the data folder and repeat its first start (--bootstrap or --join); otherwise see docs/node-down.md, \"A node that must not vote\"", dir.display())]
     Unfinished {
         /// The folder.
         dir: PathBuf,
     },
     /// It belongs to another node.
-    #[error("the journal in {} is not this node's: {differences}. Either `data_dir` names another node's disk, or `node` another node", dir.display())]
+    #[error("the journal in {} is not this node's: {differences}. Either `data_dir` names another node's disk, or `node` another node: correct the setting, or mount the right disk", dir.display())]
     Foreign {
         /// The folder.
         dir: PathBuf,
@@ -99,7 +103,7 @@ pub enum OpenError {
         known: u32,
     },
     /// A process has it open.
-    #[error("the journal in {} is in use by {}: only one process may have it open", dir.display(), holder.map_or("another process".to_owned(), |pid| format!("process {pid}")))]
+    #[error("the journal in {} is in use by {}: only one process may have it open. Stop that one, or name another `data_dir`", dir.display(), holder.map_or("another process".to_owned(), |pid| format!("process {pid}")))]
     Locked {
         /// The folder.
         dir: PathBuf,

@@ -16,6 +16,9 @@ use super::synced;
 use crate::manifest;
 use crate::manifest::StandIn;
 
+/// RocksDB's errors for a lock that another process holds, or this one.
+const LOCK_CONFLICTS: [&str; 2] = ["While lock file", "lock hold by current process"];
+
 /// A6: the reason to refuse a journal with a damaged `MANIFEST`, which RocksDB might read for ever.
 pub(super) fn unsound(dir: &Path, fault: manifest::Fault) -> OpenError {
     let dir = dir.to_owned();
@@ -75,7 +78,11 @@ pub(super) fn read_identity(db: &DB, dir: &Path) -> Result<(Identity, Format), O
 
 /// Refuses a folder that is no journal.
 pub(super) fn present(dir: &Path) -> Result<(), OpenError> {
-    if dir.join("CURRENT").exists() {
+    let has_current = dir.join("CURRENT").try_exists().map_err(|error| OpenError::Engine {
+        dir: dir.to_owned(),
+        reason: error.to_string(),
+    })?;
+    if has_current {
         return Ok(());
     }
     // A folder with other content was a journal once.
@@ -134,10 +141,13 @@ pub(super) fn refusal(dir: &Path, error: &rocksdb::Error) -> OpenError {
     let dir = dir.to_owned();
     match error.kind() {
         rocksdb::ErrorKind::Corruption => OpenError::Damaged { dir, what: reason },
-        rocksdb::ErrorKind::IOError if reason.contains("lock") => OpenError::Locked {
-            holder: holder(&dir.join("LOCK")),
-            dir,
-        },
+        // Other errors name the lock file too, such as a missing permission to open it.
+        rocksdb::ErrorKind::IOError if LOCK_CONFLICTS.iter().any(|conflict| reason.contains(conflict)) => {
+            OpenError::Locked {
+                holder: holder(&dir.join("LOCK")),
+                dir,
+            }
+        }
         _ => OpenError::Engine { dir, reason },
     }
 }

@@ -65,7 +65,7 @@ pub enum ApplyError {
     #[error(transparent)]
     Tables(#[from] TablesError),
     /// A newer build proposed it.
-    #[error("slot {slot} cannot be applied: {reason}")]
+    #[error("slot {slot} cannot be applied: {reason}. Upgrade this node to the build of the other members")]
     Newer {
         /// Which slot.
         slot: Slot,

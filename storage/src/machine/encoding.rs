@@ -15,6 +15,13 @@ pub const FORMAT: u8 = 5;
 /// The format of commands in all builds: puts, deletions, transactions.
 const FORMAT_1: u8 = 1;
 
+// The second byte of a payload: the index of the command's variant.
+const PUT_TAG: u8 = 0;
+const DELETE_TAG: u8 = 1;
+const TXN_TAG: u8 = 2;
+const COMPACT_TAG: u8 = 3;
+const GUARDED_TAG: u8 = 9;
+
 /// Maximum nesting of transactions in a decoded command. The check before proposing is stricter: each level takes at
 /// least one operation of its parent's budget.
 pub const MAX_DEPTH: usize = 256;
@@ -43,6 +50,23 @@ impl Command {
                 PAYLOAD.take();
                 command
             }
+        }
+    }
+
+    /// Whether the command in `payload` counts against a keyspace's limit of writes: a put, a deletion, a compaction, or a transaction
+    /// other than the empty one of the canary. It reads only the first bytes, so every node can afford it for every command.
+    #[must_use]
+    pub fn is_limited_write(payload: &[u8]) -> bool {
+        let is_write = |payload: &[u8]| match payload {
+            [_, TXN_TAG, 0, 0, 0] => false,
+            [_, PUT_TAG | DELETE_TAG | TXN_TAG | COMPACT_TAG, ..] => true,
+            _ => false,
+        };
+        match payload {
+            [_, GUARDED_TAG, rest @ ..] => {
+                postcard::from_bytes::<(u64, &[u8])>(rest).is_ok_and(|(_, inner)| is_write(inner))
+            }
+            _ => is_write(payload),
         }
     }
 
@@ -291,5 +315,35 @@ mod tests {
             hostile.extend([0, 1, 3]);
         }
         assert_eq!(decode(&hostile), Err(Undecodable::Malformed));
+    }
+
+    #[test]
+    fn a_limit_counts_writes_of_keys_with_and_without_authentication() {
+        use crate::machine::{Compact, DeleteRange, Guarded, LeaseGrant, LeaseRevoke, LeaseTerm, Op};
+        let put = Put {
+            key: "k".into(),
+            value: vec![7; 300].into(),
+            ..Put::default()
+        };
+        let txn = Txn {
+            success: vec![Op::Put(put.clone())],
+            ..Txn::default()
+        };
+        for (command, counts) in [
+            (Command::Put(put), true),
+            (Command::DeleteRange(DeleteRange::default()), true),
+            (Command::Txn(txn), true),
+            (Command::Compact(Compact::default()), true),
+            (Command::Txn(Txn::default()), false),
+            (Command::LeaseGrant(LeaseGrant::default()), false),
+            (Command::LeaseRevoke(LeaseRevoke::default()), false),
+            (Command::LeaseTerm(LeaseTerm::default()), false),
+            (Command::Keyspace(KeyspaceChange::Limit(None)), false),
+        ] {
+            let payload = command.encode();
+            assert_eq!(Command::is_limited_write(&payload), counts, "{command:?}");
+            let guarded = Command::Guarded(Guarded { auth: 1000, payload }).encode();
+            assert_eq!(Command::is_limited_write(&guarded), counts, "guarded {command:?}");
+        }
     }
 }

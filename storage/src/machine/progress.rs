@@ -19,7 +19,7 @@ use super::reply::Revision;
 use super::watch::feed::Feed;
 use super::watch::slip::{Slip, slips};
 use crate::step::{self, reached};
-use crate::tables::{Frozen, Step, Tables, TablesError};
+use crate::tables::{Caching, Frozen, Step, Tables, TablesError};
 
 /// The progress of the state machine; part of every table batch, so that it is durable together with the changes (C2).
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
@@ -203,7 +203,7 @@ impl<T: Tables> Shared<T> {
     pub(super) fn open(tables: T) -> Result<(Arc<Shared<T>>, Progress), TablesError> {
         let progress = Progress::load(&tables)?;
         let mut empty = true;
-        tables.scan(keys::BEGIN, Some(keys::END), &mut |_, _| {
+        tables.skim(keys::BEGIN, Some(keys::END), Caching::Once, &mut |_, _| {
             empty = false;
             Step::Stop
         })?;

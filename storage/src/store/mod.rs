@@ -96,7 +96,7 @@ pub enum StoreError {
     #[error("{0}")]
     Staging(String),
     /// The state belongs to another node than the journal.
-    #[error("the state in {} belongs to another node than the journal beside it: {what}", dir.display())]
+    #[error("the state in {} belongs to another node than the journal beside it: {what}. If the journal is this node's own, move that state away and start again: the node fetches a snapshot", dir.display())]
     Foreign {
         /// The state's folder.
         dir: PathBuf,
@@ -104,7 +104,7 @@ pub enum StoreError {
         what: String,
     },
     /// The state cannot be used, and nothing else has its content.
-    #[error("the state in {} cannot be used ({why}), and this cluster has no other node to fetch it from. Nothing was changed: `synod disk check {}` lists all that is wrong, and a backup brings the node back", dir.display(), dir.display())]
+    #[error("the state in {} cannot be used ({why}), and this cluster has no other node to fetch it from. Nothing was changed: `synod disk check {}` lists all that is wrong, and docs/restore.md, \"Restore into a new cluster\", tells how a backup brings the data back", dir.display(), dir.display())]
     OnlyCopy {
         /// The folder.
         dir: PathBuf,
@@ -221,10 +221,22 @@ impl Store {
         settings: StoreSettings,
         journal: &Journal,
     ) -> Result<(Machine<RocksTables>, Recovered), StoreError> {
-        let tables = state::open(dir, expected, settings.state, journal, settings.alone)?;
-        tables.share_values(journal.files());
-        let installed = installed(&tables)?;
-        let machine = Machine::open(tables, settings.head_cache_bytes)?;
+        let load = |tables: RocksTables| {
+            tables.share_values(journal.files());
+            let installed = installed(&tables)?;
+            Ok((Machine::open(tables, settings.head_cache_bytes)?, installed))
+        };
+        let (machine, installed) = match load(state::open(dir, expected, settings.state, journal, settings.alone)?) {
+            Err(TablesError::Damaged { what }) => load(state::give_up(
+                dir,
+                expected,
+                settings.state,
+                journal,
+                settings.alone,
+                what,
+            )?)?,
+            loaded => loaded?,
+        };
         let mut recovered = journal.recover_beside(machine.progress().applied, installed)?;
         // R2: the journal has a change from the time when it was chosen, the state from when it was applied or installed.
         let known = [recovered.configurations.take(), machine.configurations().cloned()];

@@ -67,12 +67,24 @@ pub(super) fn open(
     remove(&incoming_dir(dir)).map_err(|error| folder(dir, &error))?;
     match found {
         Opened::Whole(tables, _) => Ok(*tables),
-        Opened::Useless(why) if is_only_copy(journal, alone)? => Err(StoreError::OnlyCopy {
-            dir: dir.to_owned(),
-            why,
-        }),
-        Opened::Useless(why) => anew(dir, expected, settings, &why),
+        Opened::Useless(why) => give_up(dir, expected, settings, journal, alone, why),
     }
+}
+
+/// Replaces a closed state that cannot be used by an empty one, unless it is the only copy.
+pub(super) fn give_up(
+    dir: &Path,
+    expected: &Identity,
+    settings: StateSettings,
+    journal: &Journal,
+    alone: bool,
+    why: String,
+) -> Result<RocksTables, StoreError> {
+    if is_only_copy(journal, alone)? {
+        let dir = dir.to_owned();
+        return Err(StoreError::OnlyCopy { dir, why });
+    }
+    anew(dir, expected, settings, &why)
 }
 
 /// Whether neither the journal nor a peer can bring back the state; `alone` says it for the first configuration.
@@ -112,6 +124,8 @@ fn look(dir: &Path, place: &Path, expected: &Identity, settings: StateSettings) 
     }
     let opened = RocksTables::open(place, false, settings).and_then(|tables| {
         let owner = foreign(&tables, expected)?;
+        // Read here, so that damage in this row counts like any other.
+        installed(&tables)?;
         Ok((Progress::load(&tables)?, owner, tables))
     });
     match opened {

@@ -11,7 +11,7 @@ use paxos::{ClusterId, Entry, Logged, Record, Slot};
 use quorum::{Epoch, NodeId};
 use storage::machine::{Machine, Progress};
 use storage::snapshot::{Origin, RocksSink, RocksSinkOptions, Source, Staging};
-use storage::tables::{MemoryTables, StateSettings, Tables};
+use storage::tables::{MemoryTables, RocksTables, StateSettings, TableBatch, Tables};
 use storage::{Store, StoreError, StoreSettings};
 
 const SETTINGS: StateSettings = StateSettings {
@@ -324,7 +324,16 @@ fn a_state_that_is_missing_or_damaged_is_set_aside_and_the_node_keeps_its_vote()
     let live = dir.path().join("live");
     learner(&live);
     type Harm = fn(&Path);
-    let harms: [(&str, bool, Harm); 7] = [
+    let harms: [(&str, bool, Harm); 8] = [
+        ("a row that only the state machine reads", true, |dir| {
+            let tables = RocksTables::open(&dir.join("state"), false, SETTINGS).expect("it is whole");
+            let mut batch = tables.batch(0);
+            batch.put(b"s-no-session", b"rubbish");
+            tables
+                .write(batch)
+                .and_then(|()| tables.flush())
+                .expect("a healthy disk");
+        }),
         ("no folder", false, |dir| {
             fs::remove_dir_all(dir.join("state")).expect("a folder")
         }),

@@ -107,7 +107,7 @@ impl<A: Kv + Lease + Cluster + Maintenance + Watch + Lock + Election + Clone> Se
         B: tonic::codegen::Body<Data: Send, Error: Into<StdError> + Send> + Send + 'static,
     {
         let path = request.uri().path();
-        if path == "/etcdserverpb.KV/Range" {
+        if matches!(path, "/etcdserverpb.KV/Range" | "/etcdserverpb.KV/RangeStream") {
             let call = self.kv.clone().call(request);
             Box::pin(async move { call.await.map(answer::unpack) })
         } else if path.starts_with("/etcdserverpb.KV/") {

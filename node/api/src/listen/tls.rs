@@ -9,9 +9,10 @@ use base::clock::since_1970;
 use base::renewed;
 use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{Acceptor, NoServerSessionStorage};
-use rustls::{AlertDescription, CertificateError, ServerConfig};
+use rustls::version::{TLS12, TLS13};
+use rustls::{AlertDescription, CertificateError, PeerIncompatible, ServerConfig};
 use rustls_pki_types::CertificateDer;
-use settings::Files;
+use settings::{Files, TlsVersion};
 use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio_rustls::LazyConfigAcceptor;
@@ -120,9 +121,10 @@ impl Tls {
     /// # Errors
     /// A file cannot be read or used; the text names it.
     pub fn load_if(files: Option<&Files>, protocols: Protocols, data_dir: &Path) -> Result<Option<Tls>, String> {
-        files
+        let loaded = files
             .map(|files| Tls::load(files.clone(), protocols, data_dir))
-            .transpose()
+            .transpose();
+        loaded.map_err(|reason| format!("{reason}. Correct the file, or its path in the settings"))
     }
 
     fn load(files: Files, protocols: Protocols, data_dir: &Path) -> Result<Tls, String> {
@@ -315,8 +317,12 @@ fn configuration(
         }
         other => format!("{} cannot be used: {other}", files.certificate.display()),
     };
+    let versions: &[_] = match files.min_version {
+        TlsVersion::Tls12 => &[&TLS13, &TLS12],
+        TlsVersion::Tls13 => &[&TLS13],
+    };
     let builder = ServerConfig::builder_with_provider(provider())
-        .with_safe_default_protocol_versions()
+        .with_protocol_versions(versions)
         .map_err(together)?;
     let builder = match verifier {
         Some(verifier) => builder.with_client_cert_verifier(verifier),
@@ -376,6 +382,14 @@ pub(super) fn explain(error: &io::Error) -> (Why, String) {
             };
             (Why::Distrusted, reason.to_owned())
         }
+        rustls::Error::PeerIncompatible(
+            PeerIncompatible::SupportedVersionsExtensionRequired
+            | PeerIncompatible::Tls12NotOffered
+            | PeerIncompatible::Tls12NotOfferedOrEnabled,
+        ) => (
+            Why::Handshake,
+            "it offers no version of TLS that this port accepts (min_version)".to_owned(),
+        ),
         other => (Why::Handshake, format!("no handshake: {other}")),
     }
 }

@@ -18,8 +18,8 @@ use tonic::{Response, Status};
 
 use super::budget::{GivenUp, ResponseBudget, Unsent};
 
-/// Room for what comes before the keys: the message's length, and the header.
-const FRONT: usize = 5 + 2 + 4 * 11;
+/// Room for what comes before the keys: the message's length, the field of a stream's message, and the header.
+const FRONT: usize = 5 + 6 + 2 + 4 * 11;
 /// Room for what comes behind them: whether there are more, and the count.
 const BACK: usize = 2 + 11;
 
@@ -27,6 +27,15 @@ const BACK: usize = 2 + 11;
 /// counts as gone.
 const FIRST: usize = 1 << 10;
 const LARGEST: usize = 256 << 10;
+
+/// The message that carries an answer.
+#[derive(Copy, Clone, PartialEq, Eq)]
+pub(crate) enum Framing {
+    /// A `RangeResponse`.
+    Unary,
+    /// A `RangeStreamResponse`, whose only field is that.
+    Streamed,
+}
 
 /// The keys of an answer.
 pub(crate) struct Keys {
@@ -37,6 +46,7 @@ pub(crate) struct Keys {
     /// Bytes after which it takes no more.
     most: usize,
     is_over: bool,
+    framing: Framing,
 }
 
 impl Keys {
@@ -48,6 +58,7 @@ impl Keys {
             bytes: 0,
             most,
             is_over: false,
+            framing: Framing::Unary,
         }
     }
 
@@ -72,6 +83,11 @@ impl Keys {
         self.full.push(full.freeze());
     }
 
+    /// Sets the message that carries it.
+    pub(crate) fn framed(self, framing: Framing) -> Keys {
+        Keys { framing, ..self }
+    }
+
     /// The whole message, on its way.
     pub(crate) fn send(
         mut self,
@@ -89,13 +105,19 @@ impl Keys {
 
         let mut front = BytesMut::with_capacity(FRONT);
         front.put_bytes(0, 5);
+        let too_large = || Status::out_of_range("synod: the answer is larger than a message can be: ask with a limit");
+        if self.framing == Framing::Streamed {
+            let behind_header = self.full.iter().map(Bytes::len).sum::<usize>() - FRONT;
+            let inner = 1 + encoded_len_varint(header.encoded_len() as u64) + header.encoded_len() + behind_header;
+            encode_key(1, WireType::LengthDelimited, &mut front);
+            encode_varint(u32::try_from(inner).map_err(|_| too_large())?.into(), &mut front);
+        }
         encode_key(1, WireType::LengthDelimited, &mut front);
         encode_varint(header.encoded_len() as u64, &mut front);
         header.encode(&mut front).expect("there is room for it");
         let unused = FRONT - front.len();
         let length = self.full.iter().map(Bytes::len).sum::<usize>() - unused - 5;
-        let length = u32::try_from(length)
-            .map_err(|_| Status::out_of_range("synod: the answer is larger than a message can be: ask with a limit"))?;
+        let length = u32::try_from(length).map_err(|_| too_large())?;
         front[1..5].copy_from_slice(&length.to_be_bytes());
         let first = std::mem::take(&mut self.full[0]);
         let mut first = first

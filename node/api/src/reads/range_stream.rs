@@ -3,6 +3,8 @@
 //! All pieces are of one revision, which the header at the end names: a watch from there on includes all writes during the stream. The
 //! next piece is read when the connection has room for it; together they equal the answer of `Range` at the beginning of the stream. If
 //! the store is compacted beyond the revision meanwhile, the stream ends with etcd's error.
+//!
+//! A sort target without an order means ascending, as for `Range`. Sorting needs all keys at once, so that answer is a single piece.
 
 use std::pin::Pin;
 use std::time::Instant;
@@ -10,12 +12,13 @@ use std::time::Instant;
 use bytes::{BufMut, Bytes, BytesMut};
 use engine::requests::Failure;
 use engine::shares::Cost;
-use futures_util::stream::{Stream, StreamExt, try_unfold};
+use futures_util::stream::{Stream, StreamExt, empty, try_unfold};
 use proto::etcdserverpb::{RangeRequest, RangeResponse, RangeStreamResponse};
 use proto::mvccpb::KeyValue;
 use storage::machine::{Found, Page, Range, Revision, SortOrder, SortTarget, Wanted, validate_range};
 use tonic::{Request, Response, Status};
 
+use super::answer::Framing;
 use super::reading::until;
 use crate::error::{of_failure, of_kv};
 use crate::services::auth::Standing;
@@ -40,6 +43,12 @@ impl Api {
         check(&range)?;
         let turn = self.turn(Cost::Read, deadline).await?;
         self.see(serializable, revision, turn.left).await?;
+        if range.sort_target != SortTarget::Key {
+            let answer = self.answer_as(Framing::Streamed, range, until).await?;
+            self.may_tell()?;
+            // The message is written already, and takes the place of this stream.
+            return Ok(answer.map(|_| empty().boxed()));
+        }
         let is_now = range.revision <= 0;
         if is_now {
             range.revision = self.inner.store.revision().0;
@@ -72,9 +81,10 @@ impl Api {
     }
 }
 
-/// As in etcd, requests that need the whole answer in memory are refused, and clients then use `Range`.
+/// Refuses the same requests as etcd; clients then use `Range`.
 fn check(range: &Range) -> Result<(), Status> {
-    if range.sort_target != SortTarget::Key || range.sort_order == SortOrder::Descend {
+    let is_by_key = range.sort_target == SortTarget::Key && range.sort_order == SortOrder::Ascend;
+    if range.sort_order != SortOrder::None && !is_by_key {
         return Err(Status::unimplemented("RangeStream does not support custom sort orders"));
     }
     let filters = [

@@ -22,7 +22,7 @@ use tokio::time::timeout_at;
 use tonic::metadata::MetadataMap;
 use tonic::{Response, Status};
 
-use super::answer::Keys;
+use super::answer::{Framing, Keys};
 use super::budget::Full;
 use super::readers::Unserved;
 use crate::error::{of_failure, of_read_failure, of_unread};
@@ -49,6 +49,16 @@ pub(crate) async fn aside<T: Send + 'static>(work: impl FnOnce() -> T + Send + '
 impl Api {
     /// Answers a range, once local state is new enough.
     pub(crate) async fn answer(&self, range: Range, until: Option<Instant>) -> Result<Response<RangeResponse>, Status> {
+        self.answer_as(Framing::Unary, range, until).await
+    }
+
+    /// [`Api::answer`] in the message of either call.
+    pub(super) async fn answer_as(
+        &self,
+        framing: Framing,
+        range: Range,
+        until: Option<Instant>,
+    ) -> Result<Response<RangeResponse>, Status> {
         let budget = &self.inner.budget;
         let range = Arc::new(range);
         // A single key is always read here, because that is quickest. A long page would be read twice.
@@ -61,7 +71,7 @@ impl Api {
             };
             let (glance, _) = self.glance(until, read).await?;
             if let Some((answer, summary, revision)) = glance.map_err(|unread| self.unread(unread))? {
-                return answer.send(&self.header(revision), summary, budget);
+                return answer.framed(framing).send(&self.header(revision), summary, budget);
             }
         }
         self.in_time(until, budget.enter()).await?;
@@ -71,10 +81,10 @@ impl Api {
                 let _turn = self.in_time(until, budget.turn()).await?;
                 let page = self.page(&range, usize::MAX, until).await?;
                 let (answer, summary, revision) = page.ok_or_else(|| Status::internal("synod: the read failed"))?;
-                return answer.send(&self.header(revision), summary, budget);
+                return answer.framed(framing).send(&self.header(revision), summary, budget);
             }
         };
-        answer.send(&self.header(revision), summary, budget)
+        answer.framed(framing).send(&self.header(revision), summary, budget)
     }
 
     /// Reads a range on a thread for long reads; returns nothing if the answer would have more than `most` bytes.

@@ -6,6 +6,7 @@
 use std::io::{self, ErrorKind, Write};
 
 use archive::{Exporter, FORMAT};
+use base::space::Reserve;
 use bytes::{Bytes, BytesMut};
 use etcd_backup::Laid;
 use proto::etcdserverpb::{ResponseHeader, SnapshotResponse};
@@ -54,7 +55,9 @@ impl Api {
                  `synod snapshot save`",
             ));
         }
-        let mut exporter = Exporter::new(self.inner.store.folder(), MEMORY);
+        // The state may compress far better than that check assumes.
+        let reserve = Reserve::new(self.inner.store.folder(), status.disk.reserve_bytes);
+        let mut exporter = Exporter::new(reserve.dir(), MEMORY).keeping(&reserve);
         let (mut verifier, mut fault) = (Verifier::new(), None);
         let read = self.inner.store.snapshot(origin(&status), &mut |_, piece| {
             let taken = verifier.take(&piece, &mut |key, value| exporter.row(key, value));

@@ -1,7 +1,8 @@
 //! `etcdserverpb.Cluster`.
 //!
 //! etcd adds a member only by its peer URL. Here a member also has a region, because quorums are made of them, so the URL carries
-//! it: `http://10.2.0.3:7400?region=eu-west-1&zone=eu-west-1b&name=eu-3` (peers speak QUIC, but etcdctl knows no such scheme).
+//! it: `http://10.2.0.3:7400?region=eu-west-1&zone=eu-west-1b&name=eu-3` (peers speak QUIC, but etcdctl knows no such scheme). If all
+//! members are in one region, that is the default.
 //!
 //! Changes that put acknowledged writes at risk are refused here, because etcd's API has no field to accept the risk; `synod member` and
 //! `synod quorum apply` have options for it. Changes that depend on members that are not running are refused for every client
@@ -10,6 +11,7 @@
 //! Clients recognise etcd's errors by their exact texts. So a refusal that etcd has too keeps its text, and the log has the next step; every other
 //! refusal names it.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use client::survey::region::newly_decisive;
@@ -59,7 +61,8 @@ impl Cluster for Api {
                 let node = (1..).map(NodeId).find(|node| !used(*node)).unwrap_or(NodeId(u64::MAX));
                 let life = Incarnation(proposal.epoch.0);
                 let role = if request.is_learner { Role::Learner } else { Role::Voter };
-                proposal.members.push(peer.member(node, life, role)?);
+                let member = peer.member(node, life, role, &proposal.members)?;
+                proposal.members.push(member);
                 Ok(node)
             })
             .await?;
@@ -320,12 +323,25 @@ impl Peer {
         Ok(peer)
     }
 
-    fn member(&self, node: NodeId, incarnation: Incarnation, role: Role) -> Result<quorum::Member, Status> {
-        let region = self.region.clone().ok_or_else(|| {
-            Status::invalid_argument(
-                "synod: quorums are made of regions, so the peer URL must name one: http://HOST:PORT?region=REGION",
-            )
-        })?;
+    /// The new member beside the `present` ones.
+    fn member(
+        &self,
+        node: NodeId,
+        incarnation: Incarnation,
+        role: Role,
+        present: &[quorum::Member],
+    ) -> Result<quorum::Member, Status> {
+        let regions: BTreeSet<&str> = present.iter().map(|member| member.region.as_str()).collect();
+        let region = match (&self.region, &Vec::from_iter(regions)[..]) {
+            (Some(named), _) => named.clone(),
+            (None, [only]) => (*only).to_owned(),
+            (None, several) => {
+                return Err(Status::invalid_argument(format!(
+                    "synod: the members are in several regions ({}), so the peer URL must name one: http://HOST:PORT?region=REGION",
+                    several.join(", ")
+                )));
+            }
+        };
         Ok(quorum::Member {
             node,
             incarnation,
@@ -350,7 +366,9 @@ mod tests {
     #[test]
     fn a_newcomer_has_no_name_until_it_is_heard_of() {
         let peer = parse("http://b:7400?region=eu&name=b").expect("good");
-        let newcomer = peer.member(NodeId(4), Incarnation(3), Role::Learner).expect("a region");
+        let newcomer = peer
+            .member(NodeId(4), Incarnation(3), Role::Learner, &[])
+            .expect("a region");
         let mut status = NodeStatus {
             members: vec![MemberStatus {
                 node: 4,
@@ -367,7 +385,7 @@ mod tests {
     fn a_peer_url_says_where_a_node_stands() {
         let peer = parse("http://10.2.0.3:7400?region=eu-west-1&name=eu-3").expect("good");
         let member = peer
-            .member(NodeId(6), Incarnation(3), Role::Learner)
+            .member(NodeId(6), Incarnation(3), Role::Learner, &[])
             .expect("it has a region");
         assert_eq!(
             (member.address.as_str(), member.region.as_str()),
@@ -375,9 +393,14 @@ mod tests {
         );
         assert_eq!((member.zone.as_str(), member.name.as_str()), ("eu-west-1", "eu-3"));
         let plain = parse("http://10.2.0.3:7400").expect("as etcdctl sends it");
-        let refused = plain
-            .member(NodeId(6), Incarnation(3), Role::Voter)
-            .expect_err("no region");
+        let beside = |present: &[quorum::Member]| plain.member(NodeId(7), Incarnation(4), Role::Voter, present);
+        let added = beside(&[member.clone(), member.clone()]).expect("one region");
+        assert_eq!(added.region, "eu-west-1");
+        let elsewhere = quorum::Member {
+            region: "us-east-1".to_owned(),
+            ..member.clone()
+        };
+        let refused = beside(&[member, elsewhere]).expect_err("two regions");
         assert!(refused.message().contains("must name one"), "{refused}");
         let blanks = parse("http://10.2.0.3:7400 ?region= eu-west-1 &zone=eu-west-1b\u{a0}&name= eu-3").expect("good");
         let told = [blanks.region, blanks.zone, blanks.name].map(Option::unwrap_or_default);

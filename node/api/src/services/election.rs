@@ -4,6 +4,7 @@ use std::pin::Pin;
 use std::time::Duration;
 
 use bytes::Bytes;
+use engine::shares::Cost;
 use futures_util::stream::{Stream, StreamExt, try_unfold};
 use proto::v3electionpb::election_server::Election;
 use proto::v3electionpb::{
@@ -114,6 +115,7 @@ fn named(leader: Option<LeaderKey>) -> Result<LeaderKey, Status> {
 impl Api {
     /// Changes a candidate's value, if it is still a candidate.
     async fn say(&self, leader: &LeaderKey, value: Bytes, deadline: Duration) -> Result<Revision, Status> {
+        let turn = self.turn(Cost::Write(leader.key.len() + value.len()), deadline).await?;
         let put = Put {
             key: leader.key.clone(),
             value,
@@ -127,7 +129,7 @@ impl Api {
             success: vec![Op::Put(put)],
             failure: vec![],
         };
-        let (revision, reply) = self.propose_plain(txn, deadline).await?;
+        let (revision, reply) = self.propose_plain(txn, turn.left).await?;
         if reply.succeeded {
             Ok(revision)
         } else {

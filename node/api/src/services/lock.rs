@@ -31,6 +31,7 @@ impl Lock for Api {
             key,
             ..DeleteRange::default()
         };
+        self.share.count_write();
         let (revision, _) = self.propose_plain(delete, deadline).await?;
         Ok(Response::new(UnlockResponse {
             header: Some(self.header(revision)),

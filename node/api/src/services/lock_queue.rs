@@ -7,6 +7,7 @@
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
+use engine::shares::Cost;
 use storage::machine::{
     Compare, CompareResult, CompareTarget, DeleteRange, KeyValue, Op, OpResult, Put, Range, Revision, SortOrder,
     SortTarget, Txn,
@@ -82,6 +83,9 @@ impl Api {
         value: Bytes,
         deadline: Duration,
     ) -> Result<Place, Status> {
+        // Before the grant, so that a refusal leaves no lease behind.
+        let turn = self.turn(Cost::Write(name.len() + value.len()), deadline).await?;
+        let deadline = turn.left;
         let lease = match lease {
             0 => self.grant(0, OWN_LEASE, deadline).await?.1,
             lease => lease,
@@ -159,6 +163,7 @@ impl Api {
             success: vec![Op::DeleteRange(delete)],
             failure: vec![],
         };
+        self.share.count_write();
         Ok(self.propose_plain(txn, deadline).await?.0)
     }
 

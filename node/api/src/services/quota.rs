@@ -2,9 +2,13 @@
 //!
 //! The size of a store differs between nodes, so no command in the log may depend on it. The client's node checks its own store before it
 //! proposes anything. If the store is too large, it raises an alarm through the log, under which every node refuses the same requests.
+//!
+//! A log whose quorum needs full disks runs on their reserves, so that data can be deleted. Every node refuses to add data meanwhile.
 
 use std::time::Duration;
 
+use engine::capacity::needs_full_disks;
+use quorum::Phase;
 use storage::machine::{Alarm, AlarmChange, Command, KvError};
 use tonic::Status;
 
@@ -12,9 +16,12 @@ use crate::Api;
 use crate::error::of_kv;
 
 impl Api {
-    /// Refuses requests that add data to a store at its maximum size, and raises the alarm.
+    /// Refuses requests that add data to full disks, or to a store at its maximum size; that raises the alarm.
     pub(crate) async fn has_room_for(&self, command: &Command, deadline: Duration) -> Result<(), Status> {
         let status = self.status();
+        if command.adds() && (!status.disk.enough || needs_full_disks(&status, Phase::Two)) {
+            return Err(of_kv(KvError::NoSpace));
+        }
         let quota = status.store_quota_bytes;
         if quota == 0 || !command.adds() || status.store_bytes.saturating_add(command.size() as u64) < quota {
             return Ok(());

@@ -1,11 +1,10 @@
 //! Writes the most advanced state, with all recovered slots applied, to a file.
 
-use std::fs::{self, File};
-use std::io::Write as _;
+use std::fs;
+use std::io::{BufWriter, Write as _};
 use std::path::{Path, PathBuf};
 
 use paxos::{ClusterId, Entry, Slot, Value};
-use settings::private;
 use storage::Survivor;
 use storage::journal::Identity;
 use storage::machine::Machine;
@@ -14,6 +13,7 @@ use storage::tables::{RocksTables, StateSettings, Tables};
 
 use super::decide::{Contradiction, Fate, decide};
 use super::{Governing, Report, Wreck, witnesses};
+use crate::part::{Part, PartWriter, folder};
 use crate::{Encoder, Facts, read, seal};
 
 /// Number of slots in one batch.
@@ -32,17 +32,27 @@ pub(super) fn rebuild(
     if building.exists() {
         fs::remove_dir_all(&building).map_err(named)?;
     }
+    fs::create_dir_all(folder(to)).map_err(named)?;
+    let (part, file) = Part::create(to)?;
+    // The copy of a state and the file are there at the same time, and neither is much smaller than the state.
+    let states = wreck.folders.iter().map(|dir| size_of_files(&dir.join("state")));
+    part.require(states.min().unwrap_or_default())?;
     fs::create_dir_all(&building).map_err(named)?;
-    let written = copy_best(wreck, survivors, governing, &building, report).and_then(|tables| {
+    let written = copy_best(wreck, survivors, governing, &building, &part, report).and_then(|tables| {
         let failed = |error: &dyn std::fmt::Display| format!("{}: {error}", building.display());
         let mut machine = Machine::open(tables, 1 << 20).map_err(|error| failed(&error))?;
         machine.found(wreck.genesis.clone());
-        apply_rest(survivors, governing, &mut machine, report)?;
+        apply_rest(survivors, governing, &mut machine, &part, report)?;
         machine.flusher().flush().map_err(|error| failed(&error))?;
-        save(origin(wreck, governing), machine.tables(), to)
+        save(origin(wreck, governing), machine.tables(), part, file)
     });
     fs::remove_dir_all(&building).map_err(named)?;
     written
+}
+
+fn size_of_files(dir: &Path) -> u64 {
+    let files = fs::read_dir(dir).into_iter().flatten().flatten();
+    files.filter_map(|file| Some(file.metadata().ok()?.len())).sum()
 }
 
 fn beside(path: &Path, end: &str) -> PathBuf {
@@ -65,6 +75,7 @@ fn copy_best(
     survivors: &[Survivor],
     governing: &Governing,
     building: &Path,
+    part: &Part,
     report: &mut Report,
 ) -> Result<RocksTables, String> {
     let failed = |error: &dyn std::fmt::Display| format!("{}: {error}", building.display());
@@ -84,6 +95,7 @@ fn copy_best(
     let mut staging = Staging::new(ClusterId(wreck.cluster_id), best.applied(), sink);
     let mut number = 0;
     while let Some(piece) = source.piece(number).map_err(|error| failed(&error))? {
+        part.require(piece.payload.len() as u64)?;
         staging.take(&piece.payload).map_err(|error| failed(&error))?;
         number += 1;
     }
@@ -96,6 +108,7 @@ fn apply_rest(
     survivors: &[Survivor],
     governing: &mut Governing,
     machine: &mut Machine<RocksTables>,
+    part: &Part,
     report: &mut Report,
 ) -> Result<(), String> {
     let last = survivors.iter().map(Survivor::last).max().unwrap_or_default();
@@ -119,6 +132,7 @@ fn apply_rest(
         let change = matches!(value, Value::Reconfigure(_));
         batch.push(Entry { slot, value });
         if batch.len() == AT_ONCE || slot == last || change {
+            part.require(batch.iter().map(|entry| entry.value.size() as u64).sum())?;
             machine
                 .apply(&batch, |_| false, |_, _| {})
                 .map_err(|error| error.to_string())?;
@@ -138,24 +152,18 @@ fn apply_rest(
 }
 
 /// As in `synod snapshot save`, the file gets its name only after it is checked and durable.
-fn save(origin: Origin, tables: &RocksTables, to: &Path) -> Result<Facts, String> {
-    let part = beside(to, ".part");
-    let named = |error: std::io::Error| format!("{}: {error}", part.display());
+fn save(origin: Origin, tables: &RocksTables, part: Part, mut file: BufWriter<PartWriter>) -> Result<Facts, String> {
+    let named = |error: std::io::Error| part.explain(&error);
     let source = Source::new(tables.freeze(), origin, tables.rows(), PIECE_BYTES).map_err(|error| error.to_string())?;
     let mut source = source.for_a_file(seal);
-    let mut file = private::create(&part).map_err(named)?;
     let (mut encoder, mut number) = (Encoder::default(), 0);
     while let Some(piece) = source.piece(number).map_err(|error| error.to_string())? {
         file.write_all(&encoder.piece(&piece.payload)).map_err(named)?;
         number += 1;
     }
     file.write_all(&encoder.finish()).map_err(named)?;
-    file.sync_all().map_err(named)?;
-    let facts = read(&part, &mut |_| Ok(()))?;
-    fs::rename(&part, to).map_err(named)?;
-    let folder = to.parent().filter(|folder| *folder != Path::new(""));
-    File::open(folder.unwrap_or(Path::new(".")))
-        .and_then(|folder| folder.sync_all())
-        .map_err(named)?;
+    part.sync(file)?;
+    let facts = read(part.path(), &mut |_| Ok(()))?;
+    part.keep()?;
     Ok(facts)
 }

@@ -172,6 +172,7 @@ impl Delete {
             accept: self.accept.clone(),
         })?;
         println!("{name} is deleted; until tomorrow `synod keyspace undelete {name}` has it back");
+        println!("its data takes disk space until then; `synod keyspace purge {name}` erases it now");
         if let Some(warning) = warning {
             println!("WARNING: {warning}");
         }

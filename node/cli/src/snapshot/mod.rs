@@ -174,7 +174,7 @@ fn restore_node(told: &Restore, settings: &Path) -> Result<Facts, String> {
         incarnation: member.incarnation,
     };
     private::close(&settings.data_dir);
-    archive::restore(&told.file, &settings.data_dir, told.bump_revision, identity)
+    archive::restore(&told.file, &settings, told.bump_revision, identity)
 }
 
 pub(super) fn show(facts: &Facts, output: Format) -> String {

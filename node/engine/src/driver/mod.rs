@@ -103,6 +103,8 @@ pub struct Driver {
     pub metrics: Arc<ConsensusMetrics>,
     /// The node's clock.
     pub clock: Clock,
+    /// Publishes [`Replica::clock_difference`].
+    pub clock_difference: watch::Sender<Option<i64>>,
     /// Serves and fetches snapshots. Dropped after `news`, because its threads end when `news` is closed.
     pub snapshots: Snapshots,
 }
@@ -193,6 +195,11 @@ impl Driver {
             gather(&mut self.requests, &mut requests);
             let now = self.clock.now();
             for input in news.drain(..) {
+                if let Input::SnapshotRefused { snapshot } = input
+                    && self.snapshots.lacks_space()
+                {
+                    self.replica.postpone_snapshot(snapshot);
+                }
                 self.replica.step(now, input);
             }
             for inbound in frames.drain(..) {
@@ -342,6 +349,9 @@ impl Driver {
         let status = self.publisher.status.borrow();
         self.metrics.update(&status);
         self.share.limit_writes(status.write_limit);
+        let difference = self.replica.clock_difference();
+        self.clock_difference
+            .send_if_modified(|known| std::mem::replace(known, difference).is_some() != difference.is_some());
         // Until all are upgraded, a node can go back to a build that knows no files of values.
         if !self.journal.allows_value_files() && builds::check(&status, VALUE_FILES_SINCE, "files of values").is_ok() {
             self.journal.allow_value_files();
@@ -380,8 +390,8 @@ impl Driver {
             }
             Event::ClockBeyond { node, parts } => {
                 warn!(%node, %parts, "that node's clock is faster than this one's by at least this many parts in a \
-                                      million (slower, if negative), more than reads.clock_drift_ppm allows: its \
-                                      leases are not used for reads");
+                                      million (slower, if negative), more than reads.clock_drift_ppm allows: the two \
+                                      nodes use no leases for reads");
             }
             Event::ClockWithin { node } => info!(%node, "that node's clock is within reads.clock_drift_ppm again"),
             Event::QuorumLost => {

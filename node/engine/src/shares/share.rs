@@ -9,6 +9,7 @@ use base::clock::since_1970;
 use paxos::{Refusal, Value};
 use prometheus::Registry;
 use quorum::NodeId;
+use storage::machine::Command;
 use tokio::time::{Instant, sleep_until};
 
 use crate::metrics::{Hold, ShareMetrics};
@@ -136,8 +137,16 @@ impl Share {
     /// A slot is chosen. The writes that others than this node have admitted count against the limit here, too.
     pub(crate) fn note_chosen(&self, value: &Value, me: NodeId) {
         if let (Some(limit), Value::Commands(batch)) = (self.0.limit(), value) {
-            let foreign = batch.iter().filter(|command| command.id.origin != me).count();
-            self.0.spend(foreign as f64 / limit, Instant::now());
+            let foreign = batch.iter().filter(|command| command.id.origin != me);
+            let writes = foreign.filter(|command| Command::is_limited_write(&command.payload));
+            self.0.spend(writes.count() as f64 / limit, Instant::now());
+        }
+    }
+
+    /// Counts a write that must neither wait nor be refused, such as the release of a lock. The other nodes count it when it is chosen.
+    pub fn count_write(&self) {
+        if let Some(limit) = self.0.limit() {
+            self.0.spend(1.0 / limit, Instant::now());
         }
     }
 

@@ -44,6 +44,8 @@ pub struct Parts {
     pub reader: Reader<RocksTables>,
     /// The data folder, where a fetched state is built.
     pub dir: PathBuf,
+    /// The bytes that a fetched state must leave free there.
+    pub reserve_bytes: u64,
     /// The future owner.
     pub identity: Identity,
     /// The origin in a served snapshot.
@@ -111,6 +113,12 @@ impl Snapshots {
     pub fn abandon(&self, peer: NodeId, reason: Abandoned, applied: Slot) {
         self.progress.fail(peer, reason, applied);
         self.sink.abandon();
+    }
+
+    /// Whether the last piece was refused for lack of space.
+    #[must_use]
+    pub fn lacks_space(&self) -> bool {
+        self.progress.lacks_space()
     }
 
     /// The core must not be called while its outputs are executed, so the answer uses the channel.

@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use base::space::NoSpace;
 use paxos::{Abandoned, Slot};
 use quorum::NodeId;
 use status::CatchingUp;
@@ -30,6 +31,8 @@ struct Failures {
     reason: String,
     /// Why this node has refused a piece of the present one.
     refusal: String,
+    /// Set if the present one has reached the reserve.
+    lack: Option<NoSpace>,
     /// The most bytes that one of them has got.
     furthest: u64,
 }
@@ -53,11 +56,25 @@ impl Progress {
         self.failures().refusal = error.to_string();
     }
 
+    /// The next piece would reach the reserve.
+    pub(super) fn lack_space(&self, error: &NoSpace) {
+        self.failures().lack = Some(error.clone());
+    }
+
+    pub(super) fn lacks_space(&self) -> bool {
+        self.failures().lack.is_some()
+    }
+
     /// The attempt at `peer` is given up; the slots up to `applied` are applied.
     pub(super) fn fail(&self, peer: NodeId, reason: Abandoned, applied: Slot) {
         let bytes = self.lock().take().map_or(0, |fetching| fetching.bytes);
         let mut failures = self.failures();
         let refusal = std::mem::take(&mut failures.refusal);
+        let lack = failures
+            .lack
+            .take()
+            .map(|lack| format!(" ({lack})"))
+            .unwrap_or_default();
         if failures.applied != applied {
             *failures = Failures::default();
         }
@@ -68,7 +85,10 @@ impl Progress {
             Abandoned::Old => format!("the state of node {peer} is too old"),
             Abandoned::Refused if refusal.is_empty() => "this node's disk is too slow".to_owned(),
             Abandoned::Refused => format!("the copy from node {peer} cannot be used: {refusal}"),
-            Abandoned::NoRoom => "this node's disk has too little room".to_owned(),
+            Abandoned::NoRoom => format!(
+                "this node's disk has too little room{lack}: enlarge it, or free space. Once the node is stopped, its outdated \
+                 `state` and any `state.damaged` may be removed"
+            ),
         };
         (failures.applied, failures.furthest) = (applied, failures.furthest.max(bytes));
         failures.count += 1;
@@ -100,6 +120,7 @@ impl Progress {
 
     /// A snapshot of this slot begins.
     pub(super) fn begin(&self, slot: Slot) {
+        self.failures().lack = None;
         *self.lock() = Some(Fetching {
             from: self.from.load(Ordering::Relaxed),
             slot,

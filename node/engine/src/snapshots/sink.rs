@@ -6,6 +6,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use base::space::{NoSpace, Reserve};
 use bytes::Bytes;
 use paxos::{ClusterId, Input, SnapshotId};
 use storage::journal::Identity;
@@ -45,6 +46,7 @@ impl Sink {
         let options = RocksSinkOptions::new(parts.state);
         let work = SinkThread {
             dir: parts.dir.clone(),
+            reserve: Reserve::new(&parts.dir, parts.reserve_bytes),
             identity: parts.identity.clone(),
             cluster: parts.origin.cluster_id,
             driver: parts.driver.clone(),
@@ -93,11 +95,21 @@ impl Drop for Sink {
 /// The thread's data.
 struct SinkThread {
     dir: PathBuf,
+    reserve: Reserve,
     identity: Identity,
     cluster: ClusterId,
     driver: mpsc::Sender<Input>,
     metrics: SnapshotMetrics,
     progress: Arc<Progress>,
+}
+
+/// Why a piece is not staged.
+#[derive(Debug, thiserror::Error)]
+enum StageError {
+    #[error(transparent)]
+    Snapshot(#[from] SnapshotError),
+    #[error(transparent)]
+    NoSpace(#[from] NoSpace),
 }
 
 /// The snapshot being received.
@@ -130,7 +142,10 @@ impl SinkThread {
                 Err(error) => {
                     warn!(slot = %snapshot.slot, number, %error, "a copy of a peer's state is dropped");
                     current = None;
-                    self.progress.refuse(&error);
+                    match &error {
+                        StageError::Snapshot(error) => self.progress.refuse(error),
+                        StageError::NoSpace(error) => self.progress.lack_space(error),
+                    }
                     self.discard();
                     Input::SnapshotRefused { snapshot }
                 }
@@ -167,10 +182,11 @@ impl SinkThread {
         number: u64,
         last: bool,
         payload: Bytes,
-    ) -> Result<(), SnapshotError> {
+    ) -> Result<(), StageError> {
+        self.reserve.check(payload.len() as u64)?;
         if number == 0 {
             *current = None;
-            let sink = RocksSink::begin(&self.dir, &self.identity, options)?;
+            let sink = RocksSink::begin(&self.dir, &self.identity, options).map_err(SnapshotError::from)?;
             let now = Instant::now();
             self.progress.begin(snapshot.slot);
             *current = Some(Current {
@@ -185,7 +201,8 @@ impl SinkThread {
             return Err(SnapshotError::Misplaced {
                 expected: 0,
                 found: number,
-            });
+            }
+            .into());
         };
         let piece = taking.joiner.take(number, payload)?;
         let taken = piece.map(|piece| taking.staging.take(&piece)).transpose()?;
@@ -193,7 +210,8 @@ impl SinkThread {
             return Err(SnapshotError::Damaged {
                 number,
                 what: "the sender is wrong about whether it is the last piece".to_owned(),
-            });
+            }
+            .into());
         }
         let estimated = taking.staging.header().map_or(0, |header| header.estimated_rows);
         self.progress.take(taking.staging.taken(), estimated);

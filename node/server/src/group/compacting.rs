@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use base::clock::Clock;
 use engine::requests::Requests;
+use engine::shares::Share;
 use paxos::Time;
 use settings::{Compaction, Keep};
 use status::Role;
@@ -69,6 +70,7 @@ pub(super) async fn run(
     clock: Clock,
     reader: Reader<RocksTables>,
     requests: Requests,
+    share: Share,
     patience: Duration,
     mut stop: watch::Receiver<bool>,
 ) {
@@ -92,6 +94,7 @@ pub(super) async fn run(
             continue;
         }
         let command = Command::Compact(Compact { revision });
+        share.count_write();
         match requests.propose(command.encode(), patience).await {
             Ok(Applied { result: Ok(_), .. }) => info!(revision, "the store is compacted, as the settings say"),
             Ok(Applied {

@@ -1,13 +1,19 @@
 //! The node's data folder: opened, or made on a first start.
 
+use std::io;
+use std::path::Path;
+
 use base::failure::{Failure, during};
 use engine::driver::{CoreSender, Outbound};
-use engine::guard::readmission;
+use engine::guard::{keyspace_readmission, readmission};
 use paxos::{Configurations, Input, MemberId};
 use prometheus::Registry;
+use rustix::fs::{Access, access};
+use rustix::io::Errno;
+use rustix::process::getuid;
 use settings::Settings;
-use storage::journal::Hooks;
-use storage::{Content, Store, StoreSettings};
+use storage::journal::{Hooks, OpenError};
+use storage::{Content, Store, StoreError, StoreSettings};
 use tokio::sync::mpsc;
 use tracing::{info, warn};
 
@@ -26,6 +32,7 @@ pub(crate) fn open(
 ) -> Result<Store, Failure> {
     let dir = &settings.data_dir;
     let identity = identity(settings, me);
+    check_access(dir)?;
     let found = Store::found(dir);
     if let (Content::Something, Some(document)) = (found, &settings.invitation) {
         warn!(document = %document.display(), "this node has its data and needs the document of `join` no more: take it away, for on \
@@ -46,8 +53,8 @@ pub(crate) fn open(
         }
         (Content::Nothing | Content::Strangers, false) => {
             return Err(Failure(format!(
-                "there is no data in {}. If this is a founder of a new cluster, start it with --bootstrap. If its disk was lost, \
-                 it must not vote again under its old identity: it would have forgotten what it promised. {}",
+                "there is no data in {}. If its volume is not mounted or `data_dir` is wrong, correct that. If this is a founder of a new \
+                 cluster, start it with --bootstrap. If its disk was lost, it must not vote again under its old identity: it would have forgotten what it promised. {}",
                 dir.display(),
                 readmission(me.node)
             )));
@@ -61,7 +68,7 @@ pub(crate) fn open(
     if settings.keyspace.is_some() {
         told.journal.log_block_bytes = KEYSPACE_LOG_BYTES;
     }
-    let store = Store::open(dir, &identity, told, hooks, registry).map_err(during("cannot open the data folder"))?;
+    let store = Store::open(dir, &identity, told, hooks, registry).map_err(|error| refusal(settings, &error))?;
     // Behind the making of the folder, so that what lies in it is a node's; before anything is promised.
     settings
         .keep_beginning()
@@ -71,6 +78,45 @@ pub(crate) fn open(
         warn!("{remark}");
     }
     Ok(store)
+}
+
+/// Refuses a data directory that this process cannot use: without access, a directory looks empty, as if its disk were lost.
+fn check_access(dir: &Path) -> Result<(), Failure> {
+    for place in [dir.to_owned(), dir.join("journal"), dir.join("state")] {
+        match access(&place, Access::READ_OK | Access::WRITE_OK | Access::EXEC_OK) {
+            _ if place == dir && dir.is_file() => {}
+            Ok(()) | Err(Errno::NOENT) => continue,
+            Err(Errno::NOTDIR) => {}
+            Err(errno) => {
+                let (place, user, error) = (place.display(), getuid().as_raw(), io::Error::from(errno));
+                return Err(Failure(format!("user {user} cannot use {place}: {error}")));
+            }
+        }
+        return Err(Failure(format!(
+            "{} is not a directory: correct `data_dir`",
+            dir.display()
+        )));
+    }
+    Ok(())
+}
+
+/// Why the store cannot be opened. The journal of a keyspace has another remedy than that of the node.
+fn refusal(settings: &Settings, error: &StoreError) -> Failure {
+    let found = match error {
+        StoreError::Condemned { why, .. } => why.clone(),
+        StoreError::Journal(OpenError::Damaged { what, .. }) => what.clone(),
+        StoreError::Journal(OpenError::Foreign { differences, .. }) => differences.clone(),
+        StoreError::Journal(OpenError::Missing { .. } | OpenError::Unfinished { .. }) => "it is missing".to_owned(),
+        _ => String::new(),
+    };
+    Failure(match settings.keyspace_name() {
+        Some(name) if !found.is_empty() => format!(
+            "the journal in {} is damaged or not this node's, so this node must not vote in {name}: {found}. {}",
+            settings.data_dir.display(),
+            keyspace_readmission(settings.node, name)
+        ),
+        _ => format!("cannot open the data folder: {error}"),
+    })
 }
 
 /// The callbacks of the journal's thread: for durable writes they release the messages and notify the core.

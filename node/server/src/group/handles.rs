@@ -64,7 +64,7 @@ impl Handles {
             // Nothing is published yet.
             None => members > 1,
         };
-        let guard = StateGuard::new(&settings.data_dir, has_peers, failed);
+        let guard = StateGuard::new(&settings.data_dir, has_peers, failed).of_keyspace(settings.keyspace_name());
         let (present, swept) = (Arc::<Present>::default(), watch::Sender::new(0));
         let restored = watch::Sender::new(false);
         let state = LocalState {

@@ -14,6 +14,7 @@
 //! repeated, and watches continue from the new state.
 
 mod canary;
+mod clock_difference;
 mod compacting;
 pub(crate) mod disk;
 mod handles;
@@ -23,6 +24,7 @@ mod log;
 mod moving;
 mod node_parts;
 pub(crate) mod options;
+mod reserve;
 mod restoring;
 mod run;
 mod running;

@@ -10,7 +10,7 @@ use engine::driver::{Applier, Breaks, Contacts, Driver, Ended, Outbound, Publish
 use engine::leases;
 use engine::requests::{Inbox, Waiters};
 use engine::snapshots::{Parts, Progress, Snapshots};
-use paxos::{DiskSpace, Input, Recovered, Replica};
+use paxos::{Input, Recovered, Replica};
 use quorum::NodeId;
 use status::NodeStatus;
 use storage::Store;
@@ -27,7 +27,7 @@ use transport::Inbound;
 use super::janitor::Janitor;
 use super::log::Log;
 use super::sweeping::Sweeping;
-use super::{canary, compacting, janitor, lending, moving, options, restoring, sweeping};
+use super::{canary, clock_difference, compacting, janitor, lending, moving, options, reserve, restoring, sweeping};
 
 /// Most news that wait for the core; its helpers wait when it is full.
 const NEWS: usize = 4096;
@@ -69,18 +69,23 @@ impl Run {
         let (boot, mark) = begin_process(log, &machine, &mut recovered)?;
         info!(promised = %recovered.promised, chosen = %recovered.chosen, applied = %recovered.applied, "the disk is read");
         let (reader, flusher) = (machine.reader(), machine.flusher());
-        let sweeper = machine.sweeper().map_err(during("cannot sweep the state"))?;
+        let sweeper = machine.sweeper();
+        let sweeper = sweeper.map_err(|error| Failure(handles.guard.judge("cannot sweep the state", &error)))?;
         handles.present.begin(reader.clone(), recovered.chosen);
         handles.swept.send_replace(reader.swept());
         handles.leases.keeper.begin(machine.leases());
         let dispatcher = dispatcher(log, machine.hub(Bounds::default()), watches)?;
         let restoring = restoring::run(handles.clone(), &recovered, Intervals::new(&settings.timing).leaderless);
-        let replica = Replica::new(
+        let mut replica = Replica::new(
             options::options(settings, me, boot, settings.home(&reader.keyspaces().home)),
             recovered,
             options::draw(),
             clock.now(),
         );
+        if let Some(parts) = clock_difference::load(settings) {
+            replica.assume_clock_difference(parts);
+        }
+        let (clock_difference, differences) = watch::channel(replica.clock_difference());
         let (core, news) = mpsc::channel::<Input>(NEWS);
         log.core.connect(core.clone());
         let Inbox {
@@ -110,6 +115,7 @@ impl Run {
         let (snapshots, progress) = copies(log, boot, reader.clone(), core.clone())?;
         let mut errands = errands(log, reader.clone(), core.clone());
         errands.spawn(restoring);
+        errands.spawn(clock_difference::persist(settings.data_dir.clone(), differences).in_current_span());
         let mut driver = Driver {
             breaks: Breaks::default(),
             contacts: Contacts::new(
@@ -147,6 +153,7 @@ impl Run {
             },
             metrics: handles.consensus.clone(),
             clock,
+            clock_difference,
             snapshots,
         };
         driver.contacts.follow(&driver.replica, &node.transport);
@@ -248,6 +255,7 @@ fn copies(
         guard: log.handles.guard.clone(),
         reader,
         dir: settings.data_dir.clone(),
+        reserve_bytes: settings.reserve_bytes,
         identity: options::identity(settings, log.me),
         origin: Origin {
             cluster: settings.cluster.clone(),
@@ -272,7 +280,13 @@ fn errands(log: &Log, reader: Reader<RocksTables>, core: mpsc::Sender<Input>) ->
     let (settings, requests, stopping) = (&log.settings, &handles.requests, &node.stopping);
     let patience = settings.timing.request_timeout;
     let mut errands = JoinSet::new();
-    errands.spawn(tell_space_level(log.space_level.clone(), core.clone()));
+    let reserve = reserve::run(
+        log.space_level.clone(),
+        log.space.clone(),
+        requests.clone(),
+        core.clone(),
+    );
+    errands.spawn(reserve.in_current_span());
     errands.spawn(tell_leaves(node.on_leave.clone(), core.clone()));
     errands.spawn(lending::run(settings.clone(), reader.clone(), core.clone()).in_current_span());
     let moving = moving::run(settings.clone(), reader.clone(), requests.clone(), core);
@@ -282,6 +296,7 @@ fn errands(log: &Log, reader: Reader<RocksTables>, core: mpsc::Sender<Input>) ->
         node.clock,
         reader,
         requests.clone(),
+        handles.share.clone(),
         patience,
         stopping.clone(),
     );
@@ -310,21 +325,6 @@ async fn tell_leaves(mut on_leave: watch::Receiver<BTreeSet<NodeId>>, core: mpsc
     loop {
         let nodes = on_leave.borrow_and_update().iter().copied().collect();
         if core.send(Input::OnLeave(nodes)).await.is_err() || on_leave.changed().await.is_err() {
-            return;
-        }
-    }
-}
-
-/// Tells the core how much room the disk has, unless it is what the core takes for granted.
-async fn tell_space_level(mut level: watch::Receiver<DiskSpace>, core: mpsc::Sender<Input>) {
-    let mut told = DiskSpace::Ample;
-    loop {
-        let now = *level.borrow_and_update();
-        if now != told && core.send(Input::Space(now)).await.is_err() {
-            return;
-        }
-        told = now;
-        if level.changed().await.is_err() {
             return;
         }
     }

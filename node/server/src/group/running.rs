@@ -69,7 +69,8 @@ impl Group {
         let (levels, space_level) = watch::channel(DiskSpace::Ample);
         let watchman = watchman(&settings, &handles, sender, levels)?;
         let journal = Arc::new(store.journal);
-        let journal_guard = JournalGuard::new(me.node, &settings.data_dir, failed.clone());
+        let journal_guard =
+            JournalGuard::new(me.node, &settings.data_dir, failed.clone()).of_keyspace(settings.keyspace_name());
         let scrubbed = Arc::<ScrubProgress>::default();
         let (halt, halting) = watch::channel(false);
         let log = Log {

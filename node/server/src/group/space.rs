@@ -13,6 +13,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::Duration;
 
 use base::failure::{Failure, during};
+use base::space::free_and_total;
 use base::worker::Worker;
 use paxos::DiskSpace;
 use status::Space;
@@ -129,17 +130,8 @@ fn judge(free: u64, reserve: u64, before: DiskSpace) -> DiskSpace {
 }
 
 /// Whether this much is free. After a shortage an eighth more is required, to avoid frequent changes.
-fn suffices(free: u64, least: u64, before: bool) -> bool {
+pub(super) fn suffices(free: u64, least: u64, before: bool) -> bool {
     free >= if before { least } else { least.saturating_add(least / 8) }
-}
-
-/// Bytes that this process may still write on the disk of this folder, and bytes that it has in all.
-fn free_and_total(dir: &Path) -> std::io::Result<(u64, u64)> {
-    let disk = rustix::fs::statvfs(dir)?;
-    Ok((
-        disk.f_bavail.saturating_mul(disk.f_frsize),
-        disk.f_blocks.saturating_mul(disk.f_frsize),
-    ))
 }
 
 #[cfg(test)]

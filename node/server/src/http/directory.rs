@@ -47,7 +47,7 @@ pub enum Unserved {
 
 impl From<Failure> for Unserved {
     fn from(failure: Failure) -> Unserved {
-        Unserved::Failed(failure.0)
+        Unserved::Failed(failure.to_string())
     }
 }
 

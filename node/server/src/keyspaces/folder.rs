@@ -4,6 +4,8 @@
 use std::path::Path;
 
 use base::failure::{Failure, during};
+use base::space::Reserve;
+use engine::capacity::KEYSPACE_BYTES;
 use paxos::MemberId;
 use quorum::NodeId;
 use settings::Settings;
@@ -119,6 +121,8 @@ fn make(settings: &Settings, record: &Record, dir: &Path, member: MemberId) -> R
         warn!(keyspace = record.name(), dir = %dir.display(), "this node is another member now: what it had as the one before is removed");
         std::fs::remove_dir_all(dir).map_err(during(format!("cannot remove {}", dir.display())))?;
     }
+    let space = Reserve::new(dir, settings.reserve_bytes).check(KEYSPACE_BYTES);
+    space.map_err(|error| Failure(format!("{error}. This node takes part as soon as it has the space")))?;
     Store::create(dir, &identity(&own, member)).map_err(during("cannot make the folder of a keyspace"))
 }
 

@@ -1,15 +1,24 @@
 //! TLS for clients and operators.
 
+use std::net::Ipv4Addr;
 use std::path::Path;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use cli::certs::{Authority, CertificateFiles};
 use quorum::NodeId;
+use rustls::version::{TLS12, TLS13};
+use rustls::{AlertDescription, ClientConfig, RootCertStore, SupportedProtocolVersion};
+use rustls_pki_types::CertificateDer;
+use rustls_pki_types::pem::PemObject as _;
+use tokio::net::TcpStream;
+use tokio_rustls::TlsConnector;
 use transport::Identity;
 
 use super::{etcdctl, expect, refused, said, synod};
 use crate::keyspaces::caller::{Caller, Http, trusting};
-use crate::support::Cluster;
 use crate::support::observe::sum_of_series;
+use crate::support::{Cluster, PATIENCE};
 
 const SETTINGS: &str = "\
 [client_tls]\ncert_file = \"certs/node-1.pem\"\nkey_file = \"certs/node-1.key\"\ntrusted_ca_file = \"certs/ca.pem\"\n\n\
@@ -100,6 +109,7 @@ async fn clients_show_and_see_certificates_and_are_told_what_is_wrong_with_them(
     );
     expect(&[&known[..], &["get", "a"]].concat(), "a\n1");
     refused(&[&known[..], &["put", "a", "2"]].concat(), "permission denied");
+    expect(&[&known[..], &["endpoint", "status"]].concat(), "3.5.");
     expect(&[&root[..], &["auth", "disable"]].concat(), "Disabled");
 
     // Our own commands, with etcdctl's variables.
@@ -172,4 +182,47 @@ async fn clients_show_and_see_certificates_and_are_told_what_is_wrong_with_them(
     let is_renewed = async || expiry(&cluster).await.filter(|expiry| *expiry > before);
     cluster.until("the renewed certificate is in use", is_renewed).await;
     expect(&[&known[..], &["get", "a"]].concat(), "1");
+}
+
+/// The result of a handshake of a client that speaks only `version`.
+async fn handshake(ca: &Path, port: u16, version: &'static SupportedProtocolVersion) -> std::io::Result<()> {
+    let mut roots = RootCertStore::empty();
+    let ca = CertificateDer::from_pem_file(ca).expect("it was written");
+    roots.add(ca).expect("a CA certificate");
+    let config = ClientConfig::builder_with_provider(transport::pem::provider())
+        .with_protocol_versions(&[version])
+        .expect("a known version")
+        .with_root_certificates(roots)
+        .with_no_client_auth();
+    let stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).await?;
+    let connector = TlsConnector::from(Arc::new(config));
+    connector.connect(Ipv4Addr::LOCALHOST.into(), stream).await.map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn each_port_refuses_versions_of_tls_below_its_minimum() {
+    let files = "cert_file = \"certs/node-1.pem\"\nkey_file = \"certs/node-1.key\"\n";
+    let settings = format!("[client_tls]\n{files}min_version = \"TLS1.3\"\n\n[http_tls]\n{files}");
+    let mut cluster = Cluster::prepare_with(1, "majority", &[], &settings);
+    let certs = cluster.folder.path().join("certs");
+    let identity = Identity::new("test", NodeId(1), "region-1").expect("a name");
+    let issuer = Authority::load(&certs, "test").expect("it was written");
+    let issued = issuer.issue(&identity, &["127.0.0.1".to_owned()], 30).expect("issued");
+    issued.write(&certs, &identity, true).expect("written");
+    cluster.members[0].start(true);
+
+    let (ca, clients, http) = (
+        certs.join("ca.pem"),
+        cluster.members[0].clients,
+        cluster.members[0].http,
+    );
+    let begun = Instant::now();
+    while let Err(error) = handshake(&ca, clients, &TLS13).await {
+        assert!(begun.elapsed() < PATIENCE, "{error}\n{}", cluster.logs());
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+    let refusal = handshake(&ca, clients, &TLS12).await.expect_err("it is too old");
+    let alert = rustls::Error::AlertReceived(AlertDescription::ProtocolVersion);
+    assert_eq!(refusal.get_ref().and_then(|inner| inner.downcast_ref()), Some(&alert));
+    handshake(&ca, http, &TLS12).await.expect("the default allows it");
 }

@@ -5,7 +5,9 @@ use std::process::{Command, Output};
 use proto::authpb::Permission;
 use proto::authpb::permission::Type;
 use proto::etcdserverpb::auth_client::AuthClient;
+use proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use proto::etcdserverpb::*;
+use proto::etcdserverpb::{AuthenticateRequest, StatusRequest};
 use tonic::transport::Channel;
 
 use super::said;
@@ -60,6 +62,21 @@ async fn commands_log_in_as_etcdctl_does() {
     let early = synod(&cluster, Some("root:pw"), "snapshot save early.snap");
     assert!(early.status.success(), "no login is needed yet: {}", said(&early));
     auth.auth_enable(AuthEnableRequest {}).await.expect("switched on");
+
+    // Kubernetes reads the version as an ordinary user.
+    let channel = tonic::transport::Channel::from_shared(cluster.members[0].endpoint()).expect("a URL");
+    let mut maintenance = MaintenanceClient::new(channel.connect_lazy());
+    let anonymous = maintenance.status(StatusRequest {}).await.expect_err("no login");
+    assert_eq!(anonymous.message(), "etcdserver: user name is empty");
+    let login = AuthenticateRequest {
+        name: "ann".to_owned(),
+        password: "pw".to_owned(),
+    };
+    let token = auth.authenticate(login).await.expect("a login").into_inner().token;
+    let mut request = tonic::Request::new(StatusRequest {});
+    request.metadata_mut().insert("token", token.parse().expect("ASCII"));
+    let status = maintenance.status(request).await.expect("every user may ask");
+    assert_eq!(status.into_inner().version, api::ETCD_VERSION);
 
     let bench = "bench put --clients 2 --total 20 --warm-up 0s";
     for (user, line) in [

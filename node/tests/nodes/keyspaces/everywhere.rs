@@ -238,3 +238,34 @@ async fn every_node_serves_fresh_reads_and_no_write_needs_a_reader() {
         count(counters, &cluster, READER, &[0, 1, 2]).await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_with_a_wrong_clock_asks_the_leader_after_a_restart_and_a_leader_change() {
+    let mut cluster = Cluster::prepare(3, "majority");
+    let slow = ["--set", "clock_rate_ppm=-200000"];
+    cluster.members[READER].arguments.extend(slow.map(str::to_owned));
+    cluster.members.iter_mut().for_each(|member| member.start(true));
+    cluster.leader().await;
+    move_leader(&cluster, 1).await;
+    done(&cluster, &["keyspace", "reads", "default", "--everywhere"]).await;
+    let finding = cluster.members[READER].data().join("CLOCK");
+    soon(&cluster, async || Ok(std::fs::metadata(&finding).map(drop)?)).await;
+
+    cluster.members[READER].kill();
+    move_leader(&cluster, 2).await;
+    cluster.members[READER].start(false);
+    let counter = Counter::start("default", cluster.members.iter().map(|member| member.clients).collect());
+    for _ in 0..20 {
+        value_soon(&cluster, cluster.members[READER].clients, "count").await;
+        tokio::time::sleep(Duration::from_millis(25)).await;
+    }
+    let before = counter.served_alone(&cluster.members[0]).await;
+    soon(&cluster, async || {
+        match counter.served_alone(&cluster.members[0]).await {
+            now if now > before => Ok(()),
+            _ => Err(Status::unavailable("the first node asks the leader")),
+        }
+    })
+    .await;
+    assert_eq!(counter.served_alone(&cluster.members[READER]).await, 0);
+}

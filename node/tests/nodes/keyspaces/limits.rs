@@ -1,6 +1,11 @@
 //! `synod keyspace limit`: every node keeps to it, for that keyspace and its writes only, until it is lifted.
 
 use futures_util::future::join_all;
+use proto::etcdserverpb::LeaseGrantRequest;
+use proto::etcdserverpb::lease_client::LeaseClient;
+use proto::v3lockpb::LockRequest;
+use proto::v3lockpb::lock_client::LockClient;
+use tonic::transport::Channel;
 use tonic::{Code, Status};
 
 use super::{prepare, put_at, put_soon, shown, soon, start_mixed, upgrade_third, value_soon};
@@ -63,4 +68,37 @@ async fn a_limit_holds_at_every_node_over_a_restart_until_it_is_lifted() {
     await_limit(&cluster, cluster.members[2].clients, true).await;
     let reason = refused(&cluster, &["keyspace", "limit", "odrers", "--writes", "2"]).await;
     assert!(reason.contains("synod keyspace list"), "{reason}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_node_counts_leases_and_every_node_counts_locks() {
+    let cluster = Cluster::start(2, "majority").await;
+    let (first, second) = (cluster.members[0].clients, cluster.members[1].clients);
+    done(&cluster, &["keyspace", "limit", "default", "--writes", "2"]).await;
+    for port in [first, second] {
+        await_limit(&cluster, port, true).await;
+    }
+    let endpoint = Channel::from_shared(cluster.members[0].endpoint()).expect("a URL");
+    let channel = endpoint.connect().await.expect("it listens");
+    for _ in 0..3 {
+        // After an accepted write, the next one has to wait for half a second at most.
+        put_soon(&cluster, second, put("k", "v")).await;
+        let mut leases = vec![LeaseClient::new(channel.clone()); 50];
+        let grant = LeaseGrantRequest { ttl: 600, id: 0 };
+        for granted in join_all(leases.iter_mut().map(|leases| leases.lease_grant(grant))).await {
+            granted.expect("leases have no limit");
+        }
+        // The second node has applied the grants after this read.
+        value_soon(&cluster, second, "k").await;
+        put_at(second, put("k", "v")).await.expect("the grants do not count");
+    }
+    let lock = async |number: u8| {
+        let name = vec![b'a' + number].into();
+        LockClient::new(channel.clone())
+            .lock(LockRequest { name, lease: 0 })
+            .await
+    };
+    let answers = join_all((0..20).map(lock)).await;
+    let mut refusals = answers.iter().filter_map(|answer| answer.as_ref().err());
+    assert!(refusals.any(|status| status.code() == Code::ResourceExhausted));
 }

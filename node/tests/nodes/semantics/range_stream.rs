@@ -64,12 +64,16 @@ async fn the_pieces_of_a_range_are_the_range() {
     let node = Node::start().await;
     let endpoint = Endpoint::from_shared(node.endpoint.clone()).expect("an address");
     let mut kv = KvClient::new(endpoint.connect().await.expect("the server listens"));
-    for number in 0..9 {
+    for number in (0..9).rev() {
         let value = "v".repeat(400_000);
         kv.put(put(&format!("k{number}"), &value)).await.expect("written");
     }
     let all = || span("k", "l");
     let limited = |limit| RangeRequest { limit, ..all() };
+    let by_creation = |range| RangeRequest {
+        sort_target: 2,
+        ..range
+    };
     let past = RangeRequest { revision: 5, ..all() };
     let keys = RangeRequest {
         keys_only: true,
@@ -89,6 +93,9 @@ async fn the_pieces_of_a_range_are_the_range() {
         (count, 1),
         (key("k3"), 1),
         (key("none"), 1),
+        (by_creation(all()), 1),
+        (by_creation(limited(2)), 1),
+        (by_creation(key("none")), 1),
     ] {
         let expected = kv.range(range.clone()).await.expect("read").into_inner();
         let (pieces, found) = whole(&mut kv, range.clone()).await.expect("read in pieces");
@@ -105,6 +112,11 @@ async fn the_pieces_of_a_range_are_the_range() {
     for (range, code, text) in [
         (
             sorted,
+            Code::Unimplemented,
+            "RangeStream does not support custom sort orders",
+        ),
+        (
+            by_creation(RangeRequest { sort_order: 1, ..all() }),
             Code::Unimplemented,
             "RangeStream does not support custom sort orders",
         ),

@@ -25,6 +25,11 @@ fn anybody<M>(asker: &Asker<'_>, _: &M) -> Result<(), Status> {
     asker.exists()
 }
 
+/// As in etcd, a verified certificate is enough, even if no user has its name.
+fn authenticated<M>(_: &Asker<'_>, _: &M) -> Result<(), Status> {
+    Ok(())
+}
+
 fn root<M>(asker: &Asker<'_>, _: &M) -> Result<(), Status> {
     asker.is_root()
 }
@@ -273,7 +278,7 @@ impl Maintenance for Guard {
     }
 
     async fn status(&self, request: Request<StatusRequest>) -> Answer<StatusResponse> {
-        self.show(request, root, |api, request| async move {
+        self.show(request, authenticated, |api, request| async move {
             Maintenance::status(&api, request).await
         })
         .await

@@ -1,0 +1,195 @@
+//! Free space for bulk writes: restores, snapshots, backups.
+//!
+//! A node stops writing when less than its reserve is free, in all keyspaces. So a bulk write stops a margin above the reserve, and leaves
+//! that margin to ordinary writes.
+
+use std::fmt;
+use std::io::{self, ErrorKind, Write};
+use std::path::{Path, PathBuf};
+
+use flate2::Compression;
+use flate2::write::DeflateEncoder;
+
+/// The margin is an eighth of the reserve, and this at most.
+const MAX_MARGIN_BYTES: u64 = 16 << 20;
+
+/// A [`SizeEstimate`] compresses the first [`SAMPLE_BYTES`] of every so many bytes.
+const STRIDE_BYTES: u64 = 1 << 20;
+const SAMPLE_BYTES: u64 = 64 << 10;
+
+/// Bytes that this process may still write on the file system of `dir`, and its size.
+///
+/// # Errors
+/// The system's error.
+pub fn free_and_total(dir: &Path) -> io::Result<(u64, u64)> {
+    let disk = rustix::fs::statvfs(dir)?;
+    Ok((
+        disk.f_bavail.saturating_mul(disk.f_frsize),
+        disk.f_blocks.saturating_mul(disk.f_frsize),
+    ))
+}
+
+/// `path`, or its nearest ancestor that exists: the file system on which `path` would be created.
+#[must_use]
+pub fn nearest_existing(path: &Path) -> &Path {
+    let mut ancestors = path.ancestors();
+    ancestors.find(|place| place.exists()).unwrap_or(Path::new("."))
+}
+
+/// The part of `free` bytes that bulk writes may use.
+#[must_use]
+pub fn headroom(free: u64, reserve: u64) -> u64 {
+    let margin = (reserve / 8).min(MAX_MARGIN_BYTES);
+    free.saturating_sub(reserve).saturating_sub(margin)
+}
+
+/// A number of bytes, displayed in binary units as in the settings.
+#[derive(Copy, Clone, Debug, PartialEq, Eq)]
+pub struct Size(pub u64);
+
+impl fmt::Display for Size {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let units = [(30, "GiB"), (20, "MiB"), (10, "KiB")];
+        match units.into_iter().find(|(shift, _)| self.0 >> shift > 0) {
+            Some((shift, unit)) => write!(f, "{:.1} {unit}", self.0 as f64 / (1_u64 << shift) as f64),
+            None => write!(f, "{} bytes", self.0),
+        }
+    }
+}
+
+/// A bulk write would reach the reserve.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "not enough space in {}: at least {needed} more are needed, and {available} are available{}",
+    dir.display(),
+    if reserve.0 == 0 { String::new() } else { format!(" above the reserve of {reserve} (storage.reserve_bytes)") }
+)]
+pub struct NoSpace {
+    dir: PathBuf,
+    needed: Size,
+    available: Size,
+    reserve: Size,
+}
+
+impl From<NoSpace> for io::Error {
+    fn from(error: NoSpace) -> io::Error {
+        io::Error::new(ErrorKind::StorageFull, error)
+    }
+}
+
+/// The space that must stay free on the file system of a directory.
+#[derive(Clone, Debug)]
+pub struct Reserve {
+    dir: PathBuf,
+    bytes: u64,
+}
+
+impl Reserve {
+    /// Keeps `bytes` free at `dir`, which need not exist yet.
+    #[must_use]
+    pub fn new(dir: &Path, bytes: u64) -> Reserve {
+        let dir = dir.to_owned();
+        Reserve { dir, bytes }
+    }
+
+    /// The directory.
+    #[must_use]
+    pub fn dir(&self) -> &Path {
+        &self.dir
+    }
+
+    /// Checks that `needed` more bytes may be written. A file system that does not report its space passes.
+    ///
+    /// # Errors
+    /// [`NoSpace`] if they would reach the reserve.
+    pub fn check(&self, needed: u64) -> Result<(), NoSpace> {
+        let Ok((free, 1..)) = free_and_total(nearest_existing(&self.dir)) else {
+            return Ok(());
+        };
+        let available = headroom(free, self.bytes);
+        if needed <= available {
+            return Ok(());
+        }
+        Err(NoSpace {
+            dir: self.dir.clone(),
+            needed: Size(needed),
+            available: Size(available),
+            reserve: Size(self.bytes),
+        })
+    }
+}
+
+/// Estimates from samples how much data takes in a store. It compresses better than the store does, so the estimate is rather too low.
+#[derive(Debug)]
+pub struct SizeEstimate {
+    raw: u64,
+    samples: DeflateEncoder<io::Sink>,
+}
+
+impl Default for SizeEstimate {
+    fn default() -> SizeEstimate {
+        let samples = DeflateEncoder::new(io::sink(), Compression::new(3));
+        SizeEstimate { raw: 0, samples }
+    }
+}
+
+impl SizeEstimate {
+    /// Adds the next bytes.
+    pub fn add(&mut self, mut bytes: &[u8]) {
+        while !bytes.is_empty() {
+            let offset = self.raw % STRIDE_BYTES;
+            let is_sample = offset < SAMPLE_BYTES;
+            let end = if is_sample { SAMPLE_BYTES } else { STRIDE_BYTES };
+            let (part, rest) = bytes.split_at(bytes.len().min((end - offset) as usize));
+            if is_sample {
+                self.samples.write_all(part).expect("a sink takes everything");
+            }
+            self.raw += part.len() as u64;
+            bytes = rest;
+        }
+    }
+
+    /// The bytes that were added.
+    #[must_use]
+    pub fn raw(&self) -> u64 {
+        self.raw
+    }
+
+    /// Their compressed size.
+    #[must_use]
+    pub fn compressed(mut self) -> u64 {
+        self.samples.try_finish().expect("a sink takes everything");
+        let ratio = self.samples.total_out() as f64 / self.samples.total_in().max(1) as f64;
+        (self.raw as f64 * ratio.min(1.0)) as u64
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::hash::{BuildHasher, RandomState};
+
+    use super::*;
+
+    #[test]
+    fn bulk_writes_stop_a_margin_above_the_reserve() {
+        assert_eq!(headroom(1000, 800), 100);
+        assert_eq!(headroom(850, 800), 0);
+        assert_eq!(headroom(1 << 30, 512 << 20), 496 << 20);
+        let missing = std::env::temp_dir().join("not/created/yet");
+        assert_eq!(Reserve::new(&missing, 0).check(1), Ok(()));
+        assert!(Reserve::new(&missing, 1 << 60).check(1).is_err());
+    }
+
+    #[test]
+    fn an_estimate_follows_how_well_the_data_compress() {
+        let estimate = |word: &dyn Fn(u64) -> u64| {
+            let mut estimate = SizeEstimate::default();
+            (0..1 << 19).for_each(|index| estimate.add(&word(index).to_le_bytes()));
+            assert_eq!(estimate.raw(), 4 << 20);
+            estimate.compressed()
+        };
+        let random = RandomState::new();
+        assert!(estimate(&|index| random.hash_one(index)) > 4_000_000);
+        assert!(estimate(&|_| 7) < 100_000);
+    }
+}

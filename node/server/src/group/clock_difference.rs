@@ -1,0 +1,43 @@
+//! Stores a proven difference between this node's clock and its leader's, so that a restart does not forget it (D8).
+
+use std::fs;
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+
+use settings::Settings;
+use settings::join::keep_text;
+use tokio::sync::watch;
+use tokio::task::spawn_blocking;
+use tracing::warn;
+
+/// The file in the log's directory. It holds the difference in parts per million.
+const FILE_NAME: &str = "CLOCK";
+
+/// The difference that an earlier core of this log has found. All logs share the node's clock, so that of `default` counts as well.
+pub(super) fn load(settings: &Settings) -> Option<i64> {
+    let read = |dir: &Path| fs::read_to_string(dir.join(FILE_NAME)).ok()?.trim().parse().ok();
+    read(&settings.data_dir).or_else(|| read(settings.node_dir()))
+}
+
+/// Keeps the file in `dir` up to date until the driver ends.
+pub(super) async fn persist(dir: PathBuf, mut differences: watch::Receiver<Option<i64>>) {
+    loop {
+        let (dir, difference) = (dir.clone(), *differences.borrow_and_update());
+        if let Ok(Err(error)) = spawn_blocking(move || store(&dir, difference)).await {
+            warn!(%error, file = FILE_NAME, "cannot store the result of the clock comparison");
+        }
+        if differences.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
+fn store(dir: &Path, difference: Option<i64>) -> io::Result<()> {
+    match difference {
+        Some(parts) => keep_text(dir, FILE_NAME, &format!("{parts}\n")),
+        None => match fs::remove_file(dir.join(FILE_NAME)) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+            removed => removed,
+        },
+    }
+}

@@ -1,0 +1,62 @@
+//! Tells the core how much space its disk has, and lets it vote on the reserve when the log has no quorum otherwise.
+//!
+//! Deleting keys or a keyspace is a write. If every node with a full disk abstained, a cluster of full disks could never free space. So a
+//! node that a quorum needs keeps voting, down to half of its reserve. Its alarm stays, and all nodes refuse requests that add data.
+
+use std::time::Duration;
+
+use engine::capacity::needs_full_disks;
+use engine::requests::Requests;
+use paxos::{DiskSpace, Input};
+use quorum::Phase;
+use status::{NodeStatus, Space};
+use tokio::sync::{mpsc, watch};
+use tokio::time::sleep;
+use tracing::{info, warn};
+
+use super::space::suffices;
+
+/// How often a node with a full disk checks whether a quorum needs it.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Runs until the core ends.
+pub(super) async fn run(
+    mut level: watch::Receiver<DiskSpace>,
+    space: watch::Receiver<Space>,
+    requests: Requests,
+    core: mpsc::Sender<Input>,
+) {
+    let (mut told, mut uses_reserve) = (DiskSpace::Ample, false);
+    loop {
+        let (measured, disk) = (*level.borrow_and_update(), *space.borrow());
+        let is_full = measured == DiskSpace::Exhausted;
+        let used_reserve = uses_reserve;
+        uses_reserve = is_full
+            && suffices(disk.free_bytes, disk.reserve_bytes / 2, used_reserve)
+            && is_needed(&requests.status(), used_reserve);
+        match (used_reserve, uses_reserve) {
+            (false, true) => warn!(
+                free = disk.free_bytes,
+                "voting on the disk reserve, so that data can be deleted"
+            ),
+            (true, false) => info!(free = disk.free_bytes, "stopped using the disk reserve"),
+            _ => {}
+        }
+        let now = if uses_reserve { DiskSpace::Scarce } else { measured };
+        if now != told && core.send(Input::Space(now)).await.is_err() {
+            return;
+        }
+        told = now;
+        if is_full {
+            sleep(POLL_INTERVAL).await;
+        } else if level.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
+/// Whether the log cannot commit without full disks. A node that has helped to elect a leader goes on, because it may be that leader.
+fn is_needed(status: &NodeStatus, uses_reserve: bool) -> bool {
+    let elects = uses_reserve || status.leader.is_none();
+    needs_full_disks(status, Phase::Two) || (elects && needs_full_disks(status, Phase::One))
+}

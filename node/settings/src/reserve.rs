@@ -1,0 +1,44 @@
+//! The reserve for commands that write large files without a node's settings: `snapshot save`, `snapshot convert`, `recover`.
+//!
+//! Such a command must not stop a node on the same disk. On any other disk it may use all the space.
+
+use std::fs;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::Path;
+
+use base::space::{Reserve, nearest_existing};
+
+use super::{RESERVE_BYTES, parse_bytes};
+
+/// The variable of `storage.reserve_bytes`.
+pub const VARIABLE: &str = "SYNOD_STORAGE_RESERVE_BYTES";
+
+/// The reserve at `dir`: the value of [`VARIABLE`], or else the default if a running node has its data on that file system.
+///
+/// A value that cannot be read counts as the default.
+#[must_use]
+pub fn at(dir: &Path) -> Reserve {
+    let bytes = match std::env::var(VARIABLE) {
+        Ok(text) => parse_bytes(&text).unwrap_or(RESERVE_BYTES),
+        Err(_) if hosts_node(dir) => RESERVE_BYTES,
+        Err(_) => 0,
+    };
+    Reserve::new(dir, bytes as u64)
+}
+
+/// Whether another process of this binary holds a lock on the file system of `dir`, as a node does on its databases.
+fn hosts_node(dir: &Path) -> bool {
+    let (Ok(found), Ok(locks)) = (fs::metadata(nearest_existing(dir)), fs::read_to_string("/proc/locks")) else {
+        return false;
+    };
+    let (major, minor) = (rustix::fs::major(found.dev()), rustix::fs::minor(found.dev()));
+    let name = |process: &str| fs::read(format!("/proc/{process}/comm")).ok();
+    let (own_id, own_name) = (std::process::id().to_string(), name("self"));
+    let device = format!("{major:02x}:{minor:02x}:");
+    locks
+        .lines()
+        .any(|line| match line.split_whitespace().collect::<Vec<_>>()[..] {
+            [_, _, _, _, holder, file, ..] => file.starts_with(&device) && holder != own_id && name(holder) == own_name,
+            _ => false,
+        })
+}
