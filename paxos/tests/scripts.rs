@@ -11,6 +11,8 @@ use std::path::PathBuf;
 
 use stage::Cluster;
 
+const NODE_PANIC: &str = "a node panicked, see above";
+
 /// Plays a command and returns its transcript.
 fn play(cluster: &mut Option<Cluster>, command: &str) -> Result<Vec<String>, String> {
     if let Some(setup) = command.strip_prefix("cluster ") {
@@ -30,7 +32,17 @@ fn replay(path: &std::path::Path) -> String {
         if let Some(command) = line.strip_prefix("> ") {
             seen += &format!("{line}\n");
             let output = catch_unwind(AssertUnwindSafe(|| play(&mut cluster, command)));
-            let output = output.unwrap_or_else(|_| Err("a node or its judge gave up, see above".to_string()));
+            let output = output.unwrap_or_else(|panic| {
+                let is_verdict = panic
+                    .downcast_ref::<String>()
+                    .is_some_and(|text| text.contains(" is violated: "));
+                Err(if is_verdict {
+                    "the judge found a violation, see above"
+                } else {
+                    NODE_PANIC
+                }
+                .to_owned())
+            });
             let output = output.unwrap_or_else(|fault| vec![format!("! line {}: {fault}", number + 1)]);
             for line in output {
                 seen += &format!("{line}\n");
@@ -148,7 +160,13 @@ fn scripts_see_the_rules_that_no_checker_can() {
             set(Some(mutant));
             let seen = replay(path);
             set(None);
-            fs::read_to_string(path).expect("a script can be read") != seen
+            // A panic alone does not show the effect of the rule.
+            let written = fs::read_to_string(path).expect("a script can be read");
+            let first_difference = seen
+                .lines()
+                .zip(written.lines())
+                .find(|(seen, written)| seen != written);
+            seen != written && !first_difference.is_some_and(|(seen, _)| seen.ends_with(NODE_PANIC))
         });
         match seen {
             Some(path) => println!("{:<20} is seen by {}", mutant.name(), path.display()),

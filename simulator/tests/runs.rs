@@ -10,16 +10,14 @@ const HUNT: u64 = 1200;
 /// What these found is mended: 500952 read a prefix confirmed before its node froze, and 1795240545015131 adopted a vote
 /// from the first page of a promise whose second never came. Both times the judge was wrong. 1795241896000287 had no leader
 /// for long: with slow disks, each phase 1 of many pages was interrupted by the next candidate. In 1797841517001126 followers passed over each
-/// value that came with the word that the last one was chosen, because the two did not fit into their memory. In 1798240747016259 a disk was
-/// put back while a heartbeat as old as its copy was under way, which A10 does not claim to survive.
-const ONCE_FAILED: [u64; 7] = [
+/// value that came with the word that the last one was chosen, because the two did not fit into their memory.
+const ONCE_FAILED: [u64; 6] = [
     1815,
     10_852,
     500_952,
     1_795_240_545_015_131,
     1_795_241_896_000_287,
     1_797_841_517_001_126,
-    1_798_240_747_016_259,
 ];
 
 #[test]

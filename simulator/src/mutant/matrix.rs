@@ -164,6 +164,18 @@ impl Entry {
         }
     }
 
+    /// Whether this violation shows the expected harm. A panic, a standstill or a full queue does not show that a safety rule is needed.
+    fn is_killed_by(&self, property: Property) -> bool {
+        match self.expected {
+            Expected::Killed(harm) => {
+                property == harm || !matches!(property, Property::Liveness | Property::Bounds | Property::NoPanic)
+            }
+            Expected::Stuck => property == Property::Liveness,
+            // Any violation refutes these.
+            Expected::Survives(_) | Expected::Elsewhere(_) => true,
+        }
+    }
+
     /// What becomes of it: on the stage; then in the simulated cluster, first with the recorded seed, and with others for
     /// so many events if it no longer dies there. One without a recorded seed is hunted there only if that is `thorough`
     /// or it has no scene.
@@ -200,6 +212,10 @@ impl Entry {
             }
             match run(&self.plan(seed, mutant)) {
                 Ok(summary) => row.survived += summary.events,
+                // The harm of a mutant without a scene is shown only here.
+                Err(failure) if row.scene.is_none() && !self.is_killed_by(failure.violation.property) => {
+                    row.survived += failure.events;
+                }
                 Err(failure) => {
                     row.kill = Some(Kill {
                         seed,

@@ -56,6 +56,8 @@ pub struct Plan {
     pub(crate) holding: Option<Holding>,
     /// How many keyspaces there are besides `default`, each with a log of its own.
     pub(crate) keyspaces: usize,
+    /// Whether a disk is put back even while a message as old as its copy is in flight, which is outside the assumptions of A10.
+    pub(crate) restores_despite_old_messages: bool,
 }
 
 /// Which properties are judged.
@@ -202,6 +204,7 @@ impl Plan {
             lending: None,
             holding: None,
             keyspaces: 0,
+            restores_despite_old_messages: false,
         };
         let backlog = &mut Random::new(seed, Concern::Backlog);
         plan.tuning.max_backlog_bytes = *backlog.pick(&[PLENTY, PLENTY, 64 << 10, 2 << 10]);

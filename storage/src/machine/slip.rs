@@ -102,14 +102,63 @@ paxos::mutants! {
 
 pub(in crate::machine) use mutated as slips;
 
-/// Checks that each case holds, and fails with its mutant.
+/// A mutant, a test that it must fail, and a part of the message of the assertion that must catch it.
 #[cfg(test)]
-pub(in crate::machine) fn assert_killed(cases: &[(Slip, fn())]) {
-    for &(slip, case) in cases {
+pub(crate) type Kill<M> = (M, fn(), &'static str);
+
+/// Checks that each case holds, and that its mutant makes it fail in the expected way.
+#[cfg(test)]
+pub(in crate::machine) fn assert_killed(cases: &[Kill<Slip>]) {
+    assert_killed_with(cases, set, hits);
+}
+
+/// [`assert_killed`] for any list of mutants, given its switch and its counter.
+#[cfg(test)]
+pub(crate) fn assert_killed_with<M: Copy + std::fmt::Debug>(cases: &[Kill<M>], set: fn(Option<M>), hits: fn() -> u64) {
+    let mut errors = Vec::new();
+    for &(mutant, case, expected) in cases {
+        assert!(!expected.is_empty(), "{mutant:?} has no expected failure");
         case();
-        set(Some(slip));
-        let judged = std::panic::catch_unwind(case);
+        set(Some(mutant));
+        let (failure, hits) = (panic_message(case), hits());
         set(None);
-        assert!(judged.is_err(), "{slip:?} survives");
+        match failure {
+            None => errors.push(format!("{mutant:?} survives")),
+            Some(message) if hits == 0 => errors.push(format!("{mutant:?} never ran, and its test fails: {message}")),
+            Some(message) if !message.contains(expected) => {
+                errors.push(format!(
+                    "{mutant:?} must fail with {expected:?}, but fails with: {message}"
+                ));
+            }
+            Some(_) => {}
+        }
+    }
+    assert!(errors.is_empty(), "{}", errors.join("\n"));
+}
+
+/// The message with which `case` panics, if it does.
+#[cfg(test)]
+pub(crate) fn panic_message(case: impl FnOnce() + std::panic::UnwindSafe) -> Option<String> {
+    let payload = std::panic::catch_unwind(case).err()?;
+    let literal = payload.downcast_ref::<&str>().map(|text| (*text).to_owned());
+    Some(
+        literal
+            .or_else(|| payload.downcast_ref::<String>().cloned())
+            .unwrap_or_default(),
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_expected_failure_kills_a_mutant() {
+        let case: fn() = || assert!(!slips(Slip::GapTaken), "a gap is taken");
+        let verdict = |mutant, expected| panic_message(move || assert_killed(&[(mutant, case, expected)]));
+        assert_eq!(verdict(Slip::GapTaken, "a gap"), None);
+        assert!(verdict(Slip::GapTaken, "another assertion").is_some());
+        assert!(verdict(Slip::GapTaken, "").is_some());
+        assert!(verdict(Slip::LateHeeded, "a gap").is_some());
     }
 }

@@ -12,6 +12,7 @@ use tempfile::TempDir;
 use super::slip::{self, Slip};
 use super::*;
 use crate::journal::{Hooks, Identity, JournalSettings, OpenError};
+use crate::machine::slip::{Kill, assert_killed_with};
 use crate::machine::{Command, Compact, Guarded, LeaseGrant, Machine, Op, Put, Range, ReadError, Stride, Txn};
 use crate::tables::{Frozen, LOCAL, MemoryTables, Step, Tables, TablesError};
 use crate::{Inspection, Store, StoreError, StoreSettings, Survivor, Verdict};
@@ -315,7 +316,10 @@ fn a_crash_after_a_collection_loses_no_value() {
     node.collect();
     assert_eq!(node.files("state"), [], "all were garbage, or nearly");
     let crashed = Node::open(node.killed()).expect("a whole folder");
-    assert!(!crashed.dir.path().join("state.damaged").exists());
+    assert!(
+        !crashed.dir.path().join("state.damaged").exists(),
+        "the state is damaged after the crash"
+    );
     assert_eq!(crashed.rows(), node.rows());
 }
 
@@ -345,7 +349,7 @@ fn a_damaged_value_is_not_served() {
     let damaged = read(all.clone());
     assert!(
         matches!(damaged, Err(ReadError::Failed(TablesError::Damaged { .. }))),
-        "{damaged:?}"
+        "a damaged value is served: {damaged:?}"
     );
     assert!(
         node.store.machine.reader().examine(b"", u64::MAX).is_err(),
@@ -358,27 +362,44 @@ fn a_damaged_value_is_not_served() {
 
 #[test]
 fn each_rule_holds_and_its_mutant_dies() {
-    let cases: [(Slip, fn()); Slip::ALL.len()] = [
-        (Slip::EndUnread, votes_without_rows_are_found_by_every_reader),
-        (Slip::HalfTaken, a_vote_counts_only_with_the_promise_that_it_raises),
-        (Slip::MarkIgnored, a_file_that_has_lost_its_end_is_refused),
-        (Slip::LaterIgnored, only_the_last_commit_may_be_incomplete),
-        (Slip::RemovedUnflushed, a_crash_after_a_collection_loses_no_value),
-        (Slip::RemovedUnderReader, a_frozen_state_keeps_its_files),
-        (Slip::ValueUnchecked, a_damaged_value_is_not_served),
+    let cases: [Kill<Slip>; Slip::ALL.len()] = [
+        (
+            Slip::EndUnread,
+            votes_without_rows_are_found_by_every_reader,
+            "left: (s0, s1)\n right: (s4, s5)",
+        ),
+        (
+            Slip::HalfTaken,
+            a_vote_counts_only_with_the_promise_that_it_raises,
+            "left: Some((6, 2))\n right: Some((5, 1))",
+        ),
+        (
+            Slip::MarkIgnored,
+            a_file_that_has_lost_its_end_is_refused,
+            "left: Healthy\n right: MustNotVote",
+        ),
+        (
+            Slip::LaterIgnored,
+            only_the_last_commit_may_be_incomplete,
+            "left: Healthy\n right: MustNotVote",
+        ),
+        (
+            Slip::RemovedUnflushed,
+            a_crash_after_a_collection_loses_no_value,
+            "the state is damaged after the crash",
+        ),
+        (
+            Slip::RemovedUnderReader,
+            a_frozen_state_keeps_its_files,
+            ".values is missing",
+        ),
+        (
+            Slip::ValueUnchecked,
+            a_damaged_value_is_not_served,
+            "a damaged value is served",
+        ),
     ];
-    for (mutant, case) in cases {
-        case();
-        slip::set(Some(mutant));
-        let (judged, hits) = (std::panic::catch_unwind(case), slip::hits());
-        slip::set(None);
-        assert!(
-            judged.is_err() && hits > 0,
-            "{} survives {}",
-            mutant.name(),
-            mutant.rule()
-        );
-    }
+    assert_killed_with(&cases, slip::set, slip::hits);
 }
 
 #[test]

@@ -153,7 +153,9 @@ impl Cluster {
             promised: copy.store.promised,
             chosen: copy.store.chosen,
         };
-        self.all_remember_more(seat, extent) && !self.needs_no_peer(seat, copy) && !self.is_vouched_for(seat, extent)
+        self.all_remember_more(seat, extent)
+            && !self.needs_no_peer(seat, copy)
+            && (self.plan.restores_despite_old_messages || !self.is_vouched_for(seat, extent))
     }
 
     /// Whether a message to the node is under way that is as old as a copy of this extent.
@@ -238,5 +240,45 @@ impl Cluster {
         (node.tables, node.flushed, node.incoming) = (tables, Slot::ZERO, None);
         self.restart_later(seat);
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::plan::swarm::Plan;
+
+    /// Seeds within which the fault must occur.
+    const SEEDS: u64 = 500;
+
+    /// Whether a node trusts a disk that was put back, in a run with many such disks and many late messages.
+    fn trusts_an_old_copy(seed: u64, restores_despite_old_messages: bool) -> bool {
+        let mut plan = Plan::new(seed);
+        let timeout = plan.tuning.election_timeout;
+        plan.faults.every = [(Strike::OldDisk, timeout)].into();
+        plan.faults.lasting = timeout;
+        (plan.weather.repeat, plan.weather.straggle) = (500, 300);
+        plan.weather.straggle_mean = timeout * 16;
+        plan.restores_despite_old_messages = restores_despite_old_messages;
+        let mut cluster = Cluster::new(plan, u64::MAX);
+        cluster.begin_run(true).expect("the nodes start");
+        (0..6_000).any(|_| {
+            if let Err(violation) = cluster.next() {
+                panic!("seed {seed}: {violation}");
+            }
+            let mut restored = Seat::all(cluster.nodes.len()).filter(|seat| cluster.nodes[seat.index()].put_back);
+            restored.any(|seat| cluster.view(seat).is_some_and(|view| view.trusted))
+        })
+    }
+
+    /// The fault of seed 1798240747016259: a heartbeat as old as the copy arrives after the restore, and vouches for it. A10 does not
+    /// claim to survive that, so the simulator must not do it. Any change of the protocol shifts the run of a seed, so this test
+    /// searches for one that has the fault.
+    #[test]
+    fn no_disk_is_put_back_while_a_message_in_flight_vouches_for_it() {
+        let seed = (0..SEEDS).find(|seed| trusts_an_old_copy(*seed, true));
+        let seed = seed.expect("a late message vouches for an old copy, unless the simulator prevents it");
+        println!("seed {seed} has the fault");
+        assert!(!trusts_an_old_copy(seed, false), "seed {seed}");
     }
 }

@@ -142,7 +142,10 @@ fn put() -> Command {
 #[test]
 fn a_state_machine_that_breaks_a_rule_is_noticed() {
     let case = a_write_takes_effect_only_under_the_rights_that_it_was_allowed_under;
-    slip::assert_killed(&[(Slip::RightsOutlived, case), (Slip::UnguardedHeeded, case)]);
+    slip::assert_killed(&[
+        (Slip::RightsOutlived, case, "rights have changed"),
+        (Slip::UnguardedHeeded, case, "it says no rights"),
+    ]);
 }
 
 /// Even if the command was in the log for long.

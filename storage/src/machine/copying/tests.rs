@@ -293,13 +293,41 @@ fn clients_write_nothing_before_a_copy_is_open() {
 #[test]
 fn each_rule_holds_and_its_mutant_dies() {
     slip::assert_killed(&[
-        (Slip::DataOverwritten, a_store_with_data_does_not_become_a_copy),
-        (Slip::RivalHeeded, steps_of_another_copy_have_no_effect),
-        (Slip::LateHeeded, late_steps_have_no_effect),
-        (Slip::GapTaken, a_page_after_a_gap_has_no_effect),
-        (Slip::PageRetaken, a_page_that_comes_twice_counts_once),
-        (Slip::OpenedEarly, a_copy_opens_only_with_all_its_parts),
-        (Slip::CopyWritten, clients_write_nothing_before_a_copy_is_open),
+        (
+            Slip::DataOverwritten,
+            a_store_with_data_does_not_become_a_copy,
+            "left: Ok(())\n right: Err(NotEmpty)",
+        ),
+        (
+            Slip::RivalHeeded,
+            steps_of_another_copy_have_no_effect,
+            "right: Err(OtherCopy)",
+        ),
+        (
+            Slip::LateHeeded,
+            late_steps_have_no_effect,
+            "left: (1, Revision(6))\n right: (0, Revision(7))",
+        ),
+        (
+            Slip::GapTaken,
+            a_page_after_a_gap_has_no_effect,
+            "left: Ok(())\n right: Err(CopyIncomplete)",
+        ),
+        (
+            Slip::PageRetaken,
+            a_page_that_comes_twice_counts_once,
+            "left: Err(CopyIncomplete)\n right: Ok(())",
+        ),
+        (
+            Slip::OpenedEarly,
+            a_copy_opens_only_with_all_its_parts,
+            "left: Ok(())\n right: Err(CopyIncomplete)",
+        ),
+        (
+            Slip::CopyWritten,
+            clients_write_nothing_before_a_copy_is_open,
+            "prev_kv: None }))\n right: Err(Restoring)",
+        ),
     ]);
 }
 

@@ -143,15 +143,22 @@ fn the_rules_between_logs_hold_and_none_can_be_broken_unnoticed() {
         (
             Slip::DiskForgotten,
             a_member_begins_on_the_disk_that_it_had_when_it_became_one,
+            "left: Begins(2)\n right: DiskReplaced",
         ),
-        (Slip::FolderForgotten, a_member_that_has_begun_does_not_begin_again),
+        (
+            Slip::FolderForgotten,
+            a_member_that_has_begun_does_not_begin_again,
+            "left: Begins(2)\n right: FolderLost",
+        ),
         (
             Slip::DiskUnproven,
             a_node_begins_only_once_its_disk_is_known_to_be_whole,
+            "left: Begins(2)\n right: Unproven",
         ),
         (
             Slip::BehindFollowed,
             a_keyspace_follows_no_older_configuration_than_before,
+            "left: Ok(Keyspace(None))\n right: Err(KeyspaceAhead)",
         ),
     ]);
 }

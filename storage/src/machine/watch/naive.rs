@@ -429,14 +429,19 @@ impl Seen {
         assert_eq!(
             numbers(&mut told.iter().map(|event| &event.kv)),
             numbers(&mut expected.iter().map(|event| &event.kv)),
-            "{:?} from {} on",
+            "wrong events for {:?} from {} on",
             self.request,
             self.next
         );
         for (told, expected) in told.into_iter().zip(expected) {
             assert_eq!((&told.kv, told.deleted), (&expected.kv, expected.deleted));
             if self.request.wants.previous && (told.previous().is_some() || told.revision() > compacted) {
-                assert_eq!(told.previous(), expected.previous.as_ref(), "before {:?}", told.kv);
+                assert_eq!(
+                    told.previous(),
+                    expected.previous.as_ref(),
+                    "wrong previous version of {:?}",
+                    told.kv
+                );
             }
         }
         self.next = last + 1;

@@ -126,16 +126,21 @@ fn a_hub_that_breaks_a_rule_is_noticed() {
     const STORIES: usize = 20_000;
     play(overtaken());
     for &broken in Slip::ALL.iter().filter(|slip| slip.rule().starts_with('W')) {
+        let expected = match broken {
+            Slip::RefusedForgotten | Slip::DroppedUntold | Slip::ProgressHasty => "there is something between",
+            Slip::SweepHasty => "wrong previous version",
+            _ => "wrong events",
+        };
         let notices = |steps| {
             slip::set(Some(broken));
-            let played = std::panic::catch_unwind(|| play(steps));
+            let failure = slip::panic_message(|| play(steps));
             slip::set(None);
-            played.is_err()
+            failure.is_some_and(|message| message.contains(expected))
         };
         let mut runner = TestRunner::deterministic();
         let mut story = || steps().new_tree(&mut runner).expect("there are stories").current();
         let noticed = notices(overtaken()) || (0..STORIES).any(|_| notices(story()));
-        assert!(noticed, "no story notices {broken:?}");
+        assert!(noticed, "no story fails with {expected:?} under {broken:?}");
     }
 }
 

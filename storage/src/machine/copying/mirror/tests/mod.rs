@@ -505,23 +505,95 @@ fn history_begins_where_it_is_whole() {
 #[test]
 fn each_condition_holds_and_its_mutant_dies() {
     slip::assert_killed(&[
-        (Slip::DataOverwritten, a_store_with_data_does_not_become_a_mirror),
-        (Slip::StrangerFollowed, a_mirror_has_one_original),
-        (Slip::OpenReclaimed, an_open_mirror_is_neither_claimed_nor_given_up),
-        (Slip::AbandonForgotten, a_mirror_that_was_given_up_never_opens),
-        (Slip::TurnIgnored, a_claim_voids_the_steps_of_earlier_turns),
-        (Slip::RevisionMissed, changes_are_taken_once_and_without_a_gap),
-        (Slip::SkipUnguarded, a_late_skip_has_no_effect),
-        (Slip::LossUnnoticed, a_lost_event_shows_in_the_next_change_of_its_key),
-        (Slip::PageOvertaken, a_page_of_an_earlier_revision_has_no_effect),
-        (Slip::RangeOmitted, a_round_omits_no_range),
-        (Slip::DifferenceIgnored, a_round_finds_and_repairs_a_lost_event),
-        (Slip::PastRewritten, a_page_does_not_bring_a_deleted_key_back),
-        (Slip::CompactedUnverified, a_compaction_leaves_room_for_repairs),
-        (Slip::OpenedBehind, a_mirror_opens_only_at_the_last_revision),
-        (Slip::OpenedUncompared, a_mirror_opens_only_after_an_equal_round),
-        (Slip::OpenedEarly, a_mirror_opens_only_with_as_many_keys_as_its_original),
-        (Slip::OrphanOpened, a_mirror_opens_only_with_the_lease_of_every_key),
-        (Slip::HistoryClaimed, history_begins_where_it_is_whole),
+        (
+            Slip::DataOverwritten,
+            a_store_with_data_does_not_become_a_mirror,
+            "left: Ok(())\n right: Err(NotEmpty)",
+        ),
+        (
+            Slip::StrangerFollowed,
+            a_mirror_has_one_original,
+            "left: Ok(())\n right: Err(OtherSource)",
+        ),
+        (
+            Slip::OpenReclaimed,
+            an_open_mirror_is_neither_claimed_nor_given_up,
+            "left: Ok(())\n right: Err(Open)",
+        ),
+        (
+            Slip::AbandonForgotten,
+            a_mirror_that_was_given_up_never_opens,
+            "left: Ok(())\n right: Err(Abandoned)",
+        ),
+        (
+            Slip::TurnIgnored,
+            a_claim_voids_the_steps_of_earlier_turns,
+            "left: Ok(())\n right: Err(OtherTurn)",
+        ),
+        (
+            Slip::RevisionMissed,
+            changes_are_taken_once_and_without_a_gap,
+            "left: Ok(())\n right: Err(Misplaced)",
+        ),
+        (
+            Slip::SkipUnguarded,
+            a_late_skip_has_no_effect,
+            "left: Ok(())\n right: Err(Misplaced)",
+        ),
+        (
+            Slip::LossUnnoticed,
+            a_lost_event_shows_in_the_next_change_of_its_key,
+            "left: Ok(())\n right: Err(Uncompared)",
+        ),
+        (
+            Slip::PageOvertaken,
+            a_page_of_an_earlier_revision_has_no_effect,
+            "left: Ok(())\n right: Err(Misplaced)",
+        ),
+        (
+            Slip::RangeOmitted,
+            a_round_omits_no_range,
+            "left: Ok(())\n right: Err(Misplaced)",
+        ),
+        (
+            Slip::DifferenceIgnored,
+            a_round_finds_and_repairs_a_lost_event,
+            "left: Some(0)\n right: None",
+        ),
+        (
+            Slip::PastRewritten,
+            a_page_does_not_bring_a_deleted_key_back,
+            "left: Ok(())\n right: Err(Diverged)",
+        ),
+        (
+            Slip::CompactedUnverified,
+            a_compaction_leaves_room_for_repairs,
+            "left: Err(Diverged)\n right: Ok(())",
+        ),
+        (
+            Slip::OpenedBehind,
+            a_mirror_opens_only_at_the_last_revision,
+            "left: Ok(())\n right: Err(Misplaced)",
+        ),
+        (
+            Slip::OpenedUncompared,
+            a_mirror_opens_only_after_an_equal_round,
+            "left: Ok(())\n right: Err(Uncompared)",
+        ),
+        (
+            Slip::OpenedEarly,
+            a_mirror_opens_only_with_as_many_keys_as_its_original,
+            "left: Ok(())\n right: Err(Incomplete)",
+        ),
+        (
+            Slip::OrphanOpened,
+            a_mirror_opens_only_with_the_lease_of_every_key,
+            "left: Ok(())\n right: Err(Incomplete)",
+        ),
+        (
+            Slip::HistoryClaimed,
+            history_begins_where_it_is_whole,
+            "count: 1 })\n right: Ok(RangeReply",
+        ),
     ]);
 }

@@ -173,11 +173,20 @@ fn a_slow_command_does_not_remove_the_fence_of_a_later_switch() {
 #[test]
 fn the_order_of_a_switch_holds_and_its_mutants_die() {
     slip::assert_killed(&[
-        (Slip::FenceAssumed, a_fence_without_an_answer_does_not_count),
-        (Slip::LiftedFirst, the_fence_stays_while_an_open_is_under_way),
+        (
+            Slip::FenceAssumed,
+            a_fence_without_an_answer_does_not_count,
+            "both stores take writes",
+        ),
+        (
+            Slip::LiftedFirst,
+            the_fence_stays_while_an_open_is_under_way,
+            "both stores take writes",
+        ),
         (
             Slip::FenceShared,
             a_slow_command_does_not_remove_the_fence_of_a_later_switch,
+            "both stores take writes",
         ),
     ]);
 }
