@@ -1,6 +1,7 @@
 //! Decodes the bytes of a file, in chunks of any size, to pieces.
 
 use ring::digest::{Context, SHA256};
+use storage::machine::{Progress, Revision};
 use storage::snapshot::{Header, LONGEST_PIECE, SnapshotError, Summary, TakeRow, Verifier};
 use thiserror::Error;
 
@@ -8,6 +9,9 @@ use super::{BLOCK, CHECKSUM, MAGIC};
 
 /// The beginning of an etcd backup: page 0, of the kind 4.
 const ETCD: [u8; 16] = [0, 0, 0, 0, 0, 0, 0, 0, 4, 0, 0, 0, 0, 0, 0, 0];
+
+/// The highest slot of a file; the log of the restored cluster needs the slots above it.
+const MAX_SLOT: u64 = u64::MAX / 2;
 
 /// The fault of a file.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
@@ -174,6 +178,7 @@ impl Decoder {
             }
             Expect::Piece(_) => {
                 self.verifier.take(bytes, row)?;
+                self.header().map_or(Ok(()), |header| check_progress(header.progress))?;
                 piece(bytes)?;
                 Expect::Length
             }
@@ -191,5 +196,63 @@ impl Decoder {
             }
             Expect::Nothing => unreachable!("nothing more is wanted"),
         })
+    }
+}
+
+/// Refuses numbers that no store can have, because readers compute with them.
+fn check_progress(progress: Progress) -> Result<(), Fault> {
+    let (slot, revision, compacted) = (progress.applied.0, progress.revision.0, progress.compacted);
+    if slot <= MAX_SLOT && revision >= Revision::FIRST.0 && (-1..=revision).contains(&compacted) {
+        return Ok(());
+    }
+    Err(Fault::Damaged {
+        what: format!("no store can be at slot {slot} and revision {revision}, compacted at {compacted}"),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use paxos::{ClusterId, Slot};
+    use quorum::Epoch;
+    use storage::machine::progress_row;
+    use storage::snapshot::{Composer, Origin};
+
+    use super::*;
+    use crate::Encoder;
+
+    fn decode(slot: u64, revision: i64, compacted: i64) -> Result<(), Fault> {
+        let progress = Progress {
+            applied: Slot(slot),
+            revision: Revision(revision),
+            digest: 0,
+            compacted,
+        };
+        let origin = Origin {
+            cluster: "test".to_owned(),
+            cluster_id: ClusterId(1),
+            epoch: Epoch(1),
+        };
+        let mut composer = Composer::new(&Header {
+            origin,
+            progress,
+            estimated_rows: 1,
+        });
+        let (key, value) = progress_row(progress, true);
+        assert!(composer.push(&key, &value).is_none());
+        let file = Encoder::default().piece(&composer.finish().payload);
+        Decoder::default().take(&file, &mut |_| Ok(()), &mut |_, _| Ok(()))
+    }
+
+    #[test]
+    fn a_file_with_correct_checksums_and_impossible_numbers_is_damaged() {
+        assert_eq!(decode(0, 1, -1), Ok(()));
+        assert_eq!(decode(9, 5, 5), Ok(()));
+        for (slot, revision, compacted) in [(1, i64::MIN, -1), (1, 0, -1), (1, 5, 6), (1, 5, -2), (u64::MAX, 5, 0)] {
+            let decoded = decode(slot, revision, compacted);
+            assert!(
+                matches!(decoded, Err(Fault::Damaged { .. })),
+                "{slot} {revision} {compacted}: {decoded:?}"
+            );
+        }
     }
 }

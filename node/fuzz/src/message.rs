@@ -10,6 +10,8 @@ use storage::machine::{Command, Compare, CompareResult, CompareTarget, DeleteRan
 
 /// Messages of one kind and length are alike, so only this many of them become seeds.
 const SEEDS_PER_SHAPE: usize = 2;
+/// The longest seed sets the length of all inputs, and long ones are slow.
+const MAX_SEED_BYTES: usize = 4000;
 
 /// Runs one input, as a message and as a command.
 ///
@@ -69,7 +71,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
                 .entry((discriminant(&envelope.message), bytes.len()))
                 .or_insert(0);
             *count += 1;
-            if *count <= SEEDS_PER_SHAPE {
+            if *count <= SEEDS_PER_SHAPE && bytes.len() <= MAX_SEED_BYTES {
                 seeds.push(bytes.to_vec());
             }
         }
