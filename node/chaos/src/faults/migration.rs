@@ -1,0 +1,338 @@
+//! An etcd with authentication that is migrated into a keyspace and back, again and again, during all other faults.
+//!
+//! One client writes new keys to both stores. The administrator follows `docs/from-etcd.md`, repeats each command until it succeeds, and
+//! kills some switches midway. Whichever store serves must have every acknowledged write, and must refuse clients without a password.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Stdio};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use proto::etcdserverpb::auth_client::AuthClient;
+use proto::etcdserverpb::kv_client::KvClient;
+use proto::etcdserverpb::{AuthenticateRequest, PutRequest, RangeRequest};
+use quorum::NodeId;
+use simulator::random::Random;
+use tokio::time::{sleep, timeout};
+use tonic::Request;
+use tonic::metadata::AsciiMetadataValue;
+use tonic::transport::Channel;
+
+use super::Scene;
+use crate::key_history::Violation;
+use crate::plan::MIGRATED;
+use crate::process::Starter;
+use crate::sabotage::Sabotage;
+use crate::seat::{Ports, State, free_ports};
+use crate::wire::PATIENCE;
+
+const NO_LOST_WRITE: &str = "a migration loses no acknowledged write";
+const AUTHENTICATED: &str = "a migration keeps authentication enabled";
+
+const USER: &str = "root";
+const PASSWORD: &str = "secret";
+
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(40);
+/// Pause between two writes, and before a command is repeated.
+const PAUSE: Duration = Duration::from_millis(100);
+
+/// The client and the administrator.
+pub(crate) struct Migration {
+    scene: Scene,
+    sabotage: Option<Sabotage>,
+    /// Of etcd: `clients` for clients, and `http` for peers.
+    ports: Ports,
+    starter: Starter,
+    /// The acknowledged writes, each with its revision.
+    acknowledged: Mutex<BTreeMap<String, i64>>,
+}
+
+/// A running etcd; dropping it kills the process.
+struct EtcdProcess(Child);
+
+impl Drop for EtcdProcess {
+    fn drop(&mut self) {
+        // Both fail only if it has ended.
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
+/// Which of the two stores a request goes to.
+#[derive(Copy, Clone, Debug)]
+enum Store {
+    Etcd,
+    Keyspace,
+}
+
+fn find_binary(name: &str) -> Option<PathBuf> {
+    let path = std::env::var_os("PATH")?;
+    std::env::split_paths(&path)
+        .map(|directory| directory.join(name))
+        .find(|file| file.is_file())
+}
+
+impl Migration {
+    /// Runs whole cycles until the faults end, and at least one. Does nothing if etcd is not installed.
+    pub(crate) async fn run(scene: Scene, mut random: Random, sabotage: Option<Sabotage>) -> Result<(), String> {
+        if find_binary("etcd").and(find_binary("etcdctl")).is_none() {
+            eprintln!("etcd or etcdctl is not installed, so this round has no migration");
+            return Ok(());
+        }
+        let nodes = scene.cluster.plan.nodes();
+        let mut last_port = nodes.last().map_or(0, |node| scene.cluster.seat(node).ports.http);
+        let migration = Migration {
+            ports: free_ports(&mut last_port)?,
+            starter: Starter::new().map_err(|error| error.to_string())?,
+            acknowledged: Mutex::default(),
+            scene,
+            sabotage,
+        };
+        let etcd = migration.start_etcd(0)?;
+        for setup in [
+            format!("user add {USER}:{PASSWORD}"),
+            format!("user grant-role {USER} root"),
+            "auth enable".to_owned(),
+        ] {
+            migration.set_up(&setup).await?;
+        }
+        let writing = migration.write(random.fork());
+        tokio::select! {
+            () = writing => Ok(()),
+            ended = migration.administer(etcd, random) => ended,
+        }
+    }
+
+    async fn administer(&self, mut etcd: EtcdProcess, mut random: Random) -> Result<(), String> {
+        for cycle in 1.. {
+            self.migrate_in(&mut random).await;
+            self.check(Store::Keyspace, &mut random).await;
+            // The fenced etcd stays up for a while, and the client keeps trying it.
+            sleep(random.span(Duration::from_secs(1), Duration::from_secs(5))).await;
+            drop(etcd);
+            self.migrate_back(cycle, &mut random).await?;
+            etcd = self.start_etcd(cycle)?;
+            self.check(Store::Etcd, &mut random).await;
+            self.repeat("a migrated keyspace deleted", &format!("keyspace delete {MIGRATED}"))
+                .await;
+            self.repeat("a migrated keyspace purged", &format!("keyspace purge {MIGRATED}"))
+                .await;
+            if self.scene.is_over() || self.is_spoilt() {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    fn take_over(&self, flags: &str) -> String {
+        let port = self.ports.clients;
+        format!("take-over 127.0.0.1:{port} --user {USER}:{PASSWORD} --keyspace {MIGRATED} {flags}")
+    }
+
+    async fn migrate_in(&self, random: &mut Random) {
+        // Without --home, because any region may lose its last possible leader.
+        let switch = self.take_over("--system majority --accept-risk one-zone --switch --yes");
+        if random.chance(500) {
+            let life = random.span(Duration::from_millis(300), Duration::from_secs(3));
+            self.scene
+                .command("a switch with little time", &words(&switch), life)
+                .await;
+        }
+        self.repeat("an etcd migrated in", &switch).await;
+    }
+
+    /// Leaves the data directory of this cycle's etcd.
+    async fn migrate_back(&self, cycle: u64, random: &mut Random) -> Result<(), String> {
+        let file = format!("back-{cycle}.db");
+        let is_early = self.sabotage == Some(Sabotage::EarlyBackup);
+        if is_early {
+            self.save(&file, random).await;
+            let known = self.acknowledged().len();
+            while self.acknowledged().len() < known + 2 && !self.is_spoilt() {
+                sleep(PAUSE).await;
+            }
+        }
+        self.repeat("a keyspace handed back", &self.take_over("--back")).await;
+        if !is_early {
+            self.save(&file, random).await;
+        }
+        // etcdctl 3.6 has no `restore`.
+        let tool = find_binary("etcdutl").map_or("etcdctl", |_| "etcdutl");
+        let restore = format!("snapshot restore {file} {}", self.member_flags(cycle));
+        match self.tool(tool, &restore).await {
+            Err(reason) if !self.is_spoilt() => Err(reason),
+            _ => Ok(()),
+        }
+    }
+
+    /// Takes the first backup that any node gives, as a client of the keyspace's address would.
+    async fn save(&self, file: &str, random: &mut Random) {
+        while !self.is_spoilt() {
+            if let Some(port) = self.port(Store::Keyspace, random) {
+                let save = format!(
+                    "--endpoints 127.0.0.1:{port} --user {USER}:{PASSWORD} --command-timeout 10s snapshot save {file}"
+                );
+                let saved = self.tool("etcdctl", &save).await;
+                self.scene.score.change("a backup for etcd saved", saved.is_ok());
+                if saved.is_ok() {
+                    return;
+                }
+            }
+            sleep(PAUSE).await;
+        }
+    }
+
+    async fn repeat(&self, kind: &'static str, line: &str) {
+        while !self.is_spoilt() && !self.scene.command(kind, &words(line), COMMAND_TIMEOUT).await {
+            sleep(PAUSE).await;
+        }
+    }
+
+    async fn set_up(&self, line: &str) -> Result<String, String> {
+        let endpoint = format!(
+            "--endpoints 127.0.0.1:{} --dial-timeout 30s --command-timeout 30s",
+            self.ports.clients
+        );
+        self.tool("etcdctl", &format!("{endpoint} {line}")).await
+    }
+
+    /// Runs a tool of etcd in the round's directory.
+    async fn tool(&self, binary: &str, line: &str) -> Result<String, String> {
+        let mut command = tokio::process::Command::new(binary);
+        command.args(words(line)).current_dir(&self.scene.cluster.folder);
+        let output = timeout(
+            COMMAND_TIMEOUT,
+            command.stdin(Stdio::null()).kill_on_drop(true).output(),
+        )
+        .await;
+        match output {
+            Ok(Ok(output)) if output.status.success() => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
+            other => Err(format!("{binary} {line}: {other:?}")),
+        }
+    }
+
+    /// Each cycle's etcd has a cluster id of its own.
+    fn member_flags(&self, cycle: u64) -> String {
+        let peer = format!("http://127.0.0.1:{}", self.ports.http);
+        format!(
+            "--name etcd --data-dir etcd-{cycle} --initial-cluster etcd={peer} --initial-advertise-peer-urls {peer} --initial-cluster-token {cycle}"
+        )
+    }
+
+    fn start_etcd(&self, cycle: u64) -> Result<EtcdProcess, String> {
+        let failed = |error: std::io::Error| format!("cannot start etcd: {error}");
+        let (directory, Ports { clients, http, .. }) = (&self.scene.cluster.folder, self.ports);
+        let line = format!(
+            "{} --listen-peer-urls http://127.0.0.1:{http} --listen-client-urls http://127.0.0.1:{clients} \
+             --advertise-client-urls http://127.0.0.1:{clients} --bcrypt-cost 4",
+            self.member_flags(cycle)
+        );
+        let log = std::fs::File::create(directory.join(format!("etcd-{cycle}.log"))).map_err(failed)?;
+        let mut command = self.starter.command(Path::new("etcd"));
+        command.args(words(&line)).current_dir(directory);
+        command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log);
+        self.starter.start(command).map(EtcdProcess).map_err(failed)
+    }
+
+    /// The port of etcd, or that of the keyspace at any node that is up.
+    fn port(&self, store: Store, random: &mut Random) -> Option<u16> {
+        let up: Vec<NodeId> = self.scene.cluster.nodes_in(&[State::Up]);
+        match store {
+            Store::Etcd => Some(self.ports.clients),
+            Store::Keyspace if up.is_empty() => None,
+            Store::Keyspace => Some(self.scene.cluster.seat(*random.pick(&up)).ports.migrated),
+        }
+    }
+
+    /// Writes to both stores in turn, whichever is meant to serve. Never ends.
+    async fn write(&self, mut random: Random) {
+        for (number, store) in (0_u64..).zip([Store::Etcd, Store::Keyspace].into_iter().cycle()) {
+            let (key, port) = (format!("key/{number}"), self.port(store, &mut random));
+            let written = async {
+                let put = PutRequest {
+                    key: key.clone().into(),
+                    ..PutRequest::default()
+                };
+                let (mut client, token) = log_in(port?).await?;
+                Some(client.put(with(token, put)).await.ok()?.into_inner().header?.revision)
+            };
+            if let Ok(Some(revision)) = timeout(PATIENCE, written).await {
+                self.acknowledged().insert(key, revision);
+            }
+            sleep(PAUSE).await;
+        }
+    }
+
+    /// Repeats a read of all keys until this store answers, and judges it.
+    async fn check(&self, store: Store, random: &mut Random) {
+        while !self.is_spoilt() {
+            let (expected, port) = (self.acknowledged().clone(), self.port(store, random));
+            let all = || RangeRequest {
+                key: "\0".into(),
+                range_end: "\0".into(),
+                ..RangeRequest::default()
+            };
+            let read = async {
+                let (mut client, token) = log_in(port?).await?;
+                let keys = client.range(with(token, all())).await.ok()?.into_inner().kvs;
+                Some((keys, client.range(all()).await.is_ok()))
+            };
+            if let Ok(Some((keys, is_public))) = timeout(PATIENCE, read).await {
+                let found: BTreeMap<&[u8], i64> = keys.iter().map(|kv| (&kv.key[..], kv.mod_revision)).collect();
+                let lost = expected
+                    .iter()
+                    .find(|(key, revision)| found.get(key.as_bytes()) != Some(revision));
+                if let Some((key, revision)) = lost {
+                    let text = format!("{store:?} lacks {key}, which was acknowledged at revision {revision}");
+                    self.scene.history.accuse(Violation::new(NO_LOST_WRITE, text));
+                }
+                if is_public {
+                    let text = format!("{store:?} shows its keys to a client without a password");
+                    self.scene.history.accuse(Violation::new(AUTHENTICATED, text));
+                }
+                self.scene
+                    .history
+                    .note(&format!("{store:?} was checked for {} writes", expected.len()));
+                return;
+            }
+            sleep(PAUSE).await;
+        }
+    }
+
+    fn acknowledged(&self) -> MutexGuard<'_, BTreeMap<String, i64>> {
+        self.acknowledged.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn is_spoilt(&self) -> bool {
+        self.scene.history.is_spoilt()
+    }
+}
+
+fn words(line: &str) -> Vec<String> {
+    line.split_whitespace().map(str::to_owned).collect()
+}
+
+/// A client with its token, which a store without authentication does not issue.
+async fn log_in(port: u16) -> Option<(KvClient<Channel>, Option<AsciiMetadataValue>)> {
+    let endpoint = Channel::from_shared(format!("http://127.0.0.1:{port}")).ok()?;
+    let channel = endpoint.connect().await.ok()?;
+    let (name, password) = (USER.to_owned(), PASSWORD.to_owned());
+    let login = AuthClient::new(channel.clone())
+        .authenticate(AuthenticateRequest { name, password })
+        .await;
+    let token = match login {
+        Ok(answer) => answer.into_inner().token.parse().ok(),
+        Err(status) if status.code() == tonic::Code::FailedPrecondition => None,
+        Err(_) => return None,
+    };
+    Some((KvClient::new(channel), token))
+}
+
+fn with<M>(token: Option<AsciiMetadataValue>, message: M) -> Request<M> {
+    let mut request = Request::new(message);
+    if let Some(token) = token {
+        request.metadata_mut().insert("token", token);
+    }
+    request
+}
