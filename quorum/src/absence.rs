@@ -50,7 +50,7 @@ impl Configuration {
     }
 
     /// A phase that these members cannot carry out. An election also needs one of them that may lead.
-    fn lacking(&self, members: NodeSet) -> Option<Phase> {
+    pub(crate) fn lacking(&self, members: NodeSet) -> Option<Phase> {
         if !self.is_phase2_quorum(members) {
             return Some(Phase::Two);
         }

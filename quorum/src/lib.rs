@@ -11,7 +11,7 @@
 //! of thresholds, on which all other code works), proves that they always meet ([`validity`]) and compiles them to bit
 //! masks. This is the only way to get a [`Configuration`], also for decoding, so other crates need no further check.
 //! [`resilience`] and [`latency`] compute the survivable losses and the latency of a configuration,
-//! [`Configuration::slack`] the remaining tolerance while some members are down, [`Fate`] and [`Obstacle`] the effects
+//! [`Voters`] the quorums and the tolerance that remain while some members are down, [`Fate`] and [`Obstacle`] the effects
 //! of a change, [`everywhere`] the price of reads at every node. [`planner`] finds the best system for given nodes; no
 //! decision of a node depends on it.
 //!
@@ -48,6 +48,7 @@ mod spec_text;
 mod steps;
 mod system;
 pub mod validity;
+mod voters;
 
 pub use absence::Shortage;
 pub use change::{Fate, Obstacle};
@@ -63,3 +64,4 @@ pub use rule::{Rule, RuleFault};
 pub use spec::{Layout, Line, SystemSpec, ZoneCount};
 pub use spec_text::SpecError;
 pub use system::{Phase, QuorumSystem, RuleSystem, Verdict};
+pub use voters::Voters;

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
-use quorum::{Configuration, NodeId, NodeSet, Phase};
+use quorum::{Configuration, NodeId, NodeSet, Phase, Voters};
 
 use super::{LeaveKind, Leaves};
 use crate::machine::slip::{Slip, slips};
@@ -27,6 +27,13 @@ impl Hearing {
     #[must_use]
     pub fn hears(&self, node: NodeId) -> bool {
         self.heard.as_ref().is_some_and(|heard| heard.contains(&node))
+    }
+
+    /// The members that can vote now; `None` if no leader has answered.
+    #[must_use]
+    pub fn voters(&self) -> Option<Voters> {
+        let heard = self.heard.as_ref()?;
+        Some(Voters::new(&self.configurations, |node| heard.contains(&node)))
     }
 }
 
@@ -89,25 +96,29 @@ impl Leaves {
     pub fn judge(&self, node: NodeId, logs: &[Hearing]) -> Result<(), Indispensable> {
         let asked = if slips(Slip::KeyspacesUnasked) { 1 } else { logs.len() };
         logs.iter().take(asked).try_for_each(|log| {
-            let mut configurations = log.configurations.iter();
-            configurations.try_for_each(|configuration| self.judge_by(node, log, configuration))
+            let voters = log.voters().unwrap_or_else(|| Voters::all(&log.configurations));
+            let mut configurations = voters.iter();
+            configurations.try_for_each(|(configuration, voting)| self.judge_by(node, log, configuration, voting))
         })
     }
 
-    fn judge_by(&self, node: NodeId, log: &Hearing, configuration: &Configuration) -> Result<(), Indispensable> {
+    fn judge_by(
+        &self,
+        node: NodeId,
+        log: &Hearing,
+        configuration: &Configuration,
+        voting: NodeSet,
+    ) -> Result<(), Indispensable> {
         let members = || (0_u8..).zip(configuration.members());
         let Some((going, _)) = members().find(|(_, member)| member.node == node && member.role.votes()) else {
             return Ok(());
         };
-        let Some(heard) = &log.heard else {
+        if log.heard.is_none() {
             return Err(Indispensable::Unanswered(log.log.clone()));
-        };
-        let those = |counts: &dyn Fn(&NodeId) -> bool| -> NodeSet {
-            let counted = members().filter(|(_, member)| counts(&member.node));
-            counted.map(|(index, _)| index).collect()
-        };
-        let on_leave = those(&|node| self.nodes.contains_key(node) && !slips(Slip::LeavesIgnored));
-        let Some(shortage) = configuration.shortage(going, those(&|node| heard.contains(node)), on_leave) else {
+        }
+        let on_leave =
+            members().filter(|(_, member)| self.nodes.contains_key(&member.node) && !slips(Slip::LeavesIgnored));
+        let Some(shortage) = configuration.shortage(going, voting, on_leave.map(|(index, _)| index).collect()) else {
             return Ok(());
         };
         let away = members().filter(|(index, _)| shortage.away.contains(*index));
