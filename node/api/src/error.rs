@@ -81,6 +81,7 @@ pub fn of_failure(failure: Failure, status: &NodeStatus) -> Status {
         }),
         Failure::Refused(Refusal::Change(objection)) => Status::failed_precondition(objection.to_string()),
         Failure::Unready(_) => Status::failed_precondition(format!("synod: {failure}")),
+        Failure::FollowsCluster(_) => Status::failed_precondition(format!("synod: {}", failure.advised(status))),
         Failure::Refused(Refusal::NoSpace) => Status::resource_exhausted("etcdserver: mvcc: database space exceeded"),
         Failure::Stopping => unavailable("etcdserver: server stopped"),
     }

@@ -162,12 +162,11 @@ impl Present {
         self.read().reader.as_ref().map(Reader::leaves)
     }
 
-    /// Whether the state includes everything that was read before, and is not empty if slots up to `known` are known to be chosen.
+    /// Whether the state includes everything that was read before, and every slot up to `required`.
     #[must_use]
-    pub fn is_whole(&self, known: Slot) -> bool {
+    pub fn is_whole(&self, required: Slot) -> bool {
         let now = self.read();
-        let applied = now.applied();
-        applied >= now.had && (applied > Slot::ZERO || known == Slot::ZERO)
+        now.applied() >= now.had.max(required)
     }
 
     /// [`Reader::examine`]; nothing while there is no state.

@@ -116,7 +116,7 @@ pub fn ready_checks(status: &NodeStatus, ready_lag: u64) -> Vec<Check> {
     let open = status.why_closed().map_or(Ok(()), Err);
     vec![
         ("recovered", recovered(status)),
-        ("caught_up", caught_up(status, ready_lag)),
+        ("caught_up", caught_up(status, ready_lag).and_then(|()| joined(status))),
         ("space", space),
         ("staying", staying),
         ("member", member),
@@ -134,6 +134,14 @@ fn recovered(status: &NodeStatus) -> Result<(), String> {
         Ok(())
     } else {
         Err("the disk is being read".to_owned())
+    }
+}
+
+fn joined(status: &NodeStatus) -> Result<(), String> {
+    if status.is_joining() {
+        Err("this node has a new disk, and has not received the log from its peers yet".to_owned())
+    } else {
+        Ok(())
     }
 }
 

@@ -19,7 +19,7 @@ use crate::absence::{self, Absence, Logs};
 use crate::group::Handles;
 use crate::http::{self, Catalogue, Console, Open, Others, Pages};
 use crate::keyspaces::Lookup;
-use crate::self_join;
+use crate::{call_server, self_join};
 
 /// The ports of a node, bound before it sends any message.
 pub(super) struct Ports {
@@ -85,7 +85,12 @@ impl Edges {
             node: settings.node,
             names: names.clone(),
         };
-        self_join::begin(settings, &self.logs, &others, &self.transport);
+        let sponsor = self_join::begin(settings, &self.logs, &others);
+        tokio::spawn(call_server::run(
+            self.transport.take_calls(),
+            self.logs.clone(),
+            sponsor,
+        ));
         let (api, pages) = self.offer(settings, handles, registry, Some(others));
         let clients = Port {
             listener: ports.clients,

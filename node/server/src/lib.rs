@@ -8,14 +8,18 @@
 //! peers' snapshots (C3); a [`Keeper`] runs the other keyspaces than `default`.
 
 pub mod absence;
+mod call_server;
+mod calls;
 mod edges;
 pub mod group;
 pub mod http;
 pub mod keyspaces;
 mod options;
+mod peer_port;
 mod renewal;
 mod self_join;
 mod stop;
+mod superseded;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,15 +31,13 @@ use engine::drain::{Drain, HAND_OVER, Timeouts};
 use engine::driver::Neighbours;
 use engine::metrics::{AbsenceMetrics, RenewalMetrics};
 use paxos::MemberId;
-use prometheus::Registry;
 use settings::Settings;
 use tokio::sync::watch;
 use tracing::{info, warn};
 use transport::wire::Versions;
-use transport::{Credentials, Identity, Transport, TransportSettings};
 
 use crate::absence::{Absence, Logs};
-use crate::group::options::draw;
+use crate::calls::Caller;
 use crate::group::{Group, NodeParts, Switch, disk};
 use crate::http::Directory;
 use crate::keyspaces::{Keeper, Roster};
@@ -66,16 +68,14 @@ pub struct Start {
 /// [`Failure`] if it cannot start, or if its disk fails.
 pub fn run(mut settings: Settings, start: Start) -> Result<(), Failure> {
     let wish = stop::listen(start.exit_with_stdin).map_err(during("cannot listen for signals"))?;
+    let bootstrap = self_join::applicant::enter(&mut settings, start.bootstrap)?;
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(workers())
         .enable_all()
         .thread_name("tokio")
         .build()
         .map_err(during("cannot start the runtime"))?;
-    let ended = runtime.block_on(async {
-        let bootstrap = self_join::applicant::enter(&mut settings, start.bootstrap).await?;
-        serve(Arc::new(settings), Start { bootstrap, ..start }, wish).await
-    });
+    let ended = runtime.block_on(serve(Arc::new(settings), Start { bootstrap, ..start }, wish));
     // Threads that a failed disk may block are not awaited (A5).
     runtime.shutdown_timeout(if ended.is_ok() { GOODBYE } else { Duration::ZERO });
     ended
@@ -98,7 +98,10 @@ async fn serve(settings: Arc<Settings>, start: Start, wish: stop::StopSignal) ->
     let ports = edges::bind(&settings)?;
     let switch = Switch::default();
     let certified = renewal::content(&settings.certificates).await;
-    let transport = open_transport(&settings, me, start.speaks, switch.clone(), &registry).await?;
+    let transport = peer_port::bind(&settings, switch.clone(), &registry, |options| {
+        options.speaks = start.speaks.unwrap_or(options.speaks);
+    })
+    .await?;
     let (stop, stopping) = watch::channel(false);
     let (drain, signs) = Drain::new();
     let on_leave = watch::Sender::default();
@@ -135,7 +138,14 @@ async fn serve(settings: Arc<Settings>, start: Start, wish: stop::StopSignal) ->
         default: group.handles.requests.clone(),
         present: group.handles.present.clone(),
         directory: Directory::default(),
+        caller: Caller::new(&settings, transport.clone()),
     };
+    tokio::spawn(superseded::disconnect_when_superseded(
+        logs.default.clone(),
+        me,
+        logs.caller.clone(),
+        transport.clone(),
+    ));
     let absence = Arc::new(Absence::new(logs.clone(), on_leave, AbsenceMetrics::new(&registry)));
     tokio::spawn(absence.clone().keep());
     let edges = Edges {
@@ -202,33 +212,4 @@ fn keeper(
     };
     let (settings, handles) = (settings.clone(), default.handles.clone());
     Keeper::new(settings, me, roster, node, handles, directory, Box::new(offer))
-}
-
-async fn open_transport(
-    settings: &Settings,
-    me: MemberId,
-    speaks: Option<Versions>,
-    inbound: Switch,
-    registry: &Registry,
-) -> Result<Transport, Failure> {
-    let files = &settings.certificates;
-    let credentials =
-        Credentials::load(&files.authority, &files.certificate, &files.key).map_err(during("the certificates"))?;
-    let member = settings.member();
-    let region = member.map_or("", |member| member.region.as_str());
-    let identity = Identity::new(&settings.cluster, me.node, region).map_err(during("this node's identity"))?;
-    let mut told = TransportSettings::new(
-        settings.listen.peers,
-        identity,
-        draw(),
-        settings.cluster_id().0,
-        credentials,
-        // The core sets the peers later.
-        Vec::new(),
-    );
-    told.speaks = speaks.unwrap_or(told.speaks);
-    told.congestion = settings.congestion;
-    Transport::bind(told, inbound, registry)
-        .await
-        .map_err(during("cannot talk to peers"))
 }

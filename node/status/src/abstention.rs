@@ -10,6 +10,9 @@ use serde::{Deserialize, Serialize};
 
 use super::{NodeStatus, Space};
 
+/// An acceptor votes only in slots within so many windows of its chosen prefix (`WINDOWS_AHEAD` in `paxos`).
+pub const VOTING_WINDOWS: u64 = 2;
+
 /// Why a connected member counts in no quorum of a log.
 #[derive(Copy, Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -26,6 +29,11 @@ pub enum Abstention {
     Replaced,
     /// It does not answer the leader's heartbeats.
     Silent,
+    /// It is too far behind to vote in new slots, or needs a snapshot to get there (C3).
+    CatchingUp,
+    /// It has lost its state, and waits for a snapshot (C3). It votes only until the entries that it cannot apply fill its memory (E6), and
+    /// it can neither lead nor serve as a copy of the data.
+    NoState,
     /// A reason that only a newer build knows.
     #[serde(other)]
     Other,
@@ -35,10 +43,15 @@ impl Abstention {
     /// The reason of the node that has this core and this disk; `None` if it votes.
     #[must_use]
     pub fn own(core: &paxos::Status, disk: Space) -> Option<Abstention> {
+        let lacks_state = core.applied < core.trimmed;
+        let voting_limit = core.chosen.plus(VOTING_WINDOWS * core.configurations.alpha());
+        let is_catching_up = core.known > voting_limit || (core.snapshot.is_some() && !lacks_state);
         let reasons = [
             (!disk.enough, Abstention::DiskFull),
             (core.stalled, Abstention::DiskHangs),
             (!core.trusted, Abstention::Untrusted),
+            (is_catching_up, Abstention::CatchingUp),
+            (lacks_state, Abstention::NoState),
         ];
         reasons.into_iter().find_map(|(holds, reason)| holds.then_some(reason))
     }
@@ -47,6 +60,12 @@ impl Abstention {
     #[must_use]
     pub fn takes_part(self) -> bool {
         !matches!(self, Abstention::Unserved | Abstention::Replaced | Abstention::Silent)
+    }
+
+    /// Whether a commit that needs this member has to wait already. Otherwise it is only unsafe to rely on the member.
+    #[must_use]
+    pub fn blocks_commits(self) -> bool {
+        self != Abstention::NoState
     }
 
     /// A few words for a summary, which the names of the members follow.
@@ -59,6 +78,8 @@ impl Abstention {
             Abstention::Unserved => "NOT SERVED by",
             Abstention::Replaced => "a replaced identity runs on",
             Abstention::Silent => "the leader gets no answer from",
+            Abstention::CatchingUp => "catching up:",
+            Abstention::NoState => "waiting for a snapshot:",
             Abstention::Other => "no votes from",
         }
     }
@@ -72,6 +93,7 @@ impl Abstention {
             Abstention::Untrusted => "It votes once it hears from another member",
             Abstention::Unserved => "`synod keyspace list` at that node says why",
             Abstention::Replaced => "Stop it, and start it on an empty disk with its new join document",
+            Abstention::CatchingUp | Abstention::NoState => "Wait; `synod status` shows its progress",
             Abstention::Silent | Abstention::Other => "Read its log",
         }
     }
@@ -86,6 +108,8 @@ impl fmt::Display for Abstention {
             Abstention::Unserved => "it does not serve this keyspace",
             Abstention::Replaced => "it runs under an identity that was replaced",
             Abstention::Silent => "it does not answer the leader",
+            Abstention::CatchingUp => "it is catching up",
+            Abstention::NoState => "it waits for a snapshot",
             Abstention::Other => "a newer build knows why",
         })
     }

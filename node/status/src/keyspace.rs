@@ -55,7 +55,7 @@ pub struct KeyspaceStatus {
     /// Whether they cannot, until an operator does what `following` says.
     #[serde(default)]
     pub blocked: bool,
-    /// Its learners that must catch up for that.
+    /// The members that it may have to wait for: learners that must catch up, and voters with a new disk.
     #[serde(default)]
     pub awaited: Vec<u64>,
     /// Its members that have left the cluster, by name.

@@ -14,7 +14,7 @@ use std::time::Instant;
 use quorum::{Configuration, Proposal};
 use serde::{Deserialize, Serialize};
 
-pub use abstention::{Abstention, members_that, short_of_votes};
+pub use abstention::{Abstention, VOTING_WINDOWS, members_that, short_of_votes};
 pub use keyspace::KeyspaceStatus;
 pub use reads::{Asking, ReadsStatus};
 pub use summary::{Quantiles, Summary};
@@ -59,9 +59,14 @@ pub struct NodeStatus {
     /// The members that are connected and do not vote, by number, this node included.
     #[serde(default)]
     pub abstaining: BTreeMap<u64, Abstention>,
-    /// Whether a commit would need the votes of some of them. The leader may be `healthy` all the same, for they answer it.
+    /// Whether a commit would need the votes of some of them, or the log is `stalled`. The leader may be `healthy` all the same, because they
+    /// answer its heartbeats.
     #[serde(default)]
     pub short_of_votes: bool,
+    /// Whether the leader commits nothing although it may hear a phase 2 quorum: it waits for the promises of a new configuration (R3), or its
+    /// proposals have got too few votes for several election timeouts.
+    #[serde(default)]
+    pub stalled: bool,
     /// Every slot up to here is chosen, and this node has it.
     pub chosen: u64,
     /// The highest slot that this node knows to be chosen; above `chosen` while it catches up.
@@ -163,6 +168,13 @@ pub struct NodeStatus {
     /// Whether the disk has passed the check of its extent (A10).
     #[serde(skip)]
     pub trusted: bool,
+    /// A member that joined with an empty disk has a state to show only once it has applied this slot, in which it was admitted. It is
+    /// `u64::MAX` until the node knows that slot, and 0 for an initial member.
+    #[serde(skip)]
+    pub admitted_in: u64,
+    /// At a leader with proposals in flight: since when `chosen` has not advanced.
+    #[serde(skip)]
+    pub waiting_since: Option<Instant>,
     /// The time when the driver published this; `None` before the first time.
     #[serde(skip)]
     pub published: Option<Instant>,
@@ -352,6 +364,12 @@ impl NodeStatus {
     #[must_use]
     pub fn member(&self, node: u64) -> Option<&MemberStatus> {
         self.members.iter().find(|member| member.node == node)
+    }
+
+    /// Whether this node has started on an empty disk, and has not yet applied the change that admitted it.
+    #[must_use]
+    pub fn is_joining(&self) -> bool {
+        self.applied < self.admitted_in
     }
 
     /// At a leader: the number of chosen slots that a member lacks; `None` if it would not vote.

@@ -76,8 +76,18 @@ async fn client(port: u16) -> Result<KvClient<Channel>, Status> {
         .map_err(|error| Status::unavailable(error.to_string()))
 }
 
+/// If the node sends the client to another, the error's message is the reason from its trailer.
 async fn put_at(port: u16, request: PutRequest) -> Result<i64, Status> {
-    let answer = client(port).await?.put(request).await?.into_inner();
+    let with_reason = |status: Status| match status.metadata().get("synod-reason") {
+        Some(reason) => Status::new(status.code(), reason.to_str().expect("text")),
+        None => status,
+    };
+    let answer = client(port)
+        .await?
+        .put(request)
+        .await
+        .map_err(with_reason)?
+        .into_inner();
     Ok(answer.header.expect("a header").revision)
 }
 

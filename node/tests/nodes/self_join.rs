@@ -1,16 +1,30 @@
 //! Nodes that get their identity by themselves: after the loss of a disk, and as newcomers.
 
-use std::time::{Duration, Instant};
+mod availability;
+mod identities;
 
 use status::NodeStatus;
 
 use crate::support::operator::{certify, done, until};
 use crate::support::writer::Writers;
-use crate::support::{Cluster, PATIENCE};
+use crate::support::{Cluster, Member};
+
+const SELF_JOIN: &str = "[self_join]\nrole = \"voter\"";
+
+/// Waits until `holds` is true.
+async fn eventually(cluster: &Cluster, what: &str, mut holds: impl AsyncFnMut() -> bool) {
+    cluster.until(what, async || holds().await.then_some(())).await;
+}
+
+/// A node's status in the log whose pages begin with `prefix`; an empty one if it does not answer.
+async fn status_in(member: &Member, prefix: &str) -> NodeStatus {
+    let text = member.get(&format!("{prefix}/v1/status")).await.unwrap_or_default();
+    serde_json::from_str(&text).unwrap_or_default()
+}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_empty_disk_gets_a_new_identity_but_not_again_and_again() {
-    let mut cluster = Cluster::prepare_with(3, "majority", &[], "[self_join]\nrole = \"voter\"");
+    let mut cluster = Cluster::prepare_with(3, "majority", &[], SELF_JOIN);
     cluster.members.iter_mut().for_each(|member| member.start(true));
     cluster.leader().await;
     until(
@@ -51,18 +65,13 @@ fn lose_disk(cluster: &mut Cluster, may_found: bool) {
 
 /// Waits until a node has caught up in both logs as a voter, with at least this incarnation.
 async fn votes_everywhere(cluster: &Cluster, node: u64, life: u64) {
-    let begun = Instant::now();
-    for page in ["/v1/status", "/keyspaces/orders/v1/status"] {
-        loop {
-            let text = cluster.members[node as usize - 1].get(page).await.unwrap_or_default();
-            let status: NodeStatus = serde_json::from_str(&text).unwrap_or_default();
+    for prefix in ["", "/keyspaces/orders"] {
+        eventually(cluster, &format!("node {node} votes in {prefix}/"), async || {
+            let status = status_in(&cluster.members[node as usize - 1], prefix).await;
             let is_voter = status.member(node).is_some_and(|me| me.voter && me.incarnation >= life);
-            if is_voter && status.votes(node) && status.commits() && !status.is_changing() {
-                break;
-            }
-            assert!(begun.elapsed() < PATIENCE, "{page}: {text}\n{}", cluster.logs());
-            tokio::time::sleep(Duration::from_millis(100)).await;
-        }
+            is_voter && status.votes(node) && status.commits() && !status.is_changing()
+        })
+        .await;
     }
 }
 
@@ -80,9 +89,10 @@ async fn a_newcomer_becomes_a_voter_once(cluster: &mut Cluster) {
     newcomer.arguments.push(format!("--set=self_join.address={address}"));
     newcomer.start(false);
     votes_everywhere(cluster, 4, 5).await;
-    assert!(
-        !cluster.members[3].data().join("promotion").exists(),
-        "it would undo a demotion"
-    );
+    let marker = cluster.members[3].data().join("promotion");
+    eventually(cluster, "the marker goes, which would undo a demotion", async || {
+        !marker.exists()
+    })
+    .await;
     done(cluster, &["member", "list"]).await;
 }

@@ -92,6 +92,10 @@ async fn admit(shared: &Arc<Shared>, incoming: quinn::Incoming) -> Option<(NodeI
         tokio::spawn(call::answer(shared.clone(), connection));
         return None;
     }
+    if shared.settings.calls_only {
+        connection.close(CLOSE_SHUTDOWN, b"not started yet");
+        return None;
+    }
     match welcome(shared, &connection).await {
         Ok(()) => Some((peer, connection)),
         Err(error) => {

@@ -3,7 +3,6 @@
 //! A node with an empty disk knows neither its incarnation nor the cluster's number. So a call has a connection of its own, under
 //! another application protocol: the caller becomes no peer or guest, and displaces none.
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -52,17 +51,17 @@ impl Transport {
     }
 }
 
-/// Asks a peer, from a new port at the address `from`. It waits for as long as the peer is connected.
+/// Asks a peer, from the socket of `transport`: firewalls and relays expect no other. It waits for as long as the peer is connected.
 ///
 /// # Errors
 /// A sentence about the peer.
 pub async fn call(
+    transport: &Transport,
     credentials: &Credentials,
-    from: SocketAddr,
     to: &PeerAddress,
     question: &[u8],
 ) -> Result<Vec<u8>, String> {
-    let endpoint = Endpoint::client(SocketAddr::new(from.ip(), 0)).map_err(text)?;
+    let endpoint = transport.shared.endpoint().ok_or("this node is stopping")?;
     let connection = timeout(PROMPT, dial(&endpoint, credentials, to)).await;
     let connection = connection.map_err(|_elapsed| "it does not answer".to_owned())??;
     let exchange = async {
@@ -104,7 +103,7 @@ pub(super) fn is_call(connection: &Connection) -> bool {
 pub(super) async fn answer(shared: Arc<Shared>, connection: Connection) {
     let exchange = async {
         let calls = shared.calls.borrow().clone();
-        let calls = calls.ok_or("it takes no calls: its self_join.role is not set")?;
+        let calls = calls.ok_or("it is starting")?;
         let place = calls.try_reserve_owned().map_err(|_full| "it is busy")?;
         let question = timeout(PROMPT, receive(&connection)).await.map_err(text)??;
         let (answer, answered) = oneshot::channel();

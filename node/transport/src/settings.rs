@@ -58,6 +58,8 @@ pub struct TransportSettings {
     pub replication: QueueLimits,
     /// The limits of a peer's bulk queue.
     pub bulk: QueueLimits,
+    /// Whether only [calls](super::call) are accepted, so that other nodes do not take this process for a running member.
+    pub calls_only: bool,
     /// The longest frame, in bytes of payload, that is sent or accepted.
     pub max_frame: usize,
     /// Congestion control for connections to peers.
@@ -104,6 +106,7 @@ impl TransportSettings {
                 frames: 4 << 10,
                 bytes: 64 << 20,
             },
+            calls_only: false,
             max_frame: MAX_FRAME,
             congestion: Congestion::Rate,
             idle_timeout: Duration::from_secs(5),

@@ -45,7 +45,7 @@ impl Service<http::Request<Incoming>> for Http2Service {
         }
         match self.reception.served(hosts(&request)) {
             Ok(served) => self.answer(&served.calls, request),
-            Err(refusal) => Responding::refusal(refusal.status()),
+            Err(refusal) => Responding::refusal(refusal.status_of_call(request.uri().path())),
         }
     }
 }
@@ -58,7 +58,8 @@ impl Calls for Http2Service {
             .served(call.host.iter().map(|host| host.as_str().as_bytes()))
         {
             Ok(served) => served,
-            Err(refusal) => return refuse(refusal.status()),
+            Err(refusal) if matches!(message, Message::Range(_)) => return refuse(refusal.status()),
+            Err(refusal) => return refuse(refusal.status_of_write()),
         };
         if deadline::is_over(&call.metadata) {
             return refuse(too_late());

@@ -51,6 +51,7 @@ use ::http::StatusCode;
 use tls::Handshake;
 
 pub use host::{Host, before, hosts, label};
+pub(crate) use refusal::ELSEWHERE;
 pub use refusal::Refusal;
 pub use socket::Socket;
 pub use tenants::abandon_tenants;

@@ -17,6 +17,19 @@ use crate::edge::http2::is_call;
 /// Timeout for the rest of a refused request. Many clients read no answer before they have sent everything.
 const REST: Duration = Duration::from_secs(2);
 
+/// The one error of a server after which etcd's Go client repeats even a write, at its next endpoint.
+pub(crate) const ELSEWHERE: &str = "there is no connection available";
+
+/// The calls that etcd's Go client repeats after any `UNAVAILABLE`, by the beginning of their paths.
+const ALWAYS_REPEATED: [&str; 6] = [
+    "/etcdserverpb.KV/Range",
+    "/etcdserverpb.Watch/",
+    "/etcdserverpb.Lease/",
+    "/etcdserverpb.Maintenance/",
+    "/etcdserverpb.Cluster/MemberList",
+    "/etcdserverpb.Auth/Authenticate",
+];
+
 /// Why a request is not served. Nothing of it was done.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Refusal {
@@ -66,11 +79,33 @@ impl Refusal {
         Status::new(self.grpc, self.reason)
     }
 
+    /// As the end of the gRPC call with this path.
+    pub(crate) fn status_of_call(self, path: &str) -> Status {
+        if ALWAYS_REPEATED.iter().any(|repeated| path.starts_with(repeated)) {
+            self.status()
+        } else {
+            self.status_of_write()
+        }
+    }
+
+    /// As the end of a gRPC call that changes something. If another node can serve it, the message is [`ELSEWHERE`], and the reason moves to
+    /// the trailer `synod-reason`.
+    pub(crate) fn status_of_write(self) -> Status {
+        if self.http != StatusCode::SERVICE_UNAVAILABLE {
+            return self.status();
+        }
+        let mut status = Status::unavailable(ELSEWHERE);
+        if let Ok(reason) = self.reason.parse() {
+            status.metadata_mut().insert("synod-reason", reason);
+        }
+        status
+    }
+
     /// A status for gRPC, an error of the gateway for JSON and WebSocket, JSON for `/health`, and a sentence for other pages.
     pub async fn answer(self, request: Request<Body>) -> Response {
         let (request, body) = request.into_parts();
         if request.version == Version::HTTP_2 && is_call(&request.headers) {
-            return self.status().into_http();
+            return self.status_of_call(request.uri.path()).into_http();
         }
         let mut rest = body.into_data_stream();
         // A slower client gets the answer, too.

@@ -39,8 +39,8 @@ pub trait AppliedState: Send + Sync + 'static {
     fn restored(&self) -> watch::Receiver<bool>;
 
     /// Whether there is a state for serializable reads. There is none while a node that lost its state has not got it back, nor
-    /// while a new node knows of chosen slots; `known` is the highest of them.
-    fn is_whole(&self, known: Slot) -> bool;
+    /// before the slot `required` is applied.
+    fn is_whole(&self, required: Slot) -> bool;
 
     /// Reads a range into `page`; returns nothing if the page is full before the end.
     ///

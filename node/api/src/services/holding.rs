@@ -21,6 +21,7 @@ use tonic::Status;
 
 use super::watch::LOOK;
 use crate::error::{of_kv, without_state};
+pub(super) use crate::listen::ELSEWHERE;
 use crate::listen::stopped;
 use crate::{Api, Callers};
 
@@ -30,9 +31,6 @@ const MAINTENANCE: &str = "/etcdserverpb.Maintenance/";
 
 /// The only call that is answered while a backup is being restored.
 const STATUS: &str = "/etcdserverpb.Maintenance/Status";
-
-/// The one error of a server after which etcd's Go client repeats even a write, at its next endpoint.
-pub(super) const ELSEWHERE: &str = "there is no connection available";
 
 /// Timeout for learning whether such a restore has ended.
 const INQUIRY: Duration = Duration::from_secs(2);

@@ -196,7 +196,12 @@ impl Api {
 
     /// Refuses serializable reads while there is no state. A linearizable read waits for it instead.
     pub(crate) fn state_is_whole(&self) -> Result<(), Status> {
-        if self.is_restored() && self.inner.store.is_whole(Slot(self.status().known_chosen)) {
+        // A new disk must not pass its empty store off as the cluster's.
+        let required = || {
+            let status = self.status();
+            Slot(status.admitted_in.max(status.known_chosen.min(1)))
+        };
+        if self.is_restored() && self.inner.store.is_whole(required()) {
             Ok(())
         } else {
             Err(without_state())

@@ -1,10 +1,11 @@
 //! `synod drain --leave`: the wait until the cluster can spare the node.
 
+use std::cell::Cell;
 use std::time::{Duration, Instant};
 
 use client::survey::get::{Operator, request};
 use serde_json::Value;
-use server::absence::pages::{ANSWERED_WITHIN, LeaveRequest, PATH};
+use server::absence::pages::{ANSWERED_WITHIN, LeaveRequest, OnLeave, PATH};
 use status::NodeStatus;
 use storage::machine::LeaveKind;
 
@@ -26,6 +27,8 @@ pub(super) struct Departure<'a> {
     pub(super) begun: Instant,
     /// After this time it goes without leave.
     pub(super) longest: Duration,
+    /// The latest end of a leave that the node has had during this drain. An administrator may have asked for more than [`AWAY`].
+    pub(super) granted_until: Cell<Instant>,
 }
 
 /// The answer to a request for leave.
@@ -72,7 +75,7 @@ impl Departure<'_> {
         }
         let asked = LeaveRequest {
             node: status.node.to_string(),
-            seconds: AWAY.as_secs(),
+            seconds: self.length_of_leave(&status).as_secs(),
             anyway: kind == LeaveKind::Forced,
             taken: kind == LeaveKind::Taken,
         };
@@ -94,6 +97,21 @@ impl Departure<'_> {
             (404 | 501, _) => unrecorded::judge(self, status, kind),
             _ => Err(format!("{}: HTTP status {code}: {}", self.endpoint, body.trim())),
         }
+    }
+
+    /// The time to ask for: a renewal must not shorten a leave.
+    fn length_of_leave(&self, status: &NodeStatus) -> Duration {
+        let page = self.page(PATH).ok().flatten().unwrap_or_default();
+        let mut page: Value = serde_json::from_str(&page).unwrap_or_default();
+        let leaves = page.get_mut("leaves").map(Value::take).unwrap_or_default();
+        let leaves: Vec<OnLeave> = serde_json::from_value(leaves).unwrap_or_default();
+        let name = status.member(status.node).map_or(&status.name, |me| &me.name);
+        let now = Instant::now();
+        if let Some(own) = leaves.iter().find(|leave| leave.node == *name) {
+            let until = now + Duration::from_secs(own.seconds_left);
+            self.granted_until.set(self.granted_until.get().max(until));
+        }
+        AWAY.max(self.granted_until.get().saturating_duration_since(now))
     }
 
     /// A page of the node; `None` if it has no such page.

@@ -88,6 +88,7 @@ fn depart(arguments: &Arguments) -> Result<&'static str, String> {
         operator: &operator,
         begun: Instant::now(),
         longest,
+        granted_until: Instant::now().into(),
     });
     let on_leave = departure.filter(|departure| departure.wait_for(LeaveKind::Granted));
     let drained = drain(arguments, &endpoint, &operator);

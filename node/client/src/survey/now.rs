@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorum::resilience::Domain;
-use quorum::{Configuration, Member, NodeId, Phase};
+use quorum::{Configuration, Member, NodeId, Phase, Voters};
 use serde_json::{Value, json};
-use status::{Abstention, CORRUPT, NO_SPACE, NodeStatus, TakeOver, members_that, short_of_votes};
+use status::{Abstention, CORRUPT, NO_SPACE, NodeStatus, TakeOver, short_of_votes};
 
 use super::live::Live;
 
@@ -21,6 +21,8 @@ pub struct Now {
     /// Members that did not answer this command, but are connected to the others: their HTTP ports have other addresses, or
     /// they have just failed.
     unheard: Vec<NodeId>,
+    /// Voters that are down, and have never run under their present identity.
+    unstarted: Vec<NodeId>,
     /// Members that may stop at any moment, or have stopped with leave.
     pub on_leave: Vec<NodeId>,
     /// The problem that keeps the cluster from writing, if there is one.
@@ -55,6 +57,15 @@ impl Now {
         let on_leave = on_leave
             .filter(|node| view.is_some_and(|view| view.is_on_leave(node.0)))
             .collect();
+        let is_unstarted = |node: &NodeId| {
+            let mut reports = statuses().filter_map(|status| status.member(node.0));
+            let is_replacement = live
+                .newest()
+                .member(*node)
+                .is_some_and(|member| member.incarnation.0 > 1);
+            is_replacement && reports.all(|report| report.voter && report.started == Some(false))
+        };
+        let unstarted = down.iter().copied().filter(is_unstarted).collect();
         let mut configurations = view.map(NodeStatus::governing).unwrap_or_default();
         if configurations.is_empty() {
             configurations.push(live.newest().clone());
@@ -65,6 +76,7 @@ impl Now {
             down,
             abstaining,
             unheard,
+            unstarted,
             on_leave,
             no_writes: None,
             take_over: live.nodes.iter().find_map(|(_, status)| status.take_over.clone()),
@@ -81,14 +93,18 @@ impl Now {
             .max_by_key(|status| (status.ballot_round, status.leader == Some(status.node)));
         // Without a leader an election needs its votes, too. A disk is trusted as soon as one begins.
         let phases: &[Phase] = if led.is_some() { &[Phase::Two] } else { &Phase::BOTH };
-        let lasts = |reason| led.is_some() || reason != Abstention::Untrusted;
+        let lasts = |reason: Abstention| reason.blocks_commits() && (led.is_some() || reason != Abstention::Untrusted);
         match led {
             _ if self.is_short(phases, |reason| reason == Abstention::DiskFull) => Some("the disks are full"),
-            Some(status) if !status.healthy && !self.is_short(phases, |reason| reason != Abstention::Silent) => {
+            Some(status)
+                if !status.healthy
+                    && !self.is_short(phases, |reason| lasts(reason) && reason != Abstention::Silent) =>
+            {
                 Some("the leader reaches too few")
             }
             _ if self.is_short(phases, lasts) => Some("too few nodes vote"),
             None => Some("no leader"),
+            Some(status) if status.stalled => Some("the leader waits for members that do not answer"),
             Some(status) if status.restoring && status.take_over.is_none() => Some("a backup is being restored"),
             Some(status) if status.handed_back => Some("its clients are sent back to etcd"),
             Some(status) => alarm(status),
@@ -117,16 +133,13 @@ impl Now {
     /// The number of further nodes, zones or regions that the phase survives, whichever they are: `None` if it has no quorum, and
     /// an error if the computation takes too long.
     fn slack(&self, phase: Phase, domain: Domain, everybody: bool) -> Result<Option<u32>, ()> {
-        let (mut least, away) = (None, self.away());
-        for configuration in &self.configurations {
-            let up = members_that(configuration, |member| everybody || !away.contains(&member.node));
-            match configuration.slack(phase, domain, up) {
-                Ok(Some(slack)) => least = Some(least.map_or(slack, |least: u32| least.min(slack))),
-                Ok(None) => return Ok(None),
-                Err(_) => return Err(()),
-            }
-        }
-        Ok(least)
+        let away = self.away();
+        let voters = if everybody {
+            Voters::all(&self.configurations)
+        } else {
+            Voters::new(&self.configurations, |node| !away.contains(&node))
+        };
+        voters.slack(phase, domain).map_err(drop)
     }
 
     /// A row for each phase and kind: its name, its tolerance with all members up, and its present tolerance.
@@ -187,6 +200,10 @@ impl Now {
             "NO LEADER CAN BE ELECTED"
         };
         let mut away = Vec::from_iter(self.named("down:", |node| self.down.contains(&node)));
+        if self.no_writes.is_some() {
+            let heading = "never started under a new identity (`synod member join` writes the join document):";
+            away.extend(self.named(heading, |node| self.unstarted.contains(&node)));
+        }
         away.extend(self.abstentions());
         let heading = if away.is_empty() {
             "no node is known to be down, but there was no answer from"
@@ -394,7 +411,7 @@ mod tests {
 
     #[test]
     fn a_member_that_answers_and_does_not_vote_is_away() {
-        use Abstention::{DiskFull, DiskHangs, Unserved};
+        use Abstention::{CatchingUp, DiskFull, DiskHangs, NoState, Unserved};
         for (system, down, abstaining, expected) in [
             (
                 "majority",
@@ -414,6 +431,18 @@ mod tests {
                 &[(2, Unserved), (3, DiskHangs), (4, Unserved)],
                 "WRITES DO NOT WORK (too few nodes vote); NO LEADER CAN BE ELECTED; no further node may be lost; DISK HANGS on n3; NOT SERVED by \
                  n2, n4",
+            ),
+            (
+                "majority",
+                &[4, 5],
+                &[(3, CatchingUp)],
+                "WRITES DO NOT WORK (too few nodes vote); NO LEADER CAN BE ELECTED; no further node may be lost; down: n4, n5; catching up: n3",
+            ),
+            (
+                "counts 2/4",
+                &[5],
+                &[(3, NoState)],
+                "writes work; a new leader can be elected; no further node may be lost; down: n5; waiting for a snapshot: n3",
             ),
             (
                 "counts 4/2",

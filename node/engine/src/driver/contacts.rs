@@ -112,11 +112,12 @@ impl Contacts {
         }
     }
 
-    /// Tells the peers whether this node votes.
-    pub(super) fn attend(&self, abstention: Option<Abstention>, transport: &Transport) {
+    /// Tells the peers whether this node votes, and whether it leads a stalled log.
+    pub(super) fn attend(&self, abstention: Option<Abstention>, stalled: bool, transport: &Transport) {
         let attendance = Attendance {
             incarnation: self.me.incarnation,
             abstention,
+            stalled,
         };
         self.neighbours.rolls.attend(self.log, Some(attendance), transport);
     }
@@ -151,6 +152,12 @@ impl Contacts {
         } else {
             abstention
         }
+    }
+
+    /// Whether the last roll of this leader said that the log is stalled.
+    pub(super) fn reports_stall(&self, leader: NodeId) -> bool {
+        let attendance = self.neighbours.rolls.of(leader, self.log).flatten();
+        attendance.is_some_and(|attendance| attendance.stalled)
     }
 
     /// Whether the last roll of a member's node had this incarnation.

@@ -26,11 +26,14 @@ mod old;
 mod outbound;
 mod publish;
 mod roll_call;
+mod vote_checks;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use paxos::{Event, Input, Outcome, Output, Path, Question, Refusal, Replica, Slot, Time, Write};
+use quorum::NodeId;
+use status::Abstention;
 use storage::journal::Journal;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until};
@@ -43,12 +46,14 @@ pub use core_sender::CoreSender;
 pub use outbound::Outbound;
 pub use publish::Publisher;
 pub use roll_call::ROLLS_SINCE;
+pub use vote_checks::VoteChecks;
 
 use base::clock::Clock;
 use transport::wire::{RELAYS_SINCE, VALUE_FILES_SINCE};
 use transport::{Inbound, Transport};
 
 use self::roll_call::Roll;
+use self::vote_checks::LeaderView;
 use crate::builds;
 use crate::guard::JournalGuard;
 use crate::leases::Keeper;
@@ -97,6 +102,8 @@ pub struct Driver {
     pub waiters: Arc<Waiters>,
     /// Answers for the leases of clients.
     pub leases: Arc<Keeper>,
+    /// Answers for the members.
+    pub vote_checks: VoteChecks,
     /// Publishes the node's status.
     pub publisher: Publisher,
     /// Counts what the core reports.
@@ -208,6 +215,9 @@ impl Driver {
             for request in requests.drain(..) {
                 self.replica.step(now, request);
             }
+            if self.vote_checks.deadline().is_some_and(|deadline| deadline <= now) {
+                self.answer_vote_checks(now);
+            }
             if self.replica.deadline().0 <= now {
                 self.replica.step(now, Input::Tick);
             }
@@ -223,6 +233,7 @@ impl Driver {
     /// When to wake without an event.
     fn wake(&self) -> Instant {
         let (at, _) = self.replica.deadline();
+        let at = self.vote_checks.deadline().map_or(at, |deadline| deadline.min(at));
         self.clock
             .instant(at)
             .map_or_else(|| Instant::now() + Duration::from_secs(3600), Instant::from_std)
@@ -296,6 +307,30 @@ impl Driver {
         let inquirer = question.inquirer;
         if let Some(answer) = self.leases.answer(question) {
             self.replica.step(self.clock.now(), Input::Told { inquirer, answer });
+        } else {
+            self.vote_checks.accept(question, || self.replica.status().chosen);
+        }
+    }
+
+    /// V3: answers the questions about members for which this leader has heard enough.
+    fn answer_vote_checks(&mut self, now: Time) {
+        let (core, published) = (self.replica.status(), self.publisher.status.borrow().clone());
+        let is_connected = |node: NodeId| node.0 == published.node || self.transport.is_connected(node);
+        // Silence is judged by the checks themselves, because the published status may be seconds old.
+        let objects = |node: NodeId| {
+            published
+                .abstention(node.0)
+                .is_some_and(|reason| reason != Abstention::Silent)
+        };
+        let view = LeaderView {
+            now,
+            core: &core,
+            is_willing: &|node| is_connected(node) && !objects(node),
+            // A keyspace may send only every second heartbeat.
+            heartbeat_gap: self.publisher.settings.timing.heartbeat_interval * 5,
+        };
+        for (inquirer, answer) in self.vote_checks.poll(&view) {
+            self.replica.step(now, Input::Told { inquirer, answer });
         }
     }
 

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use base::clock::Clock;
 use paxos::{MemberId, MemberProgress, Replica, Standing};
@@ -26,6 +26,9 @@ use crate::snapshots::Progress;
 
 /// A member that has not answered its leader for so many election timeouts does not vote, whatever it says.
 const SILENT_TIMEOUTS: u32 = 3;
+
+/// A log whose proposals have not been chosen for so many election timeouts is stalled.
+const STALLED_TIMEOUTS: u32 = 3;
 
 /// Publishes [`NodeStatus`].
 pub struct Publisher {
@@ -68,7 +71,14 @@ impl Publisher {
         };
         let disk = *self.space.borrow();
         let own = Abstention::own(&status, disk);
-        contacts.attend(own, transport);
+        let previous = self.status.borrow().clone();
+        let waiting_since = waiting_since(&status, &previous);
+        let stalled_here = self.is_stalled(&status, waiting_since);
+        contacts.attend(own, stalled_here, transport);
+        let stalled = stalled_here
+            || status
+                .leader
+                .is_some_and(|ballot| contacts.reports_stall(ballot.leader));
         let abstaining = self.abstaining(&status, own, transport, contacts);
         let progress = self.reader.progress();
         let ballot = status.leader.unwrap_or(status.promised);
@@ -78,7 +88,10 @@ impl Publisher {
             ballot: ballot.to_string(),
             ballot_round: ballot.round,
             healthy: status.healthy,
-            short_of_votes: self.is_short_of_votes(&status, &abstaining, transport),
+            short_of_votes: stalled || self.is_short_of_votes(&status, &abstaining, transport),
+            stalled,
+            waiting_since,
+            admitted_in: previous.admitted_in.min(self.admitted_in(&status)),
             abstaining,
             chosen: status.chosen.0,
             known_chosen: status.known.0,
@@ -105,7 +118,7 @@ impl Publisher {
             reluctance: status.reluctance,
             home: self.settings.home(&self.reader.keyspaces().home).to_owned(),
             recovered: true,
-            published: Some(std::time::Instant::now()),
+            published: Some(Instant::now()),
             uptime_seconds: self.clock.now().0 / 1_000_000_000,
             members: self.members(&status, transport, contacts),
             catching_up: self.progress.now(),
@@ -131,6 +144,28 @@ impl Publisher {
             ..self.fixed.clone()
         };
         self.status.send_replace(Arc::new(published));
+    }
+
+    /// Whether this node leads, and cannot commit.
+    fn is_stalled(&self, status: &paxos::Status, waiting_since: Option<Instant>) -> bool {
+        let next = status.configurations.of(status.chosen.next()).epoch();
+        let awaits_promises = status.opened.is_some_and(|opened| opened < next);
+        // D15: a leader may hold writes back on purpose.
+        let held_back = status.lending.map_or(Duration::ZERO, |lending| lending.write_within);
+        let limit = self.settings.timing.election_timeout * STALLED_TIMEOUTS + held_back;
+        awaits_promises || waiting_since.is_some_and(|since| since.elapsed() > limit)
+    }
+
+    /// The slot of the oldest known change that is not older than the one that admitted this node; see [`NodeStatus::admitted_in`].
+    fn admitted_in(&self, status: &paxos::Status) -> u64 {
+        let Some(introduced) = &self.settings.introduced else {
+            return 0;
+        };
+        let mut known = status.configurations.entries().iter();
+        let admitting = known.find(|(_, configuration)| configuration.epoch() >= introduced.epoch());
+        admitting.map_or(u64::MAX, |(from, configuration)| {
+            from.0.saturating_sub(configuration.alpha())
+        })
     }
 
     /// Whether a copy has begun, opened or been handed back since the last status, by which nodes serve or refuse its clients.
@@ -239,13 +274,21 @@ impl Publisher {
         let is_short = |configuration: &Configuration| {
             let answers = |member: &Member| self.is_connected(member, transport);
             short_of_votes(configuration, Phase::Two, answers, |member| {
-                abstaining.contains_key(&member.node.0)
+                let reason = abstaining.get(&member.node.0);
+                reason.is_some_and(|reason| reason.blocks_commits())
             })
         };
         let configurations = &status.configurations;
         !abstaining.is_empty()
             && (is_short(configurations.of(status.chosen.next())) || is_short(configurations.newest()))
     }
+}
+
+/// At a leader with proposals in flight: the time of the first status with the present chosen prefix.
+fn waiting_since(status: &paxos::Status, previous: &NodeStatus) -> Option<Instant> {
+    let is_waiting = status.standing == Standing::Leading && status.last > status.chosen;
+    let unchanged = previous.waiting_since.filter(|_| previous.chosen == status.chosen.0);
+    is_waiting.then(|| unchanged.unwrap_or_else(Instant::now))
 }
 
 /// At a leader: its knowledge of a member.

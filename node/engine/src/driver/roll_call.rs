@@ -8,6 +8,8 @@
 //! entry = log u64 | incarnation u64 | abstention u8
 //! ```
 //!
+//! A leader whose log is stalled sets the highest bit of the last byte. A build that does not know a number takes it for an abstention.
+//!
 //! It begins like a message for the log of `default`, whose driver reads it. The mark stands where a message has the number of its sender.
 
 use std::collections::BTreeMap;
@@ -31,18 +33,25 @@ const ENTRY_BYTES: usize = 17;
 const AGAIN: Duration = Duration::from_secs(1);
 
 /// The abstentions that a node reports of itself, by their number on the wire.
-const REASONS: [Option<Abstention>; 4] = [
+const REASONS: [Option<Abstention>; 6] = [
     None,
     Some(Abstention::DiskFull),
     Some(Abstention::DiskHangs),
     Some(Abstention::Untrusted),
+    Some(Abstention::CatchingUp),
+    Some(Abstention::NoState),
 ];
+
+/// The bit for [`Attendance::stalled`].
+const STALLED_BIT: u8 = 0x80;
 
 /// A node's part in one log.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub(super) struct Attendance {
     pub(super) incarnation: Incarnation,
     pub(super) abstention: Option<Abstention>,
+    /// Whether the node leads the log, and cannot commit.
+    pub(super) stalled: bool,
 }
 
 /// The logs in which a node takes part.
@@ -59,7 +68,8 @@ impl Roll {
             frame.put_u64_le(attendance.incarnation.0);
             let mut reasons = (0..).zip(REASONS);
             let reason = reasons.find(|(_, reason)| *reason == attendance.abstention);
-            frame.put_u8(reason.map_or(u8::MAX, |(number, _)| number));
+            let stalled = if attendance.stalled { STALLED_BIT } else { 0 };
+            frame.put_u8(reason.map_or(!STALLED_BIT, |(number, _)| number) | stalled);
         }
         frame.freeze()
     }
@@ -73,13 +83,15 @@ impl Roll {
         let entries = entries.iter().map(|entry| {
             let mut entry = &entry[..];
             let (log, incarnation) = (ClusterId(entry.get_u64_le()), Incarnation(entry.get_u64_le()));
-            let known = REASONS.get(usize::from(entry.get_u8()));
+            let flags = entry.get_u8();
+            let known = REASONS.get(usize::from(flags & !STALLED_BIT));
             let abstention = known.copied().unwrap_or(Some(Abstention::Other));
             (
                 log,
                 Attendance {
                     incarnation,
                     abstention,
+                    stalled: flags & STALLED_BIT != 0,
                 },
             )
         });
@@ -182,6 +194,7 @@ mod tests {
             let attendance = Attendance {
                 incarnation: Incarnation(log + 4),
                 abstention: *abstention,
+                stalled: log % 2 == 0,
             };
             (ClusterId(log), attendance)
         });
@@ -200,7 +213,7 @@ mod tests {
     #[test]
     fn a_reason_of_a_newer_build_is_an_abstention() {
         let mut frame = roll(&[None]).encode(ClusterId(7)).to_vec();
-        frame[16 + ENTRY_BYTES - 1] = 200;
+        frame[16 + ENTRY_BYTES - 1] = 100;
         assert_eq!(Roll::decode(&frame), Some(roll(&[Some(Abstention::Other)])));
     }
 }

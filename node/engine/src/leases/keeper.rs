@@ -12,7 +12,7 @@ use tokio::time::sleep;
 
 use super::question::{LeaseQuestion, encode_left, encode_renewals, span};
 use crate::metrics::LeaseMetrics;
-use crate::requests::{self, Requests};
+use crate::requests::Requests;
 
 /// Interval of checks for expired leases.
 const ROUND: Duration = Duration::from_millis(200);
@@ -29,7 +29,7 @@ pub struct Keeper {
     drift_ppm: u32,
     lessor: Mutex<Lessor>,
     metrics: LeaseMetrics,
-    /// The node's status, for questions about members.
+    /// The node's status, which says whether the keyspace is handed back.
     node: OnceLock<Requests>,
     /// Tells of a lease where there was none.
     first: Notify,
@@ -50,7 +50,7 @@ impl Keeper {
         keeper
     }
 
-    /// Also answers questions about the members.
+    /// Sets the source of that status.
     pub fn speak_for(&self, node: Requests) {
         let _ = self.node.set(node);
     }
@@ -98,14 +98,11 @@ impl Keeper {
         }
     }
 
-    /// The answer to a question that the core has confirmed; `None` if a newer build sends an unknown question, and for a renewal after the
+    /// The answer to a question that the core has confirmed; `None` if it is not about leases, and for a renewal after the
     /// keyspace was handed back to etcd.
     pub fn answer(&self, question: &paxos::Question) -> Option<Bytes> {
         let (ballot, arrived) = (question.ballot, question.arrived);
-        let Some(asked) = LeaseQuestion::decode(&question.text) else {
-            return requests::answer(&question.text, &self.node.get()?.status());
-        };
-        match asked {
+        match LeaseQuestion::decode(&question.text)? {
             // The lease runs in etcd now, and the node that asks may not know that yet.
             LeaseQuestion::Renew(_) if self.node.get().is_some_and(|node| node.status().handed_back) => None,
             LeaseQuestion::Renew(leases) => {

@@ -287,7 +287,7 @@ impl ApiMetrics {
                 inner.rejected.inc();
                 inner.rejections.with_label_values(&[rejection(*refusal)]).inc();
             }
-            Err(Failure::Unready(_)) => inner.rejected.inc(),
+            Err(Failure::Unready(_) | Failure::FollowsCluster(_)) => inner.rejected.inc(),
             Err(Failure::Unknown(Doubt::TimedOut)) => inner.timed_out.inc(),
             Err(Failure::Unknown(Doubt::LeaderChanged) | Failure::Stopping) => inner.abandoned.inc(),
         }

@@ -9,9 +9,9 @@ use std::time::Duration;
 use prometheus::{GaugeVec, IntGauge, IntGaugeVec, Opts, Registry};
 use quorum::latency::commit_cost;
 use quorum::resilience::Domain;
-use quorum::{Configuration, NodeId, NodeSet, Phase, QuorumSystem};
+use quorum::{Configuration, NodeId, Phase, Voters};
 use serde::Serialize;
-use status::{ConfigurationStatus, NodeStatus, members_that};
+use status::{ConfigurationStatus, NodeStatus};
 
 use super::{gauge, gauges, registered};
 
@@ -33,17 +33,8 @@ pub struct Slack {
 }
 
 impl Slack {
-    fn of(configurations: &[(Configuration, NodeSet)], phase: Phase, domain: Domain) -> Option<i64> {
-        // During a change, the loss of a quorum in either configuration stops the cluster.
-        let slacks = configurations.iter().map(|(configuration, alive)| {
-            let slack = configuration.slack(phase, domain, *alive).ok()?;
-            Some(slack.map_or(-1, i64::from))
-        });
-        slacks.collect::<Option<Vec<i64>>>()?.into_iter().min()
-    }
-
-    fn new(configurations: &[(Configuration, NodeSet)], phase: Phase) -> Slack {
-        let of = |domain| Slack::of(configurations, phase, domain);
+    fn new(voters: &Voters, phase: Phase) -> Slack {
+        let of = |domain| Some(voters.slack(phase, domain).ok()?.map_or(-1, i64::from));
         Slack {
             node: of(Domain::Node),
             zone: of(Domain::Zone),
@@ -87,7 +78,7 @@ type Counted = [(Slack, Slack, Option<u32>); 2];
 
 struct Kept {
     basis: Basis,
-    configurations: Vec<Configuration>,
+    voters: Voters,
     counted: Counted,
 }
 
@@ -135,14 +126,14 @@ impl Quorums {
         let kept = kept.as_ref()?;
         let phase = |phase: Phase, (slack, slack_of_all, smallest_quorum): (Slack, Slack, Option<u32>)| {
             let costs = kept
-                .configurations
+                .voters
                 .iter()
-                .map(|configuration| cost(configuration, phase, me, reach));
+                .map(|(configuration, _)| cost(configuration, phase, me, reach));
             let cost = costs
                 .collect::<Option<Vec<u64>>>()
                 .and_then(|costs| costs.into_iter().max());
             PhaseOutlook {
-                reachable: (kept.configurations.iter()).all(|one| one.is_quorum(phase, alive(one, &kept.basis.1))),
+                reachable: kept.voters.has_quorum(phase),
                 slack,
                 slack_of_all,
                 smallest_quorum,
@@ -157,11 +148,6 @@ impl Quorums {
     }
 }
 
-/// The members of `configuration` that are among these nodes.
-fn alive(configuration: &Configuration, nodes: &[NodeId]) -> NodeSet {
-    members_that(configuration, |member| nodes.contains(&member.node))
-}
-
 fn count(basis: Basis) -> Option<Kept> {
     let configurations: Result<Vec<_>, _> = (basis.0.iter())
         .map(|entry| Configuration::new(entry.configuration.clone()))
@@ -170,12 +156,8 @@ fn count(basis: Basis) -> Option<Kept> {
     if configurations.is_empty() {
         return None;
     }
-    let now: Vec<_> = (configurations.iter())
-        .map(|configuration| (configuration.clone(), alive(configuration, &basis.1)))
-        .collect();
-    let all: Vec<_> = (configurations.iter())
-        .map(|configuration| (configuration.clone(), configuration.universe()))
-        .collect();
+    let voters = Voters::new(&configurations, |node| basis.1.contains(&node));
+    let all = Voters::all(&configurations);
     let counted = PHASES.map(|(phase, _)| {
         let smallest = configurations
             .iter()
@@ -183,13 +165,9 @@ fn count(basis: Basis) -> Option<Kept> {
         let smallest = smallest
             .collect::<Option<Vec<u32>>>()
             .and_then(|sizes| sizes.into_iter().max());
-        (Slack::new(&now, phase), Slack::new(&all, phase), smallest)
+        (Slack::new(&voters, phase), Slack::new(&all, phase), smallest)
     });
-    Some(Kept {
-        basis,
-        configurations,
-        counted,
-    })
+    Some(Kept { basis, voters, counted })
 }
 
 /// Round trip to the nearest quorum, in microseconds.

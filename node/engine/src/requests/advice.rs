@@ -11,6 +11,7 @@ impl Failure {
     pub fn advised(self, status: &NodeStatus) -> String {
         let next = match self {
             Failure::Unready(node) => return format!("{self}. {}", status.awaiting(node.0)),
+            Failure::FollowsCluster(_) => "Make the change without --keyspace, and all keyspaces follow",
             Failure::Refused(Refusal::Change(objection)) => overcoming(objection),
             Failure::Refused(Refusal::NoLeader | Refusal::NoQuorum) => {
                 "Bring back the nodes that `synod status` names. If their disks are lost, see `synod recover`"

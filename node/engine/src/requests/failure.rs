@@ -12,6 +12,8 @@ pub enum Failure {
     Refused(Refusal),
     /// Certainly not done: the change depends on this member, which has not caught up, is not running or does not vote.
     Unready(NodeId),
+    /// Certainly not done: the keyspace takes this node's membership from the cluster, and would undo the change.
+    FollowsCluster(NodeId),
     /// May or may not be done.
     Unknown(Doubt),
     /// The node is stopping, or was installing a peer's snapshot; may or may not be done.
@@ -34,6 +36,12 @@ impl fmt::Display for Failure {
                 return write!(
                     f,
                     "not done: the cluster would need node {node}, which has not caught up with the leader, or does not vote"
+                );
+            }
+            Failure::FollowsCluster(node) => {
+                return write!(
+                    f,
+                    "not done: every keyspace has the members of the cluster, so this change of node {node} would be undone at once"
                 );
             }
             Failure::Unknown(Doubt::LeaderChanged) => "perhaps done: the leader that had the request was deposed",

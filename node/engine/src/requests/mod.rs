@@ -24,19 +24,19 @@ mod readiness;
 mod request;
 mod waiters;
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
 use paxos::{Doubt, Input, Outcome, Refusal, RequestId, Slot, Time, Waivers};
-use quorum::{Configuration, Epoch};
+use quorum::{Configuration, Epoch, NodeId};
 use storage::machine::Applied;
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::time::{Instant, timeout_at};
 
 pub use failure::Failure;
 pub use hand_over::Stayed;
-pub use readiness::answer;
+pub(crate) use readiness::members_asked_about;
 use request::{Ask, Propose, ReadBarrier, Reconfigure, Request};
 use waiters::Waiter;
 pub use waiters::{Answer, Waiters};
@@ -63,7 +63,11 @@ struct Shared {
     /// Permits for requests that wait for an inbox.
     early: Semaphore,
     status: watch::Sender<Arc<NodeStatus>>,
+    change_filter: OnceLock<Box<ChangeFilter>>,
 }
+
+/// Returns a node that a keyspace's next configuration must leave as it is; the first argument is the newest configuration.
+type ChangeFilter = dyn Fn(&Configuration, &Configuration) -> Option<NodeId> + Send + Sync;
 
 /// The state for queueing inputs, under one lock so that they are queued in the order of their numbers.
 struct Gate {
@@ -150,6 +154,7 @@ pub fn open(clock: Clock, capacity: usize, status: NodeStatus) -> (Requests, Inb
         open: watch::Sender::new(true),
         early: Semaphore::new(capacity),
         status,
+        change_filter: OnceLock::new(),
     });
     (Requests { shared }, inbox)
 }
@@ -205,11 +210,23 @@ impl Requests {
         waivers: Waivers,
         deadline: Duration,
     ) -> Result<Reconfigured, Failure> {
+        if let Some(filter) = self.shared.change_filter.get()
+            && let Some(newest) = self.status().governing().pop()
+            && let Some(node) = filter(&newest, &configuration)
+        {
+            return Err(Failure::FollowsCluster(node));
+        }
         if !waivers.behind {
             self.find_ready(&configuration, deadline).await?;
         }
         self.call(Reconfigure(configuration, waivers), self.until(deadline))
             .await
+    }
+
+    /// From now on, a change of configuration for which `filter` returns a node fails with [`Failure::FollowsCluster`].
+    pub fn filter_changes(&self, filter: Box<ChangeFilter>) {
+        // A log gets one filter, when it is opened.
+        let _ = self.shared.change_filter.set(filter);
     }
 
     /// The node's status as the driver last published it.

@@ -9,10 +9,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use bytes::Bytes;
 use paxos::MemberId;
-use quorum::{Configuration, Member, NodeId, Phase, Proposal, QuorumSystem as _, Role};
-use status::{NodeStatus, members_that, short_of_votes};
+use quorum::{Configuration, Member, NodeId, Phase, Proposal, Role, Voters};
+use status::{NodeStatus, short_of_votes};
 
 use super::{Failure, Requests};
 
@@ -101,10 +100,8 @@ fn needed_abstainer(status: &NodeStatus, present: &Proposal, next: &Configuratio
     let abstainer = voters.find(|member| abstains(member))?;
     let answers = |member: &Member| stays(member) && (status.votes(member.node.0) || abstains(member));
     let elects = |present: Configuration| {
-        let voting = members_that(&present, |member| {
-            status.votes(member.node.0) && !status.is_on_leave(member.node.0)
-        });
-        present.is_quorum(Phase::One, voting)
+        let stays = |node: NodeId| status.votes(node.0) && !status.is_on_leave(node.0);
+        Voters::new(&[present], stays).has_quorum(Phase::One)
     };
     // As in the core, a new disk counts for elections: it may start only after the change.
     let is_needed = short_of_votes(next, Phase::Two, answers, abstains)
@@ -113,11 +110,9 @@ fn needed_abstainer(status: &NodeStatus, present: &Proposal, next: &Configuratio
     is_needed.then_some(abstainer.node)
 }
 
-/// The leader's answer; `None` for other questions.
-pub fn answer(question: &Bytes, status: &NodeStatus) -> Option<Bytes> {
-    let members: Vec<u64> = serde_json::from_slice(question.strip_prefix(MEMBERS)?).ok()?;
-    let behind: Vec<Option<u64>> = members.into_iter().map(|node| status.ahead_of(node)).collect();
-    serde_json::to_vec(&behind).ok().map(Bytes::from)
+/// The members that a question is about; `None` for other questions.
+pub(crate) fn members_asked_about(question: &[u8]) -> Option<Vec<NodeId>> {
+    serde_json::from_slice(question.strip_prefix(MEMBERS)?).ok()
 }
 
 #[cfg(test)]
@@ -167,8 +162,10 @@ mod tests {
         while let Some(input) = inbox.inputs.recv().await {
             match input {
                 Input::Ask { id, question, .. } => {
-                    let answer = answer(&question, &status).expect("a question of this build");
-                    inbox.waiters.outcome(id, Outcome::Told(answer));
+                    let members = members_asked_about(&question).expect("a question of this build");
+                    let behind = Vec::from_iter(members.iter().map(|node| status.ahead_of(node.0)));
+                    let answer = serde_json::to_vec(&behind).expect("numbers are JSON");
+                    inbox.waiters.outcome(id, Outcome::Told(answer.into()));
                 }
                 Input::Reconfigure { id, .. } => {
                     let (epoch, slot, from) = (Epoch(2), Slot(101), Slot(117));

@@ -1,16 +1,23 @@
 //! All logs of the cluster, and whom their leaders hear (V3).
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use engine::present::Present;
 use engine::requests::Requests;
-use quorum::{Configuration, NodeId};
+use quorum::{Configuration, NodeId, Phase, Voters};
 use settings::keyspace::DEFAULT;
 use storage::machine::{Hearing, Indispensable, Leaves};
 use tokio::task::JoinSet;
+use tokio::time::timeout;
 
 use super::PATIENCE;
+use crate::calls::{Answer, Caller, KeyspaceVoters, Question};
 use crate::http::{Directory, Unserved};
+
+/// Timeout for a peer that asks the leaders on this node's behalf.
+const PEER_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// This node's way to each log. Cheap to clone.
 #[derive(Clone)]
@@ -21,6 +28,32 @@ pub(crate) struct Logs {
     /// The state of `default`, which has the catalogue.
     pub(crate) present: Arc<Present>,
     pub(crate) directory: Directory,
+    /// Asks other nodes about the keyspaces that this one does not serve.
+    pub(crate) caller: Caller,
+}
+
+/// A log cannot commit, or cannot elect a leader.
+#[derive(Debug, thiserror::Error)]
+#[error("{log} has no quorum of {phase} without {}", .unavailable.join(", "))]
+pub(crate) struct MissingQuorum {
+    log: String,
+    phase: Phase,
+    /// The names of the members that do not count.
+    unavailable: Vec<String>,
+}
+
+impl MissingQuorum {
+    /// V7: checks that these voters of the log with this name can commit and elect.
+    pub(crate) fn check(log: &str, voters: &Voters) -> Result<(), MissingQuorum> {
+        let Some(phase) = voters.missing_quorum() else {
+            return Ok(());
+        };
+        Err(MissingQuorum {
+            log: log.to_owned(),
+            phase,
+            unavailable: voters.unavailable().iter().map(|member| member.name.clone()).collect(),
+        })
+    }
 }
 
 impl Logs {
@@ -28,12 +61,29 @@ impl Logs {
     pub(super) async fn judge(&self, leaves: &Leaves, node: NodeId) -> Result<(), Indispensable> {
         // Most refusals come from `default`, and nodes that wait ask again and again: then no keyspace is troubled.
         let mut hearings = vec![self.hear_default().await];
+        self.count_as_running(node, &mut hearings);
         leaves.judge(node, &hearings)?;
         hearings.extend(self.hear_keyspaces().await);
+        self.count_as_running(node, &mut hearings);
         // Nobody can count on this node where it has failed.
         let has_failed = |log: &str| matches!(self.directory.find(log), Some(Err(Unserved::Failed(_))));
         hearings.retain(|hearing| node != self.me || !has_failed(&hearing.log));
         leaves.judge(node, &hearings)
+    }
+
+    /// A node that is down gets leave more easily (V2). One that has only been slow to answer its leader must not pass for down.
+    fn count_as_running(&self, node: NodeId, hearings: &mut [Hearing]) {
+        for hearing in hearings {
+            let log = match hearing.log.as_str() {
+                DEFAULT => Some(self.default.clone()),
+                name => self.directory.open(name).ok().map(|open| open.requests),
+            };
+            if let Some(heard) = &mut hearing.heard
+                && log.is_some_and(|log| log.status().votes(node.0))
+            {
+                heard.insert(node);
+            }
+        }
     }
 
     /// Every log, `default` first.
@@ -45,13 +95,32 @@ impl Logs {
 
     /// Whether this node has caught up in every log of which it is a member, and each leader would get its vote.
     pub(crate) async fn is_level(&self) -> bool {
-        self.hear_all().await.iter().all(|hearing| {
-            let is_member = hearing
-                .configurations
-                .iter()
-                .any(|known| known.member(self.me).is_some());
-            !is_member || hearing.hears(self.me)
+        self.first_without_own_vote(&self.hear_all().await).is_none()
+    }
+
+    /// The first of these logs of which this node is a member, and whose leader would not get its vote.
+    pub(crate) fn first_without_own_vote<'h>(&self, hearings: &'h [Hearing]) -> Option<&'h Hearing> {
+        hearings.iter().find(|hearing| {
+            let mut configurations = hearing.configurations.iter();
+            configurations.any(|known| known.member(self.me).is_some()) && !hearing.hears(self.me)
         })
+    }
+
+    /// For a node that does not serve these keyspaces: who votes in those that this one serves.
+    pub(crate) async fn voters_of_served(&self, names: Vec<String>) -> BTreeMap<String, KeyspaceVoters> {
+        let served = names
+            .into_iter()
+            .filter_map(|name| Some((self.directory.open(&name).ok()?.requests, name)));
+        let asked: JoinSet<Hearing> = served.map(|(requests, name)| hear(name, requests, None)).collect();
+        let answered = asked.join_all().await.into_iter().filter_map(|hearing| {
+            let configurations = hearing.configurations.iter();
+            let voters = KeyspaceVoters {
+                configurations: configurations.map(|known| known.proposal().clone()).collect(),
+                voting: hearing.heard?,
+            };
+            Some((hearing.log, voters))
+        });
+        answered.collect()
     }
 
     async fn hear_default(&self) -> Hearing {
@@ -72,9 +141,42 @@ impl Logs {
                 Err(_) => hearings.push(unanswered(row.name.clone(), Vec::from_iter(row.newest()))),
             }
         }
-        hearings.extend(asked.join_all().await);
+        let (served, ()) = tokio::join!(asked.join_all(), self.hear_through_peers(&mut hearings));
+        hearings.extend(served);
         hearings.sort_by(|one, other| one.log.cmp(&other.log));
         hearings
+    }
+
+    /// Completes the hearings of keyspaces that this node does not serve, by asking its peers one after the other.
+    async fn hear_through_peers(&self, hearings: &mut [Hearing]) {
+        let status = self.default.status();
+        let members = status.newest().map_or(&[][..], |newest| &newest.configuration.members);
+        let connected = members.iter().filter(|member| status.votes(member.node.0));
+        for peer in self.caller.peers(connected) {
+            let open = hearings.iter().filter(|hearing| hearing.heard.is_none());
+            let names: Vec<String> = open.map(|hearing| hearing.log.clone()).collect();
+            if names.is_empty() {
+                return;
+            }
+            let question = Question::Voters(names);
+            let answer = timeout(PEER_TIMEOUT, self.caller.ask(&peer, &question)).await;
+            let Ok(Ok(Answer::Voters(mut answered))) = answer else {
+                continue;
+            };
+            for hearing in hearings.iter_mut() {
+                let Some(voters) = answered.remove(&hearing.log) else {
+                    continue;
+                };
+                if let Ok(configurations) = voters
+                    .configurations
+                    .into_iter()
+                    .map(Configuration::new)
+                    .collect::<Result<_, _>>()
+                {
+                    (hearing.configurations, hearing.heard) = (configurations, Some(voters.voting));
+                }
+            }
+        }
     }
 }
 

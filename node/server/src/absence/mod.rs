@@ -29,7 +29,7 @@ use tokio::sync::watch;
 use tracing::{info, warn};
 use transport::wire::LEAVES_SINCE;
 
-pub(crate) use logs::Logs;
+pub(crate) use logs::{Logs, MissingQuorum};
 
 /// Timeout for each step that needs a leader.
 const PATIENCE: Duration = Duration::from_secs(3);
@@ -40,7 +40,7 @@ const ATTEMPTS: usize = 5;
 /// The leaves of the cluster, as this node gives and ends them.
 pub(crate) struct Absence {
     logs: Logs,
-    /// The slot of the first linearizable read of this process (V5).
+    /// The slot of the first linearizable read of this process, or the chosen prefix of the log when it began to fetch a snapshot (V5).
     begun: OnceLock<Slot>,
     times: Mutex<Sightings>,
     /// The nodes on leave, for every log of this node (V6).
@@ -93,12 +93,22 @@ impl Absence {
     async fn judge_and_record(&self, node: NodeId, seconds: u64, kind: LeaveKind) -> Result<(), Refused> {
         for _ in 0..ATTEMPTS {
             let leaves = self.current().await?;
+            if let Some(used) = self.used_leave(&leaves).filter(|_| node == self.logs.me) {
+                // The earlier stop is over, so its leave must not spare this one from being judged.
+                self.end(Some(used), "the node has restarted, and asks again").await?;
+                continue;
+            }
             if leaves.needs_judging(node, kind)
                 && let Err(reason) = self.logs.judge(&leaves, node).await
             {
                 // V5: two leaves that may not be used would block each other.
                 self.end(leaves.end(node), "it is refused now").await?;
-                return Err(Refused::NotNow(reason.to_string()));
+                let withdrawn = if leaves.nodes.contains_key(&node) {
+                    "; its earlier leave is withdrawn"
+                } else {
+                    ""
+                };
+                return Err(Refused::NotNow(format!("{reason}{withdrawn}")));
             }
             if self.propose(leaves.grant(node, seconds, kind)).await? {
                 match kind {
@@ -111,6 +121,11 @@ impl Absence {
             }
         }
         Err(Refused::NotNow("other nodes are asking at the same time".to_owned()))
+    }
+
+    /// The command that ends this node's leave, if that was for a stop before the start of this process (V5).
+    fn used_leave(&self, leaves: &Leaves) -> Option<LeaveChange> {
+        leaves.come_back(self.logs.me, *self.begun.get()?)
     }
 
     async fn end(&self, end: Option<LeaveChange>, reason: &str) -> Result<(), Refused> {

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use paxos::Slot;
 use quorum::NodeId;
 use status::Role;
 use storage::machine::{Leave, Leaves};
@@ -22,6 +23,7 @@ impl Absence {
     pub(crate) async fn keep(self: Arc<Self>) {
         let news = async {
             loop {
+                self.note_start_before_snapshot();
                 self.publish();
                 sleep(ROUND).await;
             }
@@ -36,10 +38,18 @@ impl Absence {
         tokio::join!(news, ends);
     }
 
+    /// A first read waits for the whole snapshot. A leave that is granted meanwhile is for a stop that is yet to come, and must outlast it.
+    fn note_start_before_snapshot(&self) {
+        let status = self.logs.default.status();
+        if status.catching_up.is_some() && status.is_led() {
+            self.begun.get_or_init(|| Slot(status.known_chosen));
+        }
+    }
+
     async fn end_what_is_over(&self) -> Result<(), Refused> {
-        let Some(begun) = self.begun.get() else {
+        if self.begun.get().is_none() {
             return self.current().await.map(drop);
-        };
+        }
         let leaves = self.known().unwrap_or_default();
         let status = self.logs.default.status();
         for (node, leave) in leaves.nodes.iter().filter(|_| status.role == Role::Leader) {
@@ -49,7 +59,7 @@ impl Absence {
                 self.end(leaves.end(*node), "its time is over").await?;
             }
         }
-        let back = leaves.come_back(self.logs.me, *begun);
+        let back = self.used_leave(&leaves);
         if back.is_some() && self.logs.is_level().await {
             self.end(back, "the node is back").await?;
         }

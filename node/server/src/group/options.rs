@@ -100,6 +100,7 @@ pub(super) fn fixed_status(settings: &Settings) -> NodeStatus {
         version: env!("CARGO_PKG_VERSION").to_owned(),
         reluctance: settings.reluctance,
         store_quota_bytes: settings.quota_bytes,
+        admitted_in: settings.introduced.as_ref().map_or(0, |_| u64::MAX),
         ..NodeStatus::default()
     }
 }

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use api::watch::{Dispatcher, Intervals};
 use base::failure::{Failure, during};
-use engine::driver::{Applier, Breaks, Contacts, Driver, Ended, Outbound, Publisher, Stopped};
+use engine::driver::{Applier, Breaks, Contacts, Driver, Ended, Outbound, Publisher, Stopped, VoteChecks};
 use engine::leases;
 use engine::requests::{Inbox, Waiters};
 use engine::snapshots::{Parts, Progress, Snapshots};
@@ -137,6 +137,7 @@ impl Run {
             share: handles.share.clone(),
             waiters: waiters.clone(),
             leases: handles.leases.keeper.clone(),
+            vote_checks: VoteChecks::default(),
             publisher: Publisher {
                 fixed: options::fixed_status(settings),
                 status: status.clone(),

@@ -102,8 +102,8 @@ impl AppliedState for LocalState {
         self.restored.clone()
     }
 
-    fn is_whole(&self, known: Slot) -> bool {
-        self.present.is_whole(known)
+    fn is_whole(&self, required: Slot) -> bool {
+        self.present.is_whole(required)
     }
 
     fn range(

@@ -108,6 +108,10 @@ impl Said {
                 reason: failure.advised(status),
                 again: true,
             },
+            Err(failure @ Failure::FollowsCluster(_)) => Said::Refused {
+                reason: failure.advised(status),
+                again: false,
+            },
             Err(failure) => Said::Unknown {
                 reason: failure.advised(status),
             },

@@ -52,10 +52,12 @@ pub struct Keeper {
     purging: Option<JoinHandle<()>>,
 }
 
-/// A keyspace that is served until `halt` turns true.
+/// A keyspace that is served until `halt` turns true, or until its log does without this node.
 struct Task {
     record: Record,
     halt: watch::Sender<bool>,
+    /// Whether the catalogue's newest configuration does not have this node.
+    left_out: watch::Sender<bool>,
     handle: JoinHandle<()>,
 }
 
@@ -198,6 +200,10 @@ impl Keeper {
                 continue;
             }
             self.deleted.remove(&keyspace.number);
+            if let Some(task) = self.tasks.get(&keyspace.number) {
+                let is_left_out = !self.members.contains_key(&keyspace.number);
+                (task.left_out).send_if_modified(|was| std::mem::replace(was, is_left_out) != is_left_out);
+            }
             if !self.is_served(keyspace.number) && self.end(keyspace.number) && !self.has_namesake(keyspace) {
                 self.settle(keyspace);
             }
@@ -220,14 +226,15 @@ impl Keeper {
         directory.retain(|name| known.catalogue.contains_key(name) || is_served(name));
     }
 
-    /// Whether it is served, and this node is the same member by what the catalogue knows.
+    /// Whether its replica runs, and the catalogue has no later incarnation of this node. A replica that the catalogue leaves out ends by itself.
     fn is_served(&self, number: u64) -> bool {
-        let Some(task) = self.tasks.get(&number).filter(|task| !*task.halt.borrow()) else {
+        let is_running = |task: &&Task| !*task.halt.borrow() && !task.handle.is_finished();
+        let Some(task) = self.tasks.get(&number).filter(is_running) else {
             return false;
         };
         // The catalogue may not have heard of the newest members.
         let known = self.members.get(&number);
-        known.is_some_and(|known| task.record.member(known.node) >= Some(*known))
+        known.is_none_or(|known| task.record.member(known.node) >= Some(*known))
     }
 
     /// Whether an earlier keyspace of this name is still being closed, and so decides what the directory says of the name.
@@ -284,10 +291,19 @@ impl Keeper {
     fn begin(&mut self, record: Record) {
         self.shared.directory.refuse(record.name(), Unserved::Opening);
         let (halt, halting) = watch::channel(false);
+        let (left_out, is_left_out) = watch::channel(false);
         // Every line in the log says which keyspace it is about.
         let span = info_span!("keyspace", name = record.name());
-        let handle = tokio::spawn(serve(self.shared.clone(), record.clone(), halting).instrument(span));
-        let (number, task) = (record.number(), Task { record, halt, handle });
+        let handle = tokio::spawn(serve(self.shared.clone(), record.clone(), halting, is_left_out).instrument(span));
+        let (number, task) = (
+            record.number(),
+            Task {
+                record,
+                halt,
+                left_out,
+                handle,
+            },
+        );
         self.closed.remove(&number);
         self.tasks.insert(number, task);
     }

@@ -1,16 +1,18 @@
 //! The node that leads a keyspace has its members follow those of the cluster (S4), and tells the catalogue of them.
 
+use std::slice;
 use std::time::Duration;
 
 use engine::drain::leave_to_another;
 use engine::requests::Requests;
 use paxos::{MemberId, Waivers};
-use quorum::Configuration;
+use quorum::{Configuration, Member, NodeId, Voters};
 use status::{NodeStatus, Role};
-use storage::machine::{Command, KeyspaceChange};
+use storage::machine::{Command, Keyspace, KeyspaceChange};
 use tokio::time::{MissedTickBehavior, interval};
 use tracing::{info, warn};
 
+use crate::absence::MissingQuorum;
 use crate::group::Handles;
 
 /// How often a leader looks. Each look makes one change at most, and learners may have to catch up before the next.
@@ -29,6 +31,16 @@ pub(super) struct Follower {
 }
 
 impl Follower {
+    /// Has this node refuse an administrator's change that the keyspace's leader would undo.
+    pub(super) fn filter_manual_changes(&self) {
+        let (number, present, default) = (self.number, self.default.present.clone(), self.default.requests.clone());
+        self.requests.filter_changes(Box::new(move |newest, next| {
+            let (known, cluster) = (present.keyspaces()?, default.status().governing().pop()?);
+            let row = known.catalogue.values().find(|row| row.number == number)?;
+            undone_member(row, newest, next, &cluster)
+        }));
+    }
+
     /// Never ends by itself.
     pub(super) async fn run(self) {
         let mut rounds = interval(ROUND);
@@ -84,10 +96,12 @@ impl Follower {
             )
         })?;
         if wanted.is_same(&present) {
+            warn_of_learners(&row.name, &present, &cluster);
             return Ok(true);
         }
         let next = present.towards(&wanted).map_err(|faults| faults.to_string())?;
         let (epoch, members) = (next.epoch(), next.members().len());
+        self.check_quorums(&row.name, &present, &next).await?;
         // S4: behind the look at the present configuration.
         let (waivers, cluster) = (Waivers::taken_by(&cluster), cluster.epoch());
         self.propose(&self.requests, KeyspaceChange::Follow { cluster }).await?;
@@ -97,9 +111,58 @@ impl Follower {
         Ok(false)
     }
 
+    /// V7: checks that the members that vote now hold the quorums of `next`. A new disk starts in the keyspace only after the change, so it counts
+    /// if it votes in `default` already.
+    async fn check_quorums(&self, name: &str, present: &Configuration, next: &Configuration) -> Result<(), String> {
+        let members: Vec<NodeId> = present.members().iter().map(|member| member.node).collect();
+        let voting = self.requests.ask_who_votes(&members, self.patience).await;
+        let voting = voting.ok_or("this node does not lead any more")?;
+        let cluster = self.default.requests.status();
+        let is_known = |member: &Member| present.index_of(member.node, member.incarnation).is_some();
+        let voters = Voters::new(slice::from_ref(next), |node| match next.member(node) {
+            Some(member) if is_known(member) => voting.contains(&node),
+            _ => {
+                cluster.votes(node.0)
+                    && cluster
+                        .member(node.0)
+                        .is_some_and(|member| member.started == Some(true))
+            }
+        });
+        MissingQuorum::check(name, &voters).map_err(|missing| format!("after the change, {missing}"))
+    }
+
     async fn propose(&self, log: &Requests, change: KeyspaceChange) -> Result<(), String> {
         let answer = log.propose(Command::Keyspace(change).encode(), self.patience).await;
         let applied = answer.map_err(|failure| failure.to_string())?;
         applied.result.map(drop).map_err(|error| error.to_string())
+    }
+}
+
+/// A member that is as the cluster wants it in `newest`, and that the keyspace would change back after `next`.
+fn undone_member(
+    row: &Keyspace,
+    newest: &Configuration,
+    next: &Configuration,
+    cluster: &Configuration,
+) -> Option<NodeId> {
+    let followed = row.following(next, cluster).ok()?;
+    // Incarnations are not compared: the catalogue learns of a new one only after the change.
+    let entry = |configuration: &Configuration, node| {
+        let member = configuration.member(node)?.clone();
+        Some((member.role, member.name, member.region, member.zone, member.address))
+    };
+    let mut nodes = newest.members().iter().chain(next.members()).map(|member| member.node);
+    nodes.find(|node| entry(newest, *node) == entry(&followed, *node) && entry(next, *node) != entry(&followed, *node))
+}
+
+/// Logs the voters of the cluster for which the keyspace's quorum system has no place.
+fn warn_of_learners(name: &str, own: &Configuration, cluster: &Configuration) {
+    let votes_in_cluster = |member: &Member| cluster.member(member.node).is_some_and(|member| member.role.votes());
+    for learner in (own.members().iter()).filter(|member| !member.role.votes() && votes_in_cluster(member)) {
+        warn!(
+            member = learner.name,
+            system = %own.spec(),
+            "a voter of the cluster stays a learner in this keyspace, whose quorum system has no place for it: synod quorum apply --keyspace {name}"
+        );
     }
 }

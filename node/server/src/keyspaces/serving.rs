@@ -46,8 +46,14 @@ pub(super) struct SharedParts {
     pub(super) openings: Semaphore,
 }
 
-/// Serves one keyspace until `halt` turns true, and begins again when it fails.
-pub(super) async fn serve(shared: Arc<SharedParts>, record: Record, mut halt: watch::Receiver<bool>) {
+/// Serves one keyspace until `halt` turns true, or until its log does without this node. It begins again when it fails. `left_out` says whether the
+/// catalogue's newest configuration lacks this node.
+pub(super) async fn serve(
+    shared: Arc<SharedParts>,
+    record: Record,
+    mut halt: watch::Receiver<bool>,
+    left_out: watch::Receiver<bool>,
+) {
     let name = record.name();
     loop {
         let turn = tokio::select! {
@@ -58,13 +64,15 @@ pub(super) async fn serve(shared: Arc<SharedParts>, record: Record, mut halt: wa
         drop(turn);
         let reason = match opened {
             Ok(mut serving) => {
-                shared.directory.put(name, Ok(serving.open.clone()));
                 let follower = shared.follower(record.number(), &serving.open);
+                follower.filter_manual_changes();
+                let retirement = offer_until_retired(&shared.directory, name, serving.open.clone(), left_out.clone());
                 let dismissal = shared.dismiss_clients_once_removed(serving.shut.clone());
                 let ended = tokio::select! {
                     ended = serving.run(&mut halt) => ended,
                     () = follower.run() => Ok(()),
                     () = dismissal => Ok(()),
+                    () = retirement => Ok(()),
                 };
                 let reason = match &ended {
                     Ok(()) => Unserved::Closing,
@@ -76,13 +84,33 @@ pub(super) async fn serve(shared: Arc<SharedParts>, record: Record, mut halt: wa
             }
             Err(failure) => failure.into(),
         };
-        if *halt.borrow() {
+        if *halt.borrow() || *left_out.borrow() {
             return;
         }
         shared.directory.refuse(name, reason);
         tokio::select! {
             _ = halt.wait_for(|halt| *halt) => return,
             () = sleep(AGAIN) => {}
+        }
+    }
+}
+
+/// Offers the replica to clients while this node is a member. Resolves when the node is left out, and its log has told it that it may stop.
+///
+/// R6: the catalogue hears of a change as soon as it is chosen. Until the previous configuration is retired, its members are needed for elections.
+async fn offer_until_retired(directory: &Directory, name: &str, open: Open, mut left_out: watch::Receiver<bool>) {
+    loop {
+        let is_left_out = *left_out.borrow_and_update();
+        let entry = if is_left_out {
+            Err(Unserved::Outside)
+        } else {
+            Ok(open.clone())
+        };
+        directory.put(name, entry);
+        tokio::select! {
+            () = open.requests.status_with(|status| status.may_stop.is_some()), if is_left_out => return,
+            Ok(()) = left_out.changed() => {}
+            else => std::future::pending().await,
         }
     }
 }

@@ -1,98 +1,156 @@
-//! A newcomer makes itself a voter: once, so that an operator may demote it.
+//! A new member makes itself a voter: once, so that an administrator may demote it.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::slice;
 use std::time::Duration;
 
 use client::survey::region::newly_decisive;
+use engine::requests::Failure;
 use paxos::Waivers;
 use quorum::resilience::Domain;
-use quorum::{Configuration, NodeId, Phase, QuorumSystem as _, Role};
+use quorum::{Configuration, Faults, NodeId, Phase, QuorumSystem as _, Role, Voters};
 use settings::Settings;
 use settings::join::keep_text;
+use storage::machine::Hearing;
 use tokio::time::sleep;
 use tracing::{info, warn};
 
-use crate::absence::Logs;
+use crate::absence::{Logs, MissingQuorum};
 
-/// The file in the data folder of a node that has not been a voter yet, and is to become one.
-const MARK: &str = "promotion";
+/// The file in the data directory of a node that has not been a voter yet, and is to become one.
+pub(super) const MARKER: &str = "promotion";
 
 /// Pause between two attempts.
-const AGAIN: Duration = Duration::from_secs(1);
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Timeout for the change.
-const PATIENCE: Duration = Duration::from_secs(10);
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Notes in the new data folder that this node is to become a voter. A founder keeps the role that it has.
-pub(super) fn note(settings: &Settings) -> std::io::Result<()> {
+/// Why this node is still a learner.
+#[derive(Debug, thiserror::Error)]
+enum PromotionError {
+    #[error("it has not learned of its admission yet")]
+    NotMember,
+    #[error("no leader of {0} answers")]
+    NoLeader(String),
+    #[error("it does not vote in {0} yet: it is catching up, or `synod keyspace list` at this node says why")]
+    NotVoting(String),
+    #[error("if it failed after its promotion, {0}")]
+    WouldBeNeeded(MissingQuorum),
+    #[error("{0}. An administrator decides: synod member promote, or synod quorum apply with another system")]
+    Harmful(#[from] Harm),
+    #[error(transparent)]
+    Change(#[from] Failure),
+}
+
+/// How a promotion would make the quorum system worse.
+#[derive(Debug, thiserror::Error)]
+enum Harm {
+    #[error("the quorum system {system} has no place for it: {faults}")]
+    NoPlace { system: String, faults: Faults },
+    #[error("with its vote, {0} would survive the loss of fewer {1}s")]
+    LessSlack(Phase, Domain),
+    #[error("{0}")]
+    DecisiveRegion(String),
+}
+
+/// Whether a node that has just been admitted is to promote itself. `is_new` is the sponsor's word, if its build tells.
+///
+/// A learner that has run before stays one, because an administrator may have demoted it. So does one that is a learner in the settings.
+pub(super) fn is_due(settings: &Settings, is_new: Option<bool>) -> bool {
+    let initial = settings.genesis.member(settings.node);
     let is_learner = settings.member().is_some_and(|me| me.role == Role::Learner);
-    if !is_learner || settings.genesis.member(settings.node).is_some() {
-        return Ok(());
+    if !is_learner || initial.is_some_and(|initial| initial.role == Role::Learner) {
+        return false;
     }
+    let is_new = is_new.unwrap_or(initial.is_none());
+    if !is_new && settings.self_join.as_ref().is_some_and(|self_join| self_join.promotes) {
+        warn!("this node stays a learner, as it was before it lost its disk; `synod member promote` makes it a voter");
+    }
+    is_new
+}
+
+/// The role after the promotion. An initial member that was removed and has come back gets the one in the settings.
+pub(super) fn target_role(settings: &Settings) -> Role {
+    let initial = settings.genesis.member(settings.node).map(|member| member.role);
+    initial.filter(|role| role.votes()).unwrap_or(Role::Voter)
+}
+
+pub(super) fn write_marker(data_dir: &Path) -> std::io::Result<()> {
     let text =
         "This node has joined by itself. With self_join.role = \"voter\" it becomes one, and removes this file.\n";
-    keep_text(&settings.data_dir, MARK, text)
+    keep_text(data_dir, MARKER, text)
 }
 
 /// Ends when this node votes, or at once if it is not to.
-pub(super) async fn run(logs: Logs, data_dir: PathBuf) {
-    let (mark, mut told) = (data_dir.join(MARK), String::new());
-    while mark.exists() {
-        sleep(AGAIN).await;
-        let reason = match attempt(&logs).await {
-            Ok(false) => continue,
-            Ok(true) => match std::fs::remove_file(&mark) {
+pub(super) async fn run(logs: Logs, data_dir: PathBuf, role: Role) {
+    let (marker, mut reported) = (data_dir.join(MARKER), String::new());
+    while marker.exists() {
+        sleep(RETRY_INTERVAL).await;
+        match attempt(&logs, role).await {
+            Ok(()) => match std::fs::remove_file(&marker) {
                 Ok(()) => return info!("this node is a voter"),
-                Err(error) => return warn!(%error, file = %mark.display(), "this node is a voter: remove that file"),
+                Err(error) => return warn!(%error, file = %marker.display(), "this node is a voter: remove that file"),
             },
-            Err(reason) => reason,
-        };
-        if reason != told {
-            warn!(%reason, "this node stays a learner for now");
-            told = reason;
+            Err(error) if error.to_string() == reported => {}
+            Err(error) => {
+                reported = error.to_string();
+                warn!(reason = reported, "this node stays a learner for now");
+            }
         }
     }
 }
 
-/// Whether this node votes now; false while it catches up.
-async fn attempt(logs: &Logs) -> Result<bool, String> {
-    let Some(present) = logs.default.status().governing().pop() else {
-        return Ok(false);
-    };
-    match present.member(logs.me) {
-        Some(me) if me.role.votes() => return Ok(true),
-        Some(_) => {}
-        None => return Ok(false),
+/// Succeeds if this node has a vote now.
+async fn attempt(logs: &Logs, role: Role) -> Result<(), PromotionError> {
+    let status = logs.default.status();
+    let present = status.governing().pop().filter(|_| !status.is_joining());
+    let present = present.ok_or(PromotionError::NotMember)?;
+    if present.member(logs.me).ok_or(PromotionError::NotMember)?.role.votes() {
+        return Ok(());
     }
-    let next = promoted(&present, logs.me).map_err(|reason| {
-        format!("{reason}. An operator decides: synod member promote, or synod quorum apply with another system")
-    })?;
-    if !logs.is_level().await {
-        return Ok(false);
+    let next = promoted(&present, logs.me, role)?;
+    let hearings = logs.hear_all().await;
+    if let Some(hearing) = logs.first_without_own_vote(&hearings) {
+        return Err(match hearing.heard {
+            None => PromotionError::NoLeader(hearing.log.clone()),
+            Some(_) => PromotionError::NotVoting(hearing.log.clone()),
+        });
     }
-    let changed = logs.default.reconfigure(next, Waivers::NONE, PATIENCE).await;
-    changed.map(|_| true).map_err(|failure| failure.to_string())
+    check_dispensable(&hearings[0], &next, logs.me).map_err(PromotionError::WouldBeNeeded)?;
+    logs.default.reconfigure(next, Waivers::NONE, CHANGE_TIMEOUT).await?;
+    Ok(())
 }
 
-/// The configuration with this node as a voter, unless that is worse in any way. The leader checks the rest (R5, R7).
-fn promoted(present: &Configuration, node: NodeId) -> Result<Configuration, String> {
+/// V7: while a voter is unavailable, the log must not come to depend on this node. If all voters vote it may, or one voter could never become two.
+fn check_dispensable(default: &Hearing, next: &Configuration, me: NodeId) -> Result<(), MissingQuorum> {
+    let after = Voters::new(slice::from_ref(next), |node| default.hears(node));
+    if after.unavailable().is_empty() {
+        return Ok(());
+    }
+    MissingQuorum::check(&default.log, &after.without(me))
+}
+
+/// The configuration in which this node has a vote, unless that is worse in any way. The leader checks the rest (R5, R7).
+fn promoted(present: &Configuration, node: NodeId, role: Role) -> Result<Configuration, Harm> {
     let mut proposal = present.proposal().clone();
     let me = proposal.members.iter_mut().filter(|member| member.node == node);
-    me.for_each(|member| member.role = Role::Voter);
+    me.for_each(|member| member.role = role);
     let next = present.followed_by(proposal);
-    let next = next.map_err(|faults| format!("the quorum system {} has no place for it: {faults}", present.spec()))?;
+    let next = next.map_err(|faults| Harm::NoPlace {
+        system: present.spec().to_string(),
+        faults,
+    })?;
     let slack = |of: &Configuration, phase, domain| of.slack(phase, domain, of.universe()).ok();
     for (domain, phase) in Domain::ALL
         .into_iter()
         .flat_map(|domain| Phase::BOTH.map(|phase| (domain, phase)))
     {
         if slack(&next, phase, domain) < slack(present, phase, domain) {
-            return Err(format!(
-                "with its vote, {phase} would survive the loss of fewer {domain}s"
-            ));
+            return Err(Harm::LessSlack(phase, domain));
         }
     }
-    newly_decisive(present, &next).map_or(Ok(next), Err)
+    newly_decisive(present, &next).map_or(Ok(next), |risk| Err(Harm::DecisiveRegion(risk)))
 }
 
 #[cfg(test)]
@@ -100,6 +158,17 @@ mod tests {
     use super::*;
 
     /// A member for each letter, which names its region; the last is the learner.
+    fn with_learner(system: &str, regions: &str) -> (Configuration, NodeId) {
+        let mut text = format!("system = \"{system}\"\n");
+        for (node, region) in (1..).zip(regions.chars()) {
+            text += &format!(
+                "[[member]]\nnode = {node}\nname = \"n{node}\"\nregion = \"{region}\"\naddress = \"h:{node}\"\n"
+            );
+        }
+        let present = toml::from_str(&(text + "role = \"learner\"")).expect("safe");
+        (present, NodeId(regions.len() as u64))
+    }
+
     #[test]
     fn a_newcomer_votes_only_where_that_does_no_harm() {
         for (system, regions, objection) in [
@@ -109,18 +178,32 @@ mod tests {
             ("zones 2x2/2x2", "aaabbbcccb", Some("has no place")),
             ("counts 4/2", "aabbcc", Some("has no place")),
         ] {
-            let mut text = format!("system = \"{system}\"\n");
-            for (node, region) in (1..).zip(regions.chars()) {
-                text += &format!(
-                    "[[member]]\nnode = {node}\nname = \"n{node}\"\nregion = \"{region}\"\naddress = \"h:{node}\"\n"
-                );
-            }
-            let present: Configuration = toml::from_str(&(text + "role = \"learner\"")).expect("safe");
-            match (promoted(&present, NodeId(regions.len() as u64)), objection) {
+            let (present, learner) = with_learner(system, regions);
+            match (promoted(&present, learner, Role::Voter), objection) {
                 (Ok(next), None) => assert_eq!(next.universe().len(), regions.len()),
-                (Err(reason), Some(words)) if reason.contains(words) => {}
+                (Err(harm), Some(words)) if harm.to_string().contains(words) => {}
                 other => panic!("{system} of {regions}: {other:?}"),
             }
+        }
+    }
+
+    #[test]
+    fn a_promotion_waits_if_the_log_would_need_the_newcomer_in_place_of_a_voter_that_is_down() {
+        for (regions, down, is_allowed) in [
+            ("aa", 0, true),
+            ("aaaa", 0, true),
+            ("aaaa", 1, false),
+            ("aaaaa", 1, true),
+        ] {
+            let (present, learner) = with_learner("majority", regions);
+            let next = promoted(&present, learner, Role::Voter).expect("no harm");
+            let default = Hearing {
+                log: "default".to_owned(),
+                configurations: vec![present],
+                heard: Some((down + 1..=learner.0).map(NodeId).collect()),
+            };
+            let checked = check_dispensable(&default, &next, learner);
+            assert_eq!(checked.is_ok(), is_allowed, "{regions}, {down} down: {checked:?}");
         }
     }
 }

@@ -1,38 +1,100 @@
 //! The node that answers an applicant, and makes the change for it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use engine::requests::Failure;
 use paxos::{MemberId, Waivers};
-use quorum::{Configuration, Member, NodeId, Role};
+use quorum::{Configuration, Faults, Member, NodeId, Role};
 use status::NodeStatus;
 use storage::machine::Hearing;
-use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 use tracing::warn;
-use transport::{Call, Identity};
+use transport::Identity;
 
-use super::{Question, Verdict};
-use crate::absence::Logs;
+use crate::absence::{Logs, MissingQuorum};
+use crate::calls::{Admission, Answer};
 use crate::http::Others;
 
-/// A node that has been replaced so often within [`MEMORY`] has a fault that a new identity does not mend.
-const REPLACEMENTS: usize = 3;
-const MEMORY: Duration = Duration::from_secs(24 * 3600);
+/// A node that has been replaced so often within [`REPLACEMENT_WINDOW`] has a fault that a new identity does not repair.
+const MAX_REPLACEMENTS: usize = 3;
+const REPLACEMENT_WINDOW: Duration = Duration::from_secs(24 * 3600);
 
-/// How often the members are looked at.
-const ROUND: Duration = Duration::from_secs(1);
+/// Interval at which the members are checked for changes.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Timeout for a change, and for the whole answer.
-const PATIENCE: Duration = Duration::from_secs(10);
-const ANSWERED_WITHIN: Duration = Duration::from_secs(30);
+/// Timeout for the change of members.
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Answers calls, one after the other.
-pub(super) struct Sponsor {
+/// Timeout for the whole answer.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Why an applicant is not admitted now. Asking again may help.
+#[derive(Debug, thiserror::Error)]
+enum Postponement {
+    #[error("it is starting")]
+    Starting,
+    #[error("no leader of {0} answers it")]
+    NoLeader(String),
+    #[error("a process of node {0} runs, or has stopped only just now")]
+    StillRunning(NodeId),
+    #[error(
+        "{0}, so the earlier disk of this node may be needed. If its volume is not mounted, mount it. Otherwise bring the other nodes back, or \
+         accept that writes may stop until this node runs: synod member replace {1}"
+    )]
+    DiskNeeded(MissingQuorum, NodeId),
+    #[error("{0}, so a change of members could stop its writes")]
+    NoQuorum(MissingQuorum),
+    #[error("the leaders have not answered in time")]
+    Timeout,
+    #[error(transparent)]
+    Change(#[from] Failure),
+}
+
+/// Why an applicant is not admitted until an administrator acts.
+#[derive(Debug, thiserror::Error)]
+enum Rejection {
+    #[error("its settings are those of node {node} in {region}, and its certificate is that of {certificate}")]
+    WrongCertificate {
+        node: NodeId,
+        region: String,
+        certificate: Identity,
+    },
+    #[error("the certificate of {name} is that of node {node}, which is {owner}: give it one with a free number")]
+    NumberTaken { name: String, node: NodeId, owner: String },
+    #[error("{0} is no member yet, and does not know its address: set self_join.address")]
+    NoAddress(String),
+    #[error("{0}")]
+    InvalidMembers(Faults),
+    #[error("{0}")]
+    HostNameTaken(String),
+    #[error(
+        "{0} has got {MAX_REPLACEMENTS} new identities within a day. See to it that its disk keeps its data, then: synod member replace {0}"
+    )]
+    TooOften(String),
+}
+
+impl From<Postponement> for Answer {
+    fn from(reason: Postponement) -> Answer {
+        Answer::Later(reason.to_string())
+    }
+}
+
+impl From<Rejection> for Answer {
+    fn from(reason: Rejection) -> Answer {
+        Answer::Never(reason.to_string())
+    }
+}
+
+/// Admits applicants, one after the other.
+pub(crate) struct Sponsor {
     logs: Logs,
     /// Knows the host names of keyspaces.
     others: Others,
-    replacements: Replacements,
+    history: Mutex<MemberHistory>,
+    /// Held while an applicant is judged.
+    admitting: tokio::sync::Mutex<()>,
 }
 
 impl Sponsor {
@@ -40,157 +102,210 @@ impl Sponsor {
         Sponsor {
             logs,
             others,
-            replacements: Replacements::default(),
+            history: Mutex::default(),
+            admitting: tokio::sync::Mutex::default(),
         }
     }
 
-    /// Ends with the transport.
-    pub(super) async fn run(mut self, mut calls: mpsc::Receiver<Call>) {
+    /// Keeps the history of the members. Ends with the runtime.
+    pub(super) async fn watch_members(self: Arc<Self>) {
         loop {
-            self.replacements.note(&self.logs.default.status(), Instant::now());
-            tokio::select! {
-                call = calls.recv() => match call {
-                    Some(call) => self.take(call).await,
-                    None => return,
-                },
-                () = sleep(ROUND) => {}
-            }
+            drop(self.updated_history());
+            sleep(POLL_INTERVAL).await;
         }
     }
 
-    async fn take(&self, mut call: Call) {
-        let answer = tokio::select! {
-            biased;
-            // It may be asking another node by now, whose change must be the last.
-            () = call.answer.closed() => return,
-            answer = timeout(ANSWERED_WITHIN, self.answer(&call.from, &call.question)) => answer,
-        };
-        let answer =
-            answer.unwrap_or_else(|_elapsed| Verdict::Later("the leaders have not answered in time".to_owned()));
-        let _ = call
-            .answer
-            .send(serde_json::to_vec(&answer).expect("an answer is plain data"));
+    fn updated_history(&self) -> MutexGuard<'_, MemberHistory> {
+        let mut history = self.history.lock().unwrap_or_else(PoisonError::into_inner);
+        history.update(&self.logs.default.status(), Instant::now());
+        history
     }
 
-    async fn answer(&self, from: &Identity, question: &[u8]) -> Verdict {
-        match serde_json::from_slice(question) {
-            Ok(Question::HasRun) => Verdict::HasRun(has_run(&self.logs.default.status(), from.node)),
-            Ok(Question::Admit(applicant)) if (applicant.node, &applicant.region) == (from.node, &from.region) => {
-                self.admit(applicant).await.unwrap_or_else(|refusal| refusal)
-            }
-            Ok(Question::Admit(applicant)) => Verdict::Never(format!(
-                "its settings are those of node {} in {}, and its certificate is that of {from}",
-                applicant.node, applicant.region
-            )),
-            Err(error) => Verdict::Later(format!("it does not understand the question: {error}")),
+    /// Answers an applicant that has called with the certificate of `from`.
+    pub(crate) async fn admit(&self, from: &Identity, applicant: Member) -> Answer {
+        if (applicant.node, &applicant.region) != (from.node, &from.region) {
+            return Answer::from(Rejection::WrongCertificate {
+                node: applicant.node,
+                region: applicant.region,
+                certificate: from.clone(),
+            });
+        }
+        match timeout(ANSWER_TIMEOUT, self.change_members(applicant)).await {
+            Ok(Ok(admission)) => Answer::Admitted(Box::new(admission)),
+            Ok(Err(refusal)) => refusal,
+            Err(_elapsed) => Postponement::Timeout.into(),
         }
     }
 
-    async fn admit(&self, applicant: Member) -> Result<Verdict, Verdict> {
+    async fn change_members(&self, applicant: Member) -> Result<Admission, Answer> {
+        let _admitting = self.admitting.lock().await;
         let (node, name) = (applicant.node, applicant.name.clone());
         let hearings = self.logs.hear_all().await;
         let status = self.logs.default.status();
         // The change follows the configuration that the leader was asked about, or is void (R2).
         let (Some(present), Some(genesis)) = (hearings[0].configurations.last(), status.genesis.clone()) else {
-            return Err(Verdict::Later("it is starting".to_owned()));
+            return Err(Postponement::Starting.into());
         };
-        check_lost(node, &hearings, &status).map_err(Verdict::Later)?;
-        let next = with(present, applicant).map_err(Verdict::Never)?;
+        if status.member(node.0).is_some_and(|member| member.connected) {
+            return Err(Postponement::StillRunning(node).into());
+        }
+        check_dispensable(node, &hearings)?;
+        let next = with(present, applicant)?;
         if let Some(reason) = self.others.namesake(next.members()) {
-            return Err(Verdict::Never(reason));
+            return Err(Rejection::HostNameTaken(reason).into());
         }
-        if self.replacements.are_used_up(node) {
-            return Err(Verdict::Never(format!(
-                "{name} has got {REPLACEMENTS} new identities within a day. See to it that its disk keeps its data, then: synod member replace {name}"
-            )));
+        let (is_used_up, is_new) = {
+            let history = self.updated_history();
+            (history.is_replaced_too_often(node), !history.has_run.contains(&node))
+        };
+        if is_used_up {
+            return Err(Rejection::TooOften(name).into());
         }
+        let is_new = Some(is_new || present.member(node).is_none());
         let introduced = next.proposal().clone();
-        let changed = self.logs.default.reconfigure(next, Waivers::NONE, PATIENCE).await;
-        let changed = changed.map_err(|failure| Verdict::Later(failure.to_string()))?;
+        let changed = self.logs.default.reconfigure(next, Waivers::NONE, CHANGE_TIMEOUT).await;
+        let changed = changed.map_err(Postponement::Change)?;
         warn!(%node, name, epoch = %changed.epoch, "a node with an empty disk has asked for a new identity, and got it");
-        Ok(Verdict::Admitted {
-            genesis: Box::new(genesis),
-            introduced: Box::new(introduced),
+        Ok(Admission {
+            genesis,
+            introduced,
+            is_new,
         })
     }
 }
 
-/// Whether a founder is known to have run, or is no member as such any more.
-fn has_run(status: &NodeStatus, node: NodeId) -> bool {
-    let mut founders = status.genesis.iter().flat_map(|genesis| &genesis.members);
-    let founder = founders.find(|founder| founder.node == node);
-    match status.member(node.0) {
-        Some(member) => {
-            member.started == Some(true) || founder.is_none_or(|founder| founder.incarnation.0 != member.incarnation)
+/// V7: checks that no log needs the node's earlier disk, which may only be unmounted, nor its new one, which may never start. The first hearing is
+/// that of `default`, where the change needs the promises of a phase 1 quorum (R3), also if it only adds a learner.
+fn check_dispensable(node: NodeId, hearings: &[Hearing]) -> Result<(), Postponement> {
+    for (index, hearing) in hearings.iter().enumerate() {
+        let voters = hearing.voters();
+        let voters = voters.ok_or_else(|| Postponement::NoLeader(hearing.log.clone()))?;
+        if hearing.hears(node) {
+            return Err(Postponement::StillRunning(node));
         }
-        None => !status.members.is_empty(),
-    }
-}
-
-/// Checks that every log works without the node's earlier disk. Else that disk may be needed, and may only be unmounted.
-fn check_lost(node: NodeId, hearings: &[Hearing], status: &NodeStatus) -> Result<(), String> {
-    if let Some(silent) = hearings.iter().find(|hearing| hearing.heard.is_none()) {
-        return Err(format!("no leader of {} answers it", silent.log));
-    }
-    let is_connected = status.member(node.0).is_some_and(|member| member.connected);
-    if is_connected || hearings.iter().any(|hearing| hearing.hears(node)) {
-        return Err(format!("a process of node {node} runs, or has stopped only just now"));
+        let had_vote = voters.unavailable().iter().any(|member| member.node == node);
+        match MissingQuorum::check(&hearing.log, &voters) {
+            Err(missing) if had_vote => return Err(Postponement::DiskNeeded(missing, node)),
+            Err(missing) if index == 0 => return Err(Postponement::NoQuorum(missing)),
+            _ => {}
+        }
     }
     Ok(())
 }
 
 /// The configuration in which the applicant has a new incarnation: with its present role, or as a new learner.
-fn with(present: &Configuration, applicant: Member) -> Result<Configuration, String> {
-    let (node, name) = (applicant.node, &applicant.name);
+fn with(present: &Configuration, applicant: Member) -> Result<Configuration, Rejection> {
+    let node = applicant.node;
     let mut proposal = present.proposal().clone();
     let incarnation = present.next_incarnation(node);
     match proposal.members.iter_mut().find(|member| member.node == node) {
-        Some(member) if member.name == *name => member.incarnation = incarnation,
+        Some(member) if member.name == applicant.name => member.incarnation = incarnation,
         Some(member) => {
-            return Err(format!(
-                "the certificate of {name} is that of node {node}, which is {}: give it one with a free number",
-                member.name
-            ));
+            return Err(Rejection::NumberTaken {
+                name: applicant.name,
+                node,
+                owner: member.name.clone(),
+            });
         }
-        None if applicant.address.is_empty() => {
-            return Err(format!(
-                "{name} is no member yet, and does not know its address: set self_join.address"
-            ));
-        }
+        None if applicant.address.is_empty() => return Err(Rejection::NoAddress(applicant.name)),
         None => proposal.members.push(Member {
             incarnation,
             role: Role::Learner,
             ..applicant
         }),
     }
-    present.followed_by(proposal).map_err(|faults| faults.to_string())
+    present.followed_by(proposal).map_err(Rejection::InvalidMembers)
 }
 
-/// The replacements that this process has seen, whoever has made them.
+/// What this process has seen of the members, whoever has changed them.
 #[derive(Default)]
-struct Replacements {
-    /// The members at the last look; none while this node catches up, because it learns of old changes then.
+struct MemberHistory {
+    /// The members at the last update; none while this node catches up, because it learns of old changes then.
     members: Vec<MemberId>,
-    times: BTreeMap<NodeId, Vec<Instant>>,
+    replacements: BTreeMap<NodeId, Vec<Instant>>,
+    /// The members that have run under any incarnation.
+    has_run: BTreeSet<NodeId>,
 }
 
-impl Replacements {
-    fn note(&mut self, status: &NodeStatus, now: Instant) {
+impl MemberHistory {
+    fn update(&mut self, status: &NodeStatus, now: Instant) {
+        let started = status.members.iter().filter(|member| member.started == Some(true));
+        self.has_run.extend(started.map(|member| NodeId(member.node)));
+        self.has_run.retain(|node| status.member(node.0).is_some());
+
         let newest = status.newest().filter(|_| status.is_current());
         let members = newest.iter().flat_map(|newest| &newest.configuration.members);
         let before = std::mem::replace(&mut self.members, members.map(MemberId::of).collect());
         for member in &self.members {
             if before.iter().any(|known| known.node == member.node && known != member) {
-                self.times.entry(member.node).or_default().push(now);
+                self.replacements.entry(member.node).or_default().push(now);
             }
         }
-        self.times.retain(|_, times| {
-            times.retain(|at| now - *at < MEMORY);
+        self.replacements.retain(|_, times| {
+            times.retain(|at| now - *at < REPLACEMENT_WINDOW);
             !times.is_empty()
         });
     }
 
-    fn are_used_up(&self, node: NodeId) -> bool {
-        self.times.get(&node).is_some_and(|times| times.len() >= REPLACEMENTS)
+    fn is_replaced_too_often(&self, node: NodeId) -> bool {
+        let times = self.replacements.get(&node);
+        times.is_some_and(|times| times.len() >= MAX_REPLACEMENTS)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A log of five voters, whose leader hears these.
+    fn hearing(log: &str, system: &str, heard: &[u64]) -> Hearing {
+        let mut text = format!("system = \"{system}\"\n");
+        for node in 1..=5 {
+            text += &format!("[[member]]\nnode = {node}\nname = \"n{node}\"\nregion = \"r\"\naddress = \"h:{node}\"\n");
+        }
+        Hearing {
+            log: log.to_owned(),
+            configurations: vec![toml::from_str(&text).expect("safe")],
+            heard: Some(heard.iter().copied().map(NodeId).collect()),
+        }
+    }
+
+    #[test]
+    fn an_empty_disk_is_admitted_only_if_every_log_commits_and_elects_without_it() {
+        let check = |node, default: (&str, &[u64]), orders: (&str, &[u64])| {
+            let hearings = [
+                hearing("default", default.0, default.1),
+                hearing("orders", orders.0, orders.1),
+            ];
+            check_dispensable(NodeId(node), &hearings).map_err(|reason| reason.to_string())
+        };
+        let (three, four) = (&[1, 2, 3][..], &[1, 2, 3, 4][..]);
+        assert_eq!(check(5, ("counts 4/2", four), ("majority", three)), Ok(()));
+        assert_eq!(check(6, ("majority", three), ("counts 4/2", three)), Ok(()));
+        for (node, default, orders, reason) in [
+            (
+                5,
+                ("counts 4/2", three),
+                ("majority", three),
+                "default has no quorum of phase 1 without n4, n5",
+            ),
+            (
+                5,
+                ("majority", four),
+                ("majority", &[1, 2][..]),
+                "orders has no quorum of phase 2 without n3, n4, n5",
+            ),
+            (
+                5,
+                ("counts 5/1", four),
+                ("majority", four),
+                "default has no quorum of phase 1 without n5",
+            ),
+            (6, ("counts 4/2", three), ("majority", three), "could stop its writes"),
+            (4, ("majority", three), ("majority", four), "a process of node 4 runs"),
+        ] {
+            let refused = check(node, default, orders).expect_err(reason);
+            assert!(refused.contains(reason), "{refused}");
+        }
     }
 }

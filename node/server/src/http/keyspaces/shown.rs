@@ -75,8 +75,11 @@ fn note_changes(shown: &mut KeyspaceStatus, row: &Keyspace, newest: &Configurati
         return block(shown, newest, &format!("could then lose writes with one {domain}"));
     }
     let voters = wanted.new_voters(newest).into_iter();
-    let learners = voters.filter(|member| newest.index_of(member.node, member.incarnation).is_some());
-    shown.awaited = learners.map(|member| member.node.0).collect();
+    let awaited = voters.filter(|member| {
+        let is_replaced_voter = newest.member(member.node).is_some_and(|present| present.role.votes());
+        is_replaced_voter || newest.index_of(member.node, member.incarnation).is_some()
+    });
+    shown.awaited = awaited.map(|member| member.node.0).collect();
     let told = wanted.fates(newest).into_iter().map(|(member, fates)| {
         let fates: Vec<String> = fates.iter().map(ToString::to_string).collect();
         format!("{} {}", member.name, fates.join(" and "))

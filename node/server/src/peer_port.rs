@@ -1,0 +1,44 @@
+//! Binds the port for peers.
+
+use base::failure::{Failure, during};
+use prometheus::Registry;
+use settings::Settings;
+use transport::{Credentials, Identity, Transport, TransportSettings};
+
+use crate::group::Switch;
+use crate::group::options::draw;
+
+/// `adjust` changes the options that follow from the settings.
+pub(crate) async fn bind(
+    settings: &Settings,
+    inbound: Switch,
+    registry: &Registry,
+    adjust: impl FnOnce(&mut TransportSettings),
+) -> Result<Transport, Failure> {
+    let files = &settings.certificates;
+    let credentials =
+        Credentials::load(&files.authority, &files.certificate, &files.key).map_err(during("the certificates"))?;
+    let newcomer = settings
+        .self_join
+        .as_ref()
+        .and_then(|self_join| self_join.newcomer.as_ref());
+    let region = settings
+        .member()
+        .or(newcomer)
+        .map_or("", |member| member.region.as_str());
+    let identity = Identity::new(&settings.cluster, settings.node, region).map_err(during("this node's identity"))?;
+    let mut options = TransportSettings::new(
+        settings.listen.peers,
+        identity,
+        draw(),
+        settings.cluster_id().0,
+        credentials,
+        // The core sets the peers later.
+        Vec::new(),
+    );
+    options.congestion = settings.congestion;
+    adjust(&mut options);
+    Transport::bind(options, inbound, registry)
+        .await
+        .map_err(during("cannot talk to peers"))
+}

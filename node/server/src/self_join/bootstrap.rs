@@ -1,0 +1,79 @@
+//! Whether an initial member that starts on an empty disk with `--bootstrap` has run before.
+//!
+//! Silence is no answer: the peers that remember the node may be down or cut off. So the node bootstraps only when the members that say "never"
+//! hold a quorum of both phases together with it. A cluster cannot work with fewer, so the wait does not delay its first write. Meanwhile the node
+//! gives the same answer to the other initial members, which wait in the same way.
+
+use std::collections::BTreeSet;
+use std::slice;
+use std::time::Duration;
+
+use quorum::{Configuration, NodeId, Voters};
+use settings::Settings;
+use tokio::sync::mpsc;
+use tokio::time::sleep;
+use tracing::{info, warn};
+use transport::Call;
+
+use crate::calls::{Answer, Caller, Question};
+
+/// Pause between two rounds of calls.
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Waits until it is known whether this node has run before, and answers `calls` meanwhile.
+pub(super) async fn has_run_before(settings: &Settings, caller: &Caller, calls: mpsc::Receiver<Call>) -> bool {
+    tokio::select! {
+        has_run = ask_until_known(&settings.genesis, settings.node, caller) => has_run,
+        never = answer_never(calls) => match never {},
+    }
+}
+
+/// This disk is empty, so it has no record of any other node.
+async fn answer_never(mut calls: mpsc::Receiver<Call>) -> std::convert::Infallible {
+    while let Some(call) = calls.recv().await {
+        let answer = match serde_json::from_slice(&call.question) {
+            Ok(Question::HasRun) => Answer::HasRun(false),
+            _ => Answer::Later("it waits for the bootstrap of the cluster".to_owned()),
+        };
+        let _ = (call.answer).send(serde_json::to_vec(&answer).expect("an answer is plain data"));
+    }
+    std::future::pending().await
+}
+
+async fn ask_until_known(genesis: &Configuration, me: NodeId, caller: &Caller) -> bool {
+    let peers = caller.peers(genesis.members());
+    let mut never = BTreeSet::from([me]);
+    let mut reported = Vec::new();
+    loop {
+        let mut reasons = Vec::new();
+        // The round is completed even if a quorum has answered, because a single member that remembers this node decides.
+        let mut answers = caller.ask_all(&peers, &Question::HasRun);
+        while let Some(answer) = answers.join_next().await {
+            let Ok((peer, answer)) = answer else { continue };
+            match answer {
+                Ok(Answer::HasRun(true)) => return true,
+                Ok(Answer::HasRun(false)) => _ = never.insert(peer.node),
+                Ok(Answer::Later(reason)) => reasons.push(format!("node {}: {reason}", peer.node)),
+                Ok(other) => reasons.push(format!("node {}: unexpected answer {other:?}", peer.node)),
+                Err(error) => reasons.push(format!("node {}: {error}", peer.node)),
+            }
+        }
+        let witnesses = Voters::new(slice::from_ref(genesis), |node| never.contains(&node));
+        if witnesses.missing_quorum().is_none() {
+            info!(
+                confirmed_by = never.len(),
+                "bootstrapping: no initial member knows of an earlier run of this node"
+            );
+            return false;
+        }
+        reasons.sort();
+        if reasons != reported {
+            warn!(
+                missing = reasons.join("; "),
+                "waiting to bootstrap until a quorum of the initial members confirms that this node has never run: start them"
+            );
+            reported = reasons;
+        }
+        sleep(RETRY_INTERVAL).await;
+    }
+}

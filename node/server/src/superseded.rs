@@ -1,0 +1,52 @@
+//! A process whose node runs elsewhere under a later identity disconnects from its peers.
+//!
+//! This happens when a frozen machine wakes after its node was replaced. Peers keep one connection for each node, so the two processes would
+//! displace each other for as long as both run. The old one does not exit, because its supervisor would start it again and again.
+//!
+//! A node that was only removed, or whose successor has not started, stays connected: a keyspace may still need its vote.
+
+use std::time::Duration;
+
+use engine::requests::Requests;
+use paxos::MemberId;
+use status::NodeStatus;
+use tokio::time::{sleep, timeout};
+use tracing::error;
+use transport::Transport;
+
+use crate::calls::{Answer, Caller, Question};
+
+/// A node without a leader asks after this time, and again at this interval. One that is told that it is no member asks at once.
+const CHECK_INTERVAL: Duration = Duration::from_secs(3);
+
+/// `default` is the log with the cluster's members, and `me` this node there. Ends when it has disconnected.
+pub(crate) async fn disconnect_when_superseded(default: Requests, me: MemberId, caller: Caller, transport: Transport) {
+    let is_dismissed = |status: &NodeStatus| status.may_stop.is_some();
+    loop {
+        // A process that the leader talks to is the member.
+        default
+            .status_with(|status| status.leader.is_none() || is_dismissed(status))
+            .await;
+        let _ = timeout(CHECK_INTERVAL, default.status_with(is_dismissed)).await;
+        let status = default.status();
+        if status.leader.is_some() && !is_dismissed(&status) {
+            continue;
+        }
+        let members = status.newest().map_or(&[][..], |newest| &newest.configuration.members);
+        let mut answers = caller.ask_all(&caller.peers(members), &Question::IsSuperseded(me.incarnation.0));
+        while let Some(answer) = answers.join_next().await {
+            if let Ok((peer, Ok(Answer::IsSuperseded(true)))) = answer {
+                error!(
+                    incarnation = %me.incarnation,
+                    reported_by = %peer.node,
+                    "this node runs elsewhere under a later identity, so this process disconnects from its peers: stop it, and do not use its \
+                     data directory again"
+                );
+                return transport.shutdown().await;
+            }
+        }
+        if is_dismissed(&status) {
+            sleep(CHECK_INTERVAL).await;
+        }
+    }
+}

@@ -1,0 +1,204 @@
+//! V7: no automatic action counts on a member that cannot vote now, and `synod status` does not either.
+
+use std::time::Duration;
+
+use quorum::NodeId;
+use relay::Bandwidth;
+use rustix::process::Signal;
+use status::{Abstention, NodeStatus};
+use tonic::Code;
+
+use super::{SELF_JOIN, eventually, status_in, votes_everywhere};
+use crate::catch_up::{SETTINGS as SMALL_JOURNALS, fill};
+use crate::keyspaces::put_soon;
+use crate::support::operator::{done, move_leader, refused, until};
+use crate::support::{Cluster, Member, free_port, put};
+
+/// Starts a node without its data directory, and waits until it reports this reason why it is not admitted.
+async fn is_refused_on_an_empty_disk(cluster: &mut Cluster, index: usize, reason: &str) {
+    let member = &mut cluster.members[index];
+    std::fs::rename(member.data(), member.data().with_extension("unmounted")).expect("it has run");
+    member.start(false);
+    cluster.await_message(index, reason).await;
+    assert!(!cluster.members[index].data().exists(), "it has got an identity");
+}
+
+fn mount_volume_again(member: &mut Member) {
+    member.kill();
+    std::fs::rename(member.data().with_extension("unmounted"), member.data()).expect("it was put aside");
+    member.start(false);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_empty_disk_is_not_admitted_if_the_log_would_wait_for_its_promise() {
+    let mut cluster = Cluster::prepare_with(5, "counts 4/2", &[], SELF_JOIN);
+    cluster.members.iter_mut().for_each(|member| member.start(true));
+    cluster.leader().await;
+    until(
+        &cluster,
+        &["keyspace", "create", "orders", "--home=region-1", "--system=majority"],
+        "is led from",
+    )
+    .await;
+    // Node 1 leads under a ballot that node 5 has never promised.
+    move_leader(&cluster, 2).await;
+    cluster.members[4].stop();
+    move_leader(&cluster, 1).await;
+    cluster.members[3].stop();
+
+    is_refused_on_an_empty_disk(&mut cluster, 3, "default has no quorum of phase 1 without n4, n5").await;
+    put_soon(&cluster, cluster.members[0].clients, put("k", "still written")).await;
+    assert_eq!(status_in(&cluster.members[0], "").await.epoch, 1);
+
+    // An administrator may take that risk, and is then told that writes wait.
+    cluster.members[3].kill();
+    done(&cluster, &["member", "replace", "n4", "--out=n4.join.toml"]).await;
+    let said = until(&cluster, &["status"], "WRITES DO NOT WORK").await;
+    assert!(
+        said.contains("`synod member join` writes the join document): n4"),
+        "{said}"
+    );
+    let follower = &cluster.members[1];
+    eventually(&cluster, "a follower knows of the stall", async || {
+        !status_in(follower, "").await.commits()
+    })
+    .await;
+
+    // A process that died while it created its data directory has left this. The next one goes on under the same identity.
+    let data = cluster.members[3].data();
+    std::fs::create_dir_all(data.join("making")).expect("a directory");
+    std::fs::rename(cluster.folder.path().join("n4.join.toml"), data.join("join.toml")).expect("it was written");
+    cluster.members[3].start(false);
+    put_soon(&cluster, cluster.members[0].clients, put("k", "written again")).await;
+    votes_everywhere(&cluster, 4, 2).await;
+    assert_eq!(status_in(&cluster.members[0], "").await.epoch, 2);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nothing_counts_on_a_member_that_fetches_a_snapshot_or_has_just_died() {
+    let mut cluster = Cluster::prepare_with(3, "majority", &[], &format!("{SMALL_JOURNALS}{SELF_JOIN}"));
+    let relay = cluster.spread(&[], |_, _| Duration::from_millis(1));
+    for member in &mut cluster.members {
+        member.arguments.push("--set=alpha=8".to_owned());
+        member.start(true);
+    }
+    cluster.leader().await;
+    move_leader(&cluster, 1).await;
+
+    // Its connections are still open when the request arrives.
+    cluster.members[2].signal(Signal::STOP);
+    let (leader, request) = (&cluster.members[0], r#"{"node":"n2","seconds":600}"#);
+    let answer = leader.post("/v1/absence", request).await.expect("an answer");
+    assert!(answer.contains(r#""outcome":"refused""#), "{answer}");
+    cluster.members[2].kill();
+
+    let gone_at = status_in(&cluster.members[0], "").await.chosen;
+    eventually(&cluster, "trimmed journals", async || {
+        fill(&cluster, 0, 16).await;
+        let [one, two] = [0, 1].map(|index| status_in(&cluster.members[index], ""));
+        one.await.trimmed.min(two.await.trimmed) > gone_at + 16
+    })
+    .await;
+    // At this rate no snapshot ends during the test.
+    let bandwidth = Bandwidth {
+        bytes_per_second: 50_000,
+        queue: 8_000,
+    };
+    for from in [1, 2] {
+        relay.set_bandwidth(NodeId(from), NodeId(3), Some(bandwidth));
+    }
+    cluster.members[2].start(false);
+    let is_catching_up = |status: NodeStatus| status.abstention(3) == Some(Abstention::CatchingUp);
+    eventually(&cluster, "a member that catches up", async || {
+        let has_begun = status_in(&cluster.members[2], "").await.catching_up.is_some();
+        has_begun && is_catching_up(status_in(&cluster.members[0], "").await)
+    })
+    .await;
+
+    let said = refused(&cluster, &["absence", "ask", "n2"]).await;
+    assert!(said.contains("without it while n3 is away"), "{said}");
+    until(&cluster, &["status"], "no further node may be lost; catching up: n3").await;
+    let metrics = cluster.members[0].get("/metrics").await.expect("it runs");
+    assert!(
+        metrics.contains("synod_quorum_slack{phase=\"2\",scope=\"node\"} 0"),
+        "{metrics}"
+    );
+    let said = refused(&cluster, &["member", "demote", "n2", "--patience=3s"]).await;
+    assert!(said.contains("n3"), "{said}");
+
+    // The leader still answers reads, which n3 confirms.
+    cluster.members[1].stop();
+    is_refused_on_an_empty_disk(&mut cluster, 1, "default has no quorum of phase 2 without n2, n3").await;
+    until(&cluster, &["status"], "WRITES DO NOT WORK").await;
+    mount_volume_again(&mut cluster.members[1]);
+    put_soon(&cluster, cluster.members[0].clients, put("k", "v")).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_without_a_keyspace_neither_fails_its_writes_nor_blocks_maintenance() {
+    let mut cluster = Cluster::prepare(5, "majority");
+    let ports: Vec<u16> = cluster.members.iter().map(|_| free_port()).collect();
+    for (member, port) in cluster.members.iter_mut().zip(&ports) {
+        member
+            .arguments
+            .push(format!("--set=listen.keyspaces=orders=127.0.0.1:{port}"));
+        member.start(true);
+    }
+    cluster.leader().await;
+    until(
+        &cluster,
+        &["keyspace", "create", "orders", "--home=region-1", "--system=majority"],
+        "is led from",
+    )
+    .await;
+    put_soon(&cluster, ports[4], put("k", "v")).await;
+
+    // The keyspace would take these back at once.
+    for change in [&["member", "remove", "n5"], &["member", "demote", "n5"]] {
+        let said = refused(&cluster, &[&change[..], &["--keyspace=orders"]].concat()).await;
+        assert!(said.contains("Make the change without --keyspace"), "{said}");
+    }
+
+    cluster.members[4].stop();
+    std::fs::remove_dir_all(cluster.members[4].data().join("keyspaces/1")).expect("it has served the keyspace");
+    cluster.members[4].start(false);
+    until(&cluster, &["status", "--keyspace=orders"], "NOT SERVED by n5").await;
+
+    let endpoint = tonic::transport::Channel::from_shared(format!("http://127.0.0.1:{}", ports[4])).expect("a URL");
+    let mut client = proto::etcdserverpb::kv_client::KvClient::new(endpoint.connect_lazy());
+    eventually(
+        &cluster,
+        "the error after which etcd's client tries another node",
+        async || {
+            let refusal = client.put(put("k", "w")).await.expect_err("it is not served");
+            (refusal.code(), refusal.message()) == (Code::Unavailable, "there is no connection available")
+                && refusal.metadata().contains_key("synod-reason")
+        },
+    )
+    .await;
+    let endpoints = [ports[0], ports[4]].map(|port| format!("127.0.0.1:{port}")).join(",");
+    for _ in 0..8 {
+        let mut etcdctl = tokio::process::Command::new("etcdctl");
+        etcdctl.args(["--endpoints", &endpoints, "--command-timeout=60s", "put", "k", "x"]);
+        let output = etcdctl.output().await.expect("etcdctl is installed");
+        assert!(output.status.success(), "{output:?}");
+    }
+
+    let at_fifth = format!("--endpoint=127.0.0.1:{}", cluster.members[4].http);
+    until(
+        &cluster,
+        &["absence", "ask", "n2", "--for=2h", &at_fifth],
+        "n2 may be away",
+    )
+    .await;
+
+    // A drain renews that leave, and must not shorten it.
+    let settings = format!("--settings={}", cluster.members[1].settings().display());
+    until(&cluster, &["drain", "--linger=0s", "--leave=1m", &settings], "drained").await;
+    let listed: serde_json::Value = serde_json::from_str(&done(&cluster, &["absence", "--json"]).await).expect("JSON");
+    let leave = &listed["leaves"][0];
+    assert!(
+        leave["kind"] == "taken" && leave["seconds_left"].as_u64() > Some(3600),
+        "{listed}"
+    );
+}

@@ -1,0 +1,124 @@
+//! A node's identity across lost disks, silent peers and processes that wake up again.
+
+use proto::etcdserverpb::RangeRequest;
+use rustix::process::Signal;
+
+use super::{SELF_JOIN, eventually, status_in, votes_everywhere};
+use crate::keyspaces::put_soon;
+use crate::support::operator::{done, refused, until};
+use crate::support::{Cluster, Member, free_port, put};
+
+/// Three nodes with the keyspace `orders`, of which each has heard of the others.
+async fn running_cluster() -> Cluster {
+    let mut cluster = Cluster::prepare_with(3, "majority", &[], SELF_JOIN);
+    cluster.members.iter_mut().for_each(|member| member.start(true));
+    put_soon(&cluster, cluster.members[2].clients, put("k", "v")).await;
+    until(
+        &cluster,
+        &["keyspace", "create", "orders", "--home=region-1"],
+        "is led from",
+    )
+    .await;
+    for node in 1..=3 {
+        votes_everywhere(&cluster, node, 1).await;
+    }
+    cluster
+}
+
+fn wipe(member: &mut Member) {
+    member.stop();
+    std::fs::remove_dir_all(member.data()).expect("it has run");
+}
+
+fn signal_first_two(cluster: &Cluster, signal: Signal) {
+    cluster.members[..2].iter().for_each(|member| member.signal(signal));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_empty_disk_waits_for_silent_peers_and_shows_no_store() {
+    let mut cluster = running_cluster().await;
+    wipe(&mut cluster.members[2]);
+    signal_first_two(&cluster, Signal::STOP);
+    cluster.members[2].start(true);
+    let third = &cluster.members[2];
+    eventually(&cluster, "a round of calls without an answer", async || {
+        third.data().exists() || third.logged().contains("node 2: it does not answer")
+    })
+    .await;
+    assert!(!third.data().exists(), "it has bootstrapped again");
+    signal_first_two(&cluster, Signal::CONT);
+    votes_everywhere(&cluster, 3, 2).await;
+
+    wipe(&mut cluster.members[2]);
+    done(&cluster, &["member", "replace", "n3", "--out=n3.join.toml"]).await;
+    signal_first_two(&cluster, Signal::STOP);
+    cluster.members[2].join("n3.join.toml");
+    let third = &cluster.members[2];
+    eventually(&cluster, "its start", async || status_in(third, "").await.recovered).await;
+    let ready = third.get("/readyz").await.expect("it runs");
+    assert!(ready.contains("[-]caught_up failed"), "{ready}");
+    let read = RangeRequest {
+        key: "k".into(),
+        serializable: true,
+        ..RangeRequest::default()
+    };
+    let mut client = third.client().await.expect("it listens");
+    let refusal = client.range(read).await.expect_err("it has no state");
+    assert!(refusal.message().contains("no state to show"), "{refusal}");
+    let endpoints = format!("--endpoints=127.0.0.1:{}", third.clients);
+    refused(&cluster, &["snapshot", "save", "empty.snap", &endpoints]).await;
+    signal_first_two(&cluster, Signal::CONT);
+    assert_eq!(cluster.agreement().await.len(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replaced_process_that_wakes_up_disconnects() {
+    let mut cluster = running_cluster().await;
+    cluster.members[2].signal(Signal::STOP);
+    // The same node on another machine: other ports, and an empty disk.
+    cluster.newcomer(4);
+    let settings = std::fs::read_to_string(cluster.members[2].settings()).expect("they were written");
+    let successor = &mut cluster.members[3];
+    std::fs::write(successor.settings(), settings).expect("written");
+    let (peers, clients, http) = (free_port(), successor.clients, successor.http);
+    successor.arguments = vec![
+        "--set=data_dir=".to_owned() + &successor.data().display().to_string(),
+        format!("--set=listen.peers=127.0.0.1:{peers}"),
+        format!("--set=listen.clients=127.0.0.1:{clients}"),
+        format!("--set=listen.http=127.0.0.1:{http}"),
+    ];
+    successor.start(false);
+    put_soon(&cluster, clients, put("k", "at the successor")).await;
+
+    cluster.members[2].signal(Signal::CONT);
+    let old_port = cluster.members[2].peers;
+    eventually(&cluster, "the old process releases its port for peers", async || {
+        std::net::UdpSocket::bind(("127.0.0.1", old_port)).is_ok()
+    })
+    .await;
+    assert!(cluster.members[2].is_alive(), "its supervisor would start it again");
+    put_soon(&cluster, clients, put("k", "still at the successor")).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_demotion_outlasts_a_lost_disk_and_a_member_that_was_removed_votes_again() {
+    let mut cluster = running_cluster().await;
+    let accept = ["--accept-risk=one-node-stops"];
+    done(&cluster, &[&["member", "remove", "n3"], &accept[..]].concat()).await;
+    wipe(&mut cluster.members[2]);
+    cluster.members[2].start(false);
+    votes_everywhere(&cluster, 3, 2).await;
+
+    done(&cluster, &[&["member", "demote", "n3"], &accept[..]].concat()).await;
+    let incarnation = |status: status::NodeStatus| status.member(3).map(|member| member.incarnation);
+    let before = incarnation(status_in(&cluster.members[0], "").await);
+    wipe(&mut cluster.members[2]);
+    cluster.members[2].start(false);
+    let third = &cluster.members[2];
+    eventually(&cluster, "a new identity", async || {
+        incarnation(status_in(third, "").await) > before
+    })
+    .await;
+    assert!(!third.data().join("promotion").exists(), "it would undo the demotion");
+    assert!(!status_in(third, "").await.member(3).expect("it is a member").voter);
+}
