@@ -17,7 +17,7 @@ use status::{KeyspaceStatus, NodeStatus, Role};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use transport::Identity;
 
-use crate::plan::{CLUSTER, KEYSPACE, Plan, TENANTS};
+use crate::plan::{CLUSTER, KEYSPACE, MIGRATED, Plan, TENANTS};
 use crate::process::Starter;
 use crate::seat::{Seat, State, first_port, free_ports, own_environment};
 
@@ -54,7 +54,9 @@ impl Cluster {
         for (node, own) in plan.nodes().zip(&ports) {
             let settings = folder.join(format!("n{node}.toml"));
             let clock_rate = plan.clock_rate(&mut random);
-            seats.push(Seat::new(node, *own, settings, clock_rate));
+            let mut seat = Seat::new(node, *own, settings, clock_rate);
+            seat.self_join = node.0 <= plan.founders;
+            seats.push(seat);
         }
         for (node, seat) in plan.nodes().zip(&seats) {
             let text = settings(&plan, &relay, seat, &seats)?;
@@ -78,6 +80,10 @@ impl Cluster {
     pub(crate) fn seat(&self, node: NodeId) -> MutexGuard<'_, Seat> {
         let place = node.0 as usize - 1;
         self.seats[place].lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn starter(&self) -> &Starter {
+        &self.starter
     }
 
     /// Starts a node's process.
@@ -330,7 +336,7 @@ fn settings(plan: &Plan, relay: &Relay, seat: &Seat, seats: &[Seat]) -> Result<S
         let ports = TENANTS
             .into_iter()
             .zip(seat.ports.tenants)
-            .chain([(KEYSPACE, seat.ports.keyspace)]);
+            .chain([(KEYSPACE, seat.ports.keyspace), (MIGRATED, seat.ports.migrated)]);
         let ports: Vec<String> = ports.map(|(name, port)| format!("{name}=127.0.0.1:{port}")).collect();
         format!("keyspaces = \"{}\"\n", ports.join(","))
     } else {

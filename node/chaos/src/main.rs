@@ -8,13 +8,14 @@
 //! |---|---|
 //! | [`plan`] | the settings that the seed determines |
 //! | [`process`], [`seat`], [`cluster`] | processes that end with this one; a node's place; all of them and the relay |
-//! | [`faults`] | faults: network, processes, operator, folders and homes of keyspaces |
+//! | [`faults`] | faults: network, processes, operator, folders and homes of keyspaces; drills of automatic actions |
 //! | [`client`], [`watcher`], [`holder`] | clients that read and write, that watch, that hold leases and a lock |
 //! | [`wire`] | their requests and answers |
 //! | [`key_history`] | requests and answers, and their checks: witness, search, exactly-once |
 //! | [`watch_history`] | answers to watchers and holders, and their checks |
 //! | [`tenant_history`] | the keys that a tenant must find, before and after a restore |
 //! | [`lookout`] | no process fails by itself; equal slots, equal states |
+//! | [`status_check`] | `synod status` tells when writes do not work |
 //! | [`round`] | faults, recovery, checks |
 //! | [`sabotage`] | deliberate faults that the checks must find |
 //! | [`report`], [`arguments`] | the command's two ends |
@@ -34,6 +35,7 @@ mod report;
 mod round;
 mod sabotage;
 mod seat;
+mod status_check;
 mod tenant_history;
 mod watch_history;
 mod watcher;

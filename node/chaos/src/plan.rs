@@ -12,6 +12,8 @@ use simulator::random::{Concern, Random};
 pub(crate) const KEYSPACE: &str = "orders";
 /// Further keyspaces beside that one, which lose their homes and are restored.
 pub(crate) const TENANTS: [&str; 2] = ["billing", "stock"];
+/// The keyspace into which an etcd is migrated, in the same rounds.
+pub(crate) const MIGRATED: &str = "ledger";
 /// The name of every cluster.
 pub(crate) const CLUSTER: &str = "chaos";
 pub(crate) const REGIONS: [&str; 3] = ["east", "west", "south"];

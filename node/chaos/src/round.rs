@@ -10,7 +10,7 @@ use tokio::sync::watch;
 use tokio::task::{JoinHandle, JoinSet};
 
 use crate::cluster::Cluster;
-use crate::faults::{Lives, Network, Operator, Scene, Score, Tenant};
+use crate::faults::{Drills, Lives, Migration, Network, Operator, Scene, Score, Tenant};
 use crate::key_history::{KeyHistory, Violation};
 use crate::plan::{Plan, TENANTS};
 use crate::report::Round;
@@ -18,7 +18,7 @@ use crate::sabotage::Sabotage;
 use crate::seat::State;
 use crate::watch_history::{LEASED, WatchHistory};
 use crate::wire::{Entry, Link};
-use crate::{client, holder, lookout, watcher};
+use crate::{client, holder, lookout, status_check, watcher};
 
 /// Time for each step of a cluster without faults: a limit that shows whether it recovers, not how fast.
 const PATIENCE: Duration = Duration::from_secs(180);
@@ -66,10 +66,13 @@ pub(crate) async fn play(game: Game<'_>) -> Result<Round, String> {
         score: score.clone(),
         over,
     };
+    let checking_status = tokio::spawn(status_check::run(cluster.clone(), history.clone()));
+    drill(&game, &scene).await?;
     history.measure(true);
     let faults = start_faults(&scene, game.plan.seed, game.sabotage);
     storm(&game, &history).await;
     storm_over.send_replace(true);
+    checking_status.abort();
     let interrupted = *game.interrupted.borrow();
     if !interrupted && !history.is_spoilt() {
         calm(faults, &scene).await?;
@@ -110,6 +113,23 @@ pub(crate) async fn play(game: Game<'_>) -> Result<Round, String> {
     })
 }
 
+/// Runs the drills, unless another kind of check is being sabotaged.
+async fn drill(game: &Game<'_>, scene: &Scene) -> Result<(), String> {
+    if game.sabotage.is_some_and(|sabotage| sabotage != Sabotage::ForcedLeave) {
+        return Ok(());
+    }
+    let drills = Drills {
+        scene: scene.clone(),
+        random: Random::new(game.plan.seed, Concern::Faults),
+        sabotage: game.sabotage,
+    };
+    let mut interrupted = game.interrupted.clone();
+    tokio::select! {
+        done = drills.run() => done,
+        Ok(_) = interrupted.wait_for(|interrupted| *interrupted) => Ok(()),
+    }
+}
+
 type Injector = JoinHandle<Result<(), String>>;
 
 fn start_faults(scene: &Scene, seed: u64, sabotage: Option<Sabotage>) -> Vec<Injector> {
@@ -137,6 +157,7 @@ fn start_faults(scene: &Scene, seed: u64, sabotage: Option<Sabotage>) -> Vec<Inj
         let mut random = Random::new(seed, Concern::Disk);
         let tenants = (0..TENANTS.len()).map(|index| Tenant::new(scene.clone(), random.fork(), index, sabotage));
         injectors.extend(tenants.map(|tenant| tokio::spawn(tenant.run())));
+        injectors.push(tokio::spawn(Migration::run(scene.clone(), random.fork(), sabotage)));
     }
     injectors
 }

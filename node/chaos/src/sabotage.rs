@@ -32,6 +32,10 @@ pub(crate) enum Sabotage {
     SharedLock,
     /// Acknowledged keys of a tenant are removed; needs an odd seed
     LostTenantKey,
+    /// The backup for the way back to etcd is taken before writes stop; needs an odd seed, and etcd
+    EarlyBackup,
+    /// Nodes get leave although the log needs them
+    ForcedLeave,
 }
 
 impl Sabotage {

@@ -47,6 +47,8 @@ pub(crate) struct Seat {
     pub(crate) join: Option<PathBuf>,
     /// By how many parts in a million the clock of its next process is too fast.
     pub(crate) clock_rate: i32,
+    /// Whether it asks for an identity on an empty disk, and admits others.
+    pub(crate) self_join: bool,
     child: Option<Child>,
 }
 
@@ -57,6 +59,8 @@ pub(crate) struct Ports {
     /// For clients of the keyspace beside `default`.
     pub(crate) keyspace: u16,
     pub(crate) tenants: [u16; TENANTS.len()],
+    /// For clients of the keyspace into which an etcd is migrated.
+    pub(crate) migrated: u16,
     pub(crate) http: u16,
 }
 
@@ -77,6 +81,7 @@ pub(crate) fn free_ports(from: &mut u16) -> Result<Ports, String> {
         clients: next(tcp)?,
         keyspace: next(tcp)?,
         tenants: [next(tcp)?, next(tcp)?],
+        migrated: next(tcp)?,
         http: next(tcp)?,
     })
 }
@@ -96,6 +101,7 @@ impl Seat {
             settings,
             join: None,
             clock_rate,
+            self_join: false,
             child: None,
         }
     }
@@ -131,6 +137,9 @@ impl Seat {
         }
         if let Some(join) = &self.join {
             command.arg("--join").arg(join);
+        }
+        if self.self_join {
+            command.args(["--set", "self_join.role=voter"]);
         }
         if let Some(delay) = sync_delay {
             command.args(["--set", &format!("sync_delay={}ms", delay.as_millis())]);
@@ -225,6 +234,10 @@ impl Seat {
     /// The disk is lost.
     pub(crate) fn wipe(&mut self) {
         remove(&self.data());
+    }
+
+    pub(crate) fn has_data_directory(&self) -> bool {
+        self.data().exists()
     }
 
     /// The process is killed, and the folder of the keyspace with this number is lost, or those of all.

@@ -88,13 +88,23 @@ fn harm_done_on_purpose_is_found_and_told() {
         ("early-end", &["no lease ends before its time"]),
         ("kept-key", &["no key of an ended lease stays"]),
         ("shared-lock", &["no two hold a lock at once"]),
+        ("forced-leave", &["no automatic action stops a cluster that commits"]),
         (
             "lost-tenant-key",
             &["a keyspace keeps what it acknowledged, or what its backup held"],
         ),
+        ("early-backup", &["a migration loses no acknowledged write"]),
     ] {
         // An odd seed has keyspaces.
-        let seed = if kind == "lost-tenant-key" { "1" } else { "2" };
+        let seed = if matches!(kind, "lost-tenant-key" | "early-backup") {
+            "1"
+        } else {
+            "2"
+        };
+        if kind == "early-backup" && Command::new("etcd").arg("--version").output().is_err() {
+            eprintln!("etcd is not installed (Debian: etcd-server, etcd-client)");
+            continue;
+        }
         let (output, report) = run(&["--minutes", "0.5", "--seed", seed, "--rounds", "1", "--sabotage", kind]);
         assert_eq!(output.status.code(), Some(1), "{kind}: {report:#}");
         let found = report["violations"].as_array().expect("a list");

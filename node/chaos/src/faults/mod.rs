@@ -3,8 +3,10 @@
 //!
 //! Each task has its own random numbers: a seed repeats the actions of each task in the same order, but not their times.
 
+mod drills;
 mod folders;
 mod lives;
+mod migration;
 mod network;
 mod operator;
 mod tenant;
@@ -18,7 +20,9 @@ use tokio::sync::watch;
 use crate::cluster::Cluster;
 use crate::key_history::KeyHistory;
 
+pub(crate) use drills::Drills;
 pub(crate) use lives::Lives;
+pub(crate) use migration::Migration;
 pub(crate) use network::Network;
 pub(crate) use operator::Operator;
 pub(crate) use tenant::Tenant;

@@ -180,7 +180,8 @@ impl Link {
 
 /// The outcome for an error. Only errors that certainly mean "not done" count as refused.
 fn outcome(status: &Status) -> Outcome {
-    const NOT_DONE: [&str; 4] = [
+    const NOT_DONE: [&str; 5] = [
+        "there is no connection available",
         "etcdserver: no leader",
         "etcdserver: no quorum",
         "etcdserver: leader changed",
