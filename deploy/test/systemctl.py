@@ -1,7 +1,7 @@
 #!/usr/bin/python3
 """Replaces systemd on the machines of the tests: reads a unit with its drop-ins, and runs, restarts and stops its process accordingly.
 
-    systemctl daemon-reload | is-active UNIT | [enable [--now]] start | restart | stop UNIT
+    systemctl daemon-reload | list-jobs | is-active UNIT | [enable [--now]] start | restart | stop UNIT
 """
 
 from __future__ import annotations
@@ -19,6 +19,8 @@ import confinement
 
 # The first that has a unit counts, and drop-ins of all do.
 UNITS = [Path("/etc/systemd/system"), Path("/run/systemd/system"), Path("/usr/lib/systemd/system")]
+# The job that is under way, as a line of `list-jobs`.
+JOB = Path("/run/systemctl.job")
 
 
 class Service:
@@ -109,7 +111,7 @@ class Service:
                 time.sleep(float(self.unit.last("RestartSec")))
         os._exit(0)
 
-    def stop(self) -> None:
+    def stop(self, job: str) -> None:
         if self.watcher.exists():
             os.kill(int(self.watcher.read_text()), signal.SIGKILL)
             self.watcher.unlink()
@@ -117,7 +119,9 @@ class Service:
             return
         # Nothing but the node sees the copies.
         hidden = ["unshare", "--mount", "sh", "-c", 'mount -t tmpfs none "$0" && exec "$@"', str(self.credentials.parent)]
-        subprocess.run([*hidden, *self.command("ExecStop")], env=self.environment(), check=False)
+        JOB.write_text(f"1 {self.name}.service {job} running\n")
+        subprocess.run([*hidden, *self.command("ExecStop")], env=self.environment() | {"SERVICE_RESULT": "success"}, check=False)
+        JOB.unlink()
         if number := self.main_pid():
             os.kill(number, signal.SIGTERM)
         while self.main_pid():
@@ -137,6 +141,9 @@ def main() -> int:
     words = [word for word in sys.argv[1:] if not word.startswith("-")]
     if words == ["daemon-reload"]:
         return 0
+    if words == ["list-jobs"]:
+        print(JOB.read_text() if JOB.exists() else "", end="")
+        return 0
     verb, name = words
     service = Service(name)
     if verb == "is-active":
@@ -147,7 +154,7 @@ def main() -> int:
             os.kill(number, signal.SIGTERM)
         return 0
     if verb in ("stop", "restart"):
-        service.stop()
+        service.stop(verb)
     if verb in ("start", "restart") or (verb == "enable" and "--now" in sys.argv):
         service.start()
     elif verb not in ("stop", "enable"):

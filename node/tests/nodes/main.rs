@@ -41,6 +41,7 @@ mod restarted;
 mod restored;
 mod rooms;
 mod self_join;
+mod shutdown;
 mod takeover;
 mod transport;
 mod upgrade;

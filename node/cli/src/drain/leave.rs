@@ -9,6 +9,7 @@ use server::absence::pages::{ANSWERED_WITHIN, LeaveRequest, OnLeave, PATH};
 use status::NodeStatus;
 use storage::machine::LeaveKind;
 
+use super::shutdown::ShutdownWatch;
 use super::{GRACE, unrecorded};
 
 /// The time of a leave: for the drain, the stop, a reboot or a new pod, and catching up.
@@ -39,7 +40,7 @@ pub(super) enum Verdict {
 
 impl Departure<'_> {
     /// Asks until the node has leave of this kind. False: it goes without, which has been reported.
-    pub(super) fn wait_for(&self, kind: LeaveKind) -> bool {
+    pub(super) fn wait_for(&self, kind: LeaveKind, watch: &mut ShutdownWatch) -> bool {
         let (mut told, mut silences) = (String::new(), 0);
         loop {
             match self.ask(kind) {
@@ -48,11 +49,15 @@ impl Departure<'_> {
                     eprintln!(
                         "synod drain: WARNING: the time to wait is over, and the node goes without leave: {reason}"
                     );
-                    // So that no other node counts on it. Without a quorum this fails, too.
-                    let _ = self.ask(LeaveKind::Forced);
+                    self.record_forced_leave();
                     return false;
                 }
                 Ok(Verdict::Wait(reason)) => {
+                    if let Some(cause) = watch.check(self) {
+                        eprintln!("synod drain: the node stops without leave: {cause}");
+                        self.record_forced_leave();
+                        return false;
+                    }
                     if reason != told {
                         eprintln!("synod drain: waits for leave: {reason}");
                     }
@@ -66,6 +71,11 @@ impl Departure<'_> {
             }
             std::thread::sleep(AGAIN);
         }
+    }
+
+    /// Keeps other nodes from counting on this one. Without a quorum it has no effect.
+    pub(super) fn record_forced_leave(&self) {
+        let _ = self.ask(LeaveKind::Forced);
     }
 
     fn ask(&self, kind: LeaveKind) -> Result<Verdict, String> {

@@ -4,6 +4,8 @@
 //! stops a pod. There it takes the address, the operators' token and a certificate from the node's settings.
 
 mod leave;
+mod shutdown;
+mod supervisor;
 mod unrecorded;
 
 use std::fs::File;
@@ -17,12 +19,14 @@ use clap::Args;
 use client::reach::{ClientCertificate, Trust};
 use client::survey::get::{Operator, post};
 use engine::drain::Drained;
-use server::http::drain::DrainRequest;
+use server::http::drain::{DrainRequest, StopIntent};
 use settings::{Layers, Settings, parse_duration};
 use storage::machine::LeaveKind;
 
 use super::environment::environment;
 use leave::Departure;
+use shutdown::ShutdownWatch;
+use supervisor::Supervisor;
 
 /// The default address of a node.
 const USUAL: &str = "127.0.0.1:7480";
@@ -35,12 +39,14 @@ const GRACE: Duration = Duration::from_secs(5);
 /// The node hands over leadership, reports itself as not ready, continues to serve for a while, and then disconnects its clients when
 /// their requests are done. It votes until it is stopped; only a restart admits clients again.
 ///
-/// With --leave it first waits until the quorums of every keyspace can spare it. So all nodes may be told to restart at once.
+/// With --leave it first waits until the quorums of every keyspace can spare it. So all nodes may be told to restart at once. The wait
+/// ends early when the whole cluster is being stopped, or uninstalled from Kubernetes.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
   synod drain
   synod drain --settings /etc/synod/synod.toml --leave 5m
+  synod drain --force && systemctl stop synod
   synod drain --endpoint 10.1.0.1:7480 --linger 10s --timeout 1m && systemctl stop synod
 
 Exit codes: 0 the node has no client and another node leads; 1 not within the time, or the node did not answer.")]
@@ -60,6 +66,12 @@ pub(super) struct Arguments {
     /// Asks for leave of absence first, and waits so long for it; then the node goes anyway, with a warning
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     leave: Option<Duration>,
+    /// With --leave: stops without leave when all running nodes have been waiting to stop for this long, and none has come back
+    #[arg(long, value_name = "TIME", value_parser = parse_duration, default_value = "40s")]
+    cluster_stop_after: Duration,
+    /// Lets the node stop without leave, even if the cluster then loses its quorum; also ends a wait that has begun
+    #[arg(long, conflicts_with = "leave")]
+    force: bool,
     #[command(flatten)]
     operator: Operator,
     #[command(flatten)]
@@ -83,18 +95,29 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
 fn depart(arguments: &Arguments) -> Result<&'static str, String> {
     let settings = arguments.settings.as_deref().and_then(of_node);
     let (endpoint, operator) = whom(arguments, settings.as_ref());
-    let departure = arguments.leave.map(|longest| Departure {
+    let departure = Departure {
         endpoint: &endpoint,
         operator: &operator,
         begun: Instant::now(),
-        longest,
+        longest: arguments.leave.unwrap_or_default(),
         granted_until: Instant::now().into(),
-    });
-    let on_leave = departure.filter(|departure| departure.wait_for(LeaveKind::Granted));
+    };
+    if arguments.force {
+        departure.record_forced_leave();
+        let drained = drain(arguments, &endpoint, &operator);
+        // Last, because a waiting command then lets the node be stopped.
+        let announced = shutdown::announce(&departure, StopIntent::Force);
+        return announced.map_err(|error| error.to_string()).and(drained);
+    }
+    if arguments.leave.is_none() {
+        return drain(arguments, &endpoint, &operator);
+    }
+    let mut watch = ShutdownWatch::new(Supervisor::detect(), arguments.cluster_stop_after);
+    let has_leave = departure.wait_for(LeaveKind::Granted, &mut watch);
     let drained = drain(arguments, &endpoint, &operator);
-    if let Some(departure) = on_leave {
+    if has_leave {
         // V5: others may have died meanwhile.
-        departure.wait_for(LeaveKind::Taken);
+        departure.wait_for(LeaveKind::Taken, &mut watch);
     }
     drained
 }

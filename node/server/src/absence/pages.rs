@@ -20,7 +20,7 @@ use storage::machine::{LeaveKind, Leaves};
 use tokio::time::timeout;
 
 use super::{Absence, Refused};
-use crate::http::{Pages, for_operators};
+use crate::http::{Pages, drain, for_operators};
 
 /// The path of these pages.
 pub const PATH: &str = "/v1/absence";
@@ -62,7 +62,8 @@ pub(crate) fn router(absence: Arc<Absence>, pages: &Arc<Pages>) -> Router {
     let changes = Router::new()
         .route(PATH, post(ask))
         .route(&format!("{PATH}/{{node}}"), delete(end));
-    for_operators(changes, pages).route(PATH, get(list)).with_state(absence)
+    let leaves = for_operators(changes, pages).route(PATH, get(list)).with_state(absence);
+    leaves.merge(drain::intent_router(pages))
 }
 
 /// Without a quorum it is the list that this node knows.

@@ -1,18 +1,22 @@
 //! `POST /v1/drain`: drains this node before it is stopped.
 //!
 //! Answers when the node is drained, or at the given timeout. As with [`super::reconfigure`], the body must be declared as JSON.
+//!
+//! `/v1/drain/intent` keeps the [`StopIntent`] of this node, in memory. Through it the `synod drain` commands of all nodes see each other,
+//! even without a quorum.
 
-use std::sync::Arc;
-use std::time::Duration;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
 
-use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
+use axum::routing::{get, post};
+use axum::{Json, Router};
 use engine::drain::Timeouts;
 use serde::{Deserialize, Serialize};
 
-use super::Pages;
+use super::{Pages, for_operators};
 
 /// Maximum timeout of a drain: proxies close connections that are silent for longer.
 const LONGEST: Duration = Duration::from_secs(600);
@@ -44,5 +48,73 @@ pub(super) async fn drain(State(pages): State<Arc<Pages>>, Json(wish): Json<Drai
     match tokio::spawn(async move { drain.run(&requests, Timeouts { linger, timeout }).await }).await {
         Ok(drained) => Json(drained).into_response(),
         Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, format!("drain failed: {error}\n")).into_response(),
+    }
+}
+
+/// The path of a node's [`StopIntent`]: `GET` for every client, `POST` for administrators.
+pub const INTENT_PATH: &str = "/v1/drain/intent";
+
+/// [`StopIntent::Stop`] lapses unless it is renewed within this time: the command that waits may have been interrupted.
+pub const INTENT_LIFETIME: Duration = Duration::from_secs(30);
+
+/// What is about to happen to a node.
+#[derive(Copy, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum StopIntent {
+    /// It keeps running, or restarts.
+    #[default]
+    Run,
+    /// It waits for leave, and is not known to come back.
+    Stop,
+    /// An administrator has told it to stop without leave. Like a drain, this lasts until the node restarts.
+    Force,
+}
+
+/// The last intent, and when it was announced.
+#[derive(Default)]
+struct IntentCell(Mutex<Option<(StopIntent, Instant)>>);
+
+impl IntentCell {
+    /// Records `announced`, if any, and returns the intent in force at `now`.
+    fn update(&self, announced: Option<StopIntent>, now: Instant) -> StopIntent {
+        let mut last = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(intent) = announced
+            && !matches!(*last, Some((StopIntent::Force, _)))
+        {
+            *last = Some((intent, now));
+        }
+        match *last {
+            Some((intent, at)) if intent == StopIntent::Force || now.duration_since(at) < INTENT_LIFETIME => intent,
+            _ => StopIntent::Run,
+        }
+    }
+}
+
+pub(crate) fn intent_router(pages: &Arc<Pages>) -> Router {
+    let announce = Router::new().route(INTENT_PATH, post(announce_intent));
+    let routes = for_operators(announce, pages).route(INTENT_PATH, get(show_intent));
+    routes.with_state(Arc::default())
+}
+
+async fn announce_intent(State(cell): State<Arc<IntentCell>>, Json(intent): Json<StopIntent>) -> Json<StopIntent> {
+    Json(cell.update(Some(intent), Instant::now()))
+}
+
+async fn show_intent(State(cell): State<Arc<IntentCell>>) -> Json<StopIntent> {
+    Json(cell.update(None, Instant::now()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_intent_to_stop_lapses_and_a_forced_stop_does_not() {
+        let (cell, start) = (IntentCell::default(), Instant::now());
+        assert_eq!(cell.update(Some(StopIntent::Stop), start), StopIntent::Stop);
+        assert_eq!(cell.update(None, start + INTENT_LIFETIME), StopIntent::Run);
+        cell.update(Some(StopIntent::Force), start);
+        assert_eq!(cell.update(Some(StopIntent::Stop), start), StopIntent::Force);
+        assert_eq!(cell.update(None, start + INTENT_LIFETIME), StopIntent::Force);
     }
 }

@@ -1,0 +1,243 @@
+//! Notices that the whole cluster is being stopped, so that no leave will ever be granted.
+//!
+//! The list of leaves cannot tell: a restart of all nodes looks the same there, until the first one is back. So each waiting command
+//! announces a [`StopIntent`] at its node, unless it knows or must assume that the node restarts, and reads those of the others. In doubt
+//! the wait continues.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::time::{Duration, Instant};
+
+use client::survey::get::{get, post};
+use client::survey::live::Live;
+use server::http::drain::{INTENT_LIFETIME, INTENT_PATH, StopIntent};
+use status::{MemberStatus, NodeStatus};
+
+use super::GRACE;
+use super::leave::Departure;
+use super::supervisor::{Supervisor, resolves};
+
+/// The time between two looks at DNS and the other nodes.
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Timeout for the pages of other nodes.
+const PEER_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The pods' Service counts as deleted when it is missing in so many checks in a row.
+const MISSING_SERVICE_CHECKS: u32 = 6;
+
+/// Why a node stops waiting for leave.
+#[derive(Copy, Clone, Debug, PartialEq, Eq)]
+pub(super) enum ShutdownCause {
+    Forced,
+    Uninstalled,
+    AllNodesStop,
+}
+
+impl fmt::Display for ShutdownCause {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            ShutdownCause::Forced => "an administrator has run `synod drain --force`",
+            ShutdownCause::Uninstalled => "its Service has been deleted from Kubernetes",
+            ShutdownCause::AllNodesStop => "all nodes of the cluster are being stopped",
+        })
+    }
+}
+
+/// Why a node has not accepted an intent.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum AnnounceError {
+    #[error("{0}")]
+    Unreachable(String),
+    #[error("the running node is too old for --force; to end its wait for leave, send it SIGTERM")]
+    Unsupported,
+    #[error("HTTP status {code}: {body}")]
+    Refused { code: u16, body: String },
+}
+
+/// Sets the intent of the departing node.
+pub(super) fn announce(node: &Departure<'_>, intent: StopIntent) -> Result<(), AnnounceError> {
+    let json = serde_json::json!(intent).to_string();
+    match post(node.endpoint, INTENT_PATH, &json, node.operator, GRACE).map_err(AnnounceError::Unreachable)? {
+        (200, _) => Ok(()),
+        (404, _) => Err(AnnounceError::Unsupported),
+        (code, body) => Err(AnnounceError::Refused {
+            code,
+            body: body.trim().to_owned(),
+        }),
+    }
+}
+
+/// `None` if the node does not answer, or is too old to have an intent.
+fn intent_of(endpoint: &str) -> Option<StopIntent> {
+    serde_json::from_str(&get(endpoint, INTENT_PATH, PEER_TIMEOUT).ok()?).ok()
+}
+
+/// Watches for the signs of a shutdown while a node waits for leave.
+pub(super) struct ShutdownWatch {
+    supervisor: Supervisor,
+    /// How long all running nodes must have been waiting: a node that restarts is back sooner.
+    delay: Duration,
+    next_check: Instant,
+    missing_service_checks: u32,
+    /// The nodes whose last known intent is to stop, and when that was read.
+    stopping: BTreeMap<u64, Instant>,
+    all_stopping_since: Option<Instant>,
+}
+
+impl ShutdownWatch {
+    pub(super) fn new(supervisor: Supervisor, delay: Duration) -> ShutdownWatch {
+        ShutdownWatch {
+            supervisor,
+            delay,
+            next_check: Instant::now(),
+            missing_service_checks: 0,
+            stopping: BTreeMap::new(),
+            all_stopping_since: None,
+        }
+    }
+
+    /// Called after each refusal of leave.
+    pub(super) fn check(&mut self, node: &Departure<'_>) -> Option<ShutdownCause> {
+        if Instant::now() < self.next_check {
+            return None;
+        }
+        self.next_check = Instant::now() + CHECK_INTERVAL;
+        if intent_of(node.endpoint) == Some(StopIntent::Force) {
+            return Some(ShutdownCause::Forced);
+        }
+        if self.supervisor == Supervisor::Other {
+            return None;
+        }
+        if !self.supervisor.service_is_missing(resolves) {
+            self.missing_service_checks = 0;
+        } else if self.missing_service_checks + 1 == MISSING_SERVICE_CHECKS {
+            return Some(ShutdownCause::Uninstalled);
+        } else {
+            self.missing_service_checks += 1;
+        }
+        announce(node, StopIntent::Stop).ok()?;
+        let status = node.status("").ok()?;
+        let mut live = Live::of(vec![(node.endpoint.to_owned(), status.clone())], Vec::new()).ok()?;
+        live.look_around(PEER_TIMEOUT);
+        let intents = live.nodes.iter();
+        let intents = intents.map(|(endpoint, other)| (other.node, intent_of(endpoint)));
+        self.observe(&status, &intents.collect(), Instant::now(), resolves)
+            .then_some(ShutdownCause::AllNodesStop)
+    }
+
+    /// Whether the whole cluster stops. `intents` has an entry for each node whose admin port has answered.
+    fn observe(
+        &mut self,
+        status: &NodeStatus,
+        intents: &BTreeMap<u64, Option<StopIntent>>,
+        now: Instant,
+        resolves: impl Fn(&str) -> bool,
+    ) -> bool {
+        for (&node, intent) in intents {
+            match intent {
+                Some(StopIntent::Stop | StopIntent::Force) => _ = self.stopping.insert(node, now),
+                Some(StopIntent::Run) => _ = self.stopping.remove(&node),
+                None => {}
+            }
+        }
+        let runs = |member: &&MemberStatus| member.connected || intents.contains_key(&member.node);
+        let (running, absent): (Vec<_>, Vec<_>) = status.members.iter().partition(runs);
+        let is_stopping = |member: &&MemberStatus| {
+            let seen = self.stopping.get(&member.node);
+            seen.is_some_and(|seen| now.duration_since(*seen) < INTENT_LIFETIME)
+        };
+        if !(running.iter().all(is_stopping) && self.is_widespread(status)) {
+            self.all_stopping_since = None;
+            return false;
+        }
+        // A pod has a name in DNS as soon as it has an address, long before its image is pulled.
+        let has_pod = |member: &&MemberStatus| {
+            let host = member.peer_address.rsplit_once(':');
+            self.is_in_kubernetes() && host.is_none_or(|(host, _)| resolves(host))
+        };
+        let since = self.all_stopping_since.unwrap_or(now);
+        let has_ended = now.duration_since(since) >= self.delay && !absent.iter().any(has_pod);
+        self.all_stopping_since = Some(since);
+        has_ended
+    }
+
+    /// Whether more nodes stop than a partition, a rolling update or evictions would explain.
+    fn is_widespread(&self, status: &NodeStatus) -> bool {
+        let voters = || status.members.iter().filter(|member| member.voter);
+        let stopping: Vec<_> = voters()
+            .filter(|member| self.stopping.contains_key(&member.node))
+            .collect();
+        // Rolling updates and the disruption budget take one pod of a region at a time.
+        let regions: BTreeSet<_> = stopping.iter().map(|member| &member.region).collect();
+        2 * stopping.len() >= voters().count() && (!self.is_in_kubernetes() || stopping.len() > regions.len())
+    }
+
+    fn is_in_kubernetes(&self) -> bool {
+        matches!(self.supervisor, Supervisor::Kubernetes { .. })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const DELAY: Duration = Duration::from_secs(40);
+    const POD: Supervisor = Supervisor::Kubernetes { peers_service: None };
+
+    /// The verdict after `rounds`, which are `DELAY` apart. Each has a letter for each node: it is `s`topping, `r`unning, connected with
+    /// an `u`nreachable admin port, `-` absent, or absent with a new `p`od.
+    fn has_ended(supervisor: Supervisor, regions: &str, rounds: &[&str]) -> bool {
+        let (mut watch, mut now, mut verdict) = (ShutdownWatch::new(supervisor, DELAY), Instant::now(), false);
+        for round in rounds {
+            let (mut status, mut intents) = (NodeStatus::default(), BTreeMap::new());
+            for ((node, state), region) in (1..).zip(round.chars()).zip(regions.chars()) {
+                status.members.push(MemberStatus {
+                    node,
+                    region: region.to_string(),
+                    peer_address: format!("{state}:7400"),
+                    voter: true,
+                    connected: "sru".contains(state),
+                    ..MemberStatus::default()
+                });
+                match state {
+                    's' => _ = intents.insert(node, Some(StopIntent::Stop)),
+                    'r' => _ = intents.insert(node, Some(StopIntent::Run)),
+                    _ => {}
+                }
+            }
+            verdict = watch.observe(&status, &intents, now, |host| host == "p");
+            now += DELAY;
+        }
+        verdict
+    }
+
+    #[test]
+    fn the_wait_ends_when_all_running_nodes_stop() {
+        assert!(has_ended(Supervisor::SystemdStop, "abc", &["ss-", "ss-"]));
+        assert!(has_ended(Supervisor::SystemdStop, "abc", &["ss-", "s--"]));
+        assert!(has_ended(POD, "aaa", &["ss-", "ss-"]));
+        assert!(has_ended(POD, "aabbc", &["ss-ss", "ss-ss"]));
+    }
+
+    #[test]
+    fn the_wait_continues_in_any_other_case() {
+        for (case, supervisor, regions, rounds) in [
+            ("too early", POD, "aaa", &["ss-"][..]),
+            ("one node stays", POD, "aaa", &["ssr", "ssr"]),
+            ("a node came back", POD, "aaa", &["ss-", "ssr", "ss-"]),
+            ("a new pod starts slowly", POD, "aaa", &["ssp", "ssp"]),
+            ("an update of regions with one pod", POD, "abc", &["ss-", "ss-"]),
+            ("an intent is unknown", POD, "aaa", &["sss", "ssu"]),
+            ("a partition", Supervisor::SystemdStop, "aabbc", &["ss---", "ss---"]),
+            (
+                "a stop beside a dead node",
+                Supervisor::SystemdStop,
+                "abc",
+                &["sr-", "sr-"],
+            ),
+        ] {
+            assert!(!has_ended(supervisor, regions, rounds), "{case}");
+        }
+    }
+}

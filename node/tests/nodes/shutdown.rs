@@ -1,0 +1,58 @@
+//! Stopping a whole cluster with `synod drain --leave`, as the systemd unit runs it. A script plays `systemctl list-jobs`.
+
+use std::os::unix::fs::PermissionsExt;
+use std::process::Command;
+
+use tokio::task::{JoinHandle, spawn_blocking};
+
+use crate::support::Cluster;
+use crate::support::operator::{synod, until};
+
+/// Drains a node while systemd has a job of this type for its unit; resolves to whether the command has waited for all of `leave`.
+fn exec_stop(cluster: &Cluster, index: usize, job: &str, leave: &str) -> JoinHandle<bool> {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_synod"));
+    command.args(["drain", "--linger=0s", "--cluster-stop-after=1s", "--leave", leave]);
+    command.arg("--settings").arg(cluster.members[index].settings());
+    command.env("PATH", cluster.folder.path());
+    command.envs([("SERVICE_RESULT", "success"), ("JOB", job)]);
+    spawn_blocking(move || {
+        let output = command.output().expect("the binary runs");
+        String::from_utf8_lossy(&output.stderr).contains("WARNING")
+    })
+}
+
+/// Three nodes, of which the first has stopped: neither of the others gets leave.
+async fn cluster_without_a_spare_node() -> Cluster {
+    let mut cluster = Cluster::prepare(3, "majority");
+    let systemctl = cluster.folder.path().join("systemctl");
+    std::fs::write(&systemctl, "#!/bin/sh\necho 7 synod.service $JOB running\n").expect("written");
+    std::fs::set_permissions(&systemctl, PermissionsExt::from_mode(0o755)).expect("executable");
+    cluster.members.iter_mut().for_each(|member| member.start(true));
+    until(&cluster, &["absence", "ask", "n1"], "may be away").await;
+    cluster.members[0].stop();
+    cluster
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nodes_that_are_all_stopped_do_not_wait_for_leave() {
+    let cluster = cluster_without_a_spare_node().await;
+    for drain in [1, 2].map(|index| exec_stop(&cluster, index, "stop", "60s")) {
+        assert!(!drain.await.expect("no panic"), "{}", cluster.logs());
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_waits_while_another_only_restarts_unless_it_is_forced() {
+    let mut cluster = cluster_without_a_spare_node().await;
+    let restart = exec_stop(&cluster, 2, "restart", "90s");
+    assert!(exec_stop(&cluster, 1, "stop", "6s").await.expect("no panic"));
+    cluster.members[1].stop();
+    assert!(!restart.is_finished());
+
+    // There is no quorum now, so no leave can be recorded.
+    let endpoint = format!("--endpoint=127.0.0.1:{}", cluster.members[2].http);
+    let force = ["drain", "--force", "--linger=0s", &endpoint];
+    // It fails if the node still believes that it leads.
+    synod(&cluster, &force).await;
+    assert!(!restart.await.expect("no panic"));
+}
