@@ -19,6 +19,9 @@ use crate::nodes::Node;
 /// Of the StatefulSet, and of the node's container.
 const NAME: &str = "synod";
 
+/// A pod that waits longer than this for a machine or its volumes is reported.
+const VOLUME_TIMEOUT_SECONDS: i64 = 300;
+
 pub(crate) struct Workload {
     sets: Api<StatefulSet>,
     pods: Api<Pod>,
@@ -96,10 +99,12 @@ impl Workload {
         };
         let claims = self.claims.list(&ListParams::default()).await?;
         let numbered = |found| {
-            Some((
-                index(ResourceExt::name_any(found).strip_prefix("data-")?)?,
-                claim(found),
-            ))
+            let index = index(ResourceExt::name_any(found).strip_prefix("data-")?)?;
+            let is_stuck = pods.get(&index).is_some_and(|pod| lacks_volume(pod, Timestamp::now()));
+            match claim(found) {
+                Claim::Bound { .. } if is_stuck => Some((index, Claim::Unusable)),
+                claim => Some((index, claim)),
+            }
         };
         let seen = Seen {
             region,
@@ -205,6 +210,18 @@ fn state(pod: &Pod, min_ready_seconds: i32) -> State {
     }
 }
 
+/// Whether a pod has waited too long at one of the two steps that a lost disk blocks: scheduling, if its machine is gone too, and the
+/// creation of the sandbox, which follows the mounts and precedes the pull of the image.
+fn lacks_volume(pod: &Pod, now: Timestamp) -> bool {
+    let mut conditions = pod.status.iter().flat_map(|status| &status.conditions).flatten();
+    conditions.any(|condition| {
+        let since = condition.last_transition_time.as_ref();
+        ["PodScheduled", "PodReadyToStartContainers"].contains(&condition.type_.as_str())
+            && condition.status == "False"
+            && since.is_some_and(|since| now.as_second() - since.0.as_second() >= VOLUME_TIMEOUT_SECONDS)
+    })
+}
+
 fn node(pod: &Pod) -> Option<Node> {
     let address = pod.status.as_ref()?.pod_ip.as_ref()?.parse().ok()?;
     let container = container(pod.spec.as_ref()?)?;
@@ -242,5 +259,26 @@ fn claim(claim: &PersistentVolumeClaim) -> Claim {
         (Some("Lost"), _, _) => Claim::Lost,
         (Some("Bound"), Some(requested), Some(capacity)) => Claim::Bound { requested, capacity },
         _ => Claim::Pending,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_long_wait_for_a_machine_or_a_mount_suggests_a_lost_disk() {
+        for (condition, status, now, expected) in [
+            ("PodScheduled", "False", "12:05", true),
+            ("PodReadyToStartContainers", "False", "12:05", true),
+            ("PodReadyToStartContainers", "False", "12:04", false),
+            ("PodReadyToStartContainers", "True", "13:00", false),
+            ("ContainersReady", "False", "13:00", false),
+        ] {
+            let found = json!({ "type": condition, "status": status, "lastTransitionTime": "2026-01-01T12:00:00Z" });
+            let pod = serde_json::from_value(json!({ "status": { "conditions": [found] } })).expect("a pod");
+            let now = format!("2026-01-01T{now}:00Z").parse().expect("a time");
+            assert_eq!(lacks_volume(&pod, now), expected, "{condition} {status} at {now}");
+        }
     }
 }

@@ -6,9 +6,16 @@ use crate::{Claim, Plan, Reason, Seen, Spec, Step};
 /// gets its new identity from the cluster, without the operator.
 pub(crate) fn plan(spec: &Spec, seen: &Seen, plan: &mut Plan) {
     for (&index, claim) in seen.claims.range(..seen.replicas) {
+        let remedy = format!("kubectl delete --wait=false pvc/data-synod-{index} pod/synod-{index}");
         match (*claim, spec.storage) {
+            (Claim::Unusable, _) => {
+                let message = format!(
+                    "synod-{index} does not get a machine or its volume; kubectl describe pod shows why. \
+                     Only if its disk is lost, go on with an empty one: {remedy}"
+                );
+                plan.note(Reason::NeedsDecision, message);
+            }
             (Claim::Lost, _) => {
-                let remedy = format!("kubectl delete --wait=false pvc/data-synod-{index} pod/synod-{index}");
                 let message = format!("the volume of synod-{index} is lost. To go on with an empty one: {remedy}");
                 plan.note(Reason::NeedsDecision, message);
             }

@@ -63,6 +63,9 @@ pub enum Claim {
     },
     /// Its volume is gone.
     Lost,
+    /// It has a volume, but for minutes its pod has got no machine, or could not mount it. A lost disk looks like this: Kubernetes
+    /// reports a claim as lost only when the volume's object is deleted.
+    Unusable,
 }
 
 impl Seen {

@@ -79,7 +79,7 @@ fn adoption_changes_only_who_restarts_pods_and_a_pause_nothing() {
 #[test]
 fn what_is_in_the_way_is_named_and_nothing_is_done() {
     type Change = fn(&mut Case);
-    let table: [(Change, Reason, &str); 11] = [
+    let table: [(Change, Reason, &str); 12] = [
         (
             |case| case.wants([3, 4, 3], "zones 2x2/2x2"),
             Reason::NeedsDecision,
@@ -114,6 +114,11 @@ fn what_is_in_the_way_is_named_and_nothing_is_done() {
             |case| _ = case.seen.claims.insert(1, Claim::Lost),
             Reason::NeedsDecision,
             "pvc/data-synod-1",
+        ),
+        (
+            |case| _ = case.seen.claims.insert(2, Claim::Unusable),
+            Reason::NeedsDecision,
+            "pvc/data-synod-2",
         ),
         (
             |case| {
