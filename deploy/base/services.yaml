@@ -18,13 +18,12 @@ spec:
       targetPort: http
       protocol: TCP
 ---
-# For the clients of this region: leads to a near node that is ready. Every node forwards to the leader.
+# For the clients of this region: leads to any node that is ready. Every node forwards to the leader.
 apiVersion: v1
 kind: Service
 metadata:
   name: synod
 spec:
-  trafficDistribution: PreferClose
   selector:
     app.kubernetes.io/name: synod
   ports:

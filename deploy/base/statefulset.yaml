@@ -99,6 +99,9 @@ spec:
             # A pod with an empty disk asks the others for a new identity. A new pod becomes a learner, and then a voter.
             - name: SYNOD_SELF_JOIN_ROLE
               value: voter
+            # When this Service is deleted, the store is being uninstalled, and `synod drain` stops waiting for leave.
+            - name: PEERS_SERVICE
+              value: synod-peers
           ports:
             - name: peers
               containerPort: 7400
@@ -117,6 +120,7 @@ spec:
             periodSeconds: 5
             timeoutSeconds: 3
             failureThreshold: 120
+            terminationGracePeriodSeconds: 20
           # Does not depend on peers: a restart does not mend a network.
           livenessProbe:
             httpGet:
@@ -125,6 +129,8 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 3
             failureThreshold: 6
+            # Without this, the kubelet would give a hung node the pod's grace period of one hour.
+            terminationGracePeriodSeconds: 20
           # Does not depend on the quorum either: in a partition, the node still serves stale reads.
           readinessProbe:
             httpGet:

@@ -20,7 +20,7 @@ domain: ""
 peerRanges: []
 # Only to adopt pods of earlier manifests, which do not ask for leave: whether this region had the component `turn`.
 turn: null
-# The node numbers of the pods that were added after the founding, in the order of the pods.
+# The node numbers of the pods that were added after the founding, in the order of the pods. For none: --set-json 'joined=[]'
 joined: []
 
 # With a tag or a digest: registry.example.com/synod:0.2.0
@@ -36,6 +36,8 @@ resources:
 spread: ""
 nodeSelector: {}
 tolerations: []
+# PreferClose keeps clients in their zone. A dead machine then cuts off that zone's clients for about 50 s.
+trafficDistribution: ""
 
 # Keys of synod.toml, such as {log: {level: debug}}. A change restarts the pods, one after the other.
 settings: {}
@@ -66,6 +68,11 @@ backup:
   size: ""
   # By default that of the nodes, unless their disks are local.
   class: ""
+
+# Runs a Job that restores keyspaces from the claim of the backups, and suspends the CronJob until all entries are empty. For each
+# keyspace, a file in the claim, or a directory for its newest file:
+#     {default: default, orders: orders/backup-20260301T062300Z.snap}
+restore: {}
 
 monitoring:
   # A PodMonitor and a PrometheusRule. By default also wherever the Prometheus operator is installed.

@@ -3,12 +3,13 @@
 
     policy/check.py --synod PATH            compare with rendered/, then apply every rule to every topology
     policy/check.py --synod PATH --mutants  make each error of mutants.py in the manifests: a rule must notice it
-    policy/check.py --write                 write rendered/ anew (review the difference before you commit it)
+    policy/check.py --write                 write rendered/ and chart/files/ anew (review the difference before you commit it)
 """
 
 import argparse
 import sys
 
+import chart_files
 import compose
 import manifests
 import mutants
@@ -59,14 +60,15 @@ def main():
             path = manifests.golden(topology, region)
             path.parent.mkdir(parents=True, exist_ok=True)
             path.write_text(text)
-        print(f"wrote {len(texts)} files to {manifests.RENDERED}")
+        chart_files.write()
+        print(f"wrote {len(texts)} files to {manifests.RENDERED}, and {chart_files.DIRECTORY}")
         return 0
     if not arguments.synod:
         parser.error("--synod is needed")
     clusters = manifests.load_all(lambda topology, region: texts[topology, region])
     if arguments.mutants:
         return mutants.hunt(clusters, lambda broken: judge(broken, arguments.synod)[0])
-    faults = list(compare(texts))
+    faults = [*compare(texts), *chart_files.faults()]
     found, applied = judge(clusters, arguments.synod)
     faults += [f"{where}: {rule}: {fault}" for rule, where, fault in found]
     faults += [f"compose: {fault}" for fault in compose.faults(arguments.synod)]

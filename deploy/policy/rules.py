@@ -239,6 +239,31 @@ def probes_differ(region):
 
 
 @of_region
+def hung_nodes_are_killed(region):
+    """A hung node ignores SIGTERM, so it runs until the grace period ends: that of the failed probe, or else the pod's."""
+    for name in ("startupProbe", "livenessProbe"):
+        grace = region.container[name].get("terminationGracePeriodSeconds", region.pod["terminationGracePeriodSeconds"])
+        if not STOP_SECONDS <= grace <= WATCHDOG_SECONDS:
+            yield f"after a failed {name}, a node is killed in {grace} s"
+
+
+@of_region
+def clients_reach_other_zones(region):
+    """A zone has one pod, which stays an endpoint for 50 s after its machine has died."""
+    spec = region.one("Service", "synod")["spec"]
+    if spec.get("trafficDistribution") or spec.get("internalTrafficPolicy") == "Local":
+        yield "a dead machine cuts off the clients of its zone"
+
+
+@of_region
+def uninstalls_are_noticed(region):
+    """A pod stops waiting for leave when the Service of its StatefulSet is deleted, so it must know that name and no other."""
+    watched = region.environment(0).get("PEERS_SERVICE")
+    if watched != region.statefulset["spec"]["serviceName"]:
+        yield f"PEERS_SERVICE is {watched}"
+
+
+@of_region
 def grace_suffices(region):
     """A clean stop fits into the grace period, with time to spare."""
     program, command, *_ = region.container["lifecycle"]["preStop"].get("exec", {}).get("command", ["", ""])

@@ -4,7 +4,6 @@ apiVersion: v1
 kind: Pod
 metadata:
   name: synod-restore-INDEX
-  namespace: synod
   labels:
     app.kubernetes.io/name: synod-restore
 spec:

@@ -9,6 +9,7 @@ import copy
 import hashlib
 import json
 import os
+import re
 import subprocess
 import sys
 import tomllib
@@ -49,6 +50,7 @@ POD = "StatefulSet/synod spec template spec"
 NODE = f"{POD} containers 0"
 JOB = "CronJob/synod-backup spec jobTemplate spec template spec"
 CLAIM = "StatefulSet/synod spec volumeClaimTemplates 0 spec"
+RESTORE = "Job/synod-restore spec template spec"
 SIDECAR = {"name": "sidecar", "image": "sidecar:1"}
 PATCH = {"spec": {"template": {"spec": {"containers": [{"name": "synod", "imagePullPolicy": "Always"}, SIDECAR]}}}}
 
@@ -89,6 +91,15 @@ EFFECTS: list[tuple[Object, list[str], Object]] = [
         f"{POD} volumes 0 projected sources 4 secret items 1 path": "node-3.key",
         "NetworkPolicy/synod spec egress 0 to -1 ipBlock cidr": "10.9.0.0/16", "NetworkPolicy/synod spec egress 0 to 3": None,
     }),
+    (BACKUP | {"restore": {"default": "default", "orders": "orders/a.snap", "done": ""}, "trafficDistribution": "PreferClose"}, [], {
+        "CronJob/synod-backup spec suspend": True, "Service/synod spec trafficDistribution": "PreferClose",
+        f"{RESTORE} initContainers 0 args 3": "--keyspace=default", f"{RESTORE} initContainers 1": None,
+        f"{RESTORE} containers 0 args 2": "/backups/orders/a.snap",
+    }),
+    ({"topology": "nested-3x3/ap-northeast-1", "restore": {"default": "."}}, [], {
+        f"{RESTORE} containers 0 args 2": "/backups/.", f"{NODE} env -1 name": "SYNOD_OPERATORS_TOKEN_FILE",
+        "NetworkPolicy/synod-backup kind": "NetworkPolicy", "Secret/synod-operators kind": "Secret",
+    }),
     (NAMES | {"topology": "nested-3x3/us-east-1", "turn": False, "backup": {"enabled": False}}, [], {
         "PodDisruptionBudget/synod spec maxUnavailable": 0, "StatefulSet/synod spec updateStrategy rollingUpdate partition": 100,
         "ConfigMap/synod-region data reluctance": "2", "CronJob/synod-backup": None, "PersistentVolumeClaim/synod-backups": None,
@@ -117,6 +128,8 @@ REFUSALS: list[tuple[Object, str]] = [
     ({"settings": {"listen": {"peers": "0.0.0.0:1"}}}, "belongs to the topology"),
     ({"backup": {"schedule": "daily"}}, "minute, hour"),
     ({"backup": {"keep": 3}}, "no backup is made"),
+    ({"restore": {"default": "default"}}, "no claim synod-backups"),
+    (BACKUP | {"restore": {"default": "/etc/passwd"}}, "restore"),
     ({"patches": {"Deployment/synod": {}}}, "there is no Deployment/synod"),
     ({"manifests": "mine.yaml"}, "--set-file"),
     ({"manifests": "mine.yaml", "cluster": "orders"}, "leave out"),
@@ -124,7 +137,8 @@ REFUSALS: list[tuple[Object, str]] = [
 
 
 def by_name(objects: list[Object]) -> dict[str, Object]:
-    return {f"{item['kind']}/{item['metadata']['name']}": item for item in objects}
+    """Jobs go by their names without the hash."""
+    return {re.sub(r"^(Job/.*)-\w{8}$", r"\1", f"{item['kind']}/{item['metadata']['name']}"): item for item in objects}
 
 
 def at(objects: list[Object], path: str) -> Any:
@@ -173,12 +187,18 @@ def policy_holds(synod: str, made: list[Object]) -> Iterator[str]:
 
 
 def component_holds(synod: str) -> Iterator[str]:
-    """`backup-keyspaces` is in no topology, and must work with kustomize as well."""
+    """Components that are in no topology work with kustomize, and the chart has the same StorageClasses."""
     with TemporaryDirectory() as folder:
         deploy = os.path.relpath(manifests.DEPLOY, folder)
-        components = [f"{deploy}/components/{name}" for name in ("backup", "backup-keyspaces")]
+        components = [f"{deploy}/components/{name}" for name in ("backup", "backup-keyspaces", "prefer-close")]
         Path(folder, "kustomization.yaml").write_text(json.dumps({"resources": [f"{deploy}/topologies/one-cluster/local"], "components": components}))
         region = Region.load("one-cluster", "local", subprocess.check_output(["kubectl", "kustomize", folder], text=True))
+    if region.one("Service", "synod")["spec"].pop("trafficDistribution", None) != "PreferClose":
+        yield "the component prefer-close has no effect"
+    for path in manifests.DEPLOY.glob("components/storage-*/storageclass.yaml"):
+        preset = path.parent.name.removeprefix("storage-")
+        if [at(template({"storage": {"preset": preset}}), "StorageClass/synod")] != Region.load("", "", path.read_text()).objects:
+            yield f"the preset {preset} differs from its component"
     yield from (f"backup-keyspaces: {rule}: {fault}" for rule, _, fault in check.judge({"one-cluster": [region]}, synod)[0])
 
 
@@ -214,6 +234,14 @@ def what_runs_is_guarded() -> Iterator[str]:
     yield from refused({"storage": {"size": "60Gi"}}, "Larger disks", released)
     yield from refused({"certificates": "cert-manager"}, "create secret tls synod-ca", [certificates])
     yield from refused({}, "but not synod-certificates", [authority])
+    # Pods of 0.2.0 are adopted as they are.
+    earlier = copy.deepcopy(running)
+    node = at(earlier, NODE)
+    node["env"] = [variable for variable in node["env"] if variable["name"] != "PEERS_SERVICE"]
+    for probe in ("startupProbe", "livenessProbe"):
+        del node[probe]["terminationGracePeriodSeconds"]
+    if at(template({}, running=[certificates, *earlier]), NODE) != node:
+        yield "the adoption of pods of 0.2.0 would restart them"
     for values, objects in (({}, running), ({"image": IMAGE}, released), ({"certificates": "cert-manager"}, [authority])):
         if anew := {"Role/synod-certifier", "Certificate/synod-ca"} & set(by_name(template(values, running=[certificates, *objects]))):
             yield f"with {values}, {anew} would make another authority"
@@ -226,6 +254,7 @@ def what_runs_is_guarded() -> Iterator[str]:
 
 def faults(synod: str, versions: list[str]) -> Iterator[str]:
     helm("lint", "--strict", str(CHART))
+    yield from (f"{path} is a symbolic link, which Flux leaves out" for path in CHART.rglob("*") if path.is_symlink())
     with TemporaryDirectory() as folder:
         helm("package", str(CHART), "--destination", folder)
         yield from same_as_manifests(next(Path(folder).iterdir()))

@@ -121,7 +121,6 @@ spec:
     targetPort: clients
   selector:
     app.kubernetes.io/name: synod
-  trafficDistribution: PreferClose
 ---
 apiVersion: v1
 kind: Service
@@ -224,6 +223,8 @@ spec:
           value: /etc/synod/join
         - name: SYNOD_SELF_JOIN_ROLE
           value: voter
+        - name: PEERS_SERVICE
+          value: synod-peers
         image: registry.example.com/synod:0.2.0
         imagePullPolicy: IfNotPresent
         lifecycle:
@@ -241,6 +242,7 @@ spec:
             path: /livez
             port: http
           periodSeconds: 10
+          terminationGracePeriodSeconds: 20
           timeoutSeconds: 3
         name: synod
         ports:
@@ -278,6 +280,7 @@ spec:
             path: /livez
             port: http
           periodSeconds: 5
+          terminationGracePeriodSeconds: 20
           timeoutSeconds: 3
         volumeMounts:
         - mountPath: /etc/synod/certificates

@@ -158,7 +158,6 @@ spec:
     targetPort: clients
   selector:
     app.kubernetes.io/name: synod
-  trafficDistribution: PreferClose
 ---
 apiVersion: v1
 kind: Service
@@ -269,6 +268,8 @@ spec:
           value: /etc/synod/join
         - name: SYNOD_SELF_JOIN_ROLE
           value: voter
+        - name: PEERS_SERVICE
+          value: synod-peers
         image: registry.example.com/synod:0.2.0
         imagePullPolicy: IfNotPresent
         lifecycle:
@@ -286,6 +287,7 @@ spec:
             path: /livez
             port: http
           periodSeconds: 10
+          terminationGracePeriodSeconds: 20
           timeoutSeconds: 3
         name: synod
         ports:
@@ -323,6 +325,7 @@ spec:
             path: /livez
             port: http
           periodSeconds: 5
+          terminationGracePeriodSeconds: 20
           timeoutSeconds: 3
         volumeMounts:
         - mountPath: /etc/synod/certificates

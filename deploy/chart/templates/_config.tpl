@@ -1,0 +1,235 @@
+{{- /*
+Computes .config once: the defaults of the topology (or of `manifests`), overridden by the values. .defaults stays without them.
+*/ -}}
+{{- define "synod.configure" }}
+  {{- if not .config }}
+    {{- $config := include "synod.defaults" . | fromYaml }}
+    {{- include (ternary "synod.config.topology" "synod.config.manifests" (empty .Values.manifests)) (list . $config) }}
+    {{- $_ := set . "defaults" (deepCopy $config) }}
+    {{- range list "pods" "settings" "storage" "certificates" "backup" "monitoring" "running" }}
+      {{- include (print "synod.config." .) (list $ $config) }}
+    {{- end }}
+    {{- $_ := set .defaults "Files" .Files }}
+    {{- $_ := set . "config" (set $config "Files" .Files) }}
+  {{- end }}
+{{- end }}
+
+{{- define "synod.defaults" }}
+namespace: {{ quote .Release.Namespace }}
+# Classes are in no namespace: a second store gets its own.
+classSuffix: {{ ternary "" (print "-" .Release.Namespace) (eq .Release.Namespace "synod") | quote }}
+cluster: example
+domain: synod.example.com
+network: ""
+image: registry.example.com/synod:{{ .Chart.AppVersion }}
+cpu: "1"
+memory: 2Gi
+spread: zones
+settings: {}
+# The release whose pod template is rendered, for an adoption without restarts. Empty is this one.
+podRelease: ""
+storage: {size: 50Gi, preset: "", class: "", accessMode: ReadWriteOncePod}
+certificates: {source: secret}
+backup: {schedule: 23 */6 * * *, keep: 28, size: 100Gi, class: "", accessMode: ReadWriteOncePod}
+monitoring: {labels: {}, namespace: monitoring}
+{{- end }}
+
+{{- /* This and the following take the root context and the configuration, which they change. */ -}}
+{{- define "synod.config.topology" }}
+  {{- $values := (first .).Values }}
+  {{- $config := last . }}
+  {{- $topologies := (first .).Files.Get "files/topologies.yaml" | fromYaml }}
+  {{- $name := splitList "/" $values.topology | first }}
+  {{- $topology := get $topologies $name }}
+  {{- if not $topology }}{{ fail (printf "topology: there is no %s, only %s" $name (keys $topologies | sortAlpha | join ", ")) }}{{ end }}
+
+  {{- $examples := list }}
+  {{- range $topology.regions }}{{ $examples = append $examples .name }}{{ end }}
+  {{- $regions := $values.regions | default $examples }}
+  {{- if ne (len $regions) (len $examples) }}
+    {{- fail (printf "regions: %s needs %d, in the place of %s" $name (len $examples) (join ", " $examples)) }}
+  {{- end }}
+  {{- if and $values.domain (not (has $topology.network (list "lb-per-pod" "host-network"))) }}
+    {{- fail (printf "domain: the nodes of %s have no names in one" $name) }}
+  {{- end }}
+  {{- $_ := mergeOverwrite $config (pick $topology "network" "peerRanges" "header" "system") (dict "membersComment" $topology.members) }}
+  {{- range $key, $value := pick $values "cluster" "domain" }}{{ if $value }}{{ $_ := set $config $key $value }}{{ end }}{{ end }}
+
+  {{- $members := list }}
+  {{- range $index, $example := $topology.regions }}
+    {{- $region := index $regions $index }}
+    {{- /* A renamed region is its own location. */}}
+    {{- $location := ternary $example.location $region (eq $region $example.name) }}
+    {{- $nodes := list }}
+    {{- range $pod := until (int $example.nodes) }}
+      {{- $nodes = append $nodes (add1 (len $members)) }}
+      {{- $members = append $members (dict "node" (last $nodes) "name" (printf "%s-%d" $region $pod) "region" $region "pod" $pod "location" $location) }}
+    {{- end }}
+    {{- if or (eq $values.topology (print $name "/" $region)) (and (eq $values.topology $name) (eq (len $regions) 1)) }}
+      {{- $_ := mergeOverwrite $config (dict "region" $region "reluctance" $index "nodes" $nodes "replicas" (len $nodes) "minDomains" (len $nodes)) }}
+      {{- if $example.backup }}{{ $_ := mergeOverwrite $config.backup (dict "enabled" true "class" "synod") }}{{ end }}
+    {{- end }}
+  {{- end }}
+  {{- if not $config.region }}
+    {{- fail (printf "topology: name the region of this Kubernetes cluster, as %s/REGION with one of %s" $name (join ", " $regions)) }}
+  {{- end }}
+  {{- $_ := set $config "members" $members }}
+  {{- $_ := set $config "networkPolicy" (ne $config.network "host-network") }}
+  {{- $_ := set $config.certificates "source" $topology.certificates }}
+  {{- $_ := set $config.monitoring "enabled" $topology.monitoring }}
+  {{- with $topology.storage }}{{ include "synod.usePreset" (list $config .) }}{{ end }}
+{{- end }}
+
+{{- /* Arguments: configuration, preset. Only CSI drivers support ReadWriteOncePod. */ -}}
+{{- define "synod.usePreset" }}
+  {{- $mode := ternary "ReadWriteOnce" "ReadWriteOncePod" (eq (last .) "local") }}
+  {{- $_ := mergeOverwrite (first .).storage (dict "preset" (last .) "class" "synod" "accessMode" $mode) }}
+{{- end }}
+
+{{- define "synod.config.pods" }}
+  {{- $values := (first .).Values }}
+  {{- $config := last . }}
+  {{- with $values.image }}
+    {{- if or (not (regexMatch "^\\S+(:[\\w][\\w.-]*|@sha256:[0-9a-f]{64})$" .)) (hasSuffix ":latest" .) }}
+      {{- fail (printf "image: name %s with a version or a digest, so that all nodes run the same build" .) }}
+    {{- end }}
+  {{- end }}
+  {{- if and $values.peerRanges (not $config.networkPolicy) }}
+    {{- fail "peerRanges: there is no NetworkPolicy, use the machines' firewall" }}
+  {{- end }}
+  {{- with $values.founding }}
+    {{- $form := "2006-01-02T15:04:05Z07:00" }}
+    {{- $end := toDate $form . }}
+    {{- if or (ne (dateInZone $form $end "UTC") .) ($end.After (dateModify "24h" now)) }}
+      {{- fail (printf "founding: %s is not a time in UTC, at most a day ahead. Use --set founding=$(date -u -d '+15 min' +%%FT%%TZ)" .) }}
+    {{- end }}
+  {{- end }}
+  {{- $given := pick $values "image" "spread" "nodeSelector" "tolerations" "peerRanges" "founding" "operator" "trafficDistribution" }}
+  {{- range $key, $value := merge $given (pick $values.resources "cpu" "memory") }}
+    {{- if $value }}{{ $_ := set $config $key $value }}{{ end }}
+  {{- end }}
+  {{- range $values.imagePullSecrets }}
+    {{- $_ := set $config "imagePullSecrets" (append ($config.imagePullSecrets | default list) (dict "name" .) | uniq) }}
+  {{- end }}
+  {{- if kindIs "bool" $values.turn }}{{ $_ := set (set $config "podRelease" "0.1.0") "turn" $values.turn }}{{ end }}
+
+  {{- $_ := set $config "initialNodes" (len $config.nodes) }}
+  {{- range $node := $values.joined }}
+    {{- range $config.members }}
+      {{- if eq (int .node) (int $node) }}{{ fail (printf "joined: node %v is the founding member %s" .node .name) }}{{ end }}
+    {{- end }}
+    {{- $_ := set $config "nodes" (append $config.nodes (int $node)) }}
+    {{- $_ := set $config "replicas" (len $config.nodes) }}
+  {{- end }}
+{{- end }}
+
+{{- /* Settings become environment variables, because a changed ConfigMap would restart no pod. */ -}}
+{{- define "synod.config.settings" }}
+  {{- $root := first . }}
+  {{- $config := last . }}
+  {{- $settings := dict }}
+  {{- range $name, $value := $root.Values.settings }}
+    {{- if kindIs "map" $value }}
+      {{- range $key, $value := $value }}{{ $_ := set $settings (print $name "." $key) $value }}{{ end }}
+    {{- else }}
+      {{- $_ := set $settings $name $value }}
+    {{- end }}
+  {{- end }}
+  {{- range $key, $value := $settings }}
+    {{- if regexMatch "^(cluster|node|data_dir|join|system|alpha|(member|certificates)\\..*|listen\\.(peers|clients|http))$" $key }}
+      {{- fail (printf "settings: %s belongs to the topology" $key) }}
+    {{- else if not (has $key ($root.Files.Get "files/settings.yaml" | fromYamlArray)) }}
+      {{- fail (printf "settings: there is no %s; deploy/synod.toml has all keys" $key) }}
+    {{- end }}
+    {{- $_ := set $config.settings $key (ternary (toString $value) (toJson $value) (kindIs "string" $value)) }}
+  {{- end }}
+{{- end }}
+
+{{- define "synod.config.storage" }}
+  {{- $values := (first .).Values.storage }}
+  {{- $config := last . }}
+  {{- if and $values.preset $values.class }}{{ fail "storage: give a preset or a class, not both" }}{{ end }}
+  {{- with $values.preset }}{{ include "synod.usePreset" (list $config .) }}{{ end }}
+  {{- if and $values.class (ne $values.class $config.storage.class) }}{{ $_ := set $config.storage "preset" "" }}{{ end }}
+  {{- range $key, $value := pick $values "size" "class" "accessMode" }}{{ if $value }}{{ $_ := set $config.storage $key $value }}{{ end }}{{ end }}
+{{- end }}
+
+{{- define "synod.config.certificates" }}
+  {{- $values := (first .).Values }}
+  {{- $config := last . }}
+  {{- $certificates := $config.certificates }}
+  {{- $ca := lookup "v1" "Secret" $config.namespace "synod-ca" }}
+  {{- $issued := lookup "v1" "Secret" $config.namespace "synod-certificates" }}
+  {{- $isOneCluster := eq $config.initialNodes (len $config.members) }}
+  {{- if and $isOneCluster (eq $certificates.source "secret") }}
+    {{- if eq $values.certificates "cert-manager" }}
+      {{- if and $issued (not $ca) }}
+        {{- fail "certificates: put the CA of the running nodes into a Secret first: kubectl create secret tls synod-ca --cert ca.pem --key ca.key" }}
+      {{- end }}
+      {{- $_ := set $certificates "trustSecret" true }}
+      {{- /* A CA that cert-manager has not created stays: the running nodes trust no other. */}}
+      {{- $_ := set $certificates "createCA" (or (not $ca) (dig "metadata" "annotations" "cert-manager.io/certificate-name" "" $ca)) }}
+    {{- else if not (or $values.certificates $values.manifests $issued) }}
+      {{- if $ca }}
+        {{- fail "certificates: the Secret synod-ca exists, but not synod-certificates. Make that one, or set certificates=cert-manager" }}
+      {{- end }}
+      {{- $_ := set $certificates "job" true }}
+    {{- end }}
+  {{- end }}
+  {{- with $values.certificates }}{{ $_ := set $certificates "source" . }}{{ end }}
+{{- end }}
+
+{{- define "synod.config.backup" }}
+  {{- $values := (first .).Values }}
+  {{- $config := last . }}
+  {{- $backup := $config.backup }}
+  {{- $given := $values.backup }}
+  {{- $byDefault := $backup.enabled }}
+  {{- $_ := set $backup "enabled" (ternary $given.enabled (or $byDefault $given.schedule) (kindIs "bool" $given.enabled)) }}
+  {{- if and (not $backup.enabled) (not (kindIs "bool" $given.enabled)) (or $given.keyspaces $given.keep $given.size $given.class) }}
+    {{- fail "backup: set backup.schedule or backup.enabled, or no backup is made" }}
+  {{- end }}
+  {{- if $backup.enabled }}
+    {{- if and $given.schedule (not (regexMatch "^(@[a-z]+|@every \\w+|[-0-9*/,?]+( +[-0-9*/,?]+){2}( +[-\\w*/,?]+){2})$" $given.schedule)) }}
+      {{- fail (printf "backup.schedule: %q is not minute, hour, day, month and weekday, such as \"0 */6 * * *\"" $given.schedule) }}
+    {{- end }}
+    {{- $_ := set $backup "keepClaim" true }}
+    {{- if $given.keyspaces | default (ternary "all" "" (not $byDefault)) | eq "all" }}{{ $_ := set $backup "allKeyspaces" true }}{{ end }}
+    {{- if or (not $byDefault) $values.storage.preset $values.storage.class }}
+      {{- $_ := set $backup "class" (ternary "" $config.storage.class (eq $config.storage.preset "local")) }}
+    {{- end }}
+    {{- range $key, $value := merge (pick $given "schedule" "keep" "size" "class") (pick $values.storage "accessMode") }}
+      {{- if $value }}{{ $_ := set $backup $key $value }}{{ end }}
+    {{- end }}
+  {{- end }}
+  {{- range $keyspace, $path := $values.restore }}
+    {{- if $path }}{{ $_ := set $config "restore" (set ($config.restore | default dict) $keyspace $path) }}{{ end }}
+  {{- end }}
+  {{- $_ := set $config "token" (or $config.operator $backup.allKeyspaces $config.restore) }}
+{{- end }}
+
+{{- define "synod.config.monitoring" }}
+  {{- $root := first . }}
+  {{- $given := $root.Values.monitoring }}
+  {{- $monitoring := (last .).monitoring }}
+  {{- $byDefault := or $monitoring.enabled ($root.Capabilities.APIVersions.Has "monitoring.coreos.com/v1/PodMonitor") }}
+  {{- $_ := set $monitoring "enabled" (ternary $given.enabled $byDefault (kindIs "bool" $given.enabled)) }}
+  {{- range $key, $value := pick $given "labels" "namespace" }}{{ if $value }}{{ $_ := set $monitoring $key $value }}{{ end }}{{ end }}
+{{- end }}
+
+{{- /* Takes over from the running StatefulSet what the operator decides, and the pod template of 0.2.0 while adopting it. */ -}}
+{{- define "synod.config.running" }}
+  {{- $root := first . }}
+  {{- $config := last . }}
+  {{- with $running := lookup "apps/v1" "StatefulSet" $config.namespace "synod" }}
+    {{- $_ := set $config "adopting" (and $root.Release.IsInstall (not (dig "metadata" "annotations" "meta.helm.sh/release-name" "" .))) }}
+    {{- range .spec.template.spec.containers }}
+      {{- if eq .name "synod" }}
+        {{- if $config.operator }}{{ $_ := set (set $config "image" .image) "replicas" $running.spec.replicas }}{{ end }}
+        {{- if and $config.adopting (not (.livenessProbe).terminationGracePeriodSeconds) }}
+          {{- $_ := set $config "podRelease" ($config.podRelease | default "0.2.0") }}
+        {{- end }}
+      {{- end }}
+    {{- end }}
+  {{- end }}
+{{- end }}

@@ -1,0 +1,89 @@
+{{- /*
+Each template file defines its objects and ends with "synod.output", which applies the value `patches`. Templates read the
+configuration of _config.tpl: the values, with the topology's defaults for those that are empty.
+*/ -}}
+
+{{- /* Arguments: root context, name of the template. */ -}}
+{{- define "synod.output" }}
+  {{- $root := first . }}
+  {{- include "synod.configure" $root }}
+  {{- if $root.Values.manifests }}
+    {{- /* manifests.yaml prints all objects. */}}
+  {{- else if $root.Values.patches }}
+    {{- $objects := dict }}
+    {{- include "synod.parse" (list $objects (include (last .) $root.config)) }}
+    {{- include "synod.applyPatches" (list $root $objects) }}
+    {{- include "synod.print" $objects }}
+  {{- else }}
+    {{- include (last .) $root.config }}
+  {{- end }}
+{{- end }}
+
+{{- /* The objects of all templates, without patches. Argument: a configuration. */ -}}
+{{- define "synod.all" }}
+  {{- range list "serviceaccount" "priorityclass" "storageclass" "configmaps" "token" "services" "statefulset" "poddisruptionbudget"
+      "networkpolicy" "certificates" "certifier" "backup" "restore" "monitoring" }}
+---
+    {{- include (print "synod." .) $ }}
+  {{- end }}
+{{- end }}
+
+{{- define "synod.labels" -}}
+app.kubernetes.io/name: synod
+app.kubernetes.io/part-of: synod
+{{- end }}
+
+{{- define "synod.podSecurityContext" -}}
+runAsNonRoot: true
+runAsUser: 65532
+runAsGroup: 65532
+fsGroup: 65532
+fsGroupChangePolicy: OnRootMismatch
+seccompProfile:
+  type: RuntimeDefault
+{{- end }}
+
+{{- define "synod.containerSecurityContext" -}}
+allowPrivilegeEscalation: false
+readOnlyRootFilesystem: true
+capabilities:
+  drop: [ALL]
+{{- end }}
+
+{{- /* The part of the pod's spec that the Jobs for backup and restore share. */ -}}
+{{- define "synod.backupPod" -}}
+restartPolicy: Never
+serviceAccountName: synod
+automountServiceAccountToken: false
+enableServiceLinks: false
+securityContext:
+  {{- include "synod.podSecurityContext" . | nindent 2 }}
+{{- with .imagePullSecrets }}
+imagePullSecrets:
+  {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- with .tolerations }}
+tolerations:
+  {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- end }}
+
+{{- /* Arguments: configuration, memory. */ -}}
+{{- define "synod.backupContainer" -}}
+image: {{ quote (first .).image }}
+imagePullPolicy: IfNotPresent
+resources:
+  requests:
+    cpu: 100m
+    memory: {{ last . }}
+  limits:
+    memory: {{ last . }}
+securityContext:
+  {{- include "synod.containerSecurityContext" . | nindent 2 }}
+{{- end }}
+
+{{- /* The name of a StorageClass. Arguments: configuration, class. */ -}}
+{{- define "synod.storageClassName" }}
+  {{- $config := first . }}
+  {{- if and (eq (last .) "synod") $config.storage.preset }}{{ print "synod" $config.classSuffix | quote }}{{ else }}{{ quote (last .) }}{{ end }}
+{{- end }}

@@ -1,0 +1,100 @@
+{{- define "synod.backup" }}
+{{- if .backup.enabled }}
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata:
+  name: synod-backups
+  namespace: {{ quote .namespace }}
+  {{- if .backup.keepClaim }}
+  annotations:
+    helm.sh/resource-policy: keep
+  {{- end }}
+spec:
+  accessModes: [{{ .backup.accessMode }}]
+  {{- with .backup.class }}
+  storageClassName: {{ include "synod.storageClassName" (list $ .) }}
+  {{- end }}
+  resources:
+    requests:
+      storage: {{ quote .backup.size }}
+---
+apiVersion: batch/v1
+kind: CronJob
+metadata:
+  name: synod-backup
+  namespace: {{ quote .namespace }}
+  labels:
+    app.kubernetes.io/name: synod-backup
+    app.kubernetes.io/part-of: synod
+spec:
+  schedule: {{ quote .backup.schedule }}
+  {{- if .restore }}
+  # A backup of the still empty store would become the newest one.
+  suspend: true
+  {{- end }}
+  timeZone: Etc/UTC
+  concurrencyPolicy: Forbid
+  startingDeadlineSeconds: 3600
+  successfulJobsHistoryLimit: 3
+  failedJobsHistoryLimit: 3
+  jobTemplate:
+    metadata:
+      labels:
+        app.kubernetes.io/name: synod-backup
+    spec:
+      backoffLimit: 3
+      activeDeadlineSeconds: 7200
+      template:
+        metadata:
+          labels:
+            app.kubernetes.io/name: synod-backup
+            synod.dev/client: "true"
+        spec:
+          {{- include "synod.backupPod" . | nindent 10 }}
+          initContainers:
+            - name: save
+              {{- include "synod.backupContainer" (list . "256Mi") | nindent 14 }}
+              args:
+                - snapshot
+                - save
+                - --into=/backups
+                - --keep={{ int .backup.keep }}
+                {{- if .backup.allKeyspaces }}
+                - --all-keyspaces
+                - --token-file=/etc/synod/operators/token
+                {{- range until 3 }}
+                - --endpoint=synod-{{ . }}.synod-peers.{{ $.namespace }}.svc:7480
+                {{- end }}
+              env: []
+                {{- else }}
+                - --endpoints=synod.{{ .namespace }}.svc:2379
+              env:
+                - name: ETCDCTL_USER
+                  valueFrom:
+                    secretKeyRef: {name: synod-backup-user, key: user, optional: true}
+                {{- end }}
+              volumeMounts:
+                - {name: backups, mountPath: /backups}
+                {{- if .backup.allKeyspaces }}
+                - {name: operators, mountPath: /etc/synod/operators, readOnly: true}
+                {{- end }}
+          containers:
+            - name: verify
+              {{- include "synod.backupContainer" (list . "256Mi") | nindent 14 }}
+              args:
+                - snapshot
+                - status
+                - /backups{{ if .backup.allKeyspaces }}/default{{ end }}
+                - --output=json
+              volumeMounts:
+                - {name: backups, mountPath: /backups, readOnly: true}
+          volumes:
+            - name: backups
+              persistentVolumeClaim: {claimName: synod-backups}
+            {{- if .backup.allKeyspaces }}
+            - name: operators
+              secret: {secretName: synod-operators, defaultMode: 0440}
+            {{- end }}
+{{- end }}
+{{- end }}
+{{- include "synod.output" (list . "synod.backup") }}

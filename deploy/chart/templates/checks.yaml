@@ -1,0 +1,66 @@
+{{- /* Prints nothing. Refuses patches without an object, and values that would harm the running store, which `helm template` does not see. */ -}}
+
+{{- /* The first value that is not as wanted; fields that only the server has are its defaults. Arguments: path, found, wanted. */ -}}
+{{- define "synod.difference" }}
+  {{- $path := index . 0 }}
+  {{- $found := index . 1 }}
+  {{- $wanted := index . 2 }}
+  {{- $difference := "" }}
+  {{- if and (kindIs "map" $found) (kindIs "map" $wanted) }}
+    {{- range $key, $value := $wanted }}
+      {{- $difference = or $difference (include "synod.difference" (list (print $path "." $key | trimPrefix ".") (get $found $key) $value)) }}
+    {{- end }}
+  {{- else if and (kindIs "slice" $found) (kindIs "slice" $wanted) }}
+    {{- if ne (len $found) (len $wanted) }}{{ $difference = printf "%s has %d items, not %d" $path (len $found) (len $wanted) }}{{ end }}
+    {{- range $index, $value := $wanted }}
+      {{- $difference = or $difference (include "synod.difference" (list (printf "%s[%d]" $path $index) (index $found $index) $value)) }}
+    {{- end }}
+  {{- else if and (or $found $wanted) (ne (toJson $found) (toJson $wanted)) }}
+    {{- $difference = printf "%s is %s, not %s" $path (toJson $found) (toJson $wanted) }}
+  {{- end }}
+  {{- $difference }}
+{{- end }}
+
+{{- include "synod.configure" . }}
+{{- $objects := dict }}
+{{- if .Values.manifests }}
+  {{- include "synod.manifests" (list . $objects) }}
+{{- else }}
+  {{- include "synod.parse" (list $objects (include "synod.all" .config)) }}
+{{- end }}
+{{- include "synod.applyPatches" (list . $objects) }}
+
+{{- $names := list }}
+{{- range keys $objects }}{{ $names = append $names (include "synod.patchKey" (list $ .)) }}{{ end }}
+{{- range $name, $_ := .Values.patches }}
+  {{- if not (has $name $names) }}{{ fail (printf "patches: there is no %s, only %s" $name (sortAlpha $names | join ", ")) }}{{ end }}
+{{- end }}
+
+{{- range $name := list "synod-settings" "synod-region" }}
+  {{- with lookup "v1" "ConfigMap" $.Release.Namespace $name }}
+    {{- $identities := list }}
+    {{- range list .data (get $objects (print "ConfigMap/" $name)).data }}
+      {{- $identities = append $identities (merge (pick . "region") (pick (get . "synod.toml" | fromToml) "cluster" "member")) }}
+    {{- end }}
+    {{- with include "synod.difference" (prepend $identities "") }}
+      {{- $advice := "Give the topology, cluster, regions and domain of the founding; helm upgrade needs --reuse-values or all values" }}
+      {{- fail (printf "these values are of another store than the one that runs here: %s. %s" . $advice) }}
+    {{- end }}
+  {{- end }}
+{{- end }}
+
+{{- $wanted := (get $objects "StatefulSet/synod").spec }}
+{{- with lookup "apps/v1" "StatefulSet" .Release.Namespace "synod" }}
+  {{- if $.config.adopting }}
+    {{- with include "synod.difference" (list "spec" .spec $wanted) }}
+      {{- fail (printf "adoption must not change the StatefulSet that runs: %s. Give values that match it (for pods that do not ask for leave: turn=true or turn=false), and upgrade afterwards" .) }}
+    {{- end }}
+  {{- end }}
+  {{- with include "synod.difference" (list "" (first .spec.volumeClaimTemplates).spec (first $wanted.volumeClaimTemplates).spec) }}
+    {{- fail (printf "storage: Kubernetes cannot change the disks of a StatefulSet: %s. See \"Larger disks\" in the chart's README" .) }}
+  {{- end }}
+{{- end }}
+
+{{- if and .config.restore (not .config.backup.enabled) (not (lookup "v1" "PersistentVolumeClaim" .Release.Namespace "synod-backups")) }}
+  {{- fail "restore: this namespace has no claim synod-backups. Set it in the region that makes the backups" }}
+{{- end }}

@@ -1,0 +1,67 @@
+{{- define "synod.configmaps" }}
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: synod-region
+  namespace: {{ quote .namespace }}
+data:
+  region: {{ quote .region }}
+  reluctance: "{{ .reluctance | default 0 }}"
+---
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: synod-settings
+  namespace: {{ quote .namespace }}
+data:
+  synod.toml: |
+    {{- .header | default "" | nindent 4 }}
+    #
+    # The settings of every node; their differences come from the environment (base/statefulset.yaml). All other keys, with
+    # their defaults, are in deploy/synod.toml.
+    cluster = {{ quote .cluster }}
+    data_dir = "/var/lib/synod/node"
+{{ .system | default "" | nindent 4 }}
+
+    [listen]
+    peers = "0.0.0.0:7400"
+    clients = "0.0.0.0:2379"
+    http = "0.0.0.0:7480"
+
+    [certificates]
+    authority = "/etc/synod/certificates/ca.pem"
+    # `certificate` and `key` are each pod's own: the environment names them.
+
+    [canary]
+    interval = "1s"
+
+    [log]
+    format = "json"
+    {{- range $index, $_ := .members }}
+    {{- $host := printf "synod-%v.synod-peers.%s.svc" .pod $.namespace }}
+    {{- if eq $.network "mcs-gke" }}
+      {{- $host = printf "synod-%v.%s.%s.synod-peers.%s.svc.clusterset.local" .pod .region .location $.namespace }}
+    {{- else if $.network }}
+      {{- $host = printf "synod-%v.%s.%s" .pod .region $.domain }}
+    {{- end }}
+{{ if and (eq $index 0) $.membersComment }}{{ nindent 4 $.membersComment }}{{ end }}
+    [[member]]
+    node = {{ .node }}
+    name = {{ quote .name }}
+    region = {{ quote .region }}
+    address = "{{ $host }}:7400"
+    client_url = "http://{{ ternary $host (printf "synod.%s.svc" $.namespace) (eq $.network "host-network") }}:2379"
+    {{- end }}
+{{- with .founding }}
+---
+# Pods read this when they start, so it comes and goes without a restart.
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: synod-founding
+  namespace: {{ quote $.namespace }}
+data:
+  bootstrap: {{ quote . }}
+{{- end }}
+{{- end }}
+{{- include "synod.output" (list . "synod.configmaps") }}

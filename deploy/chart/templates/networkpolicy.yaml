@@ -1,0 +1,76 @@
+{{- define "synod.networkpolicy" }}
+{{- if .networkPolicy }}
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: synod
+  namespace: {{ quote .namespace }}
+  labels:
+    {{- include "synod.labels" . | nindent 4 }}
+spec:
+  podSelector:
+    matchLabels:
+      app.kubernetes.io/name: synod
+  policyTypes: [Ingress, Egress]
+  ingress:
+    - from:
+        - podSelector:
+            matchLabels:
+              app.kubernetes.io/name: synod
+        {{- range .peerRanges }}
+        - ipBlock: {cidr: {{ quote . }}}
+        {{- end }}
+      ports:
+        - {port: 7400, protocol: UDP}
+        - {port: 7480, protocol: TCP}
+    - from:
+        - namespaceSelector: {}
+          podSelector:
+            matchLabels:
+              synod.dev/client: "true"
+      ports:
+        - {port: 2379, protocol: TCP}
+    - from:
+        - namespaceSelector:
+            matchLabels:
+              kubernetes.io/metadata.name: {{ quote .monitoring.namespace }}
+      ports:
+        - {port: 7480, protocol: TCP}
+  egress:
+    - to:
+        - podSelector:
+            matchLabels:
+              app.kubernetes.io/name: synod
+        {{- range .peerRanges }}
+        - ipBlock: {cidr: {{ quote . }}}
+        {{- end }}
+      ports:
+        - {port: 7400, protocol: UDP}
+        - {port: 7480, protocol: TCP}
+    # DNS may be in kube-system, on the machine, or the provider's.
+    - ports:
+        - {port: 53, protocol: UDP}
+        - {port: 53, protocol: TCP}
+{{- if or .backup.allKeyspaces .restore }}
+---
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: synod-backup
+  namespace: {{ quote .namespace }}
+spec:
+  podSelector:
+    matchLabels:
+      app.kubernetes.io/name: synod
+  policyTypes: [Ingress]
+  ingress:
+    - from:
+        - podSelector:
+            matchLabels:
+              app.kubernetes.io/name: synod-backup
+      ports:
+        - {port: 7480, protocol: TCP}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- include "synod.output" (list . "synod.networkpolicy") }}

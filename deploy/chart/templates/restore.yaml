@@ -1,0 +1,53 @@
+{{- define "synod.restore" }}
+{{- if .restore }}
+apiVersion: batch/v1
+kind: Job
+metadata:
+  # The pod of a Job is immutable, so other values need another name.
+  name: synod-restore-{{ pick . "restore" "image" "imagePullSecrets" "tolerations" | toJson | sha256sum | trunc 8 }}
+  namespace: {{ quote .namespace }}
+  labels:
+    app.kubernetes.io/name: synod-restore
+    app.kubernetes.io/part-of: synod
+spec:
+  # A retry continues where the last attempt ended. The first ones may come before the nodes run.
+  backoffLimit: 10
+  template:
+    metadata:
+      labels:
+        # The NetworkPolicy admits pods of this name to the admin port.
+        app.kubernetes.io/name: synod-backup
+    spec:
+      {{- include "synod.backupPod" . | nindent 6 }}
+      {{- /* Init containers run one after the other. */}}
+      {{- range $index, $keyspace := keys .restore | sortAlpha }}
+      {{- if eq (add1 $index) (len $.restore) }}
+      containers:
+      {{- else if eq $index 0 }}
+      initContainers:
+      {{- end }}
+        - name: {{ quote $keyspace }}
+          {{- include "synod.backupContainer" (list $ "512Mi") | nindent 10 }}
+          args:
+            - snapshot
+            - restore
+            - /backups/{{ get $.restore $keyspace }}
+            - --keyspace={{ $keyspace }}
+            - --bump-revision=1000000000
+            - --mark-compacted
+            - --token-file=/etc/synod/operators/token
+            {{- range until 3 }}
+            - --endpoint=synod-{{ . }}.synod-peers:7480
+            {{- end }}
+          volumeMounts:
+            - {name: backups, mountPath: /backups, readOnly: true}
+            - {name: operators, mountPath: /etc/synod/operators, readOnly: true}
+      {{- end }}
+      volumes:
+        - name: backups
+          persistentVolumeClaim: {claimName: synod-backups}
+        - name: operators
+          secret: {secretName: synod-operators, defaultMode: 0440}
+{{- end }}
+{{- end }}
+{{- include "synod.output" (list . "synod.restore") }}

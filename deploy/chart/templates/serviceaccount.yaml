@@ -1,0 +1,12 @@
+{{- define "synod.serviceaccount" }}
+# A node does not use the Kubernetes API, so it gets no token.
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: synod
+  namespace: {{ quote .namespace }}
+  labels:
+    {{- include "synod.labels" . | nindent 4 }}
+automountServiceAccountToken: false
+{{- end }}
+{{- include "synod.output" (list . "synod.serviceaccount") }}

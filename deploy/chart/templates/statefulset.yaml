@@ -1,0 +1,240 @@
+{{- define "synod.statefulset" }}
+{{- /* deploy/base/statefulset.yaml gives the reasons for these fields. */}}
+{{- $asksForLeave := ne .podRelease "0.1.0" }}
+{{- $settings := deepCopy .settings }}
+{{- $tokenFile := "/etc/synod/operators/token" }}
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: synod
+  namespace: {{ quote .namespace }}
+  labels:
+    {{- include "synod.labels" . | nindent 4 }}
+spec:
+  serviceName: synod-peers
+  replicas: {{ .replicas }}
+  podManagementPolicy: Parallel
+  minReadySeconds: 10
+  updateStrategy:
+    {{- if .operator }}
+    type: OnDelete
+    {{- else }}
+    type: RollingUpdate
+    rollingUpdate:
+      partition: {{ if or $asksForLeave .turn }}0{{ else }}100{{ end }}
+    {{- end }}
+  persistentVolumeClaimRetentionPolicy:
+    whenDeleted: Retain
+    whenScaled: Retain
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: synod
+  template:
+    metadata:
+      labels:
+        {{- include "synod.labels" . | nindent 8 }}
+    spec:
+      serviceAccountName: synod
+      automountServiceAccountToken: false
+      enableServiceLinks: false
+      priorityClassName: synod-critical{{ .classSuffix }}
+      terminationGracePeriodSeconds: {{ ternary 3600 45 $asksForLeave }}
+      securityContext:
+        {{- include "synod.podSecurityContext" . | nindent 8 }}
+      {{- with .imagePullSecrets }}
+      imagePullSecrets:
+        {{- toYaml . | nindent 8 }}
+      {{- end }}
+      {{- $nodeSelector := .nodeSelector | default dict }}
+      {{- $tolerations := .tolerations | default list }}
+      {{- if eq .network "host-network" }}
+      {{- $nodeSelector = merge dict $nodeSelector (dict "synod.dev/dedicated" "true") }}
+      {{- $tolerations = prepend $tolerations (dict "key" "synod.dev/dedicated" "operator" "Exists" "effect" "NoSchedule") }}
+      hostNetwork: true
+      dnsPolicy: ClusterFirstWithHostNet
+      {{- end }}
+      {{- with $nodeSelector }}
+      nodeSelector:
+        {{- toYaml . | nindent 8 }}
+      {{- end }}
+      {{- with $tolerations }}
+      tolerations:
+        {{- toYaml . | nindent 8 }}
+      {{- end }}
+      {{- if ne .spread "none" }}
+      topologySpreadConstraints:
+        {{- if eq .spread "zones" }}
+        - maxSkew: 1
+          minDomains: {{ .minDomains }}
+          topologyKey: topology.kubernetes.io/zone
+          whenUnsatisfiable: DoNotSchedule
+          labelSelector:
+            matchLabels:
+              app.kubernetes.io/name: synod
+        {{- end }}
+        - maxSkew: 1
+          {{- if eq .spread "machines" }}
+          minDomains: {{ .initialNodes }}
+          {{- end }}
+          topologyKey: kubernetes.io/hostname
+          whenUnsatisfiable: DoNotSchedule
+          labelSelector:
+            matchLabels:
+              app.kubernetes.io/name: synod
+      {{- end }}
+      containers:
+        - name: synod
+          image: {{ quote .image }}
+          imagePullPolicy: IfNotPresent
+          args:
+            - start
+            - --settings=/etc/synod/settings/synod.toml
+          env:
+            - name: REGION
+              valueFrom:
+                configMapKeyRef: {name: synod-region, key: region}
+            - name: POD_INDEX
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.labels['apps.kubernetes.io/pod-index']
+            - name: SYNOD_NODE
+              value: $(REGION)-$(POD_INDEX)
+            - name: SYNOD_RELUCTANCE
+              {{- if hasKey $settings "reluctance" }}
+              value: {{ quote $settings.reluctance }}
+              {{- $_ := unset $settings "reluctance" }}
+              {{- else }}
+              valueFrom:
+                configMapKeyRef: {name: synod-region, key: reluctance}
+              {{- end }}
+            - name: SYNOD_CERTIFICATES_CERTIFICATE
+              value: /etc/synod/certificates/node-$(POD_INDEX).pem
+            - name: SYNOD_CERTIFICATES_KEY
+              value: /etc/synod/certificates/node-$(POD_INDEX).key
+            - name: SYNOD_BOOTSTRAP
+              valueFrom:
+                configMapKeyRef: {name: synod-founding, key: bootstrap, optional: true}
+            - name: SYNOD_JOIN
+              value: /etc/synod/join
+            {{- if $asksForLeave }}
+            - name: SYNOD_SELF_JOIN_ROLE
+              value: {{ dig "self_join.role" "voter" $settings | quote }}
+              {{- $_ := unset $settings "self_join.role" }}
+            {{- end }}
+            {{- if not .podRelease }}
+            - name: PEERS_SERVICE
+              value: synod-peers
+            {{- end }}
+            {{- range $key, $value := $settings }}
+            - name: SYNOD_{{ replace "." "_" $key | upper }}
+              value: {{ if and $.token (eq $key "operators.token_file") }}{{ $tokenFile }}{{ else }}{{ quote $value }}{{ end }}
+            {{- end }}
+            {{- if and .token (not (hasKey $settings "operators.token_file")) }}
+            - name: SYNOD_OPERATORS_TOKEN_FILE
+              value: {{ $tokenFile }}
+            {{- end }}
+          ports:
+            - {name: peers, containerPort: 7400, protocol: UDP}
+            - {name: clients, containerPort: 2379, protocol: TCP}
+            - {name: http, containerPort: 7480, protocol: TCP}
+          startupProbe:
+            httpGet: {path: /livez, port: http}
+            periodSeconds: 5
+            timeoutSeconds: 3
+            failureThreshold: 120
+            {{- if not .podRelease }}
+            terminationGracePeriodSeconds: 20
+            {{- end }}
+          livenessProbe:
+            httpGet: {path: /livez, port: http}
+            periodSeconds: 10
+            timeoutSeconds: 3
+            failureThreshold: 6
+            {{- if not .podRelease }}
+            terminationGracePeriodSeconds: 20
+            {{- end }}
+          readinessProbe:
+            httpGet: {path: /readyz, port: http}
+            periodSeconds: 5
+            timeoutSeconds: 3
+            failureThreshold: 2
+          lifecycle:
+            preStop:
+              exec:
+                command:
+                  - /usr/bin/synod
+                  - drain
+                  - --linger=5s
+                  - --timeout=20s
+                  {{- if $asksForLeave }}
+                  - --leave=50m
+                  {{- end }}
+          resources:
+            requests:
+              cpu: {{ quote .cpu }}
+              memory: {{ quote .memory }}
+            limits:
+              memory: {{ quote .memory }}
+          securityContext:
+            {{- include "synod.containerSecurityContext" . | nindent 12 }}
+          volumeMounts:
+            - {name: certificates, mountPath: /etc/synod/certificates, readOnly: true}
+            - {name: data, mountPath: /var/lib/synod}
+            - {name: settings, mountPath: /etc/synod/settings, readOnly: true}
+            - {name: join, mountPath: /etc/synod/join, readOnly: true}
+            - {name: tmp, mountPath: /tmp}
+            {{- if .token }}
+            - {name: operators, mountPath: /etc/synod/operators, readOnly: true}
+            {{- end }}
+      volumes:
+        - name: certificates
+          {{- if eq .certificates.source "secret" }}
+          secret: {secretName: synod-certificates, defaultMode: 0440}
+          {{- else }}
+          projected:
+            defaultMode: 0440
+            sources:
+              {{- if .certificates.trustSecret }}
+              - secret:
+                  name: synod-ca
+                  items:
+                    - {key: tls.crt, path: ca.pem}
+              {{- else }}
+              - configMap:
+                  name: synod-authority
+                  items:
+                    - {key: ca.pem, path: ca.pem}
+              {{- end }}
+              {{- range $index, $_ := .nodes }}
+              - secret:
+                  name: synod-{{ $index }}-certificate
+                  items:
+                    - {key: tls.crt, path: node-{{ $index }}.pem}
+                    - {key: tls.key, path: node-{{ $index }}.key}
+              {{- end }}
+          {{- end }}
+        - name: settings
+          configMap: {name: synod-settings}
+        - name: join
+          configMap: {name: synod-join, optional: true}
+        - name: tmp
+          emptyDir: {sizeLimit: 64Mi}
+        {{- if .token }}
+        - name: operators
+          secret: {secretName: synod-operators, defaultMode: 0440}
+        {{- end }}
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+        labels:
+          {{- include "synod.labels" . | nindent 10 }}
+      spec:
+        accessModes: [{{ .storage.accessMode }}]
+        {{- with .storage.class }}
+        storageClassName: {{ include "synod.storageClassName" (list $ .) }}
+        {{- end }}
+        resources:
+          requests:
+            storage: {{ quote .storage.size }}
+{{- end }}
+{{- include "synod.output" (list . "synod.statefulset") }}

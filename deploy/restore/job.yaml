@@ -1,0 +1,73 @@
+# Restores one keyspace of a running cluster from the claim of the backup CronJob. It needs the component `backup-keyspaces`.
+# The commands in docs/restore.md fill in the KEYSPACE, the BACKUP in the claim, and the IMAGE of the StatefulSet.
+apiVersion: batch/v1
+kind: Job
+metadata:
+  name: synod-restore
+  labels:
+    app.kubernetes.io/name: synod-restore
+    app.kubernetes.io/part-of: synod
+spec:
+  # A retry continues where the last attempt ended.
+  backoffLimit: 10
+  template:
+    metadata:
+      labels:
+        # The NetworkPolicy admits pods of this name to the admin port.
+        app.kubernetes.io/name: synod-backup
+    spec:
+      restartPolicy: Never
+      serviceAccountName: synod
+      automountServiceAccountToken: false
+      enableServiceLinks: false
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 65532
+        runAsGroup: 65532
+        fsGroup: 65532
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile:
+          type: RuntimeDefault
+      containers:
+        - name: restore
+          image: IMAGE
+          imagePullPolicy: IfNotPresent
+          args:
+            - snapshot
+            - restore
+            - /backups/BACKUP
+            - --keyspace=KEYSPACE
+            # Clients that watch get an error and read again, instead of missing changes.
+            - --bump-revision=1000000000
+            - --mark-compacted
+            - --token-file=/etc/synod/operators/token
+            - --endpoint=synod-0.synod-peers:7480
+            - --endpoint=synod-1.synod-peers:7480
+            - --endpoint=synod-2.synod-peers:7480
+          resources:
+            requests:
+              cpu: 100m
+              memory: 512Mi
+            limits:
+              memory: 512Mi
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities:
+              drop:
+                - ALL
+          volumeMounts:
+            - name: backups
+              mountPath: /backups
+              readOnly: true
+            - name: operators
+              mountPath: /etc/synod/operators
+              readOnly: true
+      volumes:
+        - name: backups
+          persistentVolumeClaim:
+            claimName: synod-backups
+        - name: operators
+          secret:
+            secretName: synod-operators
+            defaultMode: 0440
