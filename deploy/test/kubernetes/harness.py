@@ -1,0 +1,115 @@
+"""What the steps of scenario.py work with: a shell that reaches the cluster, the manuals' commands, and a client that writes."""
+
+import contextlib
+import json
+import os
+import re
+import signal
+import subprocess
+import time
+from collections.abc import Callable
+from itertools import pairwise
+from pathlib import Path
+from tempfile import TemporaryFile
+from typing import Any
+
+CLUSTER = Path(__file__).resolve().with_name("cluster")
+ROOT = CLUSTER.parents[3]
+NODES = "--selector app.kubernetes.io/name=synod"
+ETCDCTL = "etcdctl --endpoints synod.synod.svc:2379"
+
+# Every write makes a new connection to the Service. The log has a line for each acknowledged one.
+WRITER = f"""
+number=0
+while sleep 0.5; do
+    number=$((number + 1))
+    {ETCDCTL} --dial-timeout 1s --command-timeout 2s put load/$number x >/dev/null 2>&1 && echo load/$number $(date +%s)
+done
+"""
+
+
+def manual(page: str, words: str) -> str:
+    """The one code block of a page that contains these words."""
+    blocks: list[str] = re.findall(r"^```[^\n]*\n(.*?)^```$", (ROOT / page).read_text(), re.MULTILINE | re.DOTALL)
+    (block,) = [block for block in blocks if words in block]
+    return block
+
+
+def wait_for(what: str, condition: Callable[[], object], seconds: float = 300) -> None:
+    deadline = time.monotonic() + seconds
+    while not condition():
+        if time.monotonic() > deadline:
+            raise TimeoutError(f"not within {seconds} s: {what}")
+        time.sleep(1)
+
+
+class Harness:
+    def __init__(self, directory: Path, machines: int) -> None:
+        """Commands run in `directory`, which has deploy/ and bin/synod."""
+        self.directory, self.machines = directory, machines
+
+    def shell(self, commands: str, seconds: float = 600) -> str:
+        """Runs commands until one fails, and returns their standard output. Ends those that they leave in the background."""
+        line = [str(CLUSTER), "run", "env", f"HELM_CACHE_HOME={self.directory}", "bash", "-e", "-o", "pipefail", "-c", commands]
+        environment = os.environ | {"PATH": f"{self.directory}/bin:{os.environ['PATH']}", "KUBECACHEDIR": f"{self.directory}/cache"}
+        with TemporaryFile("w+") as output, TemporaryFile("w+") as errors:
+            process = subprocess.Popen(
+                line, cwd=self.directory, env=environment, stdin=subprocess.DEVNULL, stdout=output, stderr=errors, start_new_session=True
+            )
+            try:
+                with contextlib.suppress(subprocess.TimeoutExpired):
+                    process.wait(seconds)
+            finally:
+                with contextlib.suppress(ProcessLookupError):
+                    os.killpg(process.pid, signal.SIGKILL)
+            output.seek(0)
+            errors.seek(0)
+            assert process.wait() == 0, f"{commands}\nhas failed or timed out:\n{output.read()[-2000:]}{errors.read()[-2000:]}"
+            return output.read()
+
+    def pods(self) -> dict[str, Any]:
+        return {pod["metadata"]["name"]: pod for pod in json.loads(self.shell(f"kubectl -n synod get pods {NODES} -o json"))["items"]}
+
+    def uids(self) -> set[str]:
+        return {pod["metadata"]["uid"] for pod in self.pods().values()}
+
+    def wait_until_ready(self, count: int = 3) -> None:
+        def is_ready(pod: Any) -> bool:
+            conditions = {condition["type"]: condition["status"] for condition in pod["status"].get("conditions", [])}
+            return conditions.get("Ready") == "True" and "deletionTimestamp" not in pod["metadata"]
+
+        wait_for(f"{count} pods are ready", lambda: list(map(is_ready, self.pods().values())) == [True] * count)
+
+    def members(self) -> dict[str, Any]:
+        address = self.pods()["synod-0"]["status"]["podIP"]
+        status = json.loads(self.shell(f"curl --silent --fail --noproxy '*' http://{address}:7480/v1/status"))
+        return {member["name"]: member for member in status["members"]}
+
+    def start_writer(self) -> None:
+        container = {"name": "writer", "image": "localhost/client:1", "command": ["/usr/bin/sh", "-c", WRITER]}
+        spec = {"nodeName": f"machine-{self.machines}", "terminationGracePeriodSeconds": 0, "containers": [container]}
+        pod = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "writer", "labels": {"synod.dev/client": "true"}}, "spec": spec}
+        (self.directory / "writer.json").write_text(json.dumps(pod))
+        self.shell("kubectl create -f writer.json; kubectl wait pod writer --for condition=Ready --timeout 3m")
+
+    def pause_writer(self, paused: bool) -> None:
+        # The first process of a container ignores SIGSTOP from inside, so it is sent from the machine.
+        self.signal(self.machines, "^/usr/bin/sh -c", "STOP" if paused else "CONT")
+
+    def signal(self, machine: int, pattern: str, name: str) -> None:
+        """Signals the oldest process of a machine whose command line matches."""
+        self.shell(f"{CLUSTER} machine {machine} sh -ec 'kill -{name} $(pgrep --oldest --full \"{pattern}\")'")
+
+    def acknowledged(self) -> dict[str, int]:
+        """Each acknowledged key, with its time."""
+        return {key: int(second) for key, second in map(str.split, self.shell("kubectl logs writer").splitlines())}
+
+    def check_writes(self, since: float) -> str:
+        """Waits for a new write, and checks that all earlier ones are there."""
+        now = time.time()
+        wait_for("a write is acknowledged", lambda: max(self.acknowledged().values(), default=0) > now)
+        written = self.acknowledged()
+        stored = self.shell(f"until kubectl exec writer -- {ETCDCTL} get load/ --prefix --keys-only; do sleep 1; done", 120).split()
+        assert not (lost := written.keys() - set(stored)), f"{len(lost)} acknowledged writes are lost, such as {min(lost)}"
+        times = [second for second in written.values() if second < since][-1:] + [second for second in written.values() if second >= since]
+        return f"longest pause {max((later - earlier for earlier, later in pairwise(times)), default=0)} s, all {len(written)} writes are there"

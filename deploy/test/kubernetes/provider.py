@@ -1,0 +1,126 @@
+"""Stands in for a cloud provider: provisions volumes as directories in one zone, and enforces NetworkPolicies at the router.
+
+    provider.py API_SERVER_URL      in the state directory of `cluster`
+"""
+
+import json
+import shutil
+import ssl
+import subprocess
+import sys
+import time
+import urllib.request
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+Object = dict[str, Any]
+
+ZONE = "topology.kubernetes.io/zone"
+VOLUMES = "api/v1/persistentvolumes"
+POLL_SECONDS = 1
+
+
+class Api:
+    def __init__(self, url: str) -> None:
+        admin_token = Path("pki/tokens").read_text().partition(",")[0]
+        self.url, self.tls = url, ssl.create_default_context(cafile="pki/ca.crt")
+        self.headers = {"Authorization": f"Bearer {admin_token}", "Content-Type": "application/json"}
+
+    def call(self, method: str, path: str, body: Object | None = None) -> Object:
+        request = urllib.request.Request(f"{self.url}/{path}", json.dumps(body).encode() if body else None, self.headers, method=method)
+        with urllib.request.urlopen(request, context=self.tls, timeout=30) as response:
+            return dict(json.load(response))
+
+    def items(self, path: str) -> list[Object]:
+        return list(self.call("GET", path)["items"])
+
+
+def provision_volumes(api: Api) -> None:
+    """Serves every StorageClass, once the scheduler has chosen a machine."""
+    for claim in api.items("api/v1/persistentvolumeclaims"):
+        metadata, spec = claim["metadata"], claim["spec"]
+        machine = metadata.get("annotations", {}).get("volume.kubernetes.io/selected-node")
+        if not machine or "volumeName" in spec:
+            continue
+        zone = api.call("GET", f"api/v1/nodes/{machine}")["metadata"]["labels"][ZONE]
+        directory = Path("volumes", f"pvc-{metadata['uid']}").resolve()
+        (directory / "lost+found").mkdir(mode=0o700, parents=True, exist_ok=True)
+        api.call("POST", VOLUMES, {"metadata": {"name": directory.name}, "spec": {
+            "accessModes": spec["accessModes"],
+            "capacity": spec["resources"]["requests"],
+            "claimRef": {"namespace": metadata["namespace"], "name": metadata["name"], "uid": metadata["uid"]},
+            "local": {"path": str(directory)},
+            "nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchExpressions": [{"key": ZONE, "operator": "In", "values": [zone]}]}]}},
+            "storageClassName": spec["storageClassName"],
+        }})
+
+
+def delete_released_volumes(api: Api) -> None:
+    for volume in api.items(VOLUMES):
+        if volume["status"].get("phase") == "Released":
+            shutil.rmtree(Path("volumes", volume["metadata"]["name"]), ignore_errors=True)
+            api.call("DELETE", f"{VOLUMES}/{volume['metadata']['name']}")
+
+
+def matches(selector: Object, item: Object) -> bool:
+    labels = item["metadata"].get("labels", {})
+    return all(labels.get(key) == value for key, value in selector.get("matchLabels", {}).items())
+
+
+class Firewall:
+    """The NetworkPolicies as an nftables table. It supports matchLabels, ipBlock and numbered ports."""
+
+    def __init__(self, api: Api) -> None:
+        self.policies = api.items("apis/networking.k8s.io/v1/networkpolicies")
+        self.namespaces = api.items("api/v1/namespaces")
+        running = api.items("api/v1/pods?fieldSelector=status.phase!=Succeeded,status.phase!=Failed")
+        self.pods = [pod for pod in running if "podIP" in pod["status"] and not pod["spec"].get("hostNetwork")]
+
+    def addresses(self, peer: Object, namespace: str) -> list[str]:
+        if "ipBlock" in peer:
+            return [peer["ipBlock"]["cidr"]]
+        names = [namespace]
+        if "namespaceSelector" in peer:
+            names = [item["metadata"]["name"] for item in self.namespaces if matches(peer["namespaceSelector"], item)]
+        return [pod["status"]["podIP"] for pod in self.pods if pod["metadata"]["namespace"] in names and matches(peer.get("podSelector", {}), pod)]
+
+    def chain(self, direction: str) -> Iterator[str]:
+        local, remote, peers_key = {"Ingress": ("daddr", "saddr", "from"), "Egress": ("saddr", "daddr", "to")}[direction]
+        isolated: set[str] = set()
+        for policy in self.policies:
+            namespace, spec = policy["metadata"]["namespace"], policy["spec"]
+            selected = self.addresses(spec, namespace) if direction in spec["policyTypes"] else []
+            isolated.update(selected)
+            for rule in spec.get(direction.lower(), []):
+                peers = [f"ip {remote} {address}" for peer in rule.get(peers_key, []) for address in self.addresses(peer, namespace)]
+                ports = [f"{port['protocol'].lower()} dport {port['port']}" for port in rule.get("ports", [])]
+                for peer in peers if rule.get(peers_key) else [""]:
+                    yield from (f"ip {local} {address} {peer} {port} return" for address in selected for port in ports or [""])
+        yield from (f"ip {local} {address} drop" for address in sorted(isolated))
+
+    def script(self) -> str:
+        lines = ["add table ip policies", "flush table ip policies", "add chain ip policies filter { type filter hook forward priority 0; }"]
+        lines.append("add rule ip policies filter ct state established,related accept")
+        for direction in ("Ingress", "Egress"):
+            lines += [f"add chain ip policies {direction}", f"add rule ip policies filter jump {direction}"]
+            lines += [f"add rule ip policies {direction} {rule}" for rule in self.chain(direction)]
+        return "\n".join(lines) + "\n"
+
+
+def main() -> None:
+    api, applied = Api(sys.argv[1]), ""
+    while True:
+        try:
+            if (script := Firewall(api).script()) != applied:
+                subprocess.run(["nft", "--file", "-"], input=script, text=True, check=True)
+                applied = script
+            delete_released_volumes(api)
+            provision_volumes(api)
+        except OSError as error:
+            print(error, flush=True)
+        time.sleep(POLL_SECONDS)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,212 @@
+#!/usr/bin/env python3
+"""Follows the chart's manual in a real Kubernetes cluster on this machine, while a client writes. No acknowledged write may be lost.
+
+    scenario.py --synod PATH [--quick] [--old PATH] [--only STEP...]
+
+Exits with 0, and says so, on a machine that cannot run the cluster.
+"""
+
+import argparse
+import os
+import shutil
+import signal
+import subprocess
+import sys
+import time
+from collections.abc import Callable
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+sys.path.insert(0, str(Path(__file__).resolve().parent.parent))
+
+from harness import CLUSTER, NODES, ROOT, Harness, manual, wait_for
+from last_release import released_deploy
+
+CHART_MANUAL, RESTORE_MANUAL = "deploy/chart/README.md", "docs/restore.md"
+IMAGE, OLD_IMAGE = "registry.example.com/synod:0.2.0", "registry.example.com/synod:released"
+UPGRADE = "helm -n synod upgrade synod deploy/chart --reuse-values"
+ROLLOUT = "kubectl -n synod rollout status statefulset synod"
+# A pod that waits for leave in vain takes 50 minutes.
+STOP_TIMEOUT = 300
+
+
+def install(harness: Harness) -> None:
+    harness.shell(manual(CHART_MANUAL, "--create-namespace"))
+    harness.start_writer()
+
+
+def install_release(harness: Harness) -> None:
+    (harness.directory / "released").mkdir()
+    chart = released_deploy(harness.directory / "released") / "chart"
+    harness.shell(manual(CHART_MANUAL, "--create-namespace").replace("deploy/chart", str(chart)).replace(IMAGE, OLD_IMAGE))
+    harness.start_writer()
+
+
+def upgrade(harness: Harness) -> None:
+    """Also ends the time for the bootstrap, which must not restart a pod."""
+    harness.shell(f"{UPGRADE} --set image={IMAGE},backup.schedule=@yearly; {ROLLOUT}")
+    pods = harness.uids()
+    harness.shell(f"{UPGRADE} --set founding=; {ROLLOUT}")
+    assert harness.uids() == pods, "an upgrade that does not concern the pods has restarted one"
+
+
+def rolling_restart(harness: Harness) -> None:
+    pods = harness.uids()
+    harness.shell(f"kubectl -n synod rollout restart statefulset synod; {ROLLOUT}")
+    assert not harness.uids() & pods
+
+
+def drain(harness: Harness) -> None:
+    """A pod that the quorum needs keeps running, for longer than the pods of a stopping cluster wait."""
+    machine = harness.pods()["synod-1"]["spec"]["nodeName"]
+    harness.shell(f"kubectl drain {machine} --delete-emptydir-data --timeout 5m; kubectl -n synod delete pod synod-2 --wait=false")
+    time.sleep(70)
+    assert "running" in harness.pods()["synod-2"]["status"]["containerStatuses"][0]["state"], "synod-2 has stopped while synod-1 was away"
+    harness.shell(f"kubectl uncordon {machine}")
+    harness.wait_until_ready()
+
+
+def delete_all_pods(harness: Harness) -> None:
+    """They restart one after the other."""
+    harness.shell(f"kubectl -n synod delete pod {NODES}")
+    harness.wait_until_ready()
+
+
+def machine_of(harness: Harness, pod: str) -> int:
+    return int(harness.pods()[pod]["spec"]["nodeName"].removeprefix("machine-"))
+
+
+def hang(harness: Harness) -> None:
+    harness.signal(machine_of(harness, "synod-1"), "^/usr/bin/synod start", "STOP")
+    wait_for("the hung node is restarted", lambda: harness.pods()["synod-1"]["status"]["containerStatuses"][0]["restartCount"])
+    harness.wait_until_ready()
+
+
+def lose_machine(harness: Harness) -> None:
+    """The writer is in the zone of machine 1, and writes before Kubernetes has noticed the loss."""
+    harness.shell(f"{CLUSTER} power-off 1")
+    lost = time.time()
+    wait_for("a write without machine 1", lambda: max(harness.acknowledged().values()) > lost + 1)
+    assert " Ready " in harness.shell("kubectl get node machine-1 --no-headers"), "the zone's clients had to wait for Kubernetes"
+    harness.shell(f"kubectl wait node machine-1 --for condition=Ready=Unknown --timeout 3m; {CLUSTER} power-on 1")
+    harness.shell("kubectl wait node machine-1 --for condition=Ready --timeout 3m")
+    harness.wait_until_ready()
+
+
+def lose_claim(harness: Harness) -> None:
+    before = harness.members()["local-1"]["incarnation"]
+    commands = manual("docs/replace-node.md", "delete pvc data-synod-1").replace("eu-west-1", "local")
+    harness.shell(commands)
+    wait_for("local-1 has a new identity", lambda: harness.members()["local-1"]["incarnation"] > before)
+
+
+def scale(harness: Harness) -> None:
+    harness.shell(f"kubectl uncordon machine-{harness.machines}")
+    harness.shell(manual(CHART_MANUAL, "mkdir -m 700 certs") + manual(CHART_MANUAL, "--node 4"))
+    harness.wait_until_ready(4)
+    wait_for("local-3 is a member", lambda: "local-3" in harness.members())
+    harness.shell(manual(CHART_MANUAL, "member remove") + f"kubectl cordon machine-{harness.machines}")
+    harness.wait_until_ready(3)
+    assert len(harness.members()) == 3
+
+
+def restore(harness: Harness) -> None:
+    """The check of the writes after this step reads the restored cluster."""
+    harness.pause_writer(True)
+    harness.shell(manual("docs/backup.md", "create job").replace("ap-northeast-1", "local"))
+    harness.shell(manual(RESTORE_MANUAL, "restore.yesterday") + manual(RESTORE_MANUAL, "restore/job.yaml"))
+    keyspaces = harness.shell("kubectl -n synod exec synod-0 -- /usr/bin/synod keyspace list")
+    assert "yesterday" in keyspaces and "copy" in keyspaces, keyspaces
+    harness.shell(manual(RESTORE_MANUAL, "cluster=restored") + f"{UPGRADE} --set founding=")
+    assert harness.shell("kubectl -n synod get cronjob synod-backup -o jsonpath={.spec.suspend}") == "false", "backups stay suspended"
+    harness.pause_writer(False)
+
+
+def wait_until_stopped(harness: Harness, command: str) -> None:
+    started = time.monotonic()
+    harness.shell(command, STOP_TIMEOUT)
+    wait_for("all pods have ended", lambda: not harness.pods(), STOP_TIMEOUT)
+    print(f"    {command}: no pod is left after {time.monotonic() - started:.0f} s", flush=True)
+
+
+def scale_to_zero(harness: Harness) -> None:
+    wait_until_stopped(harness, "kubectl -n synod scale statefulset synod --replicas 0")
+    harness.shell("kubectl -n synod scale statefulset synod --replicas 3")
+    harness.wait_until_ready()
+
+
+def uninstall(harness: Harness) -> None:
+    wait_until_stopped(harness, "helm -n synod uninstall synod --cascade foreground --wait")
+
+
+def reinstall(harness: Harness) -> None:
+    harness.shell("helm -n synod get values synod -o yaml >values.yaml")
+    uninstall(harness)
+    harness.shell("helm -n synod install synod deploy/chart -f values.yaml")
+    harness.wait_until_ready()
+
+
+def delete_namespace(harness: Harness) -> None:
+    wait_until_stopped(harness, "kubectl delete namespace synod --wait=false")
+    harness.shell(manual("docs/absence.md", "annotate namespace") + "kubectl wait namespace synod --for delete --timeout 3m")
+
+
+Step = Callable[[Harness], None]
+# The first step installs the store, and the last one removes it.
+QUICK: list[Step] = [install, rolling_restart, uninstall]
+FULL: list[Step] = [
+    install_release, upgrade, rolling_restart, drain, delete_all_pods, hang, lose_machine, lose_claim, scale, restore, scale_to_zero, reinstall,
+    delete_namespace,
+]
+
+
+def play(harness: Harness, steps: list[Step]) -> None:
+    for step in steps:
+        started = time.time()
+        try:
+            step(harness)
+            took = time.time() - started
+            print(f"{step.__name__}: {took:.0f} s", *([] if step is steps[-1] else [harness.check_writes(started)]), sep="; ", flush=True)
+        except (AssertionError, TimeoutError):
+            logs = "kubectl -n synod logs --selector app.kubernetes.io/name --all-containers --prefix --ignore-errors --tail 15"
+            print(harness.shell(f"kubectl get pods -A -o wide; kubectl -n synod events | tail -n 30; {logs} || true"), file=sys.stderr)
+            raise
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--synod", required=True, type=Path)
+    parser.add_argument("--quick", action="store_true", help="only install, rolling restart and uninstall")
+    parser.add_argument("--old", type=Path, help="the binary before the upgrade; by default the same")
+    parser.add_argument("--only", nargs="+", choices=[step.__name__ for step in FULL[2:-1]], help="the steps after the upgrade")
+    arguments = parser.parse_args()
+    if (check := subprocess.run([CLUSTER, "check"], capture_output=True, text=True)).returncode != 0:
+        print(f"LEFT OUT: this machine cannot run Kubernetes: {check.stderr.strip()}", file=sys.stderr)
+        return 0
+    # The cluster is also ended after SIGTERM.
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    steps = [step for step in FULL if step not in FULL[2:-1] or not arguments.only or step.__name__ in arguments.only]
+    images = {IMAGE: arguments.synod} | ({} if arguments.quick else {OLD_IMAGE: arguments.old or arguments.synod})
+    with TemporaryDirectory(prefix="synod-scenario-") as name:
+        directory = Path(name)
+        os.environ.setdefault("CLUSTER_STATE", f"/var/tmp/{directory.name}")
+        shutil.copytree(ROOT / "deploy", directory / "deploy", ignore=shutil.ignore_patterns("target"))
+        (directory / "bin").mkdir()
+        harness = Harness(directory, 3 if arguments.quick else 4)
+        try:
+            subprocess.run([CLUSTER, "up", str(harness.machines)], check=True)
+            for image, binary in reversed(images.items()):
+                copy = shutil.copy(binary, directory / "bin/synod")
+                subprocess.run([CLUSTER, "image", image, ROOT / "deploy/container/Containerfile", copy], check=True)
+            if not arguments.quick:
+                # The writer gets a machine of its own.
+                harness.shell(f"kubectl cordon machine-{harness.machines}")
+            play(harness, QUICK if arguments.quick else steps)
+        finally:
+            subprocess.run([CLUSTER, "down"], check=True)
+    shutil.rmtree(os.environ["CLUSTER_STATE"])
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())
