@@ -2,8 +2,6 @@
 # The control plane and DNS. Their network namespace is also the router between the machines.
 
 CONTROL_PLANE_ADDRESS=10.1.0.1
-# Machine N has the address 10.1.0.1N, and its pods 10.1.N.0/24.
-POD_NETWORK=10.1.0.0/16
 SERVICE_NETWORK=10.101.0.0/24
 
 # add_user NAME GROUP KUBECONFIG

@@ -1,6 +1,8 @@
 # shellcheck shell=bash
 # A machine: containerd, kube-proxy and a kubelet. Its disk survives a power cut.
 
+# Machine N has the address 10.1.0.1N, and its pods 10.1.N.0/24.
+POD_NETWORK=10.1.0.0/16
 ZONES=(a b c)
 
 launch_machine() {

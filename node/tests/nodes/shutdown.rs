@@ -6,7 +6,7 @@ use std::process::Command;
 use tokio::task::{JoinHandle, spawn_blocking};
 
 use crate::support::Cluster;
-use crate::support::operator::{synod, until};
+use crate::support::operator::{done, until};
 
 /// Drains a node while systemd has a job of this type for its unit; resolves to whether the command has waited for all of `leave`.
 fn exec_stop(cluster: &Cluster, index: usize, job: &str, leave: &str) -> JoinHandle<bool> {
@@ -52,7 +52,6 @@ async fn a_node_waits_while_another_only_restarts_unless_it_is_forced() {
     // There is no quorum now, so no leave can be recorded.
     let endpoint = format!("--endpoint=127.0.0.1:{}", cluster.members[2].http);
     let force = ["drain", "--force", "--linger=0s", &endpoint];
-    // It fails if the node still believes that it leads.
-    synod(&cluster, &force).await;
+    done(&cluster, &force).await;
     assert!(!restart.await.expect("no panic"));
 }

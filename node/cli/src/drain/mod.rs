@@ -49,7 +49,8 @@ Examples:
   synod drain --force && systemctl stop synod
   synod drain --endpoint 10.1.0.1:7480 --linger 10s --timeout 1m && systemctl stop synod
 
-Exit codes: 0 the node has no client and another node leads; 1 not within the time, or the node did not answer.")]
+Exit codes: 0 the node has no client and another node leads; 1 not within the time, or the node did not answer.
+With --force: 0 the node may be stopped.")]
 pub(super) struct Arguments {
     /// The node's HTTP address (listen.http), host:port [default: from its settings, otherwise 127.0.0.1:7480]
     #[arg(long, value_name = "HOST:PORT", env = "SYNOD_ENDPOINT")]
@@ -104,10 +105,13 @@ fn depart(arguments: &Arguments) -> Result<&'static str, String> {
     };
     if arguments.force {
         departure.record_forced_leave();
-        let drained = drain(arguments, &endpoint, &operator);
+        // The last nodes of a cluster have no successor, and must stop all the same.
+        if let Err(reason) = drain(arguments, &endpoint, &operator) {
+            eprintln!("synod drain: {reason}");
+        }
         // Last, because a waiting command then lets the node be stopped.
-        let announced = shutdown::announce(&departure, StopIntent::Force);
-        return announced.map_err(|error| error.to_string()).and(drained);
+        shutdown::announce(&departure, StopIntent::Force).map_err(|error| error.to_string())?;
+        return Ok("the node may be stopped without leave");
     }
     if arguments.leave.is_none() {
         return drain(arguments, &endpoint, &operator);
