@@ -10,6 +10,7 @@
 - client_tls.client_crl_file
 - client_tls.key_file
 - client_tls.keyspace_ca_dir
+- client_tls.min_version
 - client_tls.trusted_ca_file
 - clock_rate_ppm
 - cluster
@@ -23,6 +24,7 @@
 - http_tls.client_cert_auth
 - http_tls.client_crl_file
 - http_tls.key_file
+- http_tls.min_version
 - http_tls.trusted_ca_file
 - join
 - limits.cache_bytes
