@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use base::failure::Failure;
 use rustix::process::{Resource, getrlimit, getuid};
 
 /// Keyspaces that are opened at the same time: each needs many files and threads meanwhile.
@@ -17,6 +18,8 @@ pub const OPENED_AT_ONCE: usize = 4;
 const KEYSPACE_FILES: usize = 16;
 /// Threads of a keyspace, with those that RocksDB starts while it opens one.
 const KEYSPACE_THREADS: usize = 32;
+/// With fewer free threads no node starts, and RocksDB would abort the process without a message.
+const START_THREADS: usize = 24;
 /// Threads that come and go: readers, logins, snapshots, compactions.
 const SPARE_THREADS: usize = 96;
 /// Connections that a port may take from the reserve, so that operators reach a node whose clients have all others.
@@ -76,6 +79,21 @@ pub fn admits_keyspaces(keyspaces: usize, files: usize) -> Result<(), String> {
             "the node may start {free} more threads, which is too few for another keyspace. Raise the limit \
              (TasksMax of systemd, podPidsLimit of Kubernetes, ulimit -u)"
         )),
+        _ => Ok(()),
+    }
+}
+
+/// Whether the node may start the threads of its first log.
+///
+/// # Errors
+/// The limit is too low.
+pub fn admits_start() -> Result<(), Failure> {
+    match free_threads() {
+        Some(free) if free < START_THREADS => Err(Failure(format!(
+            "the node may start {free} more threads, and needs about {}. Raise the limit (TasksMax of systemd, podPidsLimit of \
+             Kubernetes, ulimit -u)",
+            KEYSPACE_THREADS + SPARE_THREADS
+        ))),
         _ => Ok(()),
     }
 }

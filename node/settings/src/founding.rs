@@ -33,13 +33,27 @@ pub(super) fn load(data_dir: &Path) -> Result<Option<Configuration>, String> {
     let text = match fs::read_to_string(&path) {
         Ok(text) => text,
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
-        Err(error) => return Err(format!("{shown} cannot be read: {error}")),
+        Err(error) => return Err(unreadable(&path, &error)),
     };
-    let founding: Founding = toml::from_str(&text)
-        .map_err(|error| format!("{shown} was changed since the node wrote it: {}", error.message()))?;
+    let changed = |fault: &dyn std::fmt::Display| {
+        format!(
+            "{shown} was changed since the node wrote it: {fault}. Copy it from another initial member, or remove it if `system` and \
+             [[member]] in the settings are those of the first start"
+        )
+    };
+    let founding: Founding = toml::from_str(&text).map_err(|error| changed(&error.message()))?;
     Configuration::new(founding.genesis)
         .map(Some)
-        .map_err(|faults| format!("{shown} was changed since the node wrote it: {faults}"))
+        .map_err(|faults| changed(&faults))
+}
+
+/// The sentence for a file of the data directory that cannot be read, with the next step.
+pub(super) fn unreadable(path: &Path, error: &std::io::Error) -> String {
+    let shown = path.display();
+    if error.kind() == std::io::ErrorKind::NotADirectory {
+        return format!("{shown} cannot be read, because its path leads through a file: name a directory");
+    }
+    base::failure::Failure(format!("{shown} cannot be read: {error}")).to_string()
 }
 
 /// Records it durably, unless it is recorded already.

@@ -76,7 +76,7 @@ pub(super) fn read(keys: &mut Keys, join: Option<&Joining>, data_dir: Option<&Pa
     let founded = match data_dir.map(founding::load).transpose() {
         Ok(founded) => founded.flatten(),
         Err(reason) => {
-            keys.fault("data_dir", &format!("holds a file of no use: {reason}"));
+            keys.fault("data_dir", &format!("cannot be used: {reason}"));
             return None;
         }
     };
@@ -91,7 +91,7 @@ pub(super) fn read(keys: &mut Keys, join: Option<&Joining>, data_dir: Option<&Pa
     match (checked, founded) {
         (Ok(written), None) => {
             let begun = data_dir.map_or(Ok(written.clone()), |dir| restored::begun(dir, written));
-            let begun = begun.map_err(|reason| keys.fault("data_dir", &format!("holds a file of no use: {reason}")));
+            let begun = begun.map_err(|reason| keys.fault("data_dir", &format!("cannot be used: {reason}")));
             begun.ok().map(Genesis::new)
         }
         (Ok(written), Some(founded)) => {

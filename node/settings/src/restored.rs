@@ -65,10 +65,14 @@ pub(super) fn begun(dir: &Path, written: Configuration) -> Result<Configuration,
     let text = match fs::read_to_string(&path) {
         Ok(text) => text,
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(written),
-        Err(error) => return Err(format!("{shown} cannot be read: {error}")),
+        Err(error) => return Err(super::founding::unreadable(&path, &error)),
     };
-    let restored: Restored = toml::from_str(&text)
-        .map_err(|error| format!("{shown} was changed since it was written: {}", error.message()))?;
+    let restored: Restored = toml::from_str(&text).map_err(|error| {
+        format!(
+            "{shown} was changed since it was written: {}. Copy it from another node",
+            error.message()
+        )
+    })?;
     Ok(in_epoch(written, restored.epoch))
 }
 

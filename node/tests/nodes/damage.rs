@@ -233,7 +233,7 @@ async fn refusal(member: &mut Member, arguments: &[&str]) -> String {
     member.arguments = arguments.iter().map(|word| (*word).to_owned()).collect();
     member.start(false);
     let (code, message) = member.ended().await;
-    assert_eq!(code, Some(1), "{message}");
+    assert!(matches!(code, Some(1 | 2)), "{message}");
     message
 }
 
@@ -247,6 +247,7 @@ async fn a_start_that_fails_for_another_reason_than_damage_names_that_reason_and
     let file = member.settings().display().to_string();
     for (arguments, remedy) in [
         (["--set", &busy], "choose another port"),
+        (["--data-dir", &file], "name a directory"),
         (["--set", &format!("certificates.key={file}")], "under [certificates]"),
     ] {
         let message = refusal(member, &arguments).await;

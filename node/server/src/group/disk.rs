@@ -4,6 +4,7 @@ use std::io;
 use std::path::Path;
 
 use base::failure::{Failure, during};
+use engine::allowance::admits_start;
 use engine::driver::{CoreSender, Outbound};
 use engine::guard::{keyspace_readmission, readmission};
 use paxos::{Configurations, Input, MemberId};
@@ -33,6 +34,7 @@ pub(crate) fn open(
     let dir = &settings.data_dir;
     let identity = identity(settings, me);
     check_access(dir)?;
+    admits_start()?;
     let found = Store::found(dir);
     if let (Content::Something, Some(document)) = (found, &settings.invitation) {
         warn!(document = %document.display(), "this node has its data and needs the document of `join` no more: take it away, for on \
