@@ -1,10 +1,160 @@
-//! The disk space of all members of a log.
+//! The disk space of all members of a log, for bulk writes through it: restores, migrations, new keyspaces.
+//!
+//! Every member writes what is chosen, and one that reaches its reserve stops in all keyspaces. So the node that proposes checks the headroom
+//! that each member has announced. That figure is a few seconds old, so the node subtracts what it has proposed lately.
 
-use quorum::{Member, Phase};
-use status::{Abstention, NodeStatus, short_of_votes};
+use std::sync::{Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use base::space::Size;
+use quorum::{Configuration, Member, Phase, QuorumSystem};
+use serde::{Deserialize, Serialize};
+use status::{Abstention, NodeStatus, members_that, short_of_votes};
 
 /// Disk space that an idle keyspace takes at each member.
 pub const KEYSPACE_BYTES: u64 = 13 << 20;
+
+/// The journal holds each byte of a bulk write, and so does the state.
+const COPIES: u64 = 2;
+
+/// Flushes and compactions need up to half the size of the store for a moment, and this at most.
+const MAX_COMPACTION_BYTES: u64 = 256 << 20;
+
+/// For how long at least a write may be missing from the announced headroom.
+const ANNOUNCEMENT_DELAY: Duration = Duration::from_secs(4);
+
+/// The recent bulk writes of this process, in all keyspaces.
+static RECENT: Mutex<RecentWrites> = Mutex::new(RecentWrites::NONE);
+
+/// What a log can still take.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Capacity {
+    /// The name of the member with the least headroom, and that headroom.
+    pub tightest: Option<(String, u64)>,
+    /// `storage.quota_bytes`; 0 if there is none.
+    pub quota_bytes: u64,
+}
+
+/// Why a bulk write is refused.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum CapacityError {
+    /// A member would reach its reserve.
+    #[error(
+        "{member} has {available} of disk space above its reserve (storage.reserve_bytes), and {needed} are needed: enlarge that disk, or free space"
+    )]
+    Space {
+        /// Its name.
+        member: String,
+        /// Its headroom.
+        available: Size,
+        /// What the write takes.
+        needed: Size,
+    },
+    /// The store would exceed its quota.
+    #[error("the store would have {needed}, and storage.quota_bytes is {quota}: raise it on every node")]
+    Quota {
+        /// The size of the store after the write.
+        needed: Size,
+        /// Its limit.
+        quota: Size,
+    },
+    /// Space is short, and earlier writes may not show in it yet.
+    #[error("disk space is short: waiting until the members have measured it again")]
+    Unmeasured,
+}
+
+impl Capacity {
+    /// The capacity of the log with this status. A member whose disk is full writes nothing, unless the quorum needs it.
+    #[must_use]
+    pub fn of(status: &NodeStatus) -> Capacity {
+        let uses_full_disks = needs_full_disks(status, Phase::Two);
+        let writes = |node| uses_full_disks || status.abstention(node) != Some(Abstention::DiskFull);
+        let members = status.members.iter().filter(|member| writes(member.node));
+        let known = members.filter_map(|member| Some((member.name.clone(), member.headroom_bytes?)));
+        Capacity {
+            tightest: known.min_by_key(|(_, headroom)| *headroom),
+            quota_bytes: status.store_quota_bytes,
+        }
+    }
+
+    /// Checks a write that takes `disk_bytes` on every disk, and after which the store has `store_bytes`.
+    ///
+    /// # Errors
+    /// What is lacking.
+    pub fn check(&self, disk_bytes: u64, store_bytes: u64) -> Result<(), CapacityError> {
+        if let Some((member, available)) = self.tightest.as_ref().filter(|(_, headroom)| *headroom < disk_bytes) {
+            return Err(CapacityError::Space {
+                member: member.clone(),
+                available: Size(*available),
+                needed: Size(disk_bytes),
+            });
+        }
+        if (1..store_bytes).contains(&self.quota_bytes) {
+            let (needed, quota) = (Size(store_bytes), Size(self.quota_bytes));
+            return Err(CapacityError::Quota { needed, quota });
+        }
+        Ok(())
+    }
+}
+
+/// The bytes of the present period of [`ANNOUNCEMENT_DELAY`], and of the one before.
+struct RecentWrites {
+    begun: Option<Instant>,
+    bytes: [u64; 2],
+}
+
+impl RecentWrites {
+    const NONE: RecentWrites = RecentWrites {
+        begun: None,
+        bytes: [0; 2],
+    };
+
+    fn admit(&mut self, status: &NodeStatus, bytes: u64, now: Instant) -> Result<(), CapacityError> {
+        let age = self.begun.map_or(Duration::MAX, |begun| now.duration_since(begun));
+        if age >= ANNOUNCEMENT_DELAY {
+            let earlier = if age < 2 * ANNOUNCEMENT_DELAY { self.bytes[0] } else { 0 };
+            (self.begun, self.bytes) = (Some(now), [0, earlier]);
+        }
+        let (capacity, stored) = (Capacity::of(status), status.store_bytes);
+        let needed = COPIES * bytes + (stored / 2).min(MAX_COMPACTION_BYTES);
+        capacity.check(needed, stored + bytes)?;
+        let unmeasured = COPIES * (self.bytes[0] + self.bytes[1]);
+        let with_recent = capacity.check(needed + unmeasured, 0);
+        with_recent.map_err(|_| CapacityError::Unmeasured)?;
+        self.bytes[0] += bytes;
+        Ok(())
+    }
+}
+
+/// Admits the next `bytes` of a bulk write to the log with this status.
+///
+/// # Errors
+/// What is lacking. After [`CapacityError::Unmeasured`], the same write may be admitted within seconds.
+pub fn admit_bulk_write(status: &NodeStatus, bytes: u64) -> Result<(), CapacityError> {
+    // The numbers stay valid after a panic.
+    let mut recent = RECENT.lock().unwrap_or_else(PoisonError::into_inner);
+    recent.admit(status, bytes, Instant::now())
+}
+
+/// Checks that the members with space for a new keyspace hold its quorums; `status` is that of `default`. The others join when they have space.
+///
+/// # Errors
+/// A member that lacks the space.
+pub fn admit_keyspace(status: &NodeStatus, configuration: &Configuration) -> Result<(), CapacityError> {
+    let lack = |member: &Member| {
+        let headroom = status.member(member.node.0)?.headroom_bytes?;
+        (headroom < KEYSPACE_BYTES).then(|| CapacityError::Space {
+            member: member.name.clone(),
+            available: Size(headroom),
+            needed: Size(KEYSPACE_BYTES),
+        })
+    };
+    let able = members_that(configuration, |member| lack(member).is_none());
+    if configuration.is_quorum(Phase::One, able) && configuration.is_quorum(Phase::Two, able) {
+        return Ok(());
+    }
+    configuration.members().iter().find_map(lack).map_or(Ok(()), Err)
+}
 
 /// Whether the log has a quorum of this phase only with members whose disks are full.
 #[must_use]
@@ -20,4 +170,49 @@ pub fn needs_full_disks(status: &NodeStatus, phase: Phase) -> bool {
     };
     let mut configurations = status.governing().into_iter();
     configurations.any(|configuration| short_of_votes(&configuration, phase, answers, is_full))
+}
+
+#[cfg(test)]
+mod tests {
+    use status::MemberStatus;
+
+    use super::*;
+
+    const MIB: u64 = 1 << 20;
+
+    fn status(headrooms: &[Option<u64>]) -> NodeStatus {
+        let member = |(node, headroom): (u64, &Option<u64>)| MemberStatus {
+            node,
+            name: format!("n{node}"),
+            headroom_bytes: *headroom,
+            ..MemberStatus::default()
+        };
+        NodeStatus {
+            members: (1..).zip(headrooms).map(member).collect(),
+            ..NodeStatus::default()
+        }
+    }
+
+    #[test]
+    fn a_bulk_write_waits_for_new_figures_and_stops_at_the_tightest_member() {
+        let (mut recent, begun) = (RecentWrites::NONE, Instant::now());
+        let before = status(&[Some(900 * MIB), Some(5 * MIB), None]);
+        let answers = [(); 3].map(|()| recent.admit(&before, MIB, begun));
+        assert_eq!(answers, [Ok(()), Ok(()), Err(CapacityError::Unmeasured)]);
+        let waited = recent.admit(&before, MIB, begun + ANNOUNCEMENT_DELAY);
+        assert_eq!(waited, Err(CapacityError::Unmeasured));
+        assert_eq!(recent.admit(&before, MIB, begun + 2 * ANNOUNCEMENT_DELAY), Ok(()));
+        let after = status(&[Some(900 * MIB), Some(MIB), None]);
+        let refusal = recent.admit(&after, MIB, begun + 9 * ANNOUNCEMENT_DELAY);
+        assert!(matches!(refusal, Err(CapacityError::Space { member, .. }) if member == "n2"));
+    }
+
+    #[test]
+    fn a_bulk_write_stops_at_the_quota() {
+        let (mut recent, mut status) = (RecentWrites::NONE, status(&[None]));
+        (status.store_bytes, status.store_quota_bytes) = (9 * MIB, 10 * MIB);
+        assert_eq!(recent.admit(&status, MIB, Instant::now()), Ok(()));
+        let refusal = recent.admit(&status, MIB + 1, Instant::now());
+        assert!(matches!(refusal, Err(CapacityError::Quota { .. })));
+    }
 }

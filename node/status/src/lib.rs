@@ -247,6 +247,9 @@ pub struct MemberStatus {
     /// Only at the leader: by how many parts in a million at least the member's clock runs faster than the leader's; slower if negative.
     #[serde(default)]
     pub clock_difference_ppm: Option<i64>,
+    /// The bytes that bulk writes may still take on its disk, above its reserve; `None` if it is not connected, or does not tell.
+    #[serde(default)]
+    pub headroom_bytes: Option<u64>,
     /// The wire version of the connection to it, if there is one: during an upgrade it shows which members support only the old one.
     #[serde(default)]
     pub wire_version: Option<u16>,

@@ -7,6 +7,7 @@ mod everywhere;
 mod folders;
 mod limits;
 mod restore;
+mod space;
 mod start;
 mod take_over;
 mod tenants;

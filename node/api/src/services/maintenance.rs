@@ -113,6 +113,7 @@ impl Maintenance for Api {
 
     /// Releases the disk space of removed data now instead of gradually. The node serves requests meanwhile.
     async fn defragment(&self, _: Request<DefragmentRequest>) -> Result<Response<DefragmentResponse>, Status> {
+        self.has_room_to_rewrite()?;
         let store = self.inner.store.clone();
         let reclaimed = aside(move || store.reclaim()).await?;
         reclaimed.map_err(|unread| of_unread(unread, &Api::status(self)))?;

@@ -7,6 +7,7 @@
 
 use std::time::Duration;
 
+use base::space::Reserve;
 use engine::capacity::needs_full_disks;
 use quorum::Phase;
 use storage::machine::{Alarm, AlarmChange, Command, KvError};
@@ -28,6 +29,23 @@ impl Api {
         }
         self.raise_no_space(deadline).await;
         Err(of_kv(KvError::NoSpace))
+    }
+
+    /// Refuses a defragmentation, which may hold a second copy of the store, that would reach the reserve. A node that is there already may
+    /// use its reserve.
+    pub(crate) fn has_room_to_rewrite(&self) -> Result<(), Status> {
+        let status = self.status();
+        let reserve = if status.disk.enough {
+            status.disk.reserve_bytes
+        } else {
+            0
+        };
+        let checked = Reserve::new(self.inner.store.folder(), reserve).check(status.store_live_bytes);
+        checked.map_err(|error| {
+            Status::resource_exhausted(format!(
+                "synod: {error}. Defragmenting rewrites the store; without it, the space of compacted versions comes back gradually"
+            ))
+        })
     }
 
     async fn raise_no_space(&self, deadline: Duration) {

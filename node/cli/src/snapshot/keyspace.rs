@@ -6,6 +6,8 @@ use std::time::Instant;
 use archive::{Facts, Steps};
 use clap::Args;
 use client::survey::get::parted;
+use engine::capacity::{Capacity, CapacityError, KEYSPACE_BYTES};
+use server::http::copy::Terms;
 use settings::keyspace::{DEFAULT, check_name};
 use storage::machine::{Copied, CopyStep};
 
@@ -13,6 +15,9 @@ use super::bar;
 use crate::copy::{ANSWER, PATIENCE, Sender, Trouble, terms, until};
 use crate::keyspace::{Wanted, Whom};
 use crate::quorum::danger::Accepted;
+
+/// How much of a restore the journal and compactions may hold at a time, beside the store.
+const JOURNAL_BYTES: u64 = 512 << 20;
 
 /// The running cluster, and the keyspace as it is to be created.
 #[derive(Debug, Args)]
@@ -43,6 +48,10 @@ impl Target {
         let endpoints: Vec<String> = endpoints.collect();
         // The whole file is checked before anything changes.
         let steps = Steps::check(file, bump, terms(&endpoints, nodes.timeout)?.max_request_bytes)?;
+        // The keyspace may be missing; or an earlier command has copied a part.
+        let present = terms(&sender.endpoints, nodes.timeout).ok();
+        let capacity = terms(&endpoints, nodes.timeout)?.capacity;
+        check_capacity(&steps, &capacity, present).map_err(|error| format!("nothing is restored, because {error}"))?;
         let wanted = Wanted {
             name,
             home: self.home.as_deref(),
@@ -57,6 +66,16 @@ impl Target {
         send_all(&mut sender, &steps)?;
         Ok(steps.restored())
     }
+}
+
+/// Checks that what is still to be copied fits on every disk, and the whole within the quota. `present` are the terms of an existing keyspace.
+fn check_capacity(steps: &Steps, capacity: &Capacity, present: Option<Terms>) -> Result<(), CapacityError> {
+    let overhead = if present.is_some() { 0 } else { KEYSPACE_BYTES };
+    let copied = present.and_then(|terms| terms.copied);
+    let (all, done) = (steps.inventory.versions, copied.map_or(0, |copied| copied.versions));
+    let remaining = |bytes: u64| (bytes as f64 * all.saturating_sub(done) as f64 / all.max(1) as f64) as u64;
+    let journal = remaining(steps.raw_bytes).min(JOURNAL_BYTES);
+    capacity.check(overhead + journal + remaining(steps.stored_bytes), steps.stored_bytes)
 }
 
 fn send_all(sender: &mut Sender<'_>, steps: &Steps) -> Result<(), String> {

@@ -122,6 +122,17 @@ impl Contacts {
         self.neighbours.rolls.attend(self.log, Some(attendance), transport);
     }
 
+    /// Tells the peers how many bytes bulk writes may still take on this node's disk.
+    pub(super) fn announce_headroom(&self, bytes: u64, transport: &Transport) {
+        self.neighbours.rolls.announce_headroom(bytes, transport);
+    }
+
+    /// The disk headroom of a peer, if it is connected and tells it.
+    pub(super) fn headroom(&self, peer: NodeId, transport: &Transport) -> Option<u64> {
+        let told = self.neighbours.rolls.headroom(peer);
+        told.filter(|_| transport.is_connected(peer))
+    }
+
     /// A peer has sent its roll.
     pub(super) fn on_roll(&self, from: NodeId, roll: Roll) {
         self.neighbours.rolls.receive(from, roll);

@@ -79,6 +79,9 @@ impl Publisher {
             || status
                 .leader
                 .is_some_and(|ballot| contacts.reports_stall(ballot.leader));
+        if let (None, Some(bytes)) = (&self.settings.keyspace, self.headroom()) {
+            contacts.announce_headroom(bytes, transport);
+        }
         let abstaining = self.abstaining(&status, own, transport, contacts);
         let progress = self.reader.progress();
         let ballot = status.leader.unwrap_or(status.promised);
@@ -202,6 +205,12 @@ impl Publisher {
         }
     }
 
+    /// The bytes that bulk writes may still take on this node's disk, if its space is known.
+    fn headroom(&self) -> Option<u64> {
+        let disk = *self.space.borrow();
+        (disk.total_bytes > 0).then(|| base::space::headroom(disk.free_bytes, disk.reserve_bytes))
+    }
+
     fn is_connected(&self, member: &Member, transport: &Transport) -> bool {
         member.node.0 == self.fixed.node || transport.is_connected(member.node)
     }
@@ -229,6 +238,11 @@ impl Publisher {
                 chosen: progress.map(|progress| progress.chosen.0),
                 kept: progress.map(|progress| progress.kept.0),
                 clock_difference_ppm: progress.map(|progress| progress.clock),
+                headroom_bytes: if member.node.0 == self.fixed.node {
+                    self.headroom()
+                } else {
+                    contacts.headroom(member.node, transport)
+                },
                 wire_version: transport.wire_version(member.node),
                 spoke: self.builds.last(member.node, transport.last_wire_version(member.node)),
             }

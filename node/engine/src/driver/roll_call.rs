@@ -9,6 +9,7 @@
 //! ```
 //!
 //! A leader whose log is stalled sets the highest bit of the last byte. A build that does not know a number takes it for an abstention.
+//! The entry of log 0, which does not exist, has the node's disk headroom in MiB in place of an incarnation. Older builds ignore it.
 //!
 //! It begins like a message for the log of `default`, whose driver reads it. The mark stands where a message has the number of its sender.
 
@@ -28,6 +29,9 @@ pub const ROLLS_SINCE: u16 = 10;
 
 const MARK: &[u8; 8] = b"ROLLCALL";
 const ENTRY_BYTES: usize = 17;
+
+/// The entry with the node's disk headroom.
+const HEADROOM_ENTRY: ClusterId = ClusterId(0);
 
 /// Interval in which an unchanged roll is repeated: frames may be lost, and peers restart.
 const AGAIN: Duration = Duration::from_secs(1);
@@ -157,6 +161,21 @@ impl RollCall {
                 *at = Some(Instant::now());
             }
         }
+    }
+
+    /// Tells the peers how many bytes bulk writes may still take on this node's disk.
+    pub(super) fn announce_headroom(&self, bytes: u64, transport: &Transport) {
+        let entry = Attendance {
+            incarnation: Incarnation(bytes >> 20),
+            abstention: None,
+            stalled: false,
+        };
+        self.attend(HEADROOM_ENTRY, Some(entry), transport);
+    }
+
+    /// The disk headroom of a peer by its last roll, in bytes.
+    pub(super) fn headroom(&self, peer: NodeId) -> Option<u64> {
+        Some(self.of(peer, HEADROOM_ENTRY)??.incarnation.0.saturating_mul(1 << 20))
     }
 
     /// A peer has sent its roll.

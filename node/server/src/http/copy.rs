@@ -13,6 +13,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use engine::builds;
+use engine::capacity::{Capacity, CapacityError, admit_bulk_write};
 use engine::requests::Failure;
 use engine::shares::Cost;
 use paxos::Refusal;
@@ -55,6 +56,9 @@ pub struct Terms {
     pub copied: Option<Copied>,
     /// The clients that have called this node in the last minute, while the keyspace follows a live etcd.
     pub callers: Vec<IpAddr>,
+    /// The disk space of the members, and the quota. Older builds tell neither.
+    #[serde(default)]
+    pub capacity: Capacity,
 }
 
 /// One step.
@@ -85,6 +89,7 @@ pub(super) async fn terms(State(pages): State<Arc<Pages>>) -> Result<Json<Terms>
         max_request_bytes: pages.largest_request,
         copied: pages.present.copied().as_deref().cloned(),
         callers: pages.callers.lately(),
+        capacity: Capacity::of(&pages.requests.status()),
     }))
 }
 
@@ -98,6 +103,9 @@ pub(super) async fn propose(
         return Err((StatusCode::BAD_REQUEST, reason.to_owned()));
     };
     check_builds(&pages)?;
+    if carries_versions(&step) {
+        admit_bulk_write(&pages.requests.status(), payload.len() as u64).map_err(of_capacity)?;
+    }
     let turn = match cost(&step, payload.len()) {
         Some(cost) => Some(
             pages
@@ -189,6 +197,26 @@ pub(super) async fn hand_back(State(pages): State<Arc<Pages>>) -> Result<Json<i6
         "an operator sends the keyspace's clients back to etcd"
     );
     Ok(Json(revision.0))
+}
+
+/// Whether a step adds to the size of the store. The others must pass on a full disk too, so that a copy can be opened or given up.
+fn carries_versions(step: &CopyStep) -> bool {
+    match step {
+        CopyStep::Page { .. } => true,
+        CopyStep::Mirror(change) => matches!(change.step, MirrorStep::Page(..) | MirrorStep::Changes { .. }),
+        _ => false,
+    }
+}
+
+fn of_capacity(error: CapacityError) -> Refused {
+    if error == CapacityError::Unmeasured {
+        return (StatusCode::SERVICE_UNAVAILABLE, error.to_string());
+    }
+    let reason = format!(
+        "the copy has stopped, because {error}. Then repeat the command; or get the space back with `synod keyspace delete NAME` and \
+         `synod keyspace purge NAME`"
+    );
+    (StatusCode::CONFLICT, reason)
 }
 
 /// Pages take turns beside quiet keyspaces, as a busy client does. Changes take none: the copy must keep up with its original.

@@ -4,6 +4,7 @@ use std::hash::{BuildHasher, RandomState};
 
 use engine::allowance::{OPENED_AT_ONCE, admits_keyspaces};
 use engine::builds;
+use engine::capacity::admit_keyspace;
 use quorum::{Configuration, Epoch, Member, Proposal};
 use settings::keyspace::{DEFAULT, check_name};
 use settings::restored::FOR_RESTORE;
@@ -53,6 +54,7 @@ impl Desk {
         check_home(genesis.members(), &home)?;
         // With the room that a start needs to open all keyspaces again.
         admits_keyspaces(OPENED_AT_ONCE, 0).map_err(Refused::for_good)?;
+        admit_keyspace(&status, &genesis).map_err(Refused::for_good)?;
         let id = RandomState::new().hash_one(&name);
         Ok(Some(Keyspace::new(name, id, home, genesis)))
     }

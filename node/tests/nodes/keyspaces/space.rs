@@ -1,0 +1,220 @@
+//! Bulk writes stop above the reserve of every disk, and a cluster of full disks can still free space.
+
+use std::path::Path;
+use std::process::Command;
+
+use proto::etcdserverpb::DefragmentRequest;
+use proto::etcdserverpb::maintenance_client::MaintenanceClient;
+use server::http::copy::{PATH, Proposed};
+use storage::machine::{CopyChange, CopyStep};
+use tonic::transport::Channel;
+use tonic::{Code, Status};
+
+use super::restore::{refused, words};
+use super::{put_at, put_soon, soon};
+use crate::catch_up::{SETTINGS, fill};
+use crate::faulty_disk::FaultyDisk;
+use crate::support::operator::{done, until};
+use crate::support::{Cluster, Member, put};
+
+/// The reserve of a node on a small disk. Bulk writes stop 8 MiB above it.
+const RESERVE: u64 = 64 << 20;
+
+/// Starts `count` nodes, of which the last has its data on `disk`.
+async fn start(count: u64, disk: &FaultyDisk, settings: &str) -> Cluster {
+    let mut cluster = Cluster::prepare_with(count, "majority", &[], settings);
+    let data = disk.folder().join("data").display().to_string();
+    let reserve = format!("storage.reserve_bytes={RESERVE}");
+    let last = cluster.members.last_mut().expect("there are members");
+    last.arguments = ["--data-dir", &data, "--set", &reserve].map(str::to_owned).into();
+    cluster.members.iter_mut().for_each(|member| member.start(true));
+    cluster.leader().await;
+    cluster
+}
+
+fn leave_free(disk: &mut FaultyDisk, bytes: u64) {
+    let used = FaultyDisk::count(&disk.order("count"), "used");
+    disk.order(&format!("space {}", used + bytes));
+}
+
+/// Waits until the first node knows that the last has less headroom than this.
+async fn await_headroom_below(cluster: &Cluster, bytes: u64) {
+    soon(cluster, async || {
+        let status = cluster.members[0].status().await.unwrap_or_default();
+        match status.members.last().and_then(|member| member.headroom_bytes) {
+            Some(headroom) if headroom < bytes => Ok(()),
+            other => Err(Status::unavailable(format!("the headroom is {other:?}"))),
+        }
+    })
+    .await;
+}
+
+async fn save(cluster: &Cluster, mebibytes: u64) {
+    fill(cluster, 0, mebibytes).await;
+    let port = cluster.members[0].clients;
+    done(
+        cluster,
+        &words(&format!("snapshot save full.snap --endpoints 127.0.0.1:{port}")),
+    )
+    .await;
+}
+
+async fn has_enough(member: &Member) -> bool {
+    member.status().await.expect("it runs").disk.enough
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_restore_that_does_not_fit_on_another_members_disk_is_refused_and_so_are_its_pages() {
+    let Some(mut disk) = FaultyDisk::mount(env!("CARGO"), None) else {
+        return;
+    };
+    let cluster = start(2, &disk, "").await;
+    save(&cluster, 4).await;
+    cluster.agreement().await;
+    leave_free(&mut disk, RESERVE + (8 << 20));
+    await_headroom_below(&cluster, 1 << 20).await;
+
+    refused(&cluster, "snapshot restore full.snap --keyspace orders", "n2 has").await;
+    refused(
+        &cluster,
+        "keyspace create orders --home region-1 --accept-risk one-region",
+        "n2 has",
+    )
+    .await;
+    assert!(!done(&cluster, &["keyspace", "list"]).await.contains("orders"));
+    // The node checks each page, whichever command sends it.
+    let step = CopyStep::Page {
+        after: 0,
+        versions: Vec::new(),
+    };
+    let page = serde_json::to_string(&Proposed::of(CopyChange { source: 1, step })).expect("JSON");
+    let answer = cluster.members[0].post(PATH, &page).await.expect("an answer");
+    assert!(answer.contains("n2 has") && answer.contains("purge"), "{answer}");
+    let mut maintenance = MaintenanceClient::new(
+        Channel::from_shared(cluster.members[1].endpoint())
+            .expect("a URL")
+            .connect_lazy(),
+    );
+    let refusal = maintenance
+        .defragment(DefragmentRequest {})
+        .await
+        .expect_err("no space");
+    assert_eq!(refusal.code(), Code::ResourceExhausted, "{refusal}");
+    put_soon(&cluster, cluster.members[1].clients, put("k", "v")).await;
+
+    leave_free(&mut disk, 1 << 30);
+    let restore = words("snapshot restore full.snap --keyspace orders --accept-risk one-region");
+    until(&cluster, &restore, "is restored, and serves").await;
+}
+
+/// Runs `synod` in the cluster's directory with this reserve, which must fail for lack of space; `target` must not exist then.
+fn lacks_space(cluster: &Cluster, reserve: &str, line: &str, target: &str) {
+    let dir: &Path = cluster.folder.path();
+    let mut command = Command::new(env!("CARGO_BIN_EXE_synod"));
+    command.env("SYNOD_STORAGE_RESERVE_BYTES", reserve).current_dir(dir);
+    let output = command.args(words(line)).output().expect("it runs");
+    let said = String::from_utf8_lossy(&output.stderr);
+    assert!(
+        !output.status.success() && said.contains("not enough space"),
+        "{line}: {said}"
+    );
+    let mut names = std::fs::read_dir(dir).expect("a directory").flatten();
+    assert!(
+        names.all(|entry| !entry.file_name().to_string_lossy().starts_with(target)),
+        "{line}"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn commands_that_write_files_keep_the_reserve_and_restores_keep_the_quota() {
+    let mut cluster = Cluster::start(1, "majority").await;
+    save(&cluster, 2).await;
+    let other = Cluster::prepare_as("other", 1, "majority");
+    let (settings, port) = (other.members[0].settings().display(), cluster.members[0].clients);
+    let restore = format!("snapshot restore full.snap --settings {settings} --data-dir result");
+    if cluster.members[0].status().await.expect("it runs").disk.free_bytes < 1024 << 30 {
+        for line in [
+            &format!("snapshot save result --endpoints 127.0.0.1:{port}"),
+            "snapshot convert full.snap result --to etcd",
+            "snapshot convert full.snap result --bump-revision 5",
+            &restore,
+        ] {
+            lacks_space(&cluster, "1024GiB", line, "result");
+        }
+    }
+
+    other.members[0].configure("\n[storage]\nquota_bytes = \"1MiB\"\n");
+    refused(&cluster, &restore, "storage.quota_bytes").await;
+    cluster.members[0].stop();
+    cluster.members[0].configure("\n[storage]\nquota_bytes = \"1MiB\"\n");
+    cluster.members[0].start(false);
+    cluster.leader().await;
+    refused(
+        &cluster,
+        "snapshot restore full.snap --keyspace orders",
+        "storage.quota_bytes",
+    )
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_snapshot_that_does_not_fit_is_dropped_above_the_reserve() {
+    let Some(mut disk) = FaultyDisk::mount(env!("CARGO"), None) else {
+        return;
+    };
+    let mut cluster = start(3, &disk, SETTINGS).await;
+    cluster.agreement().await;
+    cluster.members[2].stop();
+    put_soon(&cluster, cluster.members[0].clients, put("k", "v")).await;
+    fill(&cluster, 0, 24).await;
+    // No journal may reach back to the third node.
+    for index in [0, 1] {
+        soon(&cluster, async || match cluster.members[index].status().await {
+            Some(status) if status.trimmed > 10 => Ok(()),
+            _ => Err(Status::unavailable("the journal is not trimmed")),
+        })
+        .await;
+    }
+    leave_free(&mut disk, RESERVE + (20 << 20));
+    cluster.members[2].start(false);
+    let trouble = soon(&cluster, async || {
+        let trouble = cluster.members[2]
+            .status()
+            .await
+            .and_then(|status| status.snapshot_trouble);
+        let trouble = trouble.filter(|trouble| trouble.contains("too little room"));
+        trouble.ok_or_else(|| Status::unavailable("no attempt has failed for lack of space"))
+    })
+    .await;
+    assert!(trouble.contains("above the reserve"), "{trouble}");
+    assert!(has_enough(&cluster.members[2]).await);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_keyspace_is_deleted_and_purged_on_a_full_disk_that_the_quorum_needs() {
+    let Some(mut disk) = FaultyDisk::mount(env!("CARGO"), None) else {
+        return;
+    };
+    let cluster = start(2, &disk, "").await;
+    let (roomy, full) = (&cluster.members[0], &cluster.members[1]);
+    save(&cluster, 12).await;
+    done(
+        &cluster,
+        &words("snapshot restore full.snap --keyspace orders --accept-risk one-region"),
+    )
+    .await;
+    leave_free(&mut disk, RESERVE - (1 << 20));
+    for port in [roomy.clients, full.clients] {
+        soon(&cluster, async || match put_at(port, put("k", "v")).await {
+            Err(refusal) if refusal.code() == Code::ResourceExhausted => Ok(()),
+            other => Err(Status::unavailable(format!("{other:?}"))),
+        })
+        .await;
+    }
+    until(&cluster, &["keyspace", "delete", "orders"], "is deleted;").await;
+    until(&cluster, &["keyspace", "purge", "orders"], "is purged").await;
+    for port in [roomy.clients, full.clients] {
+        put_soon(&cluster, port, put("k", "v")).await;
+    }
+    assert!(has_enough(full).await);
+}
