@@ -54,6 +54,7 @@ use engine::metrics::ApiMetrics;
 use engine::probes::Awaited;
 use engine::requests::Requests;
 use engine::shares::Share;
+use engine::slow_requests::{RequestTimer, SlowRequests};
 use prometheus::Registry;
 use proto::etcdserverpb::ResponseHeader;
 use settings::{Origins, TOKEN_LIFE};
@@ -74,6 +75,8 @@ pub struct Api {
     token_life: Duration,
     /// Admits the calls of `KV`.
     share: Share,
+    /// Warns of slow calls.
+    slow_requests: Option<Arc<SlowRequests>>,
     /// Slots that the node may lag behind and still be ready.
     ready_lag: u64,
     /// At `default`: the other keyspaces that must be open before the node is ready.
@@ -181,6 +184,7 @@ impl Api {
             watches: None,
             token_life: TOKEN_LIFE,
             share: Share::new(&Registry::new()),
+            slow_requests: None,
             ready_lag: u64::MAX,
             awaited: None,
             origins: Arc::new(Origins::none()),
@@ -199,6 +203,18 @@ impl Api {
     #[must_use]
     pub fn with_share(self, share: Share) -> Api {
         Api { share, ..self }
+    }
+
+    /// Has it warn of slow calls.
+    #[must_use]
+    pub fn with_slow_requests(self, slow_requests: Arc<SlowRequests>) -> Api {
+        let slow_requests = Some(slow_requests);
+        Api { slow_requests, ..self }
+    }
+
+    /// Begins to measure a call of so many bytes.
+    pub(crate) fn timer(&self, method: &'static str, bytes: usize) -> RequestTimer<'_> {
+        RequestTimer::start(self.slow_requests.as_deref(), &self.inner.requests, method, bytes)
     }
 
     /// Sets the lag from which on the node is not ready.

@@ -5,6 +5,7 @@
 pub mod clock;
 pub mod failure;
 pub mod format;
+pub mod log_filter;
 pub mod output;
 pub mod rate_limit;
 pub mod renewed;

@@ -19,6 +19,7 @@ mod disk;
 mod drain;
 mod environment;
 mod keyspace;
+mod log_level;
 mod manuals;
 mod member;
 mod move_leader;
@@ -75,6 +76,7 @@ enum Command {
     MoveLeader(move_leader::Arguments),
     Absence(absence::Arguments),
     Drain(drain::Arguments),
+    LogLevel(log_level::Arguments),
     Disk(disk::Arguments),
     Certs(certs::Args),
     Demo(demo::Args),
@@ -106,6 +108,7 @@ fn execute(command: Command) -> ExitCode {
         Command::MoveLeader(arguments) => move_leader::run(&arguments),
         Command::Absence(arguments) => absence::run(&arguments),
         Command::Drain(arguments) => drain::run(&arguments),
+        Command::LogLevel(arguments) => log_level::run(&arguments),
         Command::Disk(arguments) => disk::run(&arguments),
         Command::Certs(arguments) => match certs::run(arguments) {
             Ok(()) => ExitCode::SUCCESS,
@@ -137,6 +140,7 @@ impl Command {
             | Command::Disk(_)
             | Command::Completions(_) => true,
             Command::Start(_)
+            | Command::LogLevel(_)
             | Command::Certs(_)
             | Command::Demo(_)
             | Command::TakeOver(_)

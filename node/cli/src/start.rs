@@ -8,7 +8,9 @@ use clap::Args;
 use settings::{Layers, Log, LogFormat, Settings};
 use storage::{Content, Store};
 use time::OffsetDateTime;
-use tracing_subscriber::EnvFilter;
+use tracing_subscriber::layer::SubscriberExt as _;
+use tracing_subscriber::util::SubscriberInitExt as _;
+use tracing_subscriber::{EnvFilter, reload};
 use transport::wire::Versions;
 
 use super::bootstrap::Bootstrap;
@@ -146,17 +148,20 @@ pub(super) fn named(path: &Path) -> Result<&str, String> {
 
 /// Logs go to standard error; standard output belongs to results.
 fn start_logging(log: &Log) {
-    let filter = EnvFilter::new(&log.level);
-    let lines = tracing_subscriber::fmt()
-        .with_env_filter(filter)
+    let (filter, handle) = reload::Layer::new(EnvFilter::new(&log.level));
+    let lines = tracing_subscriber::fmt::layer()
         .with_writer(std::io::stderr)
         // The library would report a line that cannot be written to the same place, and panic. The line is dropped instead.
         .log_internal_errors(false)
         .with_ansi(std::io::stderr().is_terminal());
+    let filtered = tracing_subscriber::registry().with(filter);
     match log.format {
-        LogFormat::Text => lines.init(),
-        LogFormat::Json => lines.json().flatten_event(true).init(),
+        LogFormat::Text => filtered.with(lines).init(),
+        LogFormat::Json => filtered.with(lines.json().flatten_event(true)).init(),
     }
+    // Reloading fails only after the subscriber has been dropped, which the global one never is.
+    let reload = move |directives: &str| drop(handle.reload(EnvFilter::new(directives)));
+    base::log_filter::register(&log.level, Box::new(reload));
 }
 
 /// A panic means a broken invariant. The whole process ends at once, so that no thread continues with a broken state.

@@ -17,6 +17,7 @@
 //! | [`probes`] | whether the node is alive and ready |
 //! | [`allowance`] | open files, shared among keyspaces and clients |
 //! | [`capacity`] | the disk space of all members, for bulk writes through the log |
+//! | [`slow_requests`] | warns of slow requests, and says where their time went |
 //! | [`metrics`] | all counters and gauges but the transport's |
 
 pub mod allowance;
@@ -32,6 +33,7 @@ pub mod probes;
 pub mod requests;
 pub mod scrub;
 pub mod shares;
+pub mod slow_requests;
 pub mod snapshots;
 
 // A node cannot be built with the feature `mutants` of the core, even if cargo unifies features.

@@ -225,6 +225,7 @@ impl Edges {
         )
         .with_watches(handles.watches.clone())
         .with_share(handles.share.clone())
+        .with_slow_requests(handles.slow_requests.clone())
         .with_token_life(settings.timing.token_life)
         .with_ready_lag(settings.limits.ready_lag)
         .with_awaited(others.as_ref().map(|others| others.directory.awaited().clone()))

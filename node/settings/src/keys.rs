@@ -13,7 +13,7 @@ use super::fault::Fault;
 use super::spelling::{host_and_port, trimmed};
 
 /// Keys with a single text or number, which the environment or a flag may set, too.
-pub(super) const SCALARS: [&str; 72] = [
+pub(super) const SCALARS: [&str; 73] = [
     "cluster",
     "node",
     "data_dir",
@@ -84,6 +84,7 @@ pub(super) const SCALARS: [&str; 72] = [
     "canary.interval",
     "log.format",
     "log.level",
+    "log.slow_request",
     "sync_delay",
     "clock_rate_ppm",
 ];

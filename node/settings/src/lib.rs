@@ -66,6 +66,7 @@ pub use fault::{Fault, Faults};
 pub use founding::KEPT as FOUNDED;
 pub use layers::{Layers, is_setting};
 pub use limits::Limits;
+pub use log_level::parse as parse_log_level;
 pub use origins::Origins;
 pub use self_join::SelfJoin;
 pub use timing::{TOKEN_LIFE, Timing};
@@ -196,6 +197,9 @@ pub struct CatchUp {
     pub rate_limit: RateLimit,
 }
 
+/// The default of `log.slow_request`: more than a write between two continents takes.
+const SLOW_REQUEST: Duration = Duration::from_millis(500);
+
 /// The log settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Log {
@@ -203,6 +207,8 @@ pub struct Log {
     pub format: LogFormat,
     /// A level, or directives as `info,synod::transport=debug`.
     pub level: String,
+    /// Requests that take this long are logged; zero: none.
+    pub slow_request: Duration,
 }
 
 /// The format of log lines.
@@ -491,7 +497,9 @@ impl Log {
             _ => Err("is neither \"text\" nor \"json\"".to_owned()),
         });
         let level = keys.or("log.level", log_level::USUAL.to_owned(), log_level::parse);
+        let slow_request = keys.or("log.slow_request", SLOW_REQUEST, units::duration);
         Some(Log {
+            slow_request: slow_request?,
             format: format?,
             level: level?,
         })

@@ -33,7 +33,10 @@ const PLACES: [(&str, &str, &str); 7] = [
 ];
 
 /// The directives for the library.
-pub(super) fn parse(text: &str) -> Result<String, String> {
+///
+/// # Errors
+/// The end of a sentence about the text.
+pub fn parse(text: &str) -> Result<String, String> {
     let given = text.split(',').map(str::trim).filter(|given| !given.is_empty());
     let mut directives = given.map(directive).collect::<Result<Vec<_>, _>>()?;
     if !directives.iter().any(|directive| is_level(directive)) {

@@ -5,6 +5,7 @@ use std::time::Duration;
 use engine::metrics::{Consistency, Operation};
 use engine::requests::Failure;
 use engine::shares::{Cost, Turn};
+use engine::slow_requests::Stage;
 use paxos::Slot;
 use proto::etcdserverpb::kv_server::Kv;
 use proto::etcdserverpb::request_op::Request as Op;
@@ -97,8 +98,11 @@ impl Api {
         let (serializable, asked) = (request.serializable, request.revision);
         let range = convert::range(request).map_err(of_kv)?;
         validate_range(&range).map_err(of_kv)?;
+        let mut timer = self.timer("Range", range.key.len() + range.range_end.len());
         let turn = self.turn(Cost::Read, deadline).await?;
+        timer.enter(Stage::Consensus);
         self.see(serializable, asked, turn.left).await?;
+        timer.enter(Stage::Read);
         let answer = self.answer(range, until).await?;
         self.may_tell()?;
         Ok(answer)
@@ -125,11 +129,15 @@ impl Api {
         let until = until(request.metadata());
         let (deadline, request) = self.admit(request)?;
         let (serializable, asked) = (is_serializable(&request), newest_asked(&request));
+        let bytes = prost::Message::encoded_len(&request);
         let txn = convert::txn(request)?;
         let (revision, reply) = if txn.is_read_only() {
             validate_txn(&txn, self.inner.limits).map_err(of_kv)?;
+            let mut timer = self.timer("Txn", bytes);
             let turn = self.turn(Cost::Read, deadline).await?;
+            timer.enter(Stage::Consensus);
             self.see(serializable, asked, turn.left).await?;
+            timer.enter(Stage::Read);
             let read = move |store: &dyn AppliedState, wanted: Wanted<'_>| store.read_txn(&txn, wanted);
             let (reply, revision) = self.read(until, read).await?;
             self.may_tell()?;

@@ -5,6 +5,7 @@ use std::time::Duration;
 use engine::metrics::Operation;
 use engine::requests::Failure;
 use engine::shares::Cost;
+use engine::slow_requests::Stage;
 use storage::machine::auth::AuthChange;
 use storage::machine::{
     AlarmChange, Applied, Command, Compact, DeleteRange, DeleteRangeReply, KvError, LeaseGrant, LeaseRevoke, Put,
@@ -20,6 +21,9 @@ pub(crate) trait Proposal {
     /// The type of the reply.
     type Reply;
 
+    /// Its name in the log.
+    const METHOD: &'static str;
+
     fn command(self) -> Command;
 
     /// The typed reply; returns the reply to another kind of command unchanged.
@@ -30,6 +34,8 @@ macro_rules! proposals {
     ($($proposal:ident as $command:ident: $told:pat => $reply:expr, $type:ty;)+) => {$(
         impl Proposal for $proposal {
             type Reply = $type;
+
+            const METHOD: &'static str = stringify!($command);
 
             fn command(self) -> Command {
                 Command::$command(self)
@@ -70,7 +76,9 @@ impl Api {
         let payload = self.encode(&command);
         // A large request is in memory once while it waits.
         drop(command);
+        let mut timer = self.timer(P::METHOD, payload.len());
         let turn = self.turn(Cost::Write(payload.len()), deadline).await?;
+        timer.enter(Stage::Consensus);
         let proposed = self.inner.requests.propose(payload, turn.left);
         let forwarded = self.status().leader != Some(self.inner.identity.member);
         self.read_reply::<P>(self.inner.metrics.proposal(operation, forwarded, proposed).await)
@@ -85,7 +93,10 @@ impl Api {
         let command = proposal.command();
         validate(&command, self.inner.limits).map_err(of_kv)?;
         self.has_room_for(&command, deadline).await?;
-        self.read_reply::<P>(self.inner.requests.propose(self.encode(&command), deadline).await)
+        let payload = self.encode(&command);
+        let mut timer = self.timer(P::METHOD, payload.len());
+        timer.enter(Stage::Consensus);
+        self.read_reply::<P>(self.inner.requests.propose(payload, deadline).await)
     }
 
     fn read_reply<P: Proposal>(&self, answer: Result<Applied, Failure>) -> Result<(Revision, P::Reply), Status> {

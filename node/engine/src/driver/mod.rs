@@ -60,6 +60,7 @@ use crate::leases::Keeper;
 use crate::metrics::ConsensusMetrics;
 use crate::requests::Waiters;
 use crate::shares::Share;
+use crate::slow_requests::{SlowRequests, StepTimer};
 use crate::snapshots::Snapshots;
 
 /// Maximum number of inputs before the outputs are drained: bounds the delay of outputs.
@@ -108,6 +109,10 @@ pub struct Driver {
     pub publisher: Publisher,
     /// Counts what the core reports.
     pub metrics: Arc<ConsensusMetrics>,
+    /// Hears of slow commits, fsyncs and applies.
+    pub slow_requests: Arc<SlowRequests>,
+    /// Measures the latter two.
+    pub step_timer: StepTimer,
     /// The node's clock.
     pub clock: Clock,
     /// Publishes [`Replica::clock_difference`].
@@ -202,6 +207,7 @@ impl Driver {
             gather(&mut self.requests, &mut requests);
             let now = self.clock.now();
             for input in news.drain(..) {
+                self.step_timer.observe(&input, &self.slow_requests);
                 if let Input::SnapshotRefused { snapshot } = input
                     && self.snapshots.lacks_space()
                 {
@@ -268,6 +274,7 @@ impl Driver {
                 Output::Send(envelope) => self.outbound.send(&envelope),
                 Output::Apply(entry) => {
                     self.share.note_chosen(&entry.value, self.publisher.settings.node);
+                    self.step_timer.begin_apply(entry.slot);
                     self.applier.apply(entry)?;
                 }
                 Output::Answer(id, outcome) => self.waiters.outcome(id, outcome),
@@ -296,7 +303,8 @@ impl Driver {
                 Output::Event(event) => self.tell(event),
             }
         }
-        if !writes.is_empty() {
+        if let Some(first) = writes.first() {
+            self.step_timer.begin_write(first.id);
             self.journal.submit(writes).map_err(|error| error.to_string())?;
         }
         Ok(install)
@@ -396,7 +404,11 @@ impl Driver {
     fn tell(&mut self, event: Event) {
         let configuration = self.replica.configuration();
         let region = |node| configuration.member(node).map_or("", |member| member.region.as_str());
-        self.metrics.record(&event, self.clock.now(), region);
+        let now = self.clock.now();
+        self.metrics.record(&event, now, region);
+        if let Event::ChosenAt { proposed, last, .. } = &event {
+            self.slow_requests.note_quorum(now.since(*proposed), *last);
+        }
         match &event {
             Event::ChosenAt { .. } | Event::ReadsTaken { .. } | Event::PhaseOne { .. } | Event::Called(_) => return,
             Event::Misaddressed(from) => debug!(from = %from.node, "a message was not for this node's present life"),

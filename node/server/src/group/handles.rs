@@ -11,6 +11,7 @@ use engine::metrics::{ConsensusMetrics, LeaseMetrics};
 use engine::present::Present;
 use engine::requests::{self, Requests};
 use engine::shares::Share;
+use engine::slow_requests::SlowRequests;
 use prometheus::Registry;
 use settings::Settings;
 use tokio::sync::{mpsc, watch};
@@ -26,6 +27,8 @@ pub struct Handles {
     pub requests: Requests,
     /// Admits the requests of clients.
     pub share: Share,
+    /// Warns of slow ones.
+    pub slow_requests: Arc<SlowRequests>,
     /// Reads what is applied.
     pub state: Arc<dyn AppliedState>,
     /// The leases of clients.
@@ -86,6 +89,7 @@ impl Handles {
         Handles {
             requests,
             share: Share::new(registry),
+            slow_requests: Arc::new(SlowRequests::new(settings)),
             state: Arc::new(state),
             leases,
             watches: Watches::new(Intervals::new(&settings.timing)),

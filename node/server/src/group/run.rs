@@ -9,6 +9,7 @@ use base::failure::{Failure, during};
 use engine::driver::{Applier, Breaks, Contacts, Driver, Ended, Outbound, Publisher, Stopped, VoteChecks};
 use engine::leases;
 use engine::requests::{Inbox, Waiters};
+use engine::slow_requests::StepTimer;
 use engine::snapshots::{Parts, Progress, Snapshots};
 use paxos::{Input, Recovered, Replica};
 use quorum::NodeId;
@@ -153,6 +154,8 @@ impl Run {
                 settings: settings.clone(),
             },
             metrics: handles.consensus.clone(),
+            slow_requests: handles.slow_requests.clone(),
+            step_timer: StepTimer::default(),
             clock,
             clock_difference,
             snapshots,

@@ -8,6 +8,7 @@
 //! * `POST /v1/reconfigure`: changes the configuration ([`reconfigure`]).
 //! * `/v1/backup`: a backup of the log; `/v1/copy`: restores one ([`copy`]).
 //! * `POST /v1/drain`: drains this node ([`drain`]).
+//! * `/v1/log-level`: the log level of this process ([`log_level`]).
 //! * `/v1/absence`: the nodes that may stop ([`absence`](crate::absence::pages)).
 //! * `/v1/keyspaces`: other keyspaces than `default` ([`keyspaces`]).
 //! * `/keyspaces/NAME/…`: the pages of one keyspace (`visit`).
@@ -19,6 +20,7 @@ pub mod copy;
 mod directory;
 pub mod drain;
 pub mod keyspaces;
+pub mod log_level;
 mod namesakes;
 mod operators;
 mod others;
@@ -154,7 +156,12 @@ pub(crate) fn for_operators<S: Clone + Send + Sync + 'static>(routes: Router<S>,
 }
 
 fn router(pages: Arc<Pages>) -> Router {
-    let drain = for_operators(Router::new().route("/v1/drain", post(drain::drain)), &pages);
+    let drain = for_operators(
+        Router::new()
+            .route("/v1/drain", post(drain::drain))
+            .route(log_level::PATH, get(log_level::show).post(log_level::change)),
+        &pages,
+    );
     let of_the_node = drain.merge(console::router(&pages)).with_state(pages.clone());
     of_a_log(pages).merge(of_the_node)
 }

@@ -2,6 +2,7 @@
 
 mod authority;
 mod json;
+mod logs;
 mod metrics;
 mod proxies;
 mod socket;

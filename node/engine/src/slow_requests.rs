@@ -1,0 +1,275 @@
+//! The warning about a slow request, which says where its time went.
+//!
+//! A request measures its own stages. Commits, fsyncs and applies serve whole batches, so the driver notes the slow ones for the log, and the
+//! warning has the longest of each kind that ended during the request.
+
+use std::collections::VecDeque;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use paxos::{Input, Slot, WriteId};
+use quorum::NodeId;
+use settings::Settings;
+use settings::keyspace::DEFAULT;
+use tracing::warn;
+
+use crate::requests::Requests;
+
+/// At most one warning in this time, for each keyspace.
+const WARNING_INTERVAL: Duration = Duration::from_secs(5);
+
+/// A step of the log is noted from this part of the threshold on.
+const NOTED_FRACTION: u32 = 10;
+
+/// The number of slow steps that are kept.
+const MAX_STEPS: usize = 256;
+
+/// The number of unfinished writes, and of unapplied slots, whose start is kept.
+const MAX_PENDING: usize = 4096;
+
+/// Work of the log that requests wait for.
+#[derive(Copy, Clone, Debug, PartialEq, Eq)]
+enum Step {
+    /// From the proposal of a slot to the vote of this node, which completed its quorum.
+    Quorum(NodeId),
+    /// From a write to the journal to its fsync.
+    Fsync,
+    /// From the choice of a slot to its application.
+    Apply,
+}
+
+/// The slow requests of one log.
+pub struct SlowRequests {
+    keyspace: String,
+    /// Zero turns the warning off.
+    threshold: Duration,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    /// Each with its end and its duration, the oldest first.
+    steps: VecDeque<(Step, Instant, Duration)>,
+    warned: Option<Instant>,
+    /// Slow requests since the last warning.
+    suppressed: u64,
+}
+
+impl SlowRequests {
+    /// For the log with these settings.
+    #[must_use]
+    pub fn new(settings: &Settings) -> SlowRequests {
+        SlowRequests {
+            keyspace: settings.keyspace_name().unwrap_or(DEFAULT).to_owned(),
+            threshold: settings.log.slow_request,
+            state: Mutex::default(),
+        }
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        // It stays valid after a panic.
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// A slot was chosen `took` after its proposal, with the vote of `last`.
+    pub(crate) fn note_quorum(&self, took: Duration, last: NodeId) {
+        self.note(Step::Quorum(last), took);
+    }
+
+    fn note(&self, step: Step, took: Duration) {
+        if self.threshold.is_zero() || took < self.threshold / NOTED_FRACTION {
+            return;
+        }
+        let mut state = self.state();
+        if state.steps.len() == MAX_STEPS {
+            state.steps.pop_front();
+        }
+        state.steps.push_back((step, Instant::now(), took));
+    }
+}
+
+impl State {
+    /// The number of suppressed warnings, if the next one is due.
+    fn admit_warning(&mut self, now: Instant) -> Option<u64> {
+        if self.warned.is_some_and(|warned| now < warned + WARNING_INTERVAL) {
+            self.suppressed += 1;
+            return None;
+        }
+        self.warned = Some(now);
+        Some(std::mem::take(&mut self.suppressed))
+    }
+
+    /// The longest step of a kind that has ended since then.
+    fn longest(&self, since: Instant, is_kind: impl Fn(Step) -> bool) -> Option<(Step, Duration)> {
+        let steps = self
+            .steps
+            .iter()
+            .filter(|(step, ended, _)| *ended >= since && is_kind(*step));
+        steps
+            .map(|(step, _, took)| (*step, *took))
+            .max_by_key(|(_, took)| *took)
+    }
+}
+
+/// The driver's measurement of fsyncs and applies.
+#[derive(Default)]
+pub struct StepTimer {
+    writes: VecDeque<(WriteId, Instant)>,
+    slots: VecDeque<(Slot, Instant)>,
+}
+
+impl StepTimer {
+    /// The writes from `first` on go to the journal.
+    pub(crate) fn begin_write(&mut self, first: WriteId) {
+        if self.writes.len() < MAX_PENDING {
+            self.writes.push_back((first, Instant::now()));
+        }
+    }
+
+    /// A slot goes to the applier.
+    pub(crate) fn begin_apply(&mut self, slot: Slot) {
+        if self.slots.len() < MAX_PENDING {
+            self.slots.push_back((slot, Instant::now()));
+        }
+    }
+
+    /// Notes the step that `input` ends, if any.
+    pub(crate) fn observe(&mut self, input: &Input, slow: &SlowRequests) {
+        let ended = match input {
+            Input::Persisted(write) => finish(&mut self.writes, *write).map(|took| (Step::Fsync, took)),
+            Input::Applied(slot) => finish(&mut self.slots, *slot).map(|took| (Step::Apply, took)),
+            _ => None,
+        };
+        if let Some((step, took)) = ended {
+            slow.note(step, took);
+        }
+    }
+}
+
+/// Removes all up to `last`; returns the age of the oldest of them.
+fn finish<T: Ord + Copy>(pending: &mut VecDeque<(T, Instant)>, last: T) -> Option<Duration> {
+    let done = pending.partition_point(|(id, _)| *id <= last);
+    pending.drain(..done).next().map(|(_, begun)| begun.elapsed())
+}
+
+/// The stages of a request, in their order.
+#[derive(Copy, Clone, Debug, PartialEq, Eq)]
+pub enum Stage {
+    /// It waits for its keyspace's limit of writes, or for its turn.
+    Queue,
+    /// A write is committed and applied, or the state is confirmed for a linearizable read.
+    Consensus,
+    /// The state is read.
+    Read,
+}
+
+/// Measures one request. Dropping it logs the warning if the request was slow, also if its client has given up.
+pub struct RequestTimer<'r> {
+    slow: Option<&'r SlowRequests>,
+    requests: &'r Requests,
+    method: &'static str,
+    bytes: usize,
+    begun: Instant,
+    /// When each stage after the first began.
+    stages: [Option<Instant>; 2],
+}
+
+impl<'r> RequestTimer<'r> {
+    /// Begins in [`Stage::Queue`], for a request of so many `bytes` to the log of `requests`.
+    #[must_use]
+    pub fn start(
+        slow: Option<&'r SlowRequests>,
+        requests: &'r Requests,
+        method: &'static str,
+        bytes: usize,
+    ) -> RequestTimer<'r> {
+        RequestTimer {
+            slow: slow.filter(|slow| !slow.threshold.is_zero()),
+            requests,
+            method,
+            bytes,
+            begun: Instant::now(),
+            stages: [None; 2],
+        }
+    }
+
+    /// The request enters a stage.
+    pub fn enter(&mut self, stage: Stage) {
+        match stage {
+            Stage::Queue => {}
+            Stage::Consensus => self.stages[0] = Some(Instant::now()),
+            Stage::Read => self.stages[1] = Some(Instant::now()),
+        }
+    }
+
+    fn warn(&self, slow: &SlowRequests, now: Instant) {
+        let status = self.requests.status();
+        // An administrator has allowed writes to wait for that long.
+        if now - self.begun < slow.threshold + Duration::from_millis(status.reads.write_within_ms) {
+            return;
+        }
+        let mut state = slow.state();
+        let Some(suppressed) = state.admit_warning(now) else {
+            return;
+        };
+        let quorum = state.longest(self.begun, |step| matches!(step, Step::Quorum(_)));
+        let [fsync, apply] = [Step::Fsync, Step::Apply].map(|kind| state.longest(self.begun, |step| step == kind));
+        drop(state);
+
+        let read = self.stages[1].unwrap_or(now);
+        let consensus = self.stages[0].unwrap_or(read);
+        let took = |step: Option<(Step, Duration)>| step.map(|(_, took)| took);
+        let name = |node: u64| status.member(node).map(|member| member.name.as_str());
+        let waited_for = match quorum {
+            Some((Step::Quorum(node), _)) => name(node.0),
+            _ => None,
+        };
+        let remote_leader = status.leader.filter(|leader| *leader != status.node);
+        let remote_leader = remote_leader.filter(|_| self.stages[0].is_some());
+        let forwarding = (read - consensus).saturating_sub(took(apply).unwrap_or_default());
+        warn!(
+            keyspace = %slow.keyspace,
+            method = %self.method,
+            request_bytes = self.bytes,
+            took_ms = millis(now - self.begun),
+            queue_ms = millis(consensus - self.begun),
+            consensus_ms = millis(read - consensus),
+            read_ms = self.stages[1].map(|read| millis(now - read)),
+            forwarded_to = remote_leader.and_then(name),
+            forwarding_ms = remote_leader.map(|_| millis(forwarding)),
+            quorum_ms = took(quorum).map(millis),
+            waited_for,
+            fsync_ms = took(fsync).map(millis),
+            apply_ms = took(apply).map(millis),
+            has_quorum = status.commits(),
+            suppressed,
+            "slow request"
+        );
+    }
+}
+
+impl Drop for RequestTimer<'_> {
+    fn drop(&mut self) {
+        let now = Instant::now();
+        if let Some(slow) = self.slow.filter(|slow| now - self.begun >= slow.threshold) {
+            self.warn(slow, now);
+        }
+    }
+}
+
+fn millis(span: Duration) -> u64 {
+    u64::try_from(span.as_millis()).unwrap_or(u64::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn warnings_are_rate_limited_and_count_the_suppressed_ones() {
+        let (mut state, begun) = (State::default(), Instant::now());
+        let seconds = [0, 1, 4, 5, 6, 60];
+        let admitted = seconds.map(|second| state.admit_warning(begun + Duration::from_secs(second)));
+        assert_eq!(admitted, [Some(0), None, None, Some(2), None, Some(1)]);
+    }
+}

@@ -1,0 +1,74 @@
+//! The log of a running node: warnings about slow requests, and changes of its level.
+
+use serde_json::Value;
+
+use crate::keyspaces::put_soon;
+use crate::support::operator::{done, move_leader, refused, synod};
+use crate::support::{Cluster, Member, PATIENCE, put};
+
+const JSON_LOG: &str = "[log]\nformat = \"json\"\n";
+
+fn events(member: &Member) -> Vec<Value> {
+    let log = member.logged();
+    log.lines().filter_map(|line| serde_json::from_str(line).ok()).collect()
+}
+
+/// Writes through a node until it has logged an event that is `wanted`.
+async fn provoke(cluster: &Cluster, member: &Member, wanted: impl Fn(&Value) -> bool) -> Value {
+    let begun = std::time::Instant::now();
+    loop {
+        put_soon(cluster, member.clients, put("secret-key", "value")).await;
+        if let Some(event) = events(member).into_iter().find(&wanted) {
+            return event;
+        }
+        assert!(begun.elapsed() < PATIENCE, "{}", member.logged());
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_slow_request_is_logged_with_the_node_and_the_disk_that_it_waited_for() {
+    let mut cluster = Cluster::prepare_with(2, "majority", &[], &format!("{JSON_LOG}slow_request = \"200ms\"\n"));
+    cluster.members[1].arguments = ["--set", "sync_delay=250ms"].map(str::to_owned).into();
+    cluster.members.iter_mut().for_each(|member| member.start(true));
+    cluster.leader().await;
+    move_leader(&cluster, 1).await;
+    let is_delayed = |event: &Value, field: &str| event[field].as_u64() >= Some(250);
+
+    let waited = |event: &Value| event["waited_for"] == "n2" && is_delayed(event, "quorum_ms");
+    let at_leader = provoke(&cluster, &cluster.members[0], waited).await;
+    assert_eq!(
+        (&at_leader["keyspace"], &at_leader["method"]),
+        (&"default".into(), &"Put".into())
+    );
+    assert!(at_leader["request_bytes"].as_u64() >= Some(15), "{at_leader}");
+    let forwarded = |event: &Value| event["forwarded_to"] == "n1" && is_delayed(event, "fsync_ms");
+    provoke(&cluster, &cluster.members[1], forwarded).await;
+    assert!(
+        cluster
+            .members
+            .iter()
+            .all(|member| !member.logged().contains("secret-key"))
+    );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_administrator_changes_the_log_level_of_a_running_node() {
+    let settings =
+        format!("{JSON_LOG}level = \"error\"\nslow_request = \"1ms\"\n\n[operators]\ntoken_file = \"token\"\n");
+    let mut cluster = Cluster::prepare_with(1, "majority", &[], &settings);
+    std::fs::write(cluster.folder.path().join("token"), "the-administrators-token").expect("written");
+    cluster.members[0].arguments = ["--set", "sync_delay=2ms"].map(str::to_owned).into();
+    cluster.members[0].start(true);
+    cluster.leader().await;
+    let member = &cluster.members[0];
+
+    refused(&cluster, &["log-level", "debug"]).await;
+    assert_eq!(synod(&cluster, &["log-level", "degub"]).await.status.code(), Some(2));
+    assert_eq!(events(member), Vec::<Value>::new());
+    let changed = done(&cluster, &["log-level", "warn", "--token-file", "token"]).await;
+    assert!(changed.contains("warn (configured: error)"), "{changed}");
+    provoke(&cluster, member, |event| event["level"] == "WARN").await;
+    done(&cluster, &["log-level", "--reset", "--token-file", "token"]).await;
+    let shown = done(&cluster, &["log-level", "--token-file", "token"]).await;
+    assert!(shown.contains("error (configured: error)"), "{shown}");
+}
