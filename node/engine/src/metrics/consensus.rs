@@ -53,6 +53,14 @@ impl ConsensusMetrics {
             "synod_quorum_wait_seconds_total",
             "Time spent waiting for the vote that completed a quorum, by that vote's region.",
         );
+        let events = counters(
+            registry,
+            "synod_consensus_events_total",
+            "Events of the core: canvasses, candidacies, step-downs, lost quorums, misaddressed messages.",
+            &["event"],
+        );
+        // A series that begins at 1 shows no increase, and the first lost quorum must not be missed.
+        events.with_label_values(&["quorum_lost"]);
         ConsensusMetrics {
             phase1: phases.with_label_values(&["1"]),
             phase2: phases.with_label_values(&["2"]),
@@ -64,12 +72,7 @@ impl ConsensusMetrics {
                 "synod_leader_reluctance",
                 "The reluctance that this leader has in its settings; 0 while this node does not lead.",
             ),
-            events: counters(
-                registry,
-                "synod_consensus_events_total",
-                "Events of the core: canvasses, candidacies, step-downs, lost quorums, misaddressed messages.",
-                &["event"],
-            ),
+            events,
             clocks: gauges(
                 registry,
                 "synod_peer_clock_difference_ppm",

@@ -93,11 +93,6 @@ impl Logs {
         hearings
     }
 
-    /// Whether this node has caught up in every log of which it is a member, and each leader would get its vote.
-    pub(crate) async fn is_level(&self) -> bool {
-        self.first_without_own_vote(&self.hear_all().await).is_none()
-    }
-
     /// The first of these logs of which this node is a member, and whose leader would not get its vote.
     pub(crate) fn first_without_own_vote<'h>(&self, hearings: &'h [Hearing]) -> Option<&'h Hearing> {
         hearings.iter().find(|hearing| {

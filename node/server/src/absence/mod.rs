@@ -54,6 +54,8 @@ struct Sightings {
     learned: BTreeMap<NodeId, (u64, Instant)>,
     /// The nodes that this one keeps refusing: the first time, and the last.
     refused: BTreeMap<NodeId, (Instant, Instant)>,
+    /// The log that was last reported as the reason why this node's own leave goes on.
+    awaited_log: Option<String>,
 }
 
 /// Why a request about a leave is not done.

@@ -7,8 +7,9 @@ use std::time::{Duration, Instant};
 use paxos::Slot;
 use quorum::NodeId;
 use status::Role;
-use storage::machine::{Leave, Leaves};
+use storage::machine::{Hearing, Leave, Leaves};
 use tokio::time::sleep;
+use tracing::info;
 
 use super::{Absence, Refused, Sightings};
 
@@ -60,8 +61,20 @@ impl Absence {
             }
         }
         let back = self.used_leave(&leaves);
-        if back.is_some() && self.logs.is_level().await {
-            self.end(back, "the node is back").await?;
+        if back.is_none() {
+            return Ok(());
+        }
+        let hearings = self.logs.hear_all().await;
+        match self.logs.first_without_own_vote(&hearings) {
+            None => self.end(back, "the node is back").await?,
+            Some(Hearing { log, .. }) => {
+                if self.times().awaited_log.replace(log.clone()).as_ref() != Some(log) {
+                    info!(
+                        keyspace = log,
+                        "the leave of this node goes on until it votes in every keyspace"
+                    );
+                }
+            }
         }
         Ok(())
     }

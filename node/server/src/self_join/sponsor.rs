@@ -149,7 +149,7 @@ impl Sponsor {
         if status.member(node.0).is_some_and(|member| member.connected) {
             return Err(Postponement::StillRunning(node).into());
         }
-        check_dispensable(node, &hearings)?;
+        check_dispensable(node, &hearings, &status)?;
         let next = with(present, applicant)?;
         if let Some(reason) = self.others.namesake(next.members()) {
             return Err(Rejection::HostNameTaken(reason).into());
@@ -176,13 +176,16 @@ impl Sponsor {
 
 /// V7: checks that no log needs the node's earlier disk, which may only be unmounted, nor its new one, which may never start. The first hearing is
 /// that of `default`, where the change needs the promises of a phase 1 quorum (R3), also if it only adds a learner.
-fn check_dispensable(node: NodeId, hearings: &[Hearing]) -> Result<(), Postponement> {
+fn check_dispensable(node: NodeId, hearings: &[Hearing], status: &NodeStatus) -> Result<(), Postponement> {
     for (index, hearing) in hearings.iter().enumerate() {
         let voters = hearing.voters();
         let voters = voters.ok_or_else(|| Postponement::NoLeader(hearing.log.clone()))?;
         if hearing.hears(node) {
             return Err(Postponement::StillRunning(node));
         }
+        // V6: a node on leave may stop at any moment.
+        let on_leave = status.members.iter().filter(|member| member.on_leave);
+        let voters = on_leave.fold(voters, |voters, member| voters.without(NodeId(member.node)));
         let had_vote = voters.unavailable().iter().any(|member| member.node == node);
         match MissingQuorum::check(&hearing.log, &voters) {
             Err(missing) if had_vote => return Err(Postponement::DiskNeeded(missing, node)),
@@ -277,7 +280,7 @@ mod tests {
                 hearing("default", default.0, default.1),
                 hearing("orders", orders.0, orders.1),
             ];
-            check_dispensable(NodeId(node), &hearings).map_err(|reason| reason.to_string())
+            check_dispensable(NodeId(node), &hearings, &NodeStatus::default()).map_err(|reason| reason.to_string())
         };
         let (three, four) = (&[1, 2, 3][..], &[1, 2, 3, 4][..]);
         assert_eq!(check(5, ("counts 4/2", four), ("majority", three)), Ok(()));
@@ -307,5 +310,22 @@ mod tests {
             let refused = check(node, default, orders).expect_err(reason);
             assert!(refused.contains(reason), "{refused}");
         }
+    }
+
+    #[test]
+    fn an_admission_does_not_count_on_a_node_on_leave() {
+        let hearings = [
+            hearing("default", "majority", &[1, 2, 3, 4]),
+            hearing("orders", "counts 4/2", &[1, 2, 3, 4]),
+        ];
+        let mut status = NodeStatus::default();
+        assert!(check_dispensable(NodeId(5), &hearings, &status).is_ok());
+        status.members.push(status::MemberStatus {
+            node: 2,
+            on_leave: true,
+            ..Default::default()
+        });
+        let refused = check_dispensable(NodeId(5), &hearings, &status);
+        assert!(matches!(refused, Err(Postponement::DiskNeeded(..))), "{refused:?}");
     }
 }
