@@ -30,6 +30,9 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(6);
 const SETTLING_TIME: Duration = Duration::from_millis(1500);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
+/// How many identities a node gets by self-join within a day.
+const IDENTITIES_A_DAY: u64 = 3;
+
 /// Heartbeats pass at this rate, and a snapshot takes long.
 const THROTTLED: Bandwidth = Bandwidth {
     bytes_per_second: 24_000,
@@ -103,6 +106,8 @@ impl Drills {
         let (applicant, dead) = (nodes[0], nodes[1]);
         self.await_votes().await?;
 
+        let first_epoch = self.epoch().await;
+
         // First beside a dead node, under a leader that has no promise of it.
         self.move_leader(nodes[2]).await;
         let spares_two = nodes.len() > 3 && !cluster.plan.system.ends_with("/4");
@@ -123,17 +128,14 @@ impl Drills {
         cluster.restart(dead, None)?;
         self.check_commits("the return of a node").await?;
 
-        for step in [
-            JoinStep::Asking,
-            JoinStep::Admitted,
-            JoinStep::CreatingDirectory,
-            JoinStep::Serving,
-        ] {
-            // A node gets only three identities a day.
-            if step != JoinStep::Admitted || !is_admitted {
+        for step in [JoinStep::Asking, JoinStep::Admitted, JoinStep::CreatingDirectory] {
+            // Each step may cost an identity, and the last one of the day is needed for the start that succeeds.
+            let has_spare_identity = self.epoch().await + 1 < first_epoch + IDENTITIES_A_DAY;
+            if has_spare_identity && (step != JoinStep::Admitted || !is_admitted) {
                 self.kill_applicant_at(applicant, step).await?;
             }
         }
+        self.kill_applicant_at(applicant, JoinStep::Serving).await?;
         cluster.restart(applicant, None)?;
         self.await_votes().await
     }
@@ -154,6 +156,11 @@ impl Drills {
             // It has no ports yet.
             seat.state = State::Taken;
         }
+        let timeout = if step == JoinStep::Serving {
+            RECOVERY_TIMEOUT
+        } else {
+            STEP_TIMEOUT
+        };
         let begun = Instant::now();
         let is_reached = loop {
             let is_reached = match step {
@@ -162,7 +169,7 @@ impl Drills {
                 JoinStep::CreatingDirectory => cluster.seat(node).has_data_directory(),
                 JoinStep::Serving => cluster.keyspaces_at(node).await.is_some(),
             };
-            if is_reached || begun.elapsed() > STEP_TIMEOUT {
+            if is_reached || begun.elapsed() > timeout {
                 break is_reached;
             }
             sleep(POLL_INTERVAL).await;
@@ -212,6 +219,10 @@ impl Drills {
                 .command("leave during a snapshot", &ask, RECOVERY_TIMEOUT)
                 .await
             {
+                // Once the snapshot is installed the log may rightly depend on that node, and its link must carry the clients' writes.
+                if !cluster.client_statuses().await.iter().any(is_fetching) {
+                    self.throttle(behind, None);
+                }
                 cluster.seat(node).kill();
                 stopped.push(node);
                 self.check_commits(&format!("the leave of node {node}")).await?;
@@ -234,6 +245,12 @@ impl Drills {
             sleep(20 * POLL_INTERVAL).await;
         }
         true
+    }
+
+    /// The newest epoch of `default` that any node knows. Each admission takes one.
+    async fn epoch(&self) -> u64 {
+        let statuses = self.scene.cluster.statuses().await;
+        statuses.iter().map(|status| status.epoch).max().unwrap_or_default()
     }
 
     fn throttle(&self, node: NodeId, bandwidth: Option<Bandwidth>) {
