@@ -123,8 +123,16 @@ async fn nothing_counts_on_a_member_that_fetches_a_snapshot_or_has_just_died() {
         metrics.contains("synod_quorum_slack{phase=\"2\",scope=\"node\"} 0"),
         "{metrics}"
     );
-    let said = refused(&cluster, &["member", "demote", "n2", "--patience=3s"]).await;
-    assert!(said.contains("n3"), "{said}");
+    let present = status_in(&cluster.members[0], "").await.governing().remove(0);
+    let mut without_second = present.proposal().clone();
+    without_second.members.remove(1);
+    let without_second = present.followed_by(without_second).expect("safe");
+    let request = serde_json::json!({ "configuration": without_second.proposal() }).to_string();
+    let answer = cluster.members[0]
+        .post("/v1/reconfigure", &request)
+        .await
+        .expect("an answer");
+    assert!(answer.contains("n3 does not vote: it is catching up"), "{answer}");
 
     // The leader still answers reads, which n3 confirms.
     cluster.members[1].stop();
