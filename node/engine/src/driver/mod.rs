@@ -322,6 +322,8 @@ impl Driver {
 
     /// V3: answers the questions about members for which this leader has heard enough.
     fn answer_vote_checks(&mut self, now: Time) {
+        // The core measures a member's silence up to its last step.
+        self.replica.step(now, Input::Tick);
         let (core, published) = (self.replica.status(), self.publisher.status.borrow().clone());
         let is_connected = |node: NodeId| node.0 == published.node || self.transport.is_connected(node);
         // Silence is judged by the checks themselves, because the published status may be seconds old.

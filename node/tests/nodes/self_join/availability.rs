@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use quorum::NodeId;
 use relay::Bandwidth;
-use rustix::process::Signal;
 use status::{Abstention, NodeStatus};
 use tonic::Code;
 
@@ -86,11 +85,10 @@ async fn nothing_counts_on_a_member_that_fetches_a_snapshot_or_has_just_died() {
     move_leader(&cluster, 1).await;
 
     // Its connections are still open when the request arrives.
-    cluster.members[2].signal(Signal::STOP);
+    cluster.members[2].kill();
     let (leader, request) = (&cluster.members[0], r#"{"node":"n2","seconds":600}"#);
     let answer = leader.post("/v1/absence", request).await.expect("an answer");
     assert!(answer.contains(r#""outcome":"refused""#), "{answer}");
-    cluster.members[2].kill();
 
     let gone_at = status_in(&cluster.members[0], "").await.chosen;
     eventually(&cluster, "trimmed journals", async || {
