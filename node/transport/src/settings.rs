@@ -58,7 +58,7 @@ pub struct TransportSettings {
     pub replication: QueueLimits,
     /// The limits of a peer's bulk queue.
     pub bulk: QueueLimits,
-    /// Whether only [calls](super::call) are accepted, so that other nodes do not take this process for a running member.
+    /// Whether only [calls](super::call()) are accepted, so that other nodes do not take this process for a running member.
     pub calls_only: bool,
     /// The longest frame, in bytes of payload, that is sent or accepted.
     pub max_frame: usize,
