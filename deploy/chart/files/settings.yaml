@@ -50,6 +50,7 @@
 - listen.peers
 - log.format
 - log.level
+- log.slow_request
 - member.address
 - member.client_url
 - member.name
