@@ -191,9 +191,14 @@ impl LeaderClock {
         self.rate.note_and_report(cx, ballot.leader, reading);
     }
 
-    /// D8: whether this node may grant leases, and serve reads under read leases.
+    /// D8: whether this node may grant leases.
     pub(crate) fn keeps_time(&self, cx: &Context) -> bool {
         self.rate.keeps_time(cx)
+    }
+
+    /// D8: whether this node may serve reads under read leases. They can arrive before a new process knows that its log uses leases.
+    pub(crate) fn allows_read_leases(&self, cx: &Context) -> bool {
+        !self.rate.is_excessive(cx) || mutated(Mutant::WrongClockTrusted)
     }
 }
 

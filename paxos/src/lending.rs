@@ -248,7 +248,7 @@ impl Replica {
 
     /// D14: a read lease also serves the reads that wait for a higher slot.
     pub(crate) fn on_read_lease(&mut self, lease: message::ReadLease) {
-        if !self.leader_clock.keeps_time(&self.cx) {
+        if !self.leader_clock.allows_read_leases(&self.cx) {
             // D8: a new leader, or one that has restarted, does not know that yet.
             return;
         }
