@@ -145,6 +145,7 @@ async fn serve(settings: Arc<Settings>, start: Start, wish: stop::StopSignal) ->
         me,
         logs.caller.clone(),
         transport.clone(),
+        drain.clone(),
     ));
     let absence = Arc::new(Absence::new(logs.clone(), on_leave, AbsenceMetrics::new(&registry)));
     tokio::spawn(absence.clone().keep());

@@ -7,6 +7,7 @@
 
 use std::time::Duration;
 
+use engine::drain::{Drain, Timeouts};
 use engine::requests::Requests;
 use paxos::MemberId;
 use status::NodeStatus;
@@ -20,7 +21,13 @@ use crate::calls::{Answer, Caller, Question};
 const CHECK_INTERVAL: Duration = Duration::from_secs(3);
 
 /// `default` is the log with the cluster's members, and `me` this node there. Ends when it has disconnected.
-pub(crate) async fn disconnect_when_superseded(default: Requests, me: MemberId, caller: Caller, transport: Transport) {
+pub(crate) async fn disconnect_when_superseded(
+    default: Requests,
+    me: MemberId,
+    caller: Caller,
+    transport: Transport,
+    drain: Drain,
+) {
     let is_dismissed = |status: &NodeStatus| status.may_stop.is_some();
     loop {
         // A process that the leader talks to is the member.
@@ -39,10 +46,17 @@ pub(crate) async fn disconnect_when_superseded(default: Requests, me: MemberId, 
                 error!(
                     incarnation = %me.incarnation,
                     reported_by = %peer.node,
-                    "this node runs elsewhere under a later identity, so this process disconnects from its peers: stop it, and do not use its \
-                     data directory again"
+                    "this node runs elsewhere under a later identity, and this process is no member any more: it disconnects from its peers \
+                     and clients. Stop it, and do not use its data directory again"
                 );
-                return transport.shutdown().await;
+                transport.shutdown().await;
+                // Its log may not have been told of the dismissal, and would go on reporting that it is ready.
+                let at_once = Timeouts {
+                    linger: Duration::ZERO,
+                    timeout: CHECK_INTERVAL,
+                };
+                drain.run(&default, at_once).await;
+                return;
             }
         }
         if is_dismissed(&status) {

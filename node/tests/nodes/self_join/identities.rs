@@ -96,6 +96,13 @@ async fn a_replaced_process_that_wakes_up_disconnects() {
         std::net::UdpSocket::bind(("127.0.0.1", old_port)).is_ok()
     })
     .await;
+    let old = &cluster.members[2];
+    eventually(&cluster, "the old process is not ready", async || {
+        old.get("/readyz")
+            .await
+            .is_some_and(|checks| checks.contains("[-]staying failed"))
+    })
+    .await;
     assert!(cluster.members[2].is_alive(), "its supervisor would start it again");
     put_soon(&cluster, clients, put("k", "still at the successor")).await;
 }
