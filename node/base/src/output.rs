@@ -1,7 +1,12 @@
 //! Printing that never panics.
 //!
-//! The standard library's `println!` panics on a full disk or a closed pipe, perhaps between two steps of a change. These macros of the
-//! same names go on: a message for standard error is dropped, and a result for standard output makes the command fail at its [`end`].
+//! The standard library's `println!` panics on a full disk or a closed pipe, possibly between two steps of a change.
+//! These macros have the same names but never interrupt the command:
+//!
+//! - A failed write to standard error is ignored.
+//! - If standard output is a closed pipe (`synod status | head -1`), further output is discarded silently, and the
+//!   command keeps its exit code. Commands that print until they are interrupted should check [`is_stdout_closed`].
+//! - Any other failed write to standard output makes the command fail in [`end`].
 
 use std::fmt::Arguments;
 use std::io::{self, Write};
@@ -56,10 +61,21 @@ pub fn note(written: io::Result<()>) {
     }
 }
 
-/// The exit code of a command that has ended with `code`: no success if a part of its result was not written.
+/// Returns whether a write has found that standard output is a pipe without a reader.
+pub fn is_stdout_closed() -> bool {
+    UNWRITTEN
+        .get()
+        .is_some_and(|error| error.kind() == io::ErrorKind::BrokenPipe)
+}
+
+/// Flushes standard output and returns the exit code of a command that finished with `code`.
+///
+/// Success becomes failure if output was lost for any reason other than a closed pipe.
 pub fn end(code: ExitCode) -> ExitCode {
     note(io::stdout().flush());
-    let Some(error) = UNWRITTEN.get() else { return code };
+    let Some(error) = UNWRITTEN.get().filter(|_| !is_stdout_closed()) else {
+        return code;
+    };
     eprintln!("synod: the command has run, but its result could not be written to standard output: {error}");
     if code == ExitCode::SUCCESS {
         ExitCode::FAILURE
