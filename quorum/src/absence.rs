@@ -1,33 +1,37 @@
-//! Whether a configuration can spare one more member (rule V2).
+//! Decides whether one more member may stop for maintenance (rule V2).
 //!
-//! Deaths cannot be planned, but planned absences need not add up to one another, or to a death that is known.
+//! Failures cannot be planned, but maintenance must not lose a quorum in combination with other maintenance or with a
+//! known failure.
 //!
-//! One leave may use up the last reserve, so a dead node does not block upgrades. If no node is away, waiting would not help. The stop of a
-//! node that the leader does not hear changes nothing, so it is judged only beside those on leave, which may have counted on it.
+//! A single maintenance permit may use up the last slack, so that a failed node does not block upgrades. If all other
+//! voters are available, the permit is always granted, because waiting would not help. Stopping a node that the leader
+//! cannot reach changes nothing, so such a node is checked only against the members in maintenance, whose permits may
+//! have relied on it.
 
 use crate::{Configuration, NodeSet, Phase, QuorumSystem};
 
-/// Why a configuration cannot spare a member now.
+/// Why a member cannot stop for maintenance now.
 #[derive(Copy, Clone, Eq, PartialEq, Debug)]
 pub struct Shortage {
-    /// The phase that needs it.
+    /// The phase that needs the member.
     pub phase: Phase,
-    /// Whether a quorum would be left, but none after one more failure.
+    /// Whether a quorum would remain, but would not survive one more failure.
     pub of_reserve: bool,
-    /// The voters whose absence is in the way.
+    /// The other voters that are unavailable or in maintenance.
     pub away: NodeSet,
 }
 
 impl Configuration {
-    /// The objection to the absence of the member `going`, while the leader hears the members `heard` and those `on_leave` may stop at
-    /// any moment.
+    /// Returns why the member `going` must not stop, or `None` if it may. `heard` are the members that respond to the
+    /// leader, and `on_leave` are the members in maintenance, which may stop at any moment.
     ///
-    /// Only one leave may use up the last reserve, so that a dead member does not block upgrades. While no other voter is away there
-    /// is no objection, because waiting would not help.
+    /// Only one maintenance permit may use up the last slack, so that a failed member does not block upgrades. While
+    /// all other voters are available the result is `None`, because waiting would not help.
     #[must_use]
     pub fn shortage(&self, going: u8, heard: NodeSet, on_leave: NodeSet) -> Option<Shortage> {
         let others = self.universe().minus(NodeSet::single(going));
-        // Stopping a member that is down changes nothing. But it may be back in a moment, and other leaves may have counted on it.
+        // Stopping a member that is down changes nothing. But the member may return soon, and other maintenance permits
+        // may have relied on it.
         let is_up = heard.contains(going);
         let staying = if is_up { others & heard } else { others }.minus(on_leave);
         if !self.is_voter(going) || staying == others {
@@ -49,7 +53,7 @@ impl Configuration {
         Some(shortage(true, phase))
     }
 
-    /// A phase that these members cannot carry out. An election also needs one of them that may lead.
+    /// Returns a phase for which `members` have no quorum. An election also needs a member that may lead.
     pub(crate) fn lacking(&self, members: NodeSet) -> Option<Phase> {
         if !self.is_phase2_quorum(members) {
             return Some(Phase::Two);
@@ -64,7 +68,7 @@ mod tests {
 
     use super::*;
 
-    /// A member for each letter: `v`oter, `a`cceptor or `l`earner.
+    /// Builds a configuration with a member for each letter: `v`oter, `a`cceptor or `l`earner.
     fn configuration(system: &str, roles: &str) -> Configuration {
         let mut text = format!("system = \"{system}\"\n");
         for (node, letter) in (1..).zip(roles.chars()) {
@@ -77,7 +81,7 @@ mod tests {
         toml::from_str(&text).expect("safe")
     }
 
-    /// The first member wants to go. The others are `+` there, `-` down, or on `L`eave.
+    /// The first member requests maintenance. Each member is up (`+`), down (`-`) or in maintenance (`L`).
     #[test]
     fn a_member_may_go_if_the_rest_can_work() {
         let (lacks, is_last_reserve) = (|phase| Some((phase, false)), |phase| Some((phase, true)));

@@ -1,8 +1,9 @@
-//! A change from one configuration to the next: the effect on each member, and objections.
+//! Configuration changes: their effect on each member, and the reasons to reject them.
 //!
-//! Old and new quorums need not meet, because every slot has one configuration (R1). So the check of a change does not compare
-//! quorums. It has three questions: is it the next configuration, have its voters caught up, and could the new quorums lose
-//! acknowledged writes? Only the running cluster knows whether a learner has caught up; this file lists the members that must.
+//! Old and new quorums need not intersect, because every slot has exactly one configuration (R1). So validating a
+//! change does not compare quorums. It checks that the epoch is the next one, that the voters can have caught up, and
+//! that the new quorums cannot lose acknowledged writes. Only the running cluster knows whether a learner has caught
+//! up; this module lists the members that must have.
 
 use crate::resilience::{Domain, Hazard};
 use crate::{Configuration, Epoch, Incarnation, Member, QuorumSystem, Role};
@@ -14,11 +15,11 @@ use core::fmt;
 /// The effect of a change on a member.
 #[derive(Clone, Eq, PartialEq, Debug)]
 pub enum Fate {
-    /// It is new.
+    /// The member is new.
     Joins(Role),
-    /// It is no longer a member.
+    /// The member is removed.
     Leaves,
-    /// It has a new disk: the same node with a new incarnation, which has promised nothing yet.
+    /// The member has a new disk: the same node with a new incarnation, which has promised nothing yet.
     Replaced {
         /// The old incarnation.
         from: Incarnation,
@@ -27,13 +28,13 @@ pub enum Fate {
     },
     /// A learner becomes a voter.
     Promoted,
-    /// It becomes a learner.
+    /// The member becomes a learner.
     Demoted,
     /// An acceptor becomes a voter, and may lead.
     MayLead,
-    /// It becomes an acceptor, and does not lead.
+    /// The member becomes an acceptor, which votes but never leads.
     OnlyVotes,
-    /// Its description changes: the names of the changed keys.
+    /// The member's attributes change. Holds the names of the changed keys.
     Described(Vec<&'static str>),
 }
 
@@ -47,48 +48,48 @@ impl fmt::Display for Fate {
             Fate::Demoted => f.write_str("becomes a learner"),
             Fate::MayLead => f.write_str("becomes a voter, and so may lead"),
             Fate::OnlyVotes => f.write_str("becomes an acceptor: it votes and does not lead"),
-            Fate::Described(keys) => write!(f, "has another {}", keys.join(", ")),
+            Fate::Described(keys) => write!(f, "changes its {}", keys.join(", ")),
         }
     }
 }
 
-/// Why a change is refused, or needs the operator's acceptance.
+/// Why a change is rejected, or needs an administrator to accept a risk.
 #[derive(Clone, Eq, PartialEq, Debug)]
 #[non_exhaustive]
 pub enum Obstacle {
-    /// It is not the next configuration (R2): another change came first, or it is in force already.
+    /// The epoch is not the next one (R2): another change came first, or this change is already in force.
     NotNext {
         /// The newest epoch.
         newest: Epoch,
         /// The epoch of the change.
         proposed: Epoch,
     },
-    /// The window is fixed when a cluster is founded (R2).
+    /// The change alters the window, which is fixed when the cluster is bootstrapped (R2).
     OtherWindow {
         /// The window in slots.
         fixed: u64,
         /// The proposed value.
         proposed: u64,
     },
-    /// The voters that are members already are no phase 2 quorum, so no quorum can have caught up (R5).
+    /// The voters that are already members do not form a phase 2 quorum, so no quorum can have caught up (R5).
     Unready {
         /// The names of the new voters.
         newcomers: Vec<String>,
     },
     /// A member would return to an earlier incarnation.
     EarlierLife {
-        /// Its name.
+        /// The member's name.
         name: String,
-        /// Its present incarnation.
+        /// The member's current incarnation.
         present: Incarnation,
         /// The proposed value.
         proposed: Incarnation,
     },
-    /// The change could lose acknowledged writes (R7). The operator may accept that risk.
+    /// The change could lose acknowledged writes (R7). An administrator may accept that risk.
     Risk {
-        /// The single domain that could lose it: a node, which is one disk, or a zone.
+        /// The kind of failure domain that could lose writes: a node, which is one disk, or a zone.
         domain: Domain,
-        /// Each of them.
+        /// Each node or zone whose loss could lose writes.
         hazards: Vec<Hazard>,
     },
 }
@@ -98,16 +99,16 @@ impl fmt::Display for Obstacle {
         match self {
             Obstacle::NotNext { newest, proposed } => write!(
                 f,
-                "epoch {proposed} does not follow on epoch {newest}, which is the newest: the configuration has changed since"
+                "epoch {proposed} does not follow the newest epoch, {newest}: the configuration has changed in the meantime"
             ),
             Obstacle::OtherWindow { fixed, proposed } => write!(
                 f,
-                "alpha is {fixed} for as long as the cluster exists, it cannot become {proposed}"
+                "alpha is fixed at {fixed} for the lifetime of the cluster and cannot be changed to {proposed}"
             ),
             Obstacle::Unready { newcomers } => write!(
                 f,
-                "{} would be needed to commit and cannot have caught up: add new members as learners first, and promote them \
-                 when they have",
+                "{} would be needed to commit but cannot have caught up: add new members as learners first, and promote them \
+                 once they have caught up",
                 newcomers.join(", ")
             ),
             Obstacle::EarlierLife {
@@ -116,7 +117,7 @@ impl fmt::Display for Obstacle {
                 proposed,
             } => write!(
                 f,
-                "{name} is in incarnation {present}; incarnation {proposed} of it is gone for ever"
+                "{name} is in incarnation {present}; it cannot return to incarnation {proposed}"
             ),
             Obstacle::Risk { domain, hazards } => {
                 for (position, hazard) in hazards.iter().enumerate() {
@@ -134,7 +135,7 @@ impl fmt::Display for Obstacle {
 }
 
 impl Configuration {
-    /// The effect on every affected member, in the order of node numbers.
+    /// Returns the effect on every affected member, in the order of node numbers.
     #[must_use]
     pub fn fates(&self, before: &Configuration) -> Vec<(Member, Vec<Fate>)> {
         let mut fates: Vec<(Member, Vec<Fate>)> = Vec::new();
@@ -155,8 +156,8 @@ impl Configuration {
         fates
     }
 
-    /// The voters that did not vote before: each must have caught up, or be left out of the phase 2 quorum that takes over
-    /// (R5).
+    /// Returns the voters that did not vote in `before`. Each of them must have caught up, unless the new configuration
+    /// has a phase 2 quorum without it (R5).
     #[must_use]
     pub fn new_voters(&self, before: &Configuration) -> Vec<&Member> {
         let voted = |member: &Member| {
@@ -169,14 +170,15 @@ impl Configuration {
             .collect()
     }
 
-    /// The smallest domain whose loss could lose acknowledged writes of this configuration (R7): a node, with its disk, or a zone.
+    /// Returns the smallest domain whose loss could lose acknowledged writes of this configuration (R7): a node, with
+    /// its disk, or a zone.
     #[must_use]
     pub fn risk(&self) -> Option<Domain> {
         self.hazards().first().map(|hazard| hazard.domain)
     }
 
-    /// All objections to this configuration as the next one after `before` that follow from the two. A risk that
-    /// `before` has already is no objection.
+    /// Returns all obstacles to replacing `before` with this configuration that can be found by comparing the two. A
+    /// risk that `before` already has is not an obstacle.
     #[must_use]
     pub fn obstacles(&self, before: &Configuration) -> Vec<Obstacle> {
         let mut obstacles = vec![];
@@ -213,8 +215,8 @@ impl Configuration {
             });
         }
         let hazards = self.hazards();
-        // A node is the smaller domain, so its risk is the greater one. If the cluster has it already, the operator
-        // has accepted it and its consequences.
+        // A node is the smaller failure domain, so its risk is the greater one. If the cluster already has that risk,
+        // an administrator has accepted it and all lesser ones.
         let accepted = before.risk();
         if let Some(domain) = hazards.first().map(|hazard| hazard.domain)
             && accepted.is_none_or(|accepted| domain < accepted)

@@ -1,4 +1,4 @@
-//! A rule as the operator writes it, over nodes, zones and regions.
+//! Quorum rules as an administrator writes them, in terms of nodes, zones and regions.
 
 use crate::NodeId;
 use alloc::string::String;
@@ -19,7 +19,7 @@ pub enum Clause {
         /// The region or zone.
         area: Area,
     },
-    /// Clauses that hold and whose weights add up to enough.
+    /// A weighted threshold: the weights of the satisfied clauses must reach `count`.
     Of {
         /// The required sum of weights.
         count: Count,
@@ -40,7 +40,7 @@ pub enum Count {
 }
 
 impl Count {
-    /// The count out of `total`.
+    /// Returns the required count, given the `total`.
     pub(crate) fn of(self, total: u64) -> u64 {
         match self {
             Count::AtLeast(count) => u64::from(count),
@@ -53,7 +53,7 @@ impl Count {
 /// A region, or a zone in it: `us-east-1`, `us-east-1:a`. A zone with a unique name needs no region.
 #[derive(Clone, Eq, PartialEq, Hash, Debug)]
 pub struct Area {
-    /// The region; or the zone, if it stands alone.
+    /// The name of the region, or of the zone if no region is given.
     pub name: String,
     /// The zone, if the region is named as well.
     pub zone: Option<String>,

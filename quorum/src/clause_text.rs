@@ -1,14 +1,14 @@
-//! [`Clause`] as text and back, with the position of every fault.
+//! Parses and formats [`Clause`]s. Errors point to their position in the text.
 //!
 //! ```text
 //! system = "weighted" count ["/" count] "of" list      phase 1 / phase 2, over the same weights
-//!        | rule ["/" rule]                             phase 1 / phase 2; alone it is phase 2, and phase 1 the loosest that is safe
+//!        | rule ["/" rule]                             phase 1 / phase 2; a single rule is phase 2, and phase 1 is its dual
 //! rule   = both {"or" both}
 //! both   = term {"and" term}
 //! term   = "(" rule ")" | count "of" list | count "@" area | member
 //! list   = "(" rule ["=" weight] {"," rule ["=" weight]} ")"
 //! count  = number | "any" | "all" | "majority"
-//! area   = name [":" name]                              a name with other characters stands in double quotes
+//! area   = name [":" name]                              names with other characters need double quotes
 //! ```
 
 use crate::clause::{Area, Clause, Count};
@@ -22,22 +22,22 @@ use alloc::vec::Vec;
 use core::fmt::Write;
 use core::ops::Range;
 
-/// Brackets within brackets in a text.
+/// The maximum nesting depth of brackets.
 const MAX_BRACKETS: usize = 48;
-/// Lists within lists in a rule.
+/// The maximum nesting depth of lists.
 const MAX_LEVELS: usize = 16;
-/// Nodes, areas and lists in a system.
+/// The maximum number of nodes, areas and lists in a quorum system.
 const MAX_CLAUSES: usize = 1024;
-/// Characters of a long text that are shown around a fault.
+/// The number of characters of a long text that are shown around an error.
 const SHOWN: usize = 96;
 
-/// A system of clauses, and the position of each clause in its text, in the order in which clauses end.
+/// A parsed quorum system, with the span of each clause in the text. The spans are in post-order.
 pub(crate) struct Read {
     pub(crate) spec: SystemSpec,
     pub(crate) spans: Vec<Range<usize>>,
 }
 
-/// Reads a system of clauses. `known` returns the member with a name.
+/// Parses a system of clauses. `known` resolves the name of a member.
 pub(crate) fn read(text: &str, known: &dyn Fn(&str) -> Option<NodeId>) -> Result<Read, SpecError> {
     let mut reader = Reader {
         text,
@@ -53,7 +53,7 @@ pub(crate) fn read(text: &str, known: &dyn Fn(&str) -> Option<NodeId>) -> Result
     })
 }
 
-/// A fault under its position. Long texts are shortened to its surroundings.
+/// Formats an error with the text and a marker under `span`. A long text is shortened to an excerpt.
 pub(crate) fn pointed(text: &str, span: &Range<usize>, reason: &str) -> String {
     let before = text[..span.start].chars().count();
     let length = text[span.start..span.end].chars().count().max(1);
@@ -62,7 +62,7 @@ pub(crate) fn pointed(text: &str, span: &Range<usize>, reason: &str) -> String {
     } else {
         0
     };
-    // One character each, so that the marks stand where they should.
+    // Replace each control character with one space, so that the marker stays aligned.
     let plain = |c: char| if c.is_control() { ' ' } else { c };
     let shown: String = text.chars().skip(first).take(SHOWN).map(plain).collect();
     let (head, tail) = (
@@ -86,7 +86,7 @@ struct Reader<'a> {
     spans: Vec<Range<usize>>,
 }
 
-/// The next token with its position.
+/// The kind of a token.
 enum Token {
     Word,
     Quoted(String),
@@ -103,7 +103,7 @@ impl Reader<'_> {
         SpecError::new(pointed(self.text, span, reason))
     }
 
-    /// The next token, without taking it.
+    /// Returns the next token and its span without consuming it.
     fn peek(&self) -> Result<(Token, Range<usize>), SpecError> {
         let rest = &self.text[self.at..];
         let start = self.at + (rest.len() - rest.trim_start().len());
@@ -131,10 +131,10 @@ impl Reader<'_> {
                 _ => name.push(c),
             }
         }
-        Err(self.fault(&(start..start + 1), "a name in quotes has no end"))
+        Err(self.fault(&(start..start + 1), "the closing quote is missing"))
     }
 
-    /// Takes the next token if it is this word or sign.
+    /// Consumes the next token if it is the given word or symbol.
     fn eat(&mut self, wanted: &str) -> Result<bool, SpecError> {
         let (token, span) = self.peek()?;
         let there = matches!(token, Token::Word | Token::Sign(_)) && self.text[span.clone()] == *wanted;
@@ -161,9 +161,9 @@ impl Reader<'_> {
         let (token, span) = self.peek()?;
         if !matches!(token, Token::End) {
             let reason = if second.is_some() {
-                "a system has two rules, phase 1 / phase 2: here should be its end"
+                "expected the end of the text: a system has at most two rules, phase 1 / phase 2"
             } else {
-                "here may stand \"and\", \"or\", or \"/\" and the rule for phase 2"
+                "expected \"and\", \"or\", or \"/\" and the rule for phase 2"
             };
             return Err(self.fault(&span, reason));
         }
@@ -189,12 +189,12 @@ impl Reader<'_> {
         };
         self.expect(
             "of",
-            "here should stand \"of\" and a list, as in \"weighted 4/3 of (a=2, b, c, d=2)\"",
+            "expected \"of\" and a list, as in \"weighted 4/3 of (a=2, b, c, d=2)\"",
         )?;
         let of = self.list()?;
         let (token, span) = self.peek()?;
         if !matches!(token, Token::End) {
-            return Err(self.fault(&span, "here should be the end of the weighted system"));
+            return Err(self.fault(&span, "expected the end of the weighted system"));
         }
         self.spans.push(start.start..self.at);
         Ok(match second {
@@ -215,7 +215,7 @@ impl Reader<'_> {
         let (token, span) = self.peek()?;
         let word = self.text[span.clone()].to_owned();
         let (Token::Word, Some(count)) = (token, count(&word)) else {
-            let reason = "here should stand the weight that is enough, as in \"weighted 4/3 of (a=2, b, c, d=2)\" \
+            let reason = "expected the required weight, as in \"weighted 4/3 of (a=2, b, c, d=2)\" \
                           (phase 1 / phase 2)";
             return Err(self.fault(&span, reason));
         };
@@ -232,7 +232,7 @@ impl Reader<'_> {
         self.brackets += 1;
         if self.brackets > MAX_BRACKETS {
             let (_, span) = self.peek()?;
-            let reason = format!("there are more than {MAX_BRACKETS} brackets within each other");
+            let reason = format!("brackets are nested more than {MAX_BRACKETS} deep");
             return Err(self.fault(&span, &reason));
         }
         let rule = self.joined("or", Count::AtLeast(1), |reader| {
@@ -262,7 +262,7 @@ impl Reader<'_> {
         }
     }
 
-    /// Records the position of the clause that has just ended.
+    /// Records the span of the clause that was just parsed, and enforces the size limits.
     fn clause(&mut self, start: usize, clause: Clause) -> Result<Clause, SpecError> {
         let span = start..self.at;
         if self.spans.len() == MAX_CLAUSES {
@@ -270,7 +270,7 @@ impl Reader<'_> {
             return Err(self.fault(&span, &reason));
         }
         if levels(&clause) > MAX_LEVELS {
-            let reason = format!("there are more than {MAX_LEVELS} lists within each other");
+            let reason = format!("lists are nested more than {MAX_LEVELS} deep");
             return Err(self.fault(&span, &reason));
         }
         self.spans.push(span);
@@ -282,11 +282,11 @@ impl Reader<'_> {
         if matches!(token, Token::Sign('(')) {
             self.at = span.end;
             let rule = self.rule()?;
-            self.expect(")", "a bracket is not closed: here may stand \"and\", \"or\" or \")\"")?;
+            self.expect(")", "a bracket is not closed: expected \"and\", \"or\" or \")\"")?;
             return Ok(rule);
         }
         if !matches!(token, Token::Word) {
-            let reason = "here should stand a node, a region as in \"any@REGION\", or a list as in \"2 of (a, b, c)\"";
+            let reason = "expected a node, a region as in \"any@REGION\", or a list as in \"2 of (a, b, c)\"";
             return Err(self.fault(&span, reason));
         }
         let word = self.text[span.clone()].to_owned();
@@ -309,14 +309,14 @@ impl Reader<'_> {
             Some(node) => self.clause(span.start, Clause::Node(node)),
             None if self.next_is("@")? => Err(self.fault(
                 &span,
-                "before \"@\" stands how many of the region: a number, \"any\", \"majority\" or \"all\"",
+                "expected a count before \"@\": a number, \"any\", \"majority\" or \"all\"",
             )),
             None => Err(self.fault(&span, &format!("no member has the name \"{word}\""))),
         }
     }
 
     fn list(&mut self) -> Result<Vec<(u32, Clause)>, SpecError> {
-        self.expect("(", "here should stand a list in brackets, as in \"2 of (a, b, c)\"")?;
+        self.expect("(", "expected a list in brackets, as in \"2 of (a, b, c)\"")?;
         let mut of = Vec::new();
         loop {
             let clause = self.rule()?;
@@ -326,10 +326,7 @@ impl Reader<'_> {
                 break;
             }
         }
-        self.expect(
-            ")",
-            "here may stand \",\" and more of the list, \"=\" and a weight, or \")\"",
-        )?;
+        self.expect(")", "expected \",\" and another item, \"=\" and a weight, or \")\"")?;
         Ok(of)
     }
 
@@ -341,7 +338,7 @@ impl Reader<'_> {
                 self.at = span.end;
                 Ok(weight)
             }
-            _ => Err(self.fault(&span, "a weight is a number from 1")),
+            _ => Err(self.fault(&span, "a weight must be a positive number")),
         }
     }
 
@@ -357,7 +354,7 @@ impl Reader<'_> {
             Token::Word => self.text[span.clone()].to_owned(),
             Token::Quoted(name) => name,
             Token::Sign(_) | Token::End => {
-                return Err(self.fault(&span, "after \"@\" stands a region or a zone"));
+                return Err(self.fault(&span, "expected a region or a zone after \"@\""));
             }
         };
         self.at = span.end;
@@ -365,7 +362,7 @@ impl Reader<'_> {
     }
 }
 
-/// Whether a word is a count.
+/// Parses a word as a count.
 fn count(word: &str) -> Option<Count> {
     match word {
         "any" => Some(Count::AtLeast(1)),
@@ -383,7 +380,7 @@ fn levels(clause: &Clause) -> usize {
     }
 }
 
-/// Writes a system, and records the position of each clause, in the order in which they end.
+/// Formats a quorum system, and records the span of each clause in post-order.
 #[derive(Default)]
 pub(crate) struct Writer {
     pub(crate) text: String,
@@ -391,7 +388,7 @@ pub(crate) struct Writer {
 }
 
 impl Writer {
-    /// `None` if the system is not one of clauses.
+    /// Formats `spec`. Returns `None` if it is not a system of clauses.
     pub(crate) fn of(spec: &SystemSpec) -> Option<Writer> {
         let mut writer = Writer::default();
         match spec {

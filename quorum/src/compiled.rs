@@ -13,9 +13,10 @@ pub(crate) enum Compiled {
     Weights { k: u64, of: Weights },
     /// All bits of any one mask: the full lines of a grid.
     Lines(Box<[u64]>),
-    /// At least `k` of the groups, a group being a mask of which enough bits are there: zones, one cell of every row.
+    /// At least `k` groups, each a mask with the number of its bits that must be set. Used for zones, and for one cell
+    /// of every row.
     Groups { k: u32, of: Box<[(u64, u32)]> },
-    /// Rules that hold and whose weights add up to `k`.
+    /// Nested rules; the weights of the satisfied ones must add up to `k`.
     Nested { k: u64, of: Box<[(u64, Compiled)]> },
 }
 
@@ -78,7 +79,7 @@ impl Compiled {
     }
 }
 
-/// The rule as a count over a mask, if each member occurs once with weight 1.
+/// Returns the rule as a count over a mask, if each member occurs once with weight 1.
 fn flat(rule: &Rule) -> Option<(u64, u32)> {
     match rule {
         Rule::Node(index) => Some((NodeSet::single(*index).bits(), 1)),
@@ -95,10 +96,10 @@ fn flat(rule: &Rule) -> Option<(u64, u32)> {
     }
 }
 
-/// Members by weight: a mask of those that have it, and the weight.
+/// The members grouped by weight, as pairs of a mask and a weight.
 type Weights = Box<[(u64, u64)]>;
 
-/// The rule as masks with weights, if it is a threshold over members.
+/// Returns the rule as masks with weights, if it is a threshold over members.
 fn weights(rule: &Rule) -> Option<(u64, Weights)> {
     let Rule::Threshold { k, of } = rule else { return None };
     let mut weight_of = [0; NodeSet::CAPACITY];

@@ -1,4 +1,4 @@
-//! The checked configuration: its quorums always meet.
+//! A validated configuration, whose quorums always intersect.
 
 use crate::fingerprint::fingerprint;
 use crate::layout::Members;
@@ -15,10 +15,10 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
-/// Members, quorum system and window, known to be valid: every phase 1 quorum meets every phase 2 quorum, no quorum is
-/// empty, and each phase has one.
+/// The members, quorum system and window of a log, validated: every phase 1 quorum intersects every phase 2 quorum, no
+/// quorum is empty, and each phase has a quorum.
 ///
-/// [`Configuration::new`] is the only way to make one; decoding goes through it. A clone is a counted reference.
+/// [`Configuration::new`] is the only constructor, and deserialization goes through it. Clones are reference-counted.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(try_from = "Proposal", into = "Proposal")]
 pub struct Configuration(Arc<Checked>);
@@ -38,10 +38,11 @@ impl Configuration {
     /// The largest name, region, zone, address or URL, in bytes.
     pub const MAX_TEXT: usize = 255;
 
-    /// Checks a proposal. The result depends only on the proposal, not on the machine or a time limit (R2).
+    /// Validates a proposal. The result depends only on the proposal, not on the machine or a time limit (R2).
     ///
     /// # Errors
-    /// All its faults. The check that quorums meet runs only if the members and the quorum system are valid.
+    /// [`ConfigurationErrors`] with every error in the proposal. Quorum intersection is checked only if the members and
+    /// the quorum system are valid.
     pub fn new(proposal: Proposal) -> Result<Configuration, Faults> {
         let mut faults = faults_of_members(&proposal);
         let Proposal {
@@ -84,33 +85,33 @@ impl Configuration {
         }
     }
 
-    /// The number of the configuration, from 1.
+    /// Returns the number of the configuration, from 1.
     #[must_use]
     pub fn epoch(&self) -> Epoch {
         self.0.proposal.epoch
     }
 
-    /// The window, in slots: 1 to 65536.
+    /// Returns the window, in slots: 1 to 65536.
     #[must_use]
     pub fn alpha(&self) -> u64 {
         u64::from(self.0.proposal.alpha)
     }
 
-    /// The members, sorted by node number: member `i` is bit `i` of every [`NodeSet`] of this configuration.
+    /// Returns the members, sorted by node number: member `i` is bit `i` of every [`NodeSet`] of this configuration.
     #[must_use]
     pub fn members(&self) -> &[Member] {
         &self.0.proposal.members
     }
 
-    /// The index of the member with that node number *and* incarnation, voter or learner. Another incarnation of the same
-    /// node is not a member (A8, L3).
+    /// Returns the index of the member with that node number *and* incarnation, voter or learner. Another incarnation
+    /// of the same node is not a member (A8, L3).
     #[must_use]
     pub fn index_of(&self, node: NodeId, incarnation: Incarnation) -> Option<u8> {
         let index = self.search(node)?;
         (self.members()[index].incarnation == incarnation).then_some(index as u8)
     }
 
-    /// The member with that node number, whatever its incarnation.
+    /// Returns the member with that node number, whatever its incarnation.
     #[must_use]
     pub fn member(&self, node: NodeId) -> Option<&Member> {
         self.search(node).map(|index| &self.members()[index])
@@ -120,33 +121,33 @@ impl Configuration {
         self.members().binary_search_by_key(&node, |member| member.node).ok()
     }
 
-    /// Whether the member with this index counts in quorums.
+    /// Returns whether the member with this index counts in quorums.
     #[must_use]
     pub fn is_voter(&self, index: u8) -> bool {
         self.0.system.universe().contains(index)
     }
 
-    /// Whether the member with this index votes and may lead.
+    /// Returns whether the member with this index votes and may lead.
     #[must_use]
     pub fn may_lead(&self, index: u8) -> bool {
         let member = self.members().get(usize::from(index));
         member.is_some_and(|member| member.role.leads())
     }
 
-    /// The voters that may lead; at least one.
+    /// Returns the voters that may lead; at least one.
     #[must_use]
     pub fn leaders(&self) -> NodeSet {
         let all = 0..self.members().len() as u8;
         all.filter(|index| self.may_lead(*index)).collect()
     }
 
-    /// The quorum system as written.
+    /// Returns the quorum system as written.
     #[must_use]
     pub fn spec(&self) -> &SystemSpec {
         &self.0.proposal.system
     }
 
-    /// The proposal this was made from, members sorted by node number.
+    /// Returns the proposal this was made from, members sorted by node number.
     #[must_use]
     pub fn proposal(&self) -> &Proposal {
         &self.0.proposal
@@ -160,7 +161,7 @@ impl Configuration {
 }
 
 impl QuorumSystem for Configuration {
-    /// The voters.
+    /// Returns the voters.
     fn universe(&self) -> NodeSet {
         self.0.system.universe()
     }
@@ -198,7 +199,7 @@ impl From<Configuration> for Proposal {
     }
 }
 
-/// The rules of a quorum system over these members, known to meet.
+/// Builds the rules of a quorum system for these members, and proves that their quorums intersect.
 fn checked_system(sorted: &[(usize, Member)], spec: &SystemSpec) -> Result<RuleSystem, Vec<Fault>> {
     let members = Members::new(sorted);
     let [phase1, phase2] = members.rules(spec)?;
@@ -223,7 +224,7 @@ fn checked_system(sorted: &[(usize, Member)], spec: &SystemSpec) -> Result<RuleS
     }
 }
 
-/// The faults of the proposal apart from its quorum system.
+/// Validates everything in the proposal except its quorum system.
 fn faults_of_members(proposal: &Proposal) -> Vec<Fault> {
     let mut faults = Vec::new();
     let members = &proposal.members;
@@ -234,7 +235,7 @@ fn faults_of_members(proposal: &Proposal) -> Vec<Fault> {
         faults.push(Fault::AlphaOutOfRange { alpha: proposal.alpha });
     }
     if members.len() > NodeSet::CAPACITY {
-        // Listing the faults of all these members would not help, and the list may come from an untrusted sender.
+        // Listing errors for so many members would not help, and the list may come from an untrusted sender.
         faults.push(Fault::TooManyMembers { members: members.len() });
         return faults;
     }
@@ -298,7 +299,7 @@ fn is_address(address: &str) -> bool {
     host_is_plain && is_number(port) && port.parse::<u16>().is_ok_and(|port| port != 0)
 }
 
-/// Values that must be unique. Missing values are reported separately.
+/// Reports duplicates of a value that must be unique. Empty values are reported separately.
 fn faults_of_sharing<'a, V: Ord + ToString>(
     key: &'static str,
     members: &'a [Member],

@@ -1,22 +1,66 @@
-//! Converts clauses and members to rules: finds the members of a name, a region or a zone.
+//! Resolves clauses to rules, by looking up the members of each node, region and zone.
 
 use crate::clause::{Area, Clause, Count};
 use crate::clause_text::Writer;
 use crate::layout::Members;
 use crate::rule::total_weight;
-use crate::{Fault, Member, NodeSet, Rule, SystemSpec};
-use alloc::borrow::ToOwned;
-use alloc::format;
-use alloc::string::String;
+use crate::{Fault, Member, NodeId, NodeSet, Rule, RuleFault, SystemSpec, Who};
+use alloc::string::{String, ToString};
 use alloc::vec::Vec;
+use core::fmt;
 
-/// Maximum number of regions in a fault.
+/// The maximum number of regions listed in an error.
 const NAMED: usize = 12;
 
-/// The faulty clause, counted in the order in which they end, and its fault.
-type Wrong = (usize, String);
+/// The post-order index of an invalid clause, and its error.
+type Wrong = (usize, ClauseError);
 
-/// The first clause of `spec` that is invalid for these members. Also `None` if the members themselves are invalid.
+/// Why a clause is not valid for the given members.
+#[derive(Debug)]
+pub(crate) enum ClauseError {
+    NotAMember(NodeId),
+    Learner(Who),
+    TooFewVoters { area: String, wanted: u64, found: u64 },
+    UnknownArea { regions: Vec<String> },
+    AmbiguousZone { zone: String, regions: Vec<String> },
+    ZeroThreshold,
+    UnreachableThreshold { k: u64, total: u64 },
+    Rule(RuleFault),
+}
+
+impl fmt::Display for ClauseError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            ClauseError::NotAMember(node) => write!(f, "node {node} is not a member"),
+            ClauseError::Learner(member) => write!(f, "{member} is a learner, which is never counted in a quorum"),
+            ClauseError::TooFewVoters { area, wanted, found } => {
+                write!(f, "the rule needs {wanted} voters in {area}, which has only {found}")
+            }
+            ClauseError::UnknownArea { regions } => write!(
+                f,
+                "no voter is in a region or zone of this name; there are voters in {}{}",
+                regions[..regions.len().min(NAMED)].join(", "),
+                if regions.len() > NAMED { " and others" } else { "" }
+            ),
+            ClauseError::AmbiguousZone { zone, regions } => write!(
+                f,
+                "{zone} is a zone in {}: add the region, as in \"{}:{zone}\"",
+                regions.join(" and in "),
+                regions[0]
+            ),
+            ClauseError::ZeroThreshold => {
+                f.write_str("the count must be at least 1: the empty set must not be a quorum")
+            }
+            ClauseError::UnreachableThreshold { k, total } => {
+                write!(f, "{k} cannot be reached: the weights add up to only {total}")
+            }
+            ClauseError::Rule(error) => write!(f, "{error}"),
+        }
+    }
+}
+
+/// Returns the first clause of `spec` that is invalid for these members. Returns `None` if the members themselves are
+/// invalid.
 pub(crate) fn faulty_clause(members: &[Member], spec: &SystemSpec) -> Option<Wrong> {
     if members.len() > NodeSet::CAPACITY {
         return None;
@@ -32,13 +76,13 @@ pub(crate) fn faulty_clause(members: &[Member], spec: &SystemSpec) -> Option<Wro
 }
 
 impl Members<'_> {
-    /// The rules of a system of clauses that includes every voter.
+    /// Resolves a system of clauses, which must include every voter. Returns `None` for other kinds of system.
     pub(crate) fn rules_of_clauses(&self, spec: &SystemSpec) -> Option<Result<[Rule; 2], Vec<Fault>>> {
         let rules = match self.clauses(spec)? {
             Ok(rules) => rules,
             Err((clause, reason)) => {
                 let Writer { text, spans } = Writer::of(spec)?;
-                let span = spans[clause].clone();
+                let (span, reason) = (spans[clause].clone(), reason.to_string());
                 return Some(Err([Fault::Clause { text, span, reason }].into()));
             }
         };
@@ -71,11 +115,11 @@ impl Members<'_> {
         self.sound(rule).map_err(|reason| (*ended - 1, reason))
     }
 
-    fn sound(&self, rule: Rule) -> Result<Rule, String> {
+    fn sound(&self, rule: Rule) -> Result<Rule, ClauseError> {
         let universe: NodeSet = self.voters().map(|(index, _)| index).collect();
         match rule.check(universe) {
             Ok(()) => Ok(rule),
-            Err(fault) => Err(format!("{fault}")),
+            Err(error) => Err(ClauseError::Rule(error)),
         }
     }
 
@@ -108,33 +152,28 @@ impl Members<'_> {
         rule.map_err(|reason| (*ended - 1, reason))
     }
 
-    fn voter(&self, node: crate::NodeId) -> Result<u8, String> {
+    fn voter(&self, node: NodeId) -> Result<u8, ClauseError> {
         let Some(index) = self.index_of(node) else {
-            return Err(format!("node {node} is no member"));
+            return Err(ClauseError::NotAMember(node));
         };
         if self.voters().any(|(voter, _)| voter == index) {
             return Ok(index);
         }
-        Err(format!(
-            "{} is a learner, which is never counted in a quorum",
-            self.who(index)
-        ))
+        Err(ClauseError::Learner(self.who(index)))
     }
 
-    fn within(&self, count: Count, area: &Area) -> Result<Rule, String> {
+    fn within(&self, count: Count, area: &Area) -> Result<Rule, ClauseError> {
         let voters = self.voters_of(area)?;
         let found = voters.len() as u64;
         let wanted = count.of(found);
         if wanted > found {
-            let name = &area.name;
-            return Err(format!(
-                "{wanted} voters of {name} are more than there are: it has {found}"
-            ));
+            let area = area.name.clone();
+            return Err(ClauseError::TooFewVoters { area, wanted, found });
         }
         threshold(count, voters.into_iter().map(|voter| (1, Rule::Node(voter))).collect())
     }
 
-    fn voters_of(&self, area: &Area) -> Result<Vec<u8>, String> {
+    fn voters_of(&self, area: &Area) -> Result<Vec<u8>, ClauseError> {
         let of = |belongs: &dyn Fn(&Member) -> bool| -> Vec<u8> {
             let voters = self.voters().filter(|(_, member)| belongs(member));
             voters.map(|(index, _)| index).collect()
@@ -147,42 +186,35 @@ impl Members<'_> {
         if !found.is_empty() {
             return Ok(found);
         }
-        let mut regions: Vec<&str> = Vec::new();
-        let mut homes: Vec<&str> = Vec::new();
+        let mut regions: Vec<String> = Vec::new();
+        let mut homes: Vec<String> = Vec::new();
         for (_, member) in self.voters() {
-            if !regions.contains(&member.region.as_str()) {
-                regions.push(&member.region);
+            if !regions.contains(&member.region) {
+                regions.push(member.region.clone());
             }
-            if area.zone.is_none() && member.zone == *name && !homes.contains(&member.region.as_str()) {
-                homes.push(&member.region);
+            if area.zone.is_none() && member.zone == *name && !homes.contains(&member.region) {
+                homes.push(member.region.clone());
             }
         }
-        match homes[..] {
-            [_] => Ok(of(&|member| member.zone == *name)),
-            [] => {
-                let more = if regions.len() > NAMED { " and others" } else { "" };
-                regions.truncate(NAMED);
-                Err(format!(
-                    "no voter is in a region or zone of this name; there are voters in {}{more}",
-                    regions.join(", ")
-                ))
-            }
-            [one, ..] => Err(format!(
-                "{name} is a zone in {}: say which, as in \"{one}:{name}\"",
-                homes.join(" and in ")
-            )),
+        match homes.len() {
+            1 => Ok(of(&|member| member.zone == *name)),
+            0 => Err(ClauseError::UnknownArea { regions }),
+            _ => Err(ClauseError::AmbiguousZone {
+                zone: name.clone(),
+                regions: homes,
+            }),
         }
     }
 }
 
-fn threshold(count: Count, of: Vec<(u32, Rule)>) -> Result<Rule, String> {
+fn threshold(count: Count, of: Vec<(u32, Rule)>) -> Result<Rule, ClauseError> {
     let total = total_weight(&of);
     let k = count.of(total);
     if k == 0 {
-        return Err("0 is never enough: the empty set must not be a quorum".to_owned());
+        return Err(ClauseError::ZeroThreshold);
     }
     match u32::try_from(k) {
         Ok(k) if u64::from(k) <= total => Ok(Rule::Threshold { k, of }),
-        _ => Err(format!("{k} cannot be reached: all of these together have {total}")),
+        _ => Err(ClauseError::UnreachableThreshold { k, total }),
     }
 }

@@ -1,7 +1,8 @@
-//! Reads at every node: the length of a read lease, and from it what reads save and writes pay.
+//! Local reads: the duration of a read lease, and its effect on read and write latency.
 //!
-//! A write shows when the read leases that miss it have ended. A node's own lease ends a one-way delay earlier, and the news of the write
-//! takes a one-way delay to arrive: so after each write, reads there wait for up to one round trip to the leader.
+//! A write becomes visible when all read leases that do not cover it have expired. A node's own view of a lease expires
+//! one one-way delay earlier, and the commit takes one one-way delay to arrive. So after each write, reads at that node
+//! wait for up to one round trip to the leader.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -12,66 +13,69 @@ use serde::{Deserialize, Serialize};
 use crate::latency::{RoundTrips, quorum_cost};
 use crate::{Configuration, Member, Phase};
 
-/// Interval of heartbeats, and so of read leases.
+/// The interval between heartbeats, each of which renews the read leases.
 pub const HEARTBEAT: Duration = Duration::from_millis(50);
-/// A hidden write waits for those that follow within this many heartbeats, so that readers wait once for all.
+/// A write that is not yet visible waits for the writes that follow within this many heartbeats, so that readers wait
+/// only once for all of them.
 pub const JOINING: u32 = 2;
-/// The least allowance for late timers and messages.
+/// The minimum allowance for late timers and messages.
 pub const MARGIN: Duration = Duration::from_millis(10);
-/// The longest round trip that lengthens read leases, unless a node's settings name another.
+/// The default for the longest round trip that read leases are extended to cover. A node's settings may override it.
 pub const FARTHEST: Duration = Duration::from_millis(400);
 
-/// The longest time for which a write is hidden by read leases of the length `span`.
+/// Returns the longest time for which read leases of duration `span` can keep a write invisible.
 #[must_use]
 pub fn longest_hidden(span: Duration, write_within: Duration) -> Duration {
     write_within.max(span + HEARTBEAT * joining(span))
 }
 
-/// For how many heartbeats others can join a write: only while the last lease that misses it runs.
+/// Returns for how many heartbeats a write can be coalesced with later ones. That is possible only while a lease that
+/// does not cover the write is still valid.
 fn joining(span: Duration) -> u32 {
     (1..=JOINING).filter(|beats| HEARTBEAT * (beats + 1) < span).count() as u32
 }
 
-/// The length of a read lease: the next one reaches the farthest member before this one has ended there.
+/// Returns the duration of a read lease, which is long enough for its renewal to reach the farthest member before it
+/// expires there.
 #[must_use]
 pub fn lease_span(farthest: Duration, margin: Duration, heartbeat: Duration) -> Duration {
     farthest + margin.max(farthest / 8) + heartbeat
 }
 
-/// A keyspace that is read everywhere. Times are microseconds.
+/// A latency model of a keyspace with local reads. Times are in microseconds.
 #[derive(Copy, Clone, Eq, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Everywhere {
-    /// The mean time between two writes of all clients, which come at random; `None`: nothing is written.
+    /// The mean time between writes over all clients, which arrive at random. `None` if there are no writes.
     pub write_every: Option<u64>,
-    /// For how long a write may wait, so that several show together.
+    /// How long a write may be delayed so that several writes become visible together.
     pub write_within: u64,
-    /// The longest round trip that lengthens read leases.
+    /// The longest round trip that read leases are extended to cover.
     pub farthest: u64,
 }
 
-/// The mean waits of a client, in microseconds.
+/// The mean latency of a client's requests, in microseconds.
 #[derive(Copy, Clone, Eq, PartialEq, Debug, Serialize, Deserialize)]
 pub struct Waits {
-    /// For a write.
+    /// The latency of a write.
     pub write: u64,
-    /// For a linearizable read.
+    /// The latency of a linearizable read.
     pub read: u64,
 }
 
-/// The waits of a region's clients in both ways. `None`: a round trip is not known.
+/// The latency of a region's clients with and without local reads. A field is `None` if a round trip is unknown.
 #[derive(Clone, Eq, PartialEq, Debug, Serialize, Deserialize)]
 pub struct Trade {
     /// The region.
     pub region: String,
-    /// If every read asks the leader.
+    /// The latency if every read goes through the leader.
     pub at_leader: Option<Waits>,
-    /// If every node serves reads.
+    /// The latency with local reads.
     pub everywhere: Option<Waits>,
 }
 
 impl Everywhere {
-    /// For this many writes a second of all clients together.
+    /// Creates a model for the given total write rate of all clients.
     #[must_use]
     pub fn new(writes_per_second: f64, write_within: Duration, farthest: Duration) -> Everywhere {
         Everywhere {
@@ -81,7 +85,8 @@ impl Everywhere {
         }
     }
 
-    /// The waits at a node whose round trip to the leader is `way`. `members` are the leader's round trips to all members.
+    /// Returns the latency at a node whose round trip to the leader is `way`. `members` are the leader's round trips to
+    /// all members.
     #[must_use]
     pub fn waits(&self, way: u64, commit: u64, members: impl Iterator<Item = u64>) -> Waits {
         let farthest = members.filter(|trip| *trip <= self.farthest).max().unwrap_or(0);
@@ -89,7 +94,7 @@ impl Everywhere {
         let showings = self
             .write_every
             .map(|every| Showings::new(every as f64, self.write_within, span));
-        // The last lease that misses a write is half a heartbeat old, on average.
+        // On average, the last lease that does not cover a write is half a heartbeat old.
         let shown = span - micros(HEARTBEAT) / 2 + showings.map_or(0.0, |showings| showings.held) as u64;
         Waits {
             write: way.saturating_add(commit.max(shown)),
@@ -101,7 +106,8 @@ impl Everywhere {
         }
     }
 
-    /// The waits of clients beside the nearest node of each region. With `leases` the leader serves reads alone in either case.
+    /// Compares both read modes for clients next to the nearest node of each region. With `leases`, the leader serves
+    /// reads under its leader lease in both modes.
     #[must_use]
     pub fn trades(
         &self,
@@ -139,20 +145,20 @@ impl Everywhere {
     }
 }
 
-/// The moments at which writes show, if these come at random.
+/// Models when writes become visible, assuming that they arrive at random.
 #[derive(Copy, Clone)]
 struct Showings {
     /// The mean time between two writes.
     every: f64,
-    /// The least time between two moments, and by how much it is longer on average.
+    /// The minimum time between two points at which writes become visible. `idle` is the mean time beyond that minimum.
     rest: f64,
     idle: f64,
-    /// For how long a write waits for others, on average.
+    /// The mean time for which a write waits to be coalesced with others.
     held: f64,
 }
 
 impl Showings {
-    /// With read leases of the length `span`.
+    /// Creates the model for read leases of duration `span`.
     fn new(every: f64, write_within: u64, span: u64) -> Showings {
         let (beat, rest) = (micros(HEARTBEAT), write_within.saturating_sub(span));
         if rest > beat * u64::from(JOINING) {
@@ -176,7 +182,8 @@ impl Showings {
         }
     }
 
-    /// The mean wait of a read: it is longer than `way − u` if writes began to be in doubt within the last `u`.
+    /// Returns the mean wait of a read. The wait exceeds `way − u` if the node's lease moved to a pending write within
+    /// the last `u`.
     fn doubt(self, way: f64) -> f64 {
         let (cycle, within) = (self.rest + self.idle, way.min(self.rest));
         let quiet = self.idle / cycle * self.every * (1.0 - decay((way - within) / self.every));
@@ -184,7 +191,8 @@ impl Showings {
     }
 }
 
-/// A write whose node hears the votes itself: to the leader, on to a quorum, and back. The proposal must have come back as well.
+/// Returns the latency of a write whose node is a witness: to the leader, on to a quorum, and back to the node. The
+/// proposal must have reached the node too.
 fn witnessed(configuration: &Configuration, out: &[u64], back: &[u64], way: u64) -> Option<u64> {
     let votes: Vec<u64> = out.iter().zip(back).map(|(out, back)| out + back).collect();
     Some((way + quorum_cost(configuration, Phase::Two, &votes)?.max(way)) / 2)
@@ -215,9 +223,10 @@ mod tests {
         everywhere.waits(way * MS, 70 * MS, [0, 70 * MS, 152 * MS, 900 * MS].into_iter())
     }
 
-    /// The mean waits in ms of reads, and of writes for others, counted for each millisecond of an hour.
+    /// Simulates an hour in steps of 1 ms. Returns the mean wait of reads and the mean coalescing delay of writes, in
+    /// ms.
     fn counted(writes_per_second: u64, rest: u64, way: u64) -> (f64, f64) {
-        // Each group of writes that show together, by the heartbeats that follow them.
+        // Each group of writes that become visible together, with the heartbeat that follows each write.
         let (mut random, mut groups) = (1_u64, Vec::<(u64, Vec<u64>)>::new());
         let end = 3_600_000_u64;
         for now in 1..=end {
@@ -267,7 +276,7 @@ mod tests {
         assert_eq!([0, 152, 900].map(|way| waits(0.0, 1000, way).read), [0, 0, 900 * MS]);
         assert_eq!(waits(0.0, 1000, 70).write, (70 + 196) * MS);
         assert_eq!(waits(1e-5, 0, 152).read, 0);
-        // Writes show every third heartbeat.
+        // Writes become visible every third heartbeat.
         assert_eq!(waits(1e9, 0, 152).read / MS, 152 - 150 / 2);
     }
 

@@ -1,4 +1,4 @@
-//! Faults of a proposal, with texts for operators.
+//! The validation errors of a proposed configuration, with messages for administrators.
 
 use crate::clause_text::pointed;
 use crate::{Configuration, Line, Member, NodeId, Phase};
@@ -8,10 +8,10 @@ use alloc::vec::Vec;
 use core::fmt;
 use core::ops::Range;
 
-/// A member a fault is about.
+/// Identifies the member that an error refers to.
 #[derive(Clone, Eq, PartialEq, Debug)]
 pub struct Who {
-    /// Its place in the proposal as given, from 0.
+    /// The member's index in the proposal as given, from 0.
     pub position: usize,
     /// Its node number.
     pub node: NodeId,
@@ -32,29 +32,29 @@ impl Who {
     }
 }
 
-/// The place of a fault in a proposal, from which callers can find the line of the file.
+/// The location of an error in a proposal, from which callers can find the line of the file.
 #[derive(Copy, Clone, Eq, PartialEq, Debug)]
 pub enum Place {
     /// A key of the proposal itself: `epoch`, `alpha`, `system` or `member`.
     Key(&'static str),
     /// A key of the member at this position, from 0.
     Member {
-        /// The place of the member in the proposal as given.
+        /// The member's index in the proposal as given.
         position: usize,
         /// The key.
         key: &'static str,
     },
 }
 
-/// One fault of a proposal.
+/// One validation error in a proposal.
 #[derive(Clone, Eq, PartialEq, Debug)]
 #[non_exhaustive]
 pub enum Fault {
     /// No member is a voter.
     NoVoters,
-    /// More members than a set can hold.
+    /// There are more members than a [`NodeSet`](crate::NodeSet) can hold.
     TooManyMembers {
-        /// How many there are.
+        /// The number of members.
         members: usize,
     },
     /// `alpha` is not within 1 to 65536.
@@ -62,23 +62,23 @@ pub enum Fault {
         /// The given value.
         alpha: u32,
     },
-    /// Epochs count from 1.
+    /// The epoch is 0, but epochs start at 1.
     EpochZero,
-    /// A number of the member is 0, but counts from 1.
+    /// A member's node number or incarnation is 0, but both start at 1.
     ZeroNumber {
         /// The member.
         member: Who,
         /// `node` or `incarnation`.
         key: &'static str,
     },
-    /// A text of the member that must not be empty is empty.
+    /// A required field of a member is empty.
     Empty {
         /// The member.
         member: Who,
         /// `name`, `region`, `zone` or `address`.
         key: &'static str,
     },
-    /// A text of the member is too long, or has control characters, which could garble a terminal.
+    /// A field of a member is too long, or has control characters, which could garble a terminal.
     Unprintable {
         /// The member.
         member: Who,
@@ -106,11 +106,11 @@ pub enum Fault {
         /// The members.
         members: Vec<Who>,
     },
-    /// A quorum without a member.
+    /// A count of zero would make the empty set a quorum.
     ZeroCount {
         /// The phase.
         phase: Phase,
-        /// The zero value: `voters`, `zones` or `voters in each zone`.
+        /// What is counted: `voters`, `zones` or `voters in each zone`.
         of: &'static str,
     },
     /// More voters required than exist.
@@ -119,7 +119,7 @@ pub enum Fault {
         phase: Phase,
         /// Voters in a quorum.
         wanted: u32,
-        /// Voters there are.
+        /// The number of voters in the configuration.
         voters: usize,
     },
     /// Not enough zones have enough voters.
@@ -139,7 +139,7 @@ pub enum Fault {
         rows: u32,
         /// Columns of the grid.
         columns: u32,
-        /// Voters there are.
+        /// The number of voters in the configuration.
         voters: usize,
     },
     /// A grid with more rows or columns than the maximum number of members.
@@ -177,7 +177,7 @@ pub enum Fault {
     GridHollow {
         /// `row` or `column`.
         kind: &'static str,
-        /// Which one, from 1.
+        /// The number of the row or column, from 1.
         number: usize,
     },
     /// Every row (or column) has a dead cell, so none is a quorum.
@@ -193,7 +193,7 @@ pub enum Fault {
         text: String,
         /// The offset of the part in the text, in bytes.
         span: Range<usize>,
-        /// Its fault.
+        /// What is wrong with the clause.
         reason: String,
     },
     /// Voters that no rule includes.
@@ -208,7 +208,7 @@ pub enum Fault {
         /// The members of the phase 2 quorum.
         phase2: Vec<Who>,
     },
-    /// Whether the quorums meet could not be decided within the limits.
+    /// Quorum intersection could be neither proved nor refuted within the limits.
     Unproven {
         /// Number of checked cases.
         examined: u64,
@@ -220,7 +220,7 @@ pub enum Fault {
 }
 
 impl Fault {
-    /// The places of the fault in the proposal, the most useful one first.
+    /// Returns the locations of the error in the proposal, the most useful one first.
     #[must_use]
     pub fn places(&self) -> Vec<Place> {
         match self {
@@ -286,7 +286,7 @@ impl fmt::Display for Quorum<'_> {
     }
 }
 
-/// A number that may mean "or more".
+/// Displays a count that may have saturated at `u64::MAX`.
 struct Many(u64);
 
 impl fmt::Display for Many {
@@ -298,7 +298,7 @@ impl fmt::Display for Many {
     }
 }
 
-/// Members one after the other: `a, b and c`.
+/// Displays members as a list: `a, b and c`.
 struct List<'a>(&'a [Who]);
 
 impl fmt::Display for List<'_> {
@@ -319,7 +319,7 @@ impl fmt::Display for Fault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Fault::NoVoters => f.write_str("no member is a voter: at least one must be able to lead and vote"),
-            Fault::TooManyMembers { members } => write!(f, "there are {members} members, the most is 64"),
+            Fault::TooManyMembers { members } => write!(f, "there are {members} members, the maximum is 64"),
             Fault::AlphaOutOfRange { alpha } => write!(f, "alpha is {alpha}, it must be from 1 to 65536"),
             Fault::EpochZero => f.write_str("the epoch is 0, epochs count from 1"),
             Fault::ZeroNumber { member, key } => write!(f, "{member}: {key} is 0, it must be 1 or more"),
@@ -365,7 +365,7 @@ impl fmt::Display for Fault {
                 found,
             } => write!(
                 f,
-                "a {phase} quorum needs {zones} zones with {members} voters each, but only {found} zones have so many"
+                "a {phase} quorum needs {zones} zones with {members} voters each, but only {found} zones have that many"
             ),
             Fault::GridSize { rows, columns, voters } => write!(
                 f,
@@ -375,7 +375,7 @@ impl fmt::Display for Fault {
             Fault::GridTooLarge { rows, columns } => {
                 write!(
                     f,
-                    "the grid has {rows} rows and {columns} columns, the most is 64 of each"
+                    "the grid has {rows} rows and {columns} columns, the maximum is 64 of each"
                 )
             }
             Fault::GridStranger { node, row, column } => {
@@ -417,8 +417,8 @@ impl fmt::Display for Fault {
             } => {
                 write!(
                     f,
-                    "it could not be shown within {examined} cases that every phase 1 quorum meets every phase 2 quorum, \
-                     and a system without that proof is not used. Too large are up to {} phase 1 quorums against up to {} \
+                    "could not prove within {examined} cases that every phase 1 quorum intersects every phase 2 quorum, \
+                     so the system is rejected. It has up to {} phase 1 quorums and up to {} \
                      phase 2 quorums",
                     Many(*phase1),
                     Many(*phase2)
@@ -427,30 +427,30 @@ impl fmt::Display for Fault {
                     write!(f, ", with {} in several places of a rule", List(repeated))?;
                 }
                 f.write_str(
-                    ". Leave the rule for phase 1 out: then it is the loosest that is safe, without a proof of its own",
+                    ". Omit the rule for phase 1: it then defaults to the loosest safe rule, which needs no proof",
                 )
             }
         }
     }
 }
 
-/// All faults of a proposal; never empty.
+/// All validation errors of a proposal. The list is never empty.
 #[derive(Clone, Eq, PartialEq, Debug)]
 pub struct Faults(Vec<Fault>);
 
 impl Faults {
     pub(crate) fn new(faults: Vec<Fault>) -> Faults {
-        assert!(!faults.is_empty(), "a refusal names at least one fault");
+        assert!(!faults.is_empty(), "the list of errors must not be empty");
         Faults(faults)
     }
 
-    /// The faults: members first, then the quorum system.
+    /// Returns the errors: those of the members first, then those of the quorum system.
     #[must_use]
     pub fn as_slice(&self) -> &[Fault] {
         &self.0
     }
 
-    /// The faults one by one.
+    /// Returns an iterator over the errors.
     pub fn iter(&self) -> core::slice::Iter<'_, Fault> {
         self.0.iter()
     }
@@ -475,7 +475,7 @@ impl<'a> IntoIterator for &'a Faults {
 }
 
 impl fmt::Display for Faults {
-    /// One fault per line.
+    /// Writes one error per line.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (line, fault) in self.0.iter().enumerate() {
             if line > 0 {

@@ -20,7 +20,7 @@ impl Fnv {
         self.bytes(&number.to_le_bytes());
     }
 
-    /// With the length first, different splits of the same characters have different hashes.
+    /// Hashes the length first, so that different splits of the same characters have different hashes.
     fn text(&mut self, text: &str) {
         self.number(text.len() as u64);
         self.bytes(text.as_bytes());
@@ -34,9 +34,9 @@ impl Write for Fnv {
     }
 }
 
-/// The hash of everything in the proposal, whose members must be in canonical order.
+/// Returns the hash of everything in the proposal, whose members must be in canonical order.
 ///
-/// Nodes compare this value over the wire: another content or order here is a change of format.
+/// Nodes compare this value over the wire, so changing what is hashed, or in which order, changes the wire format.
 pub(crate) fn fingerprint(proposal: &Proposal) -> u64 {
     let mut hash = Fnv(Fnv::OFFSET);
     hash.number(proposal.epoch.0);

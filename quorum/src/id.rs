@@ -1,4 +1,4 @@
-//! Numbers with a meaning. Each is its own type, so that swapped arguments do not compile.
+//! Numeric identifiers. Each has its own type, so that swapped arguments do not compile.
 
 use core::fmt;
 use serde::{Deserialize, Serialize};

@@ -1,4 +1,4 @@
-//! The latency of a quorum, and so of a configuration's clients.
+//! The latency of quorums, and the resulting commit and election times of a configuration.
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;
@@ -7,11 +7,14 @@ use alloc::vec::Vec;
 
 use crate::{Configuration, Member, NodeId, NodeSet, Phase, QuorumSystem};
 
-/// The time in which the fastest quorum of `phase` answers member `from`: the smallest, over quorums, of the largest
-/// round trip to one of its members. A commit waits for phase 2, an election for phase 1.
+//ALIAS pub use crate::deprecated::in_latency::*;
+
+/// Returns the time in which the fastest quorum of `phase` responds to member `from`: the minimum over all quorums of
+/// the longest round trip to a member. A commit waits for phase 2, an election for phase 1.
 ///
-/// `round_trip[i]` is the round trip from `from` to member `i`, in any unit; `u64::MAX`, or no entry, is a member that
-/// does not answer. `from` itself answers in no time, and need not be in the quorum (L5). `None` if no quorum can answer.
+/// `round_trip[i]` is the round trip from `from` to member `i`, in any unit. `u64::MAX` or a missing entry marks a
+/// member that does not respond. `from` itself responds immediately, and need not be in the quorum (L5). Returns `None`
+/// if no quorum responds.
 #[must_use]
 pub fn commit_cost(system: &dyn QuorumSystem, phase: Phase, from: u8, round_trip: &[u64]) -> Option<u64> {
     let mut cost = [u64::MAX; NodeSet::CAPACITY];
@@ -24,8 +27,8 @@ pub fn commit_cost(system: &dyn QuorumSystem, phase: Phase, from: u8, round_trip
     quorum_cost(system, phase, &cost)
 }
 
-/// The smallest, over quorums of `phase`, of the largest cost of one of its members; `u64::MAX`, or no entry, is a member that does not
-/// answer. `None` if no quorum can answer.
+/// Returns the minimum, over all quorums of `phase`, of the highest cost of a member. `u64::MAX` or a missing entry
+/// marks a member that does not respond. Returns `None` if no quorum responds.
 #[must_use]
 pub fn quorum_cost(system: &dyn QuorumSystem, phase: Phase, costs: &[u64]) -> Option<u64> {
     let mut cost = [u64::MAX; NodeSet::CAPACITY];
@@ -40,7 +43,7 @@ pub fn quorum_cost(system: &dyn QuorumSystem, phase: Phase, costs: &[u64]) -> Op
 #[derive(Clone, Eq, PartialEq, Debug, Default)]
 pub struct RoundTrips {
     nodes: BTreeMap<(NodeId, NodeId), u64>,
-    /// The shortest between two regions: an estimate for nodes without a measurement.
+    /// The shortest round trip between each pair of regions, as an estimate for nodes without a measurement.
     regions: BTreeMap<(String, String), u64>,
 }
 
@@ -53,8 +56,8 @@ impl RoundTrips {
         *shortest = micros.min(*shortest);
     }
 
-    /// The round trip from one node to another: measured by `from`, otherwise by `to`, otherwise the shortest one
-    /// between their regions. `None` if it is unknown; 0 from a node to itself.
+    /// Returns the round trip from one node to another: measured by `from`, otherwise by `to`, otherwise the shortest
+    /// one between their regions. `None` if it is unknown; 0 from a node to itself.
     #[must_use]
     pub fn between(&self, from: &Member, to: &Member) -> Option<u64> {
         if from.node == to.node {
@@ -69,16 +72,18 @@ impl RoundTrips {
     }
 }
 
-/// The latency of a configuration's clients if a node of a region leads. Times are in microseconds, without disks and processors.
+/// The predicted latency of a configuration with the leader in a given region. Times are in microseconds, and exclude
+/// disk and CPU time.
 #[derive(Clone, Eq, PartialEq, Debug)]
 pub struct Prediction {
     /// The region.
     pub region: String,
     /// The node of the region with the fastest commits, which should lead there.
     pub leader: NodeId,
-    /// A commit: a round trip to the nearest phase 2 quorum. `None` if too few round trips are known.
+    /// The commit latency: a round trip to the nearest phase 2 quorum. `None` if too few round trips are known.
     pub commit: Option<u64>,
-    /// An election, after the failure of the old leader was detected: a round of canvasses, which needs both phases, and phase 1.
+    /// The duration of an election once the old leader's failure is detected: a pre-vote, which needs quorums of both
+    /// phases, and then phase 1.
     pub election: Option<u64>,
 }
 

@@ -3,7 +3,7 @@
 use crate::{Fault, Layout, Line, Member, NodeId, NodeSet, Phase, Rule, SystemSpec, Who, ZoneCount};
 use alloc::vec::Vec;
 
-/// The voters of a proposal in the order of their node numbers, with their positions for faults.
+/// The members of a proposal in the order of their node numbers, with their original positions for error messages.
 pub(crate) struct Members<'a> {
     /// Sorted by node number, each with its position in the proposal.
     sorted: &'a [(usize, Member)],
@@ -13,7 +13,7 @@ pub(crate) struct Members<'a> {
 type Cells = Vec<Vec<Option<u8>>>;
 
 impl<'a> Members<'a> {
-    /// `sorted` has at most 64 members, in the order of their node numbers, no number twice.
+    /// `sorted` must have at most 64 members, ordered by node number, without duplicates.
     pub(crate) fn new(sorted: &'a [(usize, Member)]) -> Members<'a> {
         Members { sorted }
     }
@@ -23,7 +23,7 @@ impl<'a> Members<'a> {
         Who::new(*position, member)
     }
 
-    /// The place of a node among the members.
+    /// Returns the index of a node among the members.
     pub(crate) fn index_of(&self, node: NodeId) -> Option<u8> {
         let index = self.sorted.binary_search_by_key(&node, |(_, member)| member.node);
         index.ok().map(|index| index as u8)
@@ -38,7 +38,7 @@ impl<'a> Members<'a> {
         voters.map(|(index, (_, member))| (index as u8, member))
     }
 
-    /// The voters, grouped by `key`, groups in the order of their first voter.
+    /// Returns the voters, grouped by `key`, groups in the order of their first voter.
     fn groups<K: PartialEq>(&self, key: impl Fn(&'a Member) -> K) -> Vec<Vec<u8>> {
         let mut groups: Vec<(K, Vec<u8>)> = Vec::new();
         for (index, member) in self.voters() {
@@ -55,7 +55,7 @@ impl<'a> Members<'a> {
         self.groups(|member| (member.region.as_str(), member.zone.as_str()))
     }
 
-    /// The rules of both phases. There must be a voter.
+    /// Returns the rules of both phases. There must be a voter.
     pub(crate) fn rules(&self, spec: &SystemSpec) -> Result<[Rule; 2], Vec<Fault>> {
         if let Some(rules) = self.rules_of_clauses(spec) {
             return rules;
@@ -77,7 +77,9 @@ impl<'a> Members<'a> {
                 let cells = self.cells(spec)?;
                 both(lines(Phase::One, *phase1, &cells), lines(Phase::Two, *phase2, &cells))
             }
-            SystemSpec::Rules { .. } | SystemSpec::Weighted { .. } => unreachable!("clauses have their own way"),
+            SystemSpec::Rules { .. } | SystemSpec::Weighted { .. } => {
+                unreachable!("systems of clauses are handled above")
+            }
         }
     }
 
@@ -124,7 +126,8 @@ impl<'a> Members<'a> {
         Ok(Rule::at_least(zones, large.into_iter().map(zone_rule)))
     }
 
-    /// The cells of the grid that `spec` describes, checked: every voter in one cell, no row or column without members.
+    /// Returns the cells of the grid that `spec` describes, checked: every voter in one cell, no row or column without
+    /// members.
     fn cells(&self, spec: &SystemSpec) -> Result<Cells, Vec<Fault>> {
         let filled = |rows: Vec<Vec<u8>>| {
             rows.into_iter()
@@ -132,7 +135,8 @@ impl<'a> Members<'a> {
                 .collect()
         };
         let (cells, mut faults): (Cells, _) = match spec {
-            // Every row and column of a valid grid has a member, so larger grids are refused without checking their cells.
+            // Every row and column of a valid grid has a member, so larger grids are rejected without checking their
+            // cells.
             SystemSpec::Grid { cells, .. } if cells.len().max(width(cells)) > NodeSet::CAPACITY => {
                 return Err([Fault::GridTooLarge {
                     rows: cells.len(),
@@ -185,7 +189,7 @@ impl<'a> Members<'a> {
         if faults.is_empty() { Ok(cells) } else { Err(faults) }
     }
 
-    /// Cells by member index, and the faults of cells and voters without a one-to-one match.
+    /// Maps the cells to member indexes, and reports cells and voters that do not match one to one.
     fn placed(&self, cells: &[Vec<Option<NodeId>>]) -> (Cells, Vec<Fault>) {
         let mut faults = Vec::new();
         let mut cells_of = [0_u32; NodeSet::CAPACITY];
@@ -232,12 +236,12 @@ fn width<T>(cells: &[Vec<T>]) -> usize {
     cells.iter().map(Vec::len).max().unwrap_or(0)
 }
 
-/// One cell for each row, dead where the row has ended.
+/// Returns the cells of a column, with a dead cell for each row that is too short.
 fn column(cells: &Cells, index: usize) -> impl Iterator<Item = Option<u8>> {
     cells.iter().map(move |row| row.get(index).copied().flatten())
 }
 
-/// The quorums of one phase, in a grid without an empty row or column.
+/// Returns the quorums of one phase, in a grid without an empty row or column.
 fn lines(phase: Phase, line: Line, cells: &Cells) -> Result<Rule, Fault> {
     let columns = || (0..width(cells)).map(|index| column(cells, index).collect::<Vec<_>>());
     // Dead cells are holes, not members that are down: a line with a hole does not share a member with the line that crosses it there.

@@ -1,22 +1,26 @@
-//! Quorum systems: the sets of nodes that may decide.
+//! Quorum systems for Flexible Paxos: which sets of nodes can elect a leader or commit a value.
 //!
-//! Flexible Paxos elects a leader with a *phase 1* quorum and chooses a value with a *phase 2* quorum. It is safe if and
-//! only if every phase 1 quorum meets every phase 2 quorum; two quorums of the same phase need not meet. So an operator
-//! can trade elections for commits: two near nodes commit, and four elect; a row of a grid commits, and a column elects;
-//! one zone commits, and one node of every zone elects. This crate compiles such a choice to a form that a protocol can
-//! query ([`QuorumSystem`]), and refuses it, with two disjoint quorums by name, if it would be unsafe.
+//! Flexible Paxos elects a leader with a *phase 1* quorum and chooses a value with a *phase 2* quorum. It is safe if
+//! and only if every phase 1 quorum intersects every phase 2 quorum; two quorums of the same phase need not intersect.
+//! So an administrator can make commits faster at the cost of elections. For example, two nearby nodes commit and four
+//! elect; a row of a grid commits and a column elects; or one zone commits and one node of every zone elects. This
+//! crate compiles such a choice to a [`QuorumSystem`] that a protocol can query. It rejects an unsafe choice, and names
+//! two disjoint quorums as a counterexample.
 //!
-//! An operator writes a [`Proposal`] (TOML, JSON), which is plain data with a [`SystemSpec`]: counts, zones, a grid, or
-//! any rule in [`Clause`]s. [`Configuration::new`] lays the members out, compiles the spec to a pair of [`Rule`]s (trees
-//! of thresholds, on which all other code works), proves that they always meet ([`validity`]) and compiles them to bit
-//! masks. This is the only way to get a [`Configuration`], also for decoding, so other crates need no further check.
-//! [`resilience`] and [`latency`] compute the survivable losses and the latency of a configuration,
-//! [`Voters`] the quorums and the tolerance that remain while some members are down, [`Fate`] and [`Obstacle`] the effects
-//! of a change, [`everywhere`] the price of reads at every node. [`planner`] finds the best system for given nodes; no
-//! decision of a node depends on it.
+//! An administrator writes a [`Proposal`] in TOML or JSON. Its [`SystemSpec`] describes the quorums as counts, zones, a
+//! grid, or arbitrary [`Clause`]s. [`Configuration::new`] resolves the spec to a pair of [`Rule`]s (trees of
+//! thresholds, on which all other code works), proves that their quorums intersect ([`validity`]), and compiles them to
+//! bit masks. There is no other way to build or decode a [`Configuration`], so other crates need not validate it again.
 //!
-//! Not here: Paxos, ballots, slots, clocks, the network. The order in which members are asked is not here either, because it affects only speed.
-//! No code may reduce a quorum system to the sizes of its quorums: any three of six nodes are not a row of a grid.
+//! - [`resilience`] and [`latency`] compute the fault tolerance and the latency of a configuration.
+//! - [`Voters`] computes the quorums and the slack that remain while some members are down.
+//! - [`MemberChange`] and [`ChangeObstacle`] describe the effects of a configuration change.
+//! - [`local_reads`] models the latency of reads that every node serves.
+//! - [`planner`] finds the best quorum system for given nodes. No decision of a running node depends on it.
+//!
+//! This crate knows nothing of Paxos, ballots, slots, clocks or the network. It also does not decide in which order
+//! members are contacted, because that affects only speed. No code may reduce a quorum system to the sizes of its
+//! quorums: three arbitrary nodes of six are not a row of a grid.
 
 #![no_std]
 
@@ -28,6 +32,7 @@ mod clause;
 mod clause_text;
 mod compiled;
 mod configuration;
+//ALIAS mod deprecated;
 mod electorate;
 pub mod everywhere;
 mod fault;
@@ -54,6 +59,7 @@ pub use absence::Shortage;
 pub use change::{Fate, Obstacle};
 pub use clause::{Area, Clause, Count};
 pub use configuration::Configuration;
+//ALIAS pub use deprecated::*;
 pub use fault::{Fault, Faults, Place, Who};
 pub use id::{Epoch, Incarnation, NodeId};
 pub use member::{Member, Role};

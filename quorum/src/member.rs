@@ -19,13 +19,13 @@ pub enum Role {
 }
 
 impl Role {
-    /// Whether it counts in quorums.
+    /// Returns whether a member with this role counts in quorums.
     #[must_use]
     pub fn votes(self) -> bool {
         matches!(self, Role::Voter | Role::Acceptor)
     }
 
-    /// Whether it may stand for election.
+    /// Returns whether a member with this role may become the leader.
     #[must_use]
     pub fn leads(self) -> bool {
         self == Role::Voter
@@ -66,7 +66,7 @@ pub struct Member {
     pub role: Role,
 }
 
-/// A member in text: the same fields in the same order, some of them optional.
+/// The deserialized form of a [`Member`]: the same fields in the same order, some of them optional.
 #[derive(Deserialize)]
 #[serde(rename = "Member", deny_unknown_fields)]
 struct MemberText {

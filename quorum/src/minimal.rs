@@ -1,4 +1,4 @@
-//! Minimal quorums, which need each of their members: their number, a list of all, and a smallest one.
+//! Counts and lists minimal quorums, and finds a smallest one. A quorum is minimal if no member can be removed from it.
 
 use crate::compiled::Compiled;
 use crate::rule::total_weight;
@@ -9,10 +9,12 @@ use alloc::vec::Vec;
 use core::cmp::Reverse;
 use core::fmt;
 
+//ALIAS pub use crate::deprecated::in_minimal::*;
+
 /// There are more sets than the caller's limit.
 #[derive(Copy, Clone, Eq, PartialEq, Debug)]
 pub struct TooMany {
-    /// Their number; an upper bound if members repeat in the rule. `u64::MAX` means "this or more".
+    /// The number of sets; an upper bound if members repeat in the rule. `u64::MAX` means "this or more".
     pub count: u64,
 }
 
@@ -24,12 +26,12 @@ impl fmt::Display for TooMany {
 
 impl core::error::Error for TooMany {}
 
-/// The number of minimal quorums of the rule: exact if no member repeats, otherwise an upper bound.
+/// Returns the number of minimal quorums of the rule: exact if no member repeats, otherwise an upper bound.
 #[must_use]
 pub fn count_minimal_quorums(rule: &Rule) -> u64 {
     let Rule::Threshold { k, of } = rule else { return 1 };
-    // `ways[s]`: choices among the children so far whose weights add up to `s < k`. With children in descending order of
-    // weight, a choice that reaches `k` with its last child has no child to spare.
+    // `ways[s]` counts the selections of the children so far whose weights add up to `s < k`. The children are in
+    // descending order of weight, so a selection that reaches `k` with its last child is minimal.
     let k = *k as usize;
     let mut ways = vec![0_u64; k];
     if let Some(none) = ways.first_mut() {
@@ -50,7 +52,7 @@ pub fn count_minimal_quorums(rule: &Rule) -> u64 {
     count
 }
 
-/// Steps that reducing a rule with repeated members may take: well below a second.
+/// The step budget for reducing a rule with repeated members. It takes well under a second.
 const REDUCTION: u64 = 1 << 24;
 
 /// Every minimal quorum, each once, in an order that depends on the rule only; smallest first if a member repeats in it.
@@ -82,8 +84,9 @@ pub fn minimal_quorums(rule: &Rule, cap: u64) -> Result<Vec<NodeSet>, TooMany> {
     Ok(sets)
 }
 
-/// The minimal quorums of a rule in which members repeat. Superfluous sets are dropped after each child, not at the end: nine
-/// lists of five have two million choices and a few dozen minimal ones. `None` if the budget is exceeded.
+/// Returns the minimal quorums of a rule in which members repeat, or `None` if the budget is exceeded. Supersets are
+/// dropped after each child rather than at the end, because nine lists of five have two million combinations but only a
+/// few dozen minimal ones.
 fn reduced(rule: &Rule, budget: &mut u64) -> Option<Vec<NodeSet>> {
     let Rule::Threshold { k, of } = rule else {
         let Rule::Node(index) = rule else { return None };
@@ -91,7 +94,7 @@ fn reduced(rule: &Rule, budget: &mut u64) -> Option<Vec<NodeSet>> {
     };
     let k = u64::from(*k);
     let mut left = total_weight(of);
-    // By the weight that is reached, `k` standing for that or more.
+    // The sets so far, keyed by their total weight, which is capped at `k`.
     let mut reached = BTreeMap::from([(0, vec![NodeSet::EMPTY])]);
     for (weight, child) in by_descending_weight(of) {
         let choices = reduced(child, budget)?;
@@ -106,7 +109,7 @@ fn reduced(rule: &Rule, budget: &mut u64) -> Option<Vec<NodeSet>> {
                 let with = next.entry(k.min(sum + u64::from(weight))).or_default();
                 with.extend(unions);
             }
-            // No dead ends.
+            // Skip this child only if the remaining children can still reach `k`.
             if sum + left >= k {
                 next.entry(sum).or_default().extend(so_far);
             }
@@ -191,7 +194,7 @@ impl Descent {
         Ok(self.rule.is_satisfied(set))
     }
 
-    /// A quorum of `chosen` and at most `more` others of `within`.
+    /// Searches for a quorum that consists of `chosen` and at most `more` other members of `within`.
     fn quorum(&mut self, mut within: NodeSet, chosen: NodeSet, more: usize) -> Result<Option<NodeSet>, GaveUp> {
         if self.holds(chosen)? {
             return Ok(Some(chosen));
@@ -199,7 +202,7 @@ impl Descent {
         if more == 0 || !self.holds(within)? {
             return Ok(None);
         }
-        // A largest set without a quorum: each quorum has a member outside of it.
+        // Build a maximal set that is not a quorum. Every quorum has a member outside of that set.
         let mut without = chosen;
         for member in within.minus(chosen).iter().map(NodeSet::single) {
             if !self.holds(without | member)? {
@@ -240,7 +243,7 @@ fn by_descending_weight(of: &[(u32, Rule)]) -> Vec<(u32, &Rule)> {
     children
 }
 
-/// Every choice of the tree. Minimal and distinct if no member repeats.
+/// Returns every set that the tree can select. The sets are minimal and distinct if no member repeats.
 fn expand(rule: &Rule) -> Vec<NodeSet> {
     match rule {
         Rule::Node(index) => vec![NodeSet::single(*index)],
@@ -256,13 +259,13 @@ fn expand(rule: &Rule) -> Vec<NodeSet> {
     }
 }
 
-/// Adds to `chosen` every union of `so_far` with choices from children that add up to the weight still missing.
+/// Adds to `chosen` every union of `so_far` with a selection of children whose weights reach `missing`.
 fn choose(children: &[(u64, Vec<NodeSet>)], missing: u64, so_far: NodeSet, chosen: &mut Vec<NodeSet>) {
     if missing == 0 {
         chosen.push(so_far);
         return;
     }
-    // No dead ends: without this the walk is exponential even where the result is short.
+    // Prune branches that cannot reach the weight. Otherwise the search is exponential even where the result is short.
     let left: u64 = children.iter().map(|(weight, _)| weight).sum();
     let (true, Some(((weight, sets), rest))) = (left >= missing, children.split_first()) else {
         return;
@@ -273,7 +276,8 @@ fn choose(children: &[(u64, Vec<NodeSet>)], missing: u64, so_far: NodeSet, chose
     choose(rest, missing, so_far, chosen);
 }
 
-/// Exact because children of a read-once rule share no member: sizes add up.
+/// Returns a smallest quorum of a read-once rule. The result is exact, because the children share no member and so
+/// their sizes add up.
 fn smallest_read_once(rule: &Rule, within: NodeSet) -> Option<NodeSet> {
     match rule {
         Rule::Node(index) => within.contains(*index).then(|| NodeSet::single(*index)),

@@ -17,7 +17,7 @@ impl NodeSet {
     /// Maximum number of members of a configuration.
     pub const CAPACITY: usize = 64;
 
-    /// The first `n` members.
+    /// Returns the first `n` members.
     ///
     /// # Panics
     /// If `n` is more than 64.
@@ -31,7 +31,7 @@ impl NodeSet {
         }
     }
 
-    /// The set of member `index` alone.
+    /// Returns the set of member `index` alone.
     ///
     /// # Panics
     /// If `index` is 64 or more.
@@ -44,31 +44,31 @@ impl NodeSet {
         NodeSet(1 << index)
     }
 
-    /// The set whose members are the one bits of `bits`.
+    /// Returns the set whose members are the one bits of `bits`.
     #[must_use]
     pub const fn from_bits(bits: u64) -> NodeSet {
         NodeSet(bits)
     }
 
-    /// The set as a word: bit `i` is member `i`.
+    /// Returns the set as a bit mask: bit `i` is member `i`.
     #[must_use]
     pub const fn bits(self) -> u64 {
         self.0
     }
 
-    /// The number of members, 0 to 64.
+    /// Returns the number of members, 0 to 64.
     #[must_use]
     pub const fn len(self) -> usize {
         self.0.count_ones() as usize
     }
 
-    /// Whether the set has no member.
+    /// Returns whether the set has no member.
     #[must_use]
     pub const fn is_empty(self) -> bool {
         self.0 == 0
     }
 
-    /// Whether member `index` is in the set. No set holds an index of 64 or more.
+    /// Returns whether member `index` is in the set. No set holds an index of 64 or more.
     #[must_use]
     pub const fn contains(self, index: u8) -> bool {
         (index as usize) < NodeSet::CAPACITY && self.0 >> index & 1 == 1
@@ -93,33 +93,33 @@ impl NodeSet {
         there
     }
 
-    /// Whether every member of this set is also in `other`.
+    /// Returns whether every member of this set is also in `other`.
     #[must_use]
     pub const fn is_subset(self, other: NodeSet) -> bool {
         self.0 & !other.0 == 0
     }
 
-    /// Whether the two sets share no member.
+    /// Returns whether the two sets share no member.
     #[must_use]
     pub const fn is_disjoint(self, other: NodeSet) -> bool {
         self.0 & other.0 == 0
     }
 
-    /// The members of this set that are not in `other`. `universe.minus(set)` is the complement of `set`: there is no
-    /// complement without a universe.
+    /// Returns the members of this set that are not in `other`. `universe.minus(set)` is the complement of `set`: there
+    /// is no complement without a universe.
     #[must_use]
     pub const fn minus(self, other: NodeSet) -> NodeSet {
         NodeSet(self.0 & !other.0)
     }
 
-    /// The members, ascending.
+    /// Returns the members, ascending.
     #[must_use]
     pub const fn iter(self) -> Indexes {
         Indexes(self.0)
     }
 }
 
-/// The members of a [`NodeSet`], ascending.
+/// An iterator over the member indexes in a [`NodeSet`], in ascending order.
 #[derive(Clone, Debug)]
 pub struct Indexes(u64);
 

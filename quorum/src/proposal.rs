@@ -36,7 +36,8 @@ pub struct Proposal {
     pub members: Vec<Member>,
 }
 
-/// A proposal in text: the same fields in the same order, with defaults, and names in the grid.
+/// The deserialized form of a [`Proposal`]: the same fields in the same order, with defaults, and with member names not
+/// yet resolved.
 #[derive(Deserialize)]
 #[serde(rename = "Proposal", deny_unknown_fields)]
 struct ProposalText {

@@ -1,4 +1,4 @@
-//! Losses that each phase survives, and the members that hold every acknowledged value.
+//! The fault tolerance of each phase, and the risks to durability.
 //!
 //! Members that fail together are a unit: a node, a zone, a region. The minimal sets of units whose loss stops a phase are the minimal quorums
 //! of the dual of its rule, with every member renamed to its unit. So the same exact computation works for nodes, zones and regions.
@@ -11,7 +11,9 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::fmt;
 
-/// Members that fail together.
+//ALIAS pub use crate::deprecated::in_resilience::*;
+
+/// A kind of group whose members fail together.
 #[derive(Copy, Clone, Eq, PartialEq, Ord, PartialOrd, Hash, Debug)]
 pub enum Domain {
     /// One node with its disk.
@@ -49,7 +51,7 @@ pub struct Unit {
 /// The losses that one phase survives.
 #[derive(Clone, Eq, PartialEq, Debug)]
 pub struct Tolerance {
-    /// Number of any units that may be lost while a quorum remains.
+    /// The number of arbitrary units that may fail while a quorum remains.
     pub survives: u32,
     /// All minimal sets of units whose loss leaves no quorum, as indices in the list of units; smallest first.
     pub fatal: Result<Vec<Vec<usize>>, TooMany>,
@@ -58,7 +60,7 @@ pub struct Tolerance {
 /// Maximum number of listed fatal sets.
 pub const FATAL_SETS: u64 = 4096;
 
-/// The losses that a rule survives, if each of `units` is lost as a whole.
+/// Returns the losses that a rule survives, if each of `units` is lost as a whole.
 ///
 /// # Errors
 /// [`TooMany`] if there are more combinations of quorums and units than the limit (2^20).
@@ -79,13 +81,13 @@ pub fn tolerance(rule: &Rule, units: &[NodeSet]) -> Result<Tolerance, TooMany> {
     })
 }
 
-/// The number of any `units` that may be lost while the rule can still be satisfied. The fatal sets are not listed,
-/// so this is cheap for rules in which no member repeats.
+/// Returns the number of arbitrary `units` that may fail while the rule can still be satisfied. The fatal sets are not
+/// listed, so this is cheap for rules in which no member repeats.
 pub(crate) fn survives(rule: &Rule, units: &[NodeSet]) -> Result<u32, TooMany> {
     Ok(fewest(&fatal_losses(rule, units), units)? - 1)
 }
 
-/// The fatal sets of units, as a rule over indices in `units`.
+/// Returns the fatal sets of units, as a rule over indices in `units`.
 fn fatal_losses(rule: &Rule, units: &[NodeSet]) -> Rule {
     assert!(
         units.len() <= NodeSet::CAPACITY,
@@ -106,7 +108,7 @@ fn fatal_losses(rule: &Rule, units: &[NodeSet]) -> Rule {
     rule.dual().renamed(&name).simplified()
 }
 
-/// The size of a smallest fatal set.
+/// Returns the size of a smallest fatal set.
 fn fewest(fatal: &Rule, units: &[NodeSet]) -> Result<u32, TooMany> {
     let smallest = smallest_quorum(fatal, NodeSet::first(units.len() as u8))?;
     Ok(smallest.expect("the loss of every unit is fatal").len() as u32)
@@ -136,7 +138,7 @@ impl fmt::Display for Hazard {
 }
 
 impl Configuration {
-    /// The units of a kind that have voters, in the order of their first voter.
+    /// Returns the units of a kind that have voters, in the order of their first voter.
     #[must_use]
     pub fn units(&self, domain: Domain) -> Vec<Unit> {
         let mut units: Vec<((&str, &str), Unit)> = Vec::new();
@@ -161,7 +163,8 @@ impl Configuration {
         units.into_iter().map(|(_, unit)| unit).collect()
     }
 
-    /// The losses that a phase survives: they leave a quorum and a possible leader. Indices in the answer refer to [`Configuration::units`].
+    /// Returns the failures that a phase tolerates, meaning that a quorum and a possible leader remain. Indices in the
+    /// result refer to [`Configuration::units`].
     ///
     /// # Errors
     /// [`TooMany`] if there are too many combinations of quorums and units.
@@ -170,7 +173,7 @@ impl Configuration {
         tolerance(&self.availability(phase), &units)
     }
 
-    /// The needs of a phase: a quorum, and a possible leader.
+    /// Returns the rule for a phase to be available: a quorum and a possible leader.
     pub(crate) fn availability(&self, phase: Phase) -> Cow<'_, Rule> {
         let (rule, leaders) = (self.rule(phase), self.leaders());
         if leaders == self.universe() {
@@ -180,7 +183,7 @@ impl Configuration {
         Cow::Owned(Rule::all([rule.into_owned(), leader]))
     }
 
-    /// The number of members of the smallest quorum of a phase.
+    /// Returns the number of members of the smallest quorum of a phase.
     ///
     /// # Errors
     /// [`TooMany`] if they cannot be listed.
@@ -208,8 +211,9 @@ impl Configuration {
         units.filter_map(|unit| self.hazard(domain, unit)).collect()
     }
 
-    /// The hazards of disks and zones or, without any, every region that holds a phase 2 quorum alone. Nodes accept that risk, and commands warn
-    /// of it. A cluster in one region always has it, so there it is left out.
+    /// Returns the hazards of disks and zones or, if there are none, every region that holds a phase 2 quorum alone.
+    /// Nodes accept that risk, and commands warn about it. It is omitted for a cluster in a single region, which always
+    /// has it.
     #[must_use]
     pub fn hazards_with_regions(&self) -> Vec<Hazard> {
         let hazards = self.hazards();

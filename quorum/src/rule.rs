@@ -1,8 +1,9 @@
 //! The common form of all quorum systems: a tree of thresholds over members.
 //!
-//! "Any of" is a threshold of 1, "all of" one of `n`, a weighted vote a threshold with weights, a joint configuration an
-//! "all of" two trees. A tree of thresholds has an exact dual, from which its survivable failures and its intersection with other rules follow.
-//! The sizes of quorums are not enough for that: quorums of a grid may or may not meet, with the same sizes.
+//! "Any of" is a threshold of 1, "all of" a threshold of `n`, a weighted vote a threshold with weights, and a joint
+//! configuration "all of" two trees. A tree of thresholds has an exact dual, which yields its fault tolerance and its
+//! intersection with other rules. Quorum sizes alone are not enough for that: grid quorums of the same sizes may or may
+//! not intersect.
 
 use crate::NodeSet;
 use alloc::vec::Vec;
@@ -73,7 +74,7 @@ impl Rule {
         Rule::Threshold { k: of.len() as u32, of }
     }
 
-    /// Whether `acks` contains a quorum. Monotone: more members never make it false.
+    /// Returns whether `acks` contains a quorum. Monotone: more members never make it false.
     #[must_use]
     pub fn is_satisfied(&self, acks: NodeSet) -> bool {
         match self {
@@ -92,7 +93,7 @@ impl Rule {
         }
     }
 
-    /// The members that occur in the rule.
+    /// Returns the members that occur in the rule.
     #[must_use]
     pub fn leaves(&self) -> NodeSet {
         match self {
@@ -101,13 +102,13 @@ impl Rule {
         }
     }
 
-    /// Whether every member occurs once. The exact closed formulas are valid only for such rules.
+    /// Returns whether every member occurs once. The exact closed formulas are valid only for such rules.
     #[must_use]
     pub fn is_read_once(&self) -> bool {
         self.occurrences() == self.leaves().len()
     }
 
-    /// The members that occur more than once.
+    /// Returns the members that occur more than once.
     pub(crate) fn repeated(&self) -> NodeSet {
         fn walk(rule: &Rule, seen: &mut NodeSet, repeated: &mut NodeSet) {
             match rule {
@@ -134,7 +135,7 @@ impl Rule {
     /// Checks that the rule is within `universe`, can be satisfied, and is not satisfied by the empty set.
     ///
     /// # Errors
-    /// The first fault.
+    /// The first [`RuleError`] found.
     pub fn check(&self, universe: NodeSet) -> Result<(), RuleFault> {
         self.check_below(universe, Rule::MAX_DEPTH, &mut { Rule::MAX_TERMS })
     }
@@ -164,8 +165,9 @@ impl Rule {
         }
     }
 
-    /// The dual: satisfied by exactly the sets whose loss makes this rule impossible, that is, the sets that meet all
-    /// its quorums. Exact for every tree that passes [`Rule::check`], with weights and repeated members.
+    /// Returns the dual rule, which is satisfied by exactly the sets that intersect all quorums of this rule, that is,
+    /// the sets whose failure leaves no quorum. The result is exact for every tree that passes [`Rule::check`],
+    /// including weights and repeated members.
     ///
     /// # Panics
     /// If a threshold is out of reach, so the rule would not pass [`Rule::check`].
@@ -188,7 +190,8 @@ impl Rule {
         }
     }
 
-    /// The rule with every member renamed. Two members may get the same name, so that units that fail together become one member.
+    /// Returns the rule with every member renamed. Two members may get the same name, so that units that fail together
+    /// become one member.
     #[must_use]
     pub fn renamed(&self, name: &dyn Fn(u8) -> u8) -> Rule {
         match self {
@@ -227,7 +230,7 @@ impl Rule {
     }
 }
 
-/// The sum of the weights of the children, without overflow.
+/// Returns the sum of the weights of the children, without overflow.
 pub(crate) fn total_weight(of: &[(u32, Rule)]) -> u64 {
     of.iter().map(|(weight, _)| u64::from(*weight)).sum()
 }
@@ -264,7 +267,7 @@ impl fmt::Display for RuleFault {
             RuleFault::TooHeavy(total) => {
                 write!(
                     f,
-                    "the weights below a threshold add up to {total}, the most is {}",
+                    "the weights below a threshold add up to {total}, the maximum is {}",
                     Rule::MAX_TOTAL_WEIGHT
                 )
             }

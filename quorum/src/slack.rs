@@ -1,7 +1,7 @@
-//! Survivable losses while some members do not answer.
+//! Slack: the fault tolerance that remains while some members are down.
 //!
-//! Health alone is not enough: a cluster that cannot survive another failure works as well as one without any failure. The
-//! remaining tolerance is that of the rule without the members that are down.
+//! A health check is not enough, because a cluster that cannot survive another failure works as well as one without any
+//! failure. The slack is the fault tolerance of the rule without the members that are down.
 
 use crate::minimal::TooMany;
 use crate::resilience::{Domain, survives};
@@ -9,7 +9,8 @@ use crate::{Configuration, NodeSet, Phase, QuorumSystem, Rule};
 use alloc::vec::Vec;
 
 impl Rule {
-    /// The rule restricted to the members that answer: satisfied by the same subsets of `alive`. `None` if it cannot be satisfied any more.
+    /// Returns the rule restricted to the members in `alive`, which is satisfied by the same subsets of `alive`.
+    /// Returns `None` if the rule can no longer be satisfied.
     #[must_use]
     pub fn restricted(&self, alive: NodeSet) -> Option<Rule> {
         match self {
@@ -25,8 +26,8 @@ impl Rule {
 }
 
 impl Configuration {
-    /// The number of further units of `domain`, whichever they are, that may be lost while the answering members still have a quorum
-    /// of `phase` and a possible leader. `None`: they have none now. `alive` are the members that answer; only voters count.
+    /// Returns how many more arbitrary units of `domain` may fail while the members in `alive` still have a quorum of
+    /// `phase` and a possible leader. Returns `None` if they have none now. Only voters count.
     ///
     /// # Errors
     /// [`TooMany`] if there are too many combinations of quorums and units.

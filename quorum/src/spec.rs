@@ -1,4 +1,4 @@
-//! A quorum system as an operator writes it, without the members.
+//! A quorum system as an administrator writes it, without the members.
 
 use crate::NodeId;
 use crate::clause::{Clause, Count};
@@ -51,7 +51,7 @@ pub enum SystemSpec {
     },
     /// A rule for each phase.
     Rules {
-        /// The phase 1 quorums. `None` is the dual of phase 2: every set that meets all its quorums.
+        /// The phase 1 quorums. `None` is the dual of phase 2: every set that intersects all its quorums.
         phase1: Option<Clause>,
         /// The phase 2 quorums.
         phase2: Clause,
@@ -68,7 +68,8 @@ pub enum SystemSpec {
 }
 
 impl SystemSpec {
-    /// Whether builds before wire version 6 can read it: they know only counts, zones and grids, and stop at other systems in the log.
+    /// Returns whether builds before wire version 6 can read this system. Those builds support only counts, zones and
+    /// grids, and stop when they find another kind in the log.
     #[must_use]
     pub fn is_known_of_old(&self) -> bool {
         !matches!(self, SystemSpec::Rules { .. } | SystemSpec::Weighted { .. })
@@ -83,9 +84,9 @@ pub enum Line {
     /// One cell of every row, all in one column; columns with a dead cell, or that end before the last row, do not
     /// qualify.
     Column,
-    /// Any live cell of each row: the minimal rule that meets every full row.
+    /// Any live cell of each row: the minimal rule that intersects every full row.
     EachRow,
-    /// Any live cell of each column: the minimal rule that meets every full column.
+    /// Any live cell of each column: the minimal rule that intersects every full column.
     EachColumn,
 }
 

@@ -1,4 +1,4 @@
-//! [`SystemSpec`] as text and back.
+//! Parses and formats [`SystemSpec`].
 //!
 //! ```text
 //! majority
@@ -19,7 +19,7 @@ use crate::clause_text::{self, Writer};
 use crate::{Layout, Line, Member, NodeId, SystemSpec, ZoneCount, electorate};
 use alloc::borrow::ToOwned;
 use alloc::format;
-use alloc::string::String;
+use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::fmt;
 use core::str::FromStr;
@@ -78,13 +78,13 @@ impl CellText {
     }
 }
 
-/// Whether a text is a node number: names must not be numbers, because the text of a grid would be ambiguous.
+/// Returns whether a text is a node number: names must not be numbers, because the text of a grid would be ambiguous.
 pub(crate) fn is_number(text: &str) -> bool {
     !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit())
 }
 
 impl SpecText {
-    /// The system, with every name replaced by its member's number; without members, names are faults.
+    /// Replaces every name with its member's node number. An unknown name is an error.
     pub(crate) fn resolve(self, members: &[Member]) -> Result<SystemSpec, SpecError> {
         let lookup = |name: &str| {
             let member = members.iter().find(|member| member.name == name);
@@ -97,11 +97,12 @@ impl SpecText {
             SpecText::Clauses(text) => {
                 let read = clause_text::read(&text, &lookup)?;
                 return match electorate::faulty_clause(members, &read.spec) {
-                    // The fault is reported here with the operator's text, because the later configuration has only numbers.
+                    // Report the error here, against the original text, because the configuration keeps only node
+                    // numbers.
                     Some((clause, reason)) => Err(SpecError::new(clause_text::pointed(
                         &text,
                         &read.spans[clause],
-                        &reason,
+                        &reason.to_string(),
                     ))),
                     None => Ok(read.spec),
                 };
@@ -167,7 +168,7 @@ fn not_a_system(text: &str) -> SpecError {
     ))
 }
 
-/// Whether a text is a single word, which is a system of clauses only if it names a member.
+/// Returns whether a text is a single word, which is a system of clauses only if it names a member.
 fn is_name(text: &str) -> bool {
     !is_number(text)
         && text
@@ -256,7 +257,7 @@ impl SystemSpec {
     /// Reads a system that may contain the names of these members.
     ///
     /// # Errors
-    /// The fault of the text, and its position.
+    /// [`SpecError`] with the reason and its position in the text.
     pub fn read(text: &str, members: &[Member]) -> Result<SystemSpec, SpecError> {
         SpecText::parse(text)?.resolve(members)
     }

@@ -1,39 +1,41 @@
-//! From one configuration to another, which may be several changes away.
+//! Computes the changes that lead from one configuration to another.
 
 use alloc::vec::Vec;
 
 use crate::{Configuration, Epoch, Faults, Incarnation, Member, NodeId, Proposal, Role};
 
 impl Configuration {
-    /// Whether the other has the same members and quorum system.
+    /// Returns whether the other has the same members and quorum system.
     #[must_use]
     pub fn is_same(&self, other: &Configuration) -> bool {
         self.spec() == other.spec() && self.members() == other.members()
     }
 
-    /// The lowest incarnation that a node may have in the next configuration: its present one, or for a new node the next epoch,
-    /// which no configuration so far has handed out (R9).
+    /// Returns the lowest incarnation that a node may have in the next configuration. That is its current incarnation
+    /// or, for a new node, the next epoch, which no earlier configuration has assigned (R9).
     #[must_use]
     pub fn least_incarnation(&self, node: NodeId) -> Incarnation {
         let present = self.member(node).map(|present| present.incarnation);
         present.unwrap_or(Incarnation(self.epoch().0 + 1))
     }
 
-    /// The incarnation for a new disk of this node in the next configuration. It is the next epoch, unless the present one is ahead of
-    /// that: a keyspace begins in epoch 1 with the incarnations of its cluster.
+    /// Returns the incarnation for a new disk of this node in the next configuration. It is the next epoch, unless the
+    /// current incarnation is already ahead of that, as when a keyspace starts in epoch 1 with the incarnations of its
+    /// cluster.
     #[must_use]
     pub fn next_incarnation(&self, node: NodeId) -> Incarnation {
         let present = self.member(node).map_or(0, |present| present.incarnation.0);
         Incarnation(present.max(self.epoch().0).saturating_add(1))
     }
 
-    /// The proposal as the configuration after this one.
+    /// Turns the proposal into the configuration that follows this one.
     ///
-    /// Epochs and incarnations are not the operator's to count: the epoch is the next one, a member keeps its incarnation
-    /// unless a later one is given, and a new member begins in an incarnation that no earlier life of its number can have had (R9).
+    /// The administrator need not track epochs and incarnations. The epoch becomes the next one, a member keeps its
+    /// incarnation unless a later one is given, and a new member gets an incarnation that its node number cannot have
+    /// had before (R9).
     ///
     /// # Errors
-    /// Everything that is wrong with it.
+    /// [`ConfigurationErrors`] if the result is not a valid configuration.
     pub fn followed_by(&self, mut proposal: Proposal) -> Result<Configuration, Faults> {
         proposal.epoch = Epoch(self.epoch().0 + 1);
         for member in &mut proposal.members {
@@ -42,13 +44,11 @@ impl Configuration {
         Configuration::new(proposal)
     }
 
-    /// The next configuration on the way to `goal`: voters of new nodes join as learners first (R5). The other new voters of the result
-    /// ([`Configuration::new_voters`]) must have caught up before it is proposed.
-    ///
-    /// # Errors
-    /// Everything that is wrong with it.
+    /// Returns the next configuration on the way to `goal`: voters of new nodes join as learners first (R5). The other
+    /// new voters of the result ([`Configuration::new_voters`]) must have caught up before it is proposed. # Errors
+    /// [`ConfigurationErrors`] if the result is not a valid configuration.
     pub fn towards(&self, goal: &Configuration) -> Result<Configuration, Faults> {
-        // The new disk of a learner has as little of the log as a new node.
+        // A learner with a new disk has an empty log, just like a new node.
         let lacks_all = |member: &&Member| {
             let present = self.member(member.node);
             present.is_none_or(|present| !present.role.votes() && present.incarnation != member.incarnation)

@@ -1,12 +1,12 @@
-//! The interface for the protocol: whether these votes are a quorum.
+//! The interface that the protocol uses to check whether a set of votes is a quorum.
 
 use crate::compiled::Compiled;
 use crate::{NodeSet, Rule, RuleFault};
 use alloc::borrow::Cow;
 use core::fmt;
 
-/// The two kinds of quorum of Flexible Paxos: every phase 1 quorum must meet every phase 2 quorum. Two quorums of the same
-/// phase need not meet.
+/// The two kinds of quorum of Flexible Paxos: every phase 1 quorum must intersect every phase 2 quorum. Two quorums of the same
+/// phase need not intersect.
 #[derive(Copy, Clone, Eq, PartialEq, Ord, PartialOrd, Hash, Debug)]
 pub enum Phase {
     /// Electing a leader: promises.
@@ -37,14 +37,14 @@ impl fmt::Display for Phase {
     }
 }
 
-/// The present result of a vote.
+/// The current result of a vote.
 #[derive(Copy, Clone, Eq, PartialEq, Hash, Debug)]
 pub enum Verdict {
     /// A quorum has acknowledged.
     Won,
-    /// Enough members have refused that no quorum is possible any more.
+    /// So many members have rejected that no quorum is possible any more.
     Lost,
-    /// Neither yet.
+    /// The vote is still undecided.
     Pending,
 }
 
@@ -53,26 +53,27 @@ pub enum Verdict {
 /// An implementation must be monotone (a quorum stays one with more members), must never accept the empty set, and must ignore members outside
 /// its universe. All other methods follow from `is_quorum`, so do not override the provided ones.
 pub trait QuorumSystem: Send + Sync + fmt::Debug {
-    /// The members that count.
+    /// Returns the members that count.
     fn universe(&self) -> NodeSet;
 
-    /// Whether `acks` holds a quorum of `phase`.
+    /// Returns whether `acks` holds a quorum of `phase`.
     fn is_quorum(&self, phase: Phase, acks: NodeSet) -> bool;
 
-    /// The quorums of `phase` as a tree of thresholds, for analysis and for display.
+    /// Returns the quorums of `phase` as a tree of thresholds, for analysis and for display.
     fn rule(&self, phase: Phase) -> Cow<'_, Rule>;
 
-    /// Whether `acks` holds a phase 1 quorum.
+    /// Returns whether `acks` holds a phase 1 quorum.
     fn is_phase1_quorum(&self, acks: NodeSet) -> bool {
         self.is_quorum(Phase::One, acks)
     }
 
-    /// Whether `acks` holds a phase 2 quorum.
+    /// Returns whether `acks` holds a phase 2 quorum.
     fn is_phase2_quorum(&self, acks: NodeSet) -> bool {
         self.is_quorum(Phase::Two, acks)
     }
 
-    /// The present result of a vote. A member in both sets counts as acknowledged, because acknowledgements are final.
+    /// Returns the current result of a vote. A member in both sets counts as acknowledged, because acknowledgements are
+    /// final.
     fn verdict(&self, phase: Phase, acks: NodeSet, nacks: NodeSet) -> Verdict {
         if self.is_quorum(phase, acks) {
             Verdict::Won
@@ -83,7 +84,7 @@ pub trait QuorumSystem: Send + Sync + fmt::Debug {
         }
     }
 
-    /// The largest `v` such that the members whose index is at least `v` hold a quorum; 0 if there is none.
+    /// Returns the largest `v` such that the members whose index is at least `v` hold a quorum; 0 if there is none.
     ///
     /// `indexes[i]` belongs to member `i`; members beyond the slice have 0. Allocates nothing.
     fn committed_index(&self, phase: Phase, indexes: &[u64]) -> u64 {
@@ -127,7 +128,7 @@ pub trait QuorumSystem: Send + Sync + fmt::Debug {
     }
 }
 
-/// The values with their members, ascending, with lower members first for equal values.
+/// Returns the values with their members, ascending, with lower members first for equal values.
 fn sorted_members<'a>(values: &[u64], order: &'a mut [(u64, u8); NodeSet::CAPACITY]) -> &'a mut [(u64, u8)] {
     let count = values.len().min(NodeSet::CAPACITY);
     for (member, (slot, value)) in order.iter_mut().zip(values).enumerate() {
@@ -138,8 +139,8 @@ fn sorted_members<'a>(values: &[u64], order: &'a mut [(u64, u8); NodeSet::CAPACI
     order
 }
 
-/// A pair of rules. For analysis and as the engine of [`Configuration`](crate::Configuration): each rule is well-formed,
-/// but the two may not meet; [`validity::intersection`](crate::validity::intersection) checks that.
+/// A pair of rules, used for analysis and inside [`Configuration`](crate::Configuration). Each rule is well-formed, but
+/// their quorums need not intersect; [`validity::intersection`](crate::validity::intersection) checks that.
 #[derive(Clone, Debug)]
 pub struct RuleSystem {
     universe: NodeSet,
@@ -148,10 +149,11 @@ pub struct RuleSystem {
 }
 
 impl RuleSystem {
-    /// The system with these rules over `universe`.
+    /// Returns the system with these rules over `universe`.
     ///
     /// # Errors
-    /// The first fault: a member outside of the universe, a rule that cannot be satisfied, or one that the empty set satisfies.
+    /// [`RuleError`] if a rule has a member outside of the universe, cannot be satisfied, or is satisfied by the empty
+    /// set.
     pub fn new(universe: NodeSet, phase1: Rule, phase2: Rule) -> Result<RuleSystem, RuleFault> {
         phase1.check(universe)?;
         phase2.check(universe)?;
@@ -163,7 +165,7 @@ impl RuleSystem {
         })
     }
 
-    /// The rule of a phase, borrowed.
+    /// Returns the rule of a phase, borrowed.
     #[must_use]
     pub fn phase(&self, phase: Phase) -> &Rule {
         &self.rules[phase.position()]

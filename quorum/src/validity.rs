@@ -1,4 +1,5 @@
-//! Checks whether every quorum of one rule meets every quorum of another. The check is exact, with a counterexample if they do not.
+//! Checks whether every quorum of one rule intersects every quorum of another. The check is exact, and yields a
+//! counterexample if it fails.
 //!
 //! The safety of Flexible Paxos depends only on this property of phase 1 and phase 2 quorums. Three methods, cheapest first:
 //!
@@ -10,7 +11,7 @@
 //!    have a quorum. Complete, but may give up.
 //!
 //! Effort is limited in steps, never in time, so every node gets the same result (R2). If the limits are reached, the
-//! system is refused, because it is not proved safe.
+//! system is rejected, because it is not proved safe.
 
 use crate::compiled::Compiled;
 use crate::minimal::{count_minimal_quorums, minimal_quorums, shrink, smallest_quorum};
@@ -18,10 +19,12 @@ use crate::rule::total_weight;
 use crate::{NodeSet, Rule};
 use alloc::vec::Vec;
 
-/// Whether the quorums of two rules meet.
+//ALIAS pub use crate::deprecated::in_validity::*;
+
+/// Whether the quorums of two rules intersect.
 #[derive(Copy, Clone, Eq, PartialEq, Debug)]
 pub enum Intersection {
-    /// Every quorum of the first meets every quorum of the second.
+    /// Every quorum of the first rule intersects every quorum of the second.
     Always(Proof),
     /// These two minimal quorums share no member.
     Disjoint {
@@ -75,7 +78,7 @@ impl Default for Limits {
     }
 }
 
-/// Whether every quorum of `first` meets every quorum of `second`, with the default [`Limits`].
+/// Returns whether every quorum of `first` intersects every quorum of `second`, with the default [`Limits`].
 ///
 /// Both rules must pass [`Rule::check`] for `universe`. A counterexample has the smallest possible total size if it comes from enumeration and
 /// the other side can be listed or has no repeated member; otherwise both of its sides are only minimal.
@@ -84,7 +87,7 @@ pub fn intersection(universe: NodeSet, first: &Rule, second: &Rule) -> Intersect
     intersection_within(universe, first, second, Limits::default())
 }
 
-/// Whether every quorum of `first` meets every quorum of `second`, within these limits.
+/// Returns whether every quorum of `first` intersects every quorum of `second`, within these limits.
 #[must_use]
 pub fn intersection_within(universe: NodeSet, first: &Rule, second: &Rule, limits: Limits) -> Intersection {
     let is_shaped = || is_dual(first, second) || always_meet(first, second, &mut { limits.structure });
@@ -110,7 +113,8 @@ pub fn intersection_within(universe: NodeSet, first: &Rule, second: &Rule, limit
     answer.unwrap_or_else(|| search(universe, first, second, limits.search))
 }
 
-/// Whether one rule is literally the dual of the other: then each is satisfied by exactly the sets that meet all quorums of the other.
+/// Returns whether one rule is literally the dual of the other: then each is satisfied by exactly the sets that
+/// intersect all quorums of the other.
 fn is_dual(first: &Rule, second: &Rule) -> bool {
     match (first, second) {
         (Rule::Node(a), Rule::Node(b)) => a == b,
@@ -123,7 +127,7 @@ fn is_dual(first: &Rule, second: &Rule) -> bool {
     }
 }
 
-/// A sound structural proof that every quorum of `a` meets every quorum of `b`. `budget` bounds the comparisons.
+/// A sound structural proof that every quorum of `a` intersects every quorum of `b`. `budget` bounds the comparisons.
 fn always_meet(a: &Rule, b: &Rule, budget: &mut u32) -> bool {
     if *budget == 0 {
         return false;
@@ -144,7 +148,7 @@ fn always_meet(a: &Rule, b: &Rule, budget: &mut u32) -> bool {
         || indispensable(b).any(|child| always_meet(a, child, budget))
 }
 
-/// The children, if any one of them alone reaches the threshold.
+/// Returns the children, if any one of them alone reaches the threshold.
 fn alternatives(rule: &Rule) -> Option<&[(u32, Rule)]> {
     match rule {
         Rule::Threshold { k, of } if of.iter().all(|(weight, _)| weight >= k) => Some(of),
@@ -152,7 +156,7 @@ fn alternatives(rule: &Rule) -> Option<&[(u32, Rule)]> {
     }
 }
 
-/// The children without which the threshold is out of reach.
+/// Returns the children without which the threshold is out of reach.
 fn indispensable(rule: &Rule) -> impl Iterator<Item = &Rule> {
     let (k, of) = match rule {
         Rule::Threshold { k, of } => (u64::from(*k), of.as_slice()),
@@ -164,7 +168,8 @@ fn indispensable(rule: &Rule) -> impl Iterator<Item = &Rule> {
         .map(|(_, child)| child)
 }
 
-/// Whether two thresholds with common children must both satisfy one of these children, whose two rules always meet.
+/// Returns whether two thresholds must both satisfy one of their common children, for which the two rules always
+/// intersect.
 ///
 /// Children correspond if they have the same members and the same weight. Let `C` be the weight of the common ones. Each
 /// side needs at least its threshold minus the weight of its other children from them; if these two needs add up to more
@@ -226,11 +231,11 @@ fn enumerate(universe: NodeSet, listed: &Rule, other: &Rule, cap: u64) -> Option
 
 /// Finds the smallest quorum of the other side among the remaining members.
 enum Partners<'a> {
-    /// In closed form.
+    /// A read-once rule, which has a closed form.
     ReadOnce(&'a Rule),
     /// From the list of all minimal quorums, smallest first if members repeat.
     Listed(Vec<NodeSet>),
-    /// There are too many to list: any minimal one.
+    /// A rule with too many quorums to list, for which any minimal quorum is used.
     Shrunk(&'a Rule),
 }
 
@@ -272,7 +277,7 @@ fn search(universe: NodeSet, first: &Rule, second: &Rule, cap: u64) -> Intersect
                 Ok(Some(quorum)) => quorum,
                 _ => shrink(rule, within),
             };
-            // Each side in turn takes its best quorum from the members that the other leaves.
+            // Each side in turn takes its smallest quorum from the members that the other side does not use.
             let ours = smallest(first, universe.minus(smallest(second, theirs)));
             let theirs = smallest(second, universe.minus(ours));
             Intersection::Disjoint {

@@ -1,7 +1,7 @@
-//! Who can vote in a log now, and whether the log can do without one of them.
+//! Which members of a log can vote now, and whether the log keeps its quorums without one of them.
 //!
-//! Every decision that depends on the present state of members goes through [`Voters`]: the admission of an empty disk, a leave of absence, an
-//! automatic change of members, the cluster's status and the slack metrics. So they cannot disagree about a quorum.
+//! Every decision that depends on the current state of members goes through [`Voters`]: self-join, maintenance permits,
+//! automatic membership changes, the cluster's status and the slack metrics. So they cannot disagree about a quorum.
 
 use alloc::vec::Vec;
 
@@ -14,8 +14,8 @@ use crate::{Configuration, Member, NodeId, NodeSet, Phase, QuorumSystem};
 pub struct Voters(Vec<(Configuration, NodeSet)>);
 
 impl Voters {
-    /// `votes` says whether a node's process would vote now. That process is the node's newest incarnation, so it does not count for an
-    /// earlier incarnation in an older configuration.
+    /// Creates the set from `votes`, which returns whether a node's process would vote now. That process is the node's
+    /// newest incarnation, so it does not count for an earlier incarnation in an older configuration.
     #[must_use]
     pub fn new(configurations: &[Configuration], votes: impl Fn(NodeId) -> bool) -> Voters {
         let is_replaced = |member: &Member| {
@@ -31,14 +31,14 @@ impl Voters {
         Voters(configurations.iter().map(voting).collect())
     }
 
-    /// The voters if no member is unavailable.
+    /// Returns the voters if no member is unavailable.
     #[must_use]
     pub fn all(configurations: &[Configuration]) -> Voters {
         let all = |configuration: &Configuration| (configuration.clone(), configuration.universe());
         Voters(configurations.iter().map(all).collect())
     }
 
-    /// The voters that remain if this node stops.
+    /// Returns the voters that remain if this node stops.
     #[must_use]
     pub fn without(mut self, node: NodeId) -> Voters {
         for (configuration, voting) in &mut self.0 {
@@ -55,21 +55,21 @@ impl Voters {
         self.0.iter().map(|(configuration, voting)| (configuration, *voting))
     }
 
-    /// Whether the voters hold a quorum of this phase in every configuration.
+    /// Returns whether the voters hold a quorum of this phase in every configuration.
     #[must_use]
     pub fn has_quorum(&self, phase: Phase) -> bool {
         self.iter()
             .all(|(configuration, voting)| configuration.is_quorum(phase, voting))
     }
 
-    /// A phase that the voters cannot carry out; `None` if the log can both commit and elect a leader.
+    /// Returns a phase for which the voters have no quorum, or `None` if the log can both commit and elect a leader.
     #[must_use]
     pub fn missing_quorum(&self) -> Option<Phase> {
         self.iter()
             .find_map(|(configuration, voting)| configuration.lacking(voting))
     }
 
-    /// The members that have a vote and cannot use it, each node once.
+    /// Returns the voting members that cannot vote now, each node once.
     #[must_use]
     pub fn unavailable(&self) -> Vec<&Member> {
         let mut unavailable: Vec<&Member> = Vec::new();
@@ -84,7 +84,7 @@ impl Voters {
         unavailable
     }
 
-    /// The smallest [`Configuration::slack`] of the configurations; `None` if one has no quorum of the phase.
+    /// Returns the smallest [`Configuration::slack`] of the configurations; `None` if one has no quorum of the phase.
     ///
     /// # Errors
     /// [`TooMany`] if there are too many combinations of quorums and failure domains.

@@ -36,7 +36,7 @@ fn an_acceptor_counts_in_every_quorum_as_a_voter_does() {
                 );
             }
         }
-        assert_eq!(all.hazards(), some.hazards(), "what is at risk is on disks");
+        assert_eq!(all.hazards(), some.hazards(), "durability depends only on the disks");
         assert_ne!(all.fingerprint(), some.fingerprint());
     }
 }

@@ -1,4 +1,4 @@
-//! Changes of a configuration, and their description for operators.
+//! Configuration changes, and their description for administrators.
 
 mod common;
 
@@ -43,7 +43,7 @@ fn every_changed_member_is_reported_once() {
             "b becomes a learner",
             "c comes back with a new disk (incarnation 1 becomes 2)",
             "c becomes a learner",
-            "d has another zone, address",
+            "d changes its zone, address",
             "e leaves",
             "f joins as learner",
         ]
@@ -86,7 +86,7 @@ fn a_new_voter_must_catch_up_and_a_new_quorum_system_needs_no_catching_up() {
     assert_eq!(
         promoted.obstacles(&with_learner),
         [],
-        "whether it has caught up is not for the configurations to say"
+        "only the running cluster knows whether it has caught up"
     );
 }
 
@@ -108,7 +108,11 @@ fn what_could_lose_data_with_one_disk_or_one_zone_is_objected_to_by_name() {
     }
     assert_eq!(before.risk(), None);
     let risky = configuration(&REGIONS, "counts 4/2");
-    assert_eq!(next(|_| {}).obstacles(&risky), [], "the way back is no risk");
+    assert_eq!(
+        next(|_| {}).obstacles(&risky),
+        [],
+        "reverting to a safe system is no risk"
+    );
     let as_risky = next(|proposal| proposal.system = "grid regions each-row/rows".parse().expect("good"));
     let riskier = as_risky.obstacles(&risky);
     assert_eq!(riskier.len(), 1, "a row of one node is one disk: {riskier:?}");
@@ -134,9 +138,9 @@ fn a_stale_a_repeated_and_a_backward_change_are_objected_to() {
     });
     let texts: Vec<String> = stale.obstacles(&before).iter().map(ToString::to_string).collect();
     for part in [
-        "epoch 2 does not follow on epoch 2",
-        "alpha is 16 for as long as the cluster exists",
-        "b is in incarnation 3; incarnation 2 of it is gone",
+        "epoch 2 does not follow the newest epoch, 2",
+        "alpha is fixed at 16",
+        "b is in incarnation 3; it cannot return to incarnation 2",
     ] {
         assert!(texts.iter().any(|text| text.contains(part)), "{part}: {texts:?}");
     }
@@ -179,7 +183,7 @@ fn commits_and_elections_are_predicted_for_each_region_from_what_was_measured() 
             )
             .collect()
     };
-    // Phase 1 of four: both regions from us and eu, everything but one from ap.
+    // A phase 1 quorum of four is us and eu for a leader in either of them, and spans all regions for a leader in ap.
     assert_eq!(
         told(&counts),
         [

@@ -88,7 +88,7 @@ fn enough(count: Count, of: &[(u32, bool)]) -> Option<bool> {
     (1..=total).contains(&wanted).then_some(reached >= wanted)
 }
 
-/// Whether `bits` hold a quorum of each phase.
+/// Returns whether `bits` hold a quorum of each phase.
 fn meaning(regions: &[&str], spec: &SystemSpec, bits: u64) -> Option<[bool; 2]> {
     let all = (1 << regions.len()) - 1;
     let (phase1, phase2): (Option<Option<bool>>, _) = match spec {
@@ -112,7 +112,7 @@ fn meaning(regions: &[&str], spec: &SystemSpec, bits: u64) -> Option<[bool; 2]> 
     Some([phase1, phase2?])
 }
 
-/// The same system with phase 2 for both phases, to test phase 2 alone.
+/// Returns the same system with phase 2 for both phases, to test phase 2 alone.
 fn phase2_twice(spec: &SystemSpec) -> SystemSpec {
     match spec.clone() {
         SystemSpec::Rules { phase2, .. } => SystemSpec::Rules {
@@ -198,7 +198,7 @@ fn words_and_lists_say_the_same() {
 fn the_phase_that_is_left_out_is_the_loosest_that_is_safe() {
     let regions = ["us", "us", "eu", "eu", "ap"];
     let system = configuration(&regions, "2 of (any@us, any@eu, any@ap)");
-    // Two whole regions meet any one of two others.
+    // Any two whole regions intersect every set with one node in each of two regions.
     let smallest = minimal_quorums(&system.rule(Phase::One), 100).expect("few");
     let words = common::words(smallest);
     assert_eq!(words, ["abcd", "abe", "cde"]);
@@ -208,7 +208,8 @@ fn the_phase_that_is_left_out_is_the_loosest_that_is_safe() {
     );
 }
 
-/// A system over `a` to `e` in `us`, `us`, `eu`, `eu`, `ap`, where `e` is a learner, as a file has it.
+/// Returns the error for a configuration file with this system and members `a` to `e` in `us`, `us`, `eu`, `eu`, `ap`,
+/// where `e` is a learner.
 fn refusal(system: &str) -> String {
     let mut text = format!("system = {}\n", toml::Value::from(system));
     for (node, region) in (1..).zip(["us", "us", "eu", "eu", "ap"]) {
@@ -230,30 +231,30 @@ fn a_fault_stands_under_its_place() {
     for (system, reason, marked) in [
         ("2 of (any@us, any@mars)", "there are voters in us, eu", "any@mars"),
         ("2 of (a, b, f)", "no member has the name \"f\"", "f"),
-        ("a and 9", "node 9 is no member", "9"),
+        ("a and 9", "node 9 is not a member", "9"),
         ("2 of (a, e, c)", "e is a learner", "e"),
-        ("a or 3@eu", "3 voters of eu are more than there are: it has 2", "3@eu"),
+        ("a or 3@eu", "needs 3 voters in eu, which has only 2", "3@eu"),
         (
             "a or any@z1",
-            "z1 is a zone in us and in eu: say which, as in \"us:z1\"",
+            "z1 is a zone in us and in eu: add the region, as in \"us:z1\"",
             "any@z1",
         ),
         (
             "a and 3 of (b, c)",
-            "3 cannot be reached: all of these together have 2",
+            "3 cannot be reached: the weights add up to only 2",
             "3 of (b, c)",
         ),
-        ("0 of (a, b)", "0 is never enough", "0 of (a, b)"),
-        ("2 of (a, b c)", "here may stand \",\"", "c"),
-        ("2 of (a=0, b)", "a weight is a number from 1", "0"),
-        ("2 of (a, b", "here may stand \",\"", ""),
-        ("a b", "here may stand \"and\", \"or\", or \"/\"", "b"),
-        ("a / b / c", "a system has two rules", "/"),
-        ("2 or", "here should stand a node", ""),
-        ("us@2", "before \"@\" stands how many", "us"),
-        ("any@", "after \"@\" stands a region", ""),
-        ("any@\"us", "a name in quotes has no end", "\""),
-        ("weighted a=2", "here should stand the weight that is enough", "a"),
+        ("0 of (a, b)", "the count must be at least 1", "0 of (a, b)"),
+        ("2 of (a, b c)", "expected \",\"", "c"),
+        ("2 of (a=0, b)", "a weight must be a positive number", "0"),
+        ("2 of (a, b", "expected \",\"", ""),
+        ("a b", "expected \"and\", \"or\", or \"/\"", "b"),
+        ("a / b / c", "a system has at most two rules", "/"),
+        ("2 or", "expected a node", ""),
+        ("us@2", "expected a count before \"@\"", "us"),
+        ("any@", "expected a region or a zone after \"@\"", ""),
+        ("any@\"us", "the closing quote is missing", "\""),
+        ("weighted a=2", "expected the required weight", "a"),
         ("weighted 5 of (a, b, c, d)", "5 cannot be reached", "5 of (a, b, c, d)"),
     ] {
         let said = refusal(system);
@@ -314,7 +315,7 @@ fn crosses(side: usize) -> String {
 fn nodes_may_stand_in_many_places() {
     let spec = crosses(3);
     let grid = configuration(&["r"; 9], &spec);
-    // By hand: a set meets every cross unless some cross avoids it, and it takes three cells to meet them all.
+    // A set intersects every cross unless some cross avoids it, and it takes three cells to intersect them all.
     assert_eq!(grid.smallest_quorum(Phase::One), Ok(3));
     assert_eq!(grid.smallest_quorum(Phase::Two), Ok(5));
     let crosses_meet = configuration(&["r"; 9], &format!("{spec} / {spec}"));

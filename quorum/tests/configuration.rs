@@ -77,7 +77,7 @@ fn a_file_with_defaults_is_a_configuration() {
     assert_eq!(
         configuration.index_of(NodeId(4), Incarnation(1)),
         None,
-        "an earlier life is not a member"
+        "an earlier incarnation is not a member"
     );
     assert_eq!(
         configuration.index_of(NodeId(6), Incarnation(1)),
@@ -201,7 +201,7 @@ fn systems_are_written_as_they_are_read() {
     for (text, reason) in [
         ("", "is not a quorum system"),
         ("most", "\"most\" is not a quorum system"),
-        ("majority of 3", "here should stand a list in brackets"),
+        ("majority of 3", "expected a list in brackets"),
         ("counts 4", "\"4\" is not of the form \"phase 1/phase 2\""),
         ("counts -1/2", "\"-1\" is not a number from 1"),
         ("counts +1/2", "\"+1\" is not a number from 1"),

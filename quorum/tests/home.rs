@@ -1,4 +1,5 @@
-//! The planner's choice for a keyspace: the same whatever the noise, and the cluster's own unless another is noticeably faster.
+//! The planner's choice for a keyspace is stable under measurement noise, and is the cluster's own system unless
+//! another is noticeably faster.
 
 mod common;
 
@@ -21,7 +22,7 @@ fn measured(cluster: &Configuration, apart: u64, mut seed: u64) -> RoundTrips {
     trips
 }
 
-/// The one choice for a home in region `a`.
+/// Returns the choice for home region `a`, and asserts that noise does not change it.
 fn chosen(regions: &[&str], system: &str, apart: u64) -> Configuration {
     let cluster = configuration(regions, system);
     let choice = |seed| at_home(&cluster, "a", &measured(&cluster, apart, seed)).expect("there is one");

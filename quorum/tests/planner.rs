@@ -1,4 +1,5 @@
-//! The planner: load and capacity against published values, and its recommendations against every existing system.
+//! Checks the planner's load and capacity against reference values, and its recommendations against every simple quorum
+//! system.
 
 mod common;
 
@@ -178,7 +179,7 @@ fn columns(wish: &Wish, system: &Configuration, leader: u8) -> Vec<u64> {
     columns
 }
 
-/// The part that does not depend on the leader.
+/// Returns the criteria that do not depend on the leader; lower is better.
 fn fragility(system: &Configuration) -> Vec<u64> {
     let each = Phase::BOTH
         .into_iter()
@@ -406,7 +407,8 @@ fn what_clients_wait_is_the_published_time() {
     }
 }
 
-/// Nodes 1 and 2 stand in us-east-1, 3 and 4 in eu-west-1, 5 in ap-northeast-1; node 1 leads.
+/// Evaluates an outage of the nodes in `gone`. Nodes 1 and 2 are in us-east-1, 3 and 4 in eu-west-1, and 5 in
+/// ap-northeast-1; node 1 leads.
 fn without(system: &str, gone: &[u64]) -> Outage {
     let wish = wish("aws", [2, 2, 1], losses(0, 0), losses(0, 0));
     let gone: Vec<NodeId> = gone.iter().copied().map(NodeId).collect();
@@ -446,7 +448,7 @@ fn an_outage_says_what_goes_on_and_what_stops() {
         2,
         "two zones hold two nodes each"
     );
-    // Without losses, the result equals the appraisal.
+    // Without failures, the result equals that of `evaluate`.
     let wish = wish("aws", [2, 2, 1], losses(0, 0), losses(0, 0));
     for system in [
         "majority",
@@ -483,7 +485,7 @@ fn an_impossible_wish_names_what_stands_in_its_way() {
     assert_eq!(
         said(&hurried),
         "to survive the loss of 1 region while electing, commits must leave the region: 70.5 ms at least, with the leader in eu-west-1; \
-         10.0 ms are allowed"
+         the limit is 10.0 ms"
     );
     // The loss of a region allows quick commits from us-east-1, and the loss of two nodes from ap-northeast-1.
     let mut torn = wish("aws", [1, 1, 3], losses(2, 1), losses(0, 0));
@@ -495,7 +497,7 @@ fn an_impossible_wish_names_what_stands_in_its_way() {
     torn.commit_within = Some(20_000);
     assert!(
         said(&torn).starts_with(
-            "the quickest commit that survives all that is wished takes 70.0 ms, with the leader in us-east-1"
+            "the fastest commit with the requested fault tolerance takes 70.0 ms, with the leader in us-east-1"
         ),
         "{}",
         said(&torn)
@@ -555,7 +557,7 @@ fn nine_regions_of_two_nodes_each_have_a_plan() {
         ..wish("aws", [1, 1, 1], losses(1, 1), losses(1, 1))
     };
     let plan = plan(&wish).expect("possible");
-    // All weights with all counts would be 3.5 million.
+    // Combining all weights with all counts would give 3.5 million systems.
     assert!(plan.examined < 20_000, "{}", plan.examined);
 }
 
@@ -609,7 +611,7 @@ fn losses_are_written_as_they_are_said() {
 
 /// Duration for a large grid: `cargo test --release -p quorum --test planner -- --ignored --nocapture`.
 #[test]
-#[ignore = "prints times, and judges nothing"]
+#[ignore = "only prints timings"]
 fn how_long_a_wide_grid_takes() {
     let proposal = common::proposal(&["r"; 36], "grid 6x6 columns/rows");
     let mut took = Vec::new();

@@ -39,7 +39,7 @@ fn rules_over() -> impl Strategy<Value = (u8, Rule, Rule)> {
     (1..=8_u8).prop_flat_map(|n| (Just(n), rule(n), rule(n)))
 }
 
-/// A rule and its dual, or a rule that its dual implies: pairs that meet, which random pairs seldom do.
+/// Generates a rule and a stricter form of its dual. Such pairs intersect, which random pairs seldom do.
 fn meeting_rules() -> impl Strategy<Value = (u8, Rule, Rule)> {
     rules_over().prop_map(|(n, a, b)| {
         let dual = a.dual();
@@ -308,7 +308,7 @@ proptest! {
         for phase in Phase::BOTH {
             let rule = system.rule(phase).into_owned();
             for acks in 0..=all {
-                // Refusals by others, and by some members that have acknowledged before.
+                // Rejections by the other members, and by some members that have already acknowledged.
                 for nacks in [all & !acks, (all & !acks) & 0x0f, all & 0x55, all & 0x0f, 0, all] {
                     let expected = if satisfied(&rule, acks) {
                         Verdict::Won
@@ -372,7 +372,7 @@ proptest! {
     fn a_system_survives_being_written_down((_, spec) in regions_and_spec()) {
         let text = spec.to_string();
         let back: SystemSpec = text.parse().expect("what is displayed can be read");
-        // A row of no cells at all is written as nothing, and a grid without rows as one empty row: no grid is valid so.
+        // Empty rows and grids without rows do not round-trip exactly, but no valid grid has either.
         let is_grid = |spec: &SystemSpec| matches!(spec, SystemSpec::Grid { .. });
         prop_assert!(back == spec || (is_grid(&spec) && back.to_string() == text));
         let json = serde_json::to_string(&spec).expect("a text");
@@ -386,7 +386,7 @@ proptest! {
         if let Ok(spec) = text.parse::<SystemSpec>() {
             let again: SystemSpec = spec.to_string().parse().expect("what is displayed can be read");
             prop_assert_eq!(again, spec.clone());
-            // The check ends for every decoded input.
+            // Validation must terminate for every input that parses.
             let _ = try_spec(&["x", "x", "y", "y"], spec);
         }
     }
@@ -552,7 +552,7 @@ fn words() -> impl Strategy<Value = String> {
 proptest! {
     #![proptest_config(config())]
 
-    /// Every client of a node's HTTP port can send this, and a panic would end the node.
+    /// Any client of a node's admin port can send this request, and a panic would stop the node.
     #[test]
     fn whatever_is_asked_an_outage_says_what_is_true(
         text in words(), (regions, spec) in regions_and_spec(), gone in any::<u8>(), leader in 0..10_u64, far in any::<u64>(),

@@ -1,4 +1,4 @@
-//! Configurations that are refused, and the errors that an operator gets.
+//! Invalid configurations, and the errors that an administrator gets.
 
 mod common;
 
@@ -92,7 +92,7 @@ fn limits_are_enforced() {
     for (port, member) in (1..).zip(&mut wrong.members) {
         member.address = format!("h:{port}");
     }
-    assert_eq!(refusal(wrong.clone()), "there are 65 members, the most is 64");
+    assert_eq!(refusal(wrong.clone()), "there are 65 members, the maximum is 64");
     wrong.members.pop();
     let largest = Configuration::new(wrong).expect("64 members are fine");
     assert!(largest.is_phase1_quorum(NodeSet::first(33)) && !largest.is_phase1_quorum(NodeSet::first(32)));
@@ -157,11 +157,11 @@ fn a_grid_must_hold_every_voter_once() {
         ),
         ("grid [1 - 2 | 3 4 -] each-row/rows", "each of the rows has a dead cell"),
         ("grid [1 2 - | - 3 4] rows/columns", "each of the rows has a dead cell"),
-        (&wide, "the grid has 1 rows and 65 columns, the most is 64 of each"),
+        (&wide, "the grid has 1 rows and 65 columns, the maximum is 64 of each"),
         ("grid [] columns/rows", "row 1 of the grid has no member"),
         (
             "zones 2x1/1x1",
-            "a phase 1 quorum needs 2 zones with 1 voters each, but only 1 zones have so many",
+            "a phase 1 quorum needs 2 zones with 1 voters each, but only 1 zones have that many",
         ),
         ("zones 0x1/1x0", "a phase 1 quorum of 0 zones"),
         ("zones 0x1/1x0", "a phase 2 quorum of 0 voters in each zone"),

@@ -1,4 +1,4 @@
-//! The remaining tolerance, against an enumeration of every set of answering members and every set of lost units.
+//! Checks slack against an enumeration of every set of live members and every set of failed units.
 
 mod common;
 

@@ -138,7 +138,7 @@ fn intersection_checks_agree_with_their_smallest_counterexample() {
     }
 }
 
-/// Regions of the members, the system as an operator writes it, and the name of the same system in the file.
+/// Regions of the members, the system as an administrator writes it, and the name of the same system in the file.
 const EXPRESSIBLE: [(&[&str], &str, &str); 23] = [
     (&["r"], "majority", "single"),
     (&["r"; 2], "counts 2/1", "majority2"),
@@ -232,7 +232,7 @@ fn systems_as_an_operator_writes_them_are_those_of_the_file() {
     }
 }
 
-/// `a*b + choose(2, c, d, e)` in an operator's words: `1 and 2 or 2 of (3, 4, 5)`.
+/// Translates `a*b + choose(2, c, d, e)` to the syntax of clauses: `1 and 2 or 2 of (3, 4, 5)`.
 fn in_words(expression: &str) -> String {
     let mut words = String::new();
     let mut letters = expression.chars().peekable();
@@ -316,7 +316,7 @@ fn micros(ms: f64) -> u64 {
     (ms * 1000.0).round() as u64
 }
 
-/// How an operator writes each scenario of `planner.json`.
+/// How an administrator writes each scenario of `planner.json`.
 const SCENARIOS: [(&str, &str); 10] = [
     ("gcp5_count_q12_q24", "counts 2/4"),
     ("gcp3x3_fgrid_fz0", "zones 3x2/1x2"),

@@ -1,4 +1,4 @@
-//! The complete cost and survivable losses of a system under one leader.
+//! The latency and fault tolerance of a quorum system under a given leader.
 
 use super::field::{Field, Judge, Seat};
 use super::load::{Capacity, capacity};
@@ -13,7 +13,7 @@ use alloc::vec::Vec;
 use core::cmp::Reverse;
 use serde::{Deserialize, Serialize};
 
-/// The answer to a [`Wish`].
+/// The planner's result for a [`PlanRequest`].
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct Plan {
     /// The recommended choice, then others.
@@ -26,20 +26,20 @@ pub struct Plan {
 #[derive(Clone, Eq, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Reason {
-    /// It is the best for the wish.
+    /// The best choice for the request.
     Recommended,
-    /// It is the best if the leader is in this region.
+    /// The best choice with the leader in this region.
     Led {
         /// The region.
         region: String,
     },
-    /// The caller has requested it.
+    /// The caller asked to evaluate this quorum system.
     Asked,
-    /// It is the best that survives these losses.
+    /// The best choice that tolerates these failures.
     Survives {
-        /// While electing.
+        /// The failures that elections tolerate.
         electing: Losses,
-        /// While committing.
+        /// The failures that commits tolerate.
         committing: Losses,
     },
 }
@@ -47,7 +47,7 @@ pub enum Reason {
 /// A quorum system and a leader. Times are microseconds.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct Choice {
-    /// Why it is there.
+    /// Why the plan includes this choice.
     pub reason: Reason,
     /// The system.
     pub system: SystemSpec,
@@ -59,17 +59,18 @@ pub struct Choice {
     pub commit: u64,
     /// Duration of an election, after the failure of the old leader was detected.
     pub election: u64,
-    /// A commit after the worst loss of a node; under the best other leader if it was the leader. `None`: there are no commits until it is back.
+    /// The commit latency after the worst-case loss of one node, under the best other leader if that node was the
+    /// leader. `None` if commits stop until the node returns.
     pub commit_without_node: Option<u64>,
-    /// A commit after the worst loss of a region.
+    /// The commit latency after the worst-case loss of one region.
     pub commit_without_region: Option<u64>,
     /// The latency of the clients in each region.
     pub clients: Vec<Wait>,
     /// The average latency of a request over all clients, reads and writes.
     pub mean: u64,
-    /// Losses, of any members, after which a leader can still be elected.
+    /// The failures, of arbitrary members, after which a leader can still be elected.
     pub electing: Losses,
-    /// Losses after which the present leader can still commit.
+    /// The failures after which the current leader can still commit.
     pub committing: Losses,
     /// The capacity of the quorums in commits a second, as a multiple of one node's, with the best distribution of work. `None` if
     /// there are too many quorums.
@@ -78,7 +79,7 @@ pub struct Choice {
     pub hazards: Vec<String>,
     /// The smallest such domain: `one-disk`, `one-zone` or `one-region`, as on the command line.
     pub risk: Option<String>,
-    /// The node for which a commit waits, and the time.
+    /// An explanation of the commit latency: the node that a commit waits for, and how long.
     pub why: String,
 }
 
@@ -87,19 +88,20 @@ pub struct Choice {
 pub struct Wait {
     /// The region.
     pub region: String,
-    /// For a write.
+    /// The latency of a write.
     pub write: u64,
-    /// For a linearizable read.
+    /// The latency of a linearizable read.
     pub read: u64,
 }
 
-/// Microseconds as milliseconds.
+/// Formats microseconds as milliseconds.
 pub(super) fn millis(micros: u64) -> String {
     let tenths = micros.saturating_add(50) / 100;
     format!("{}.{} ms", tenths / 10, tenths % 10)
 }
 
-/// A write and a read of a client in `from` with the leader in `to`: the round trip to the leader, and the leader's own wait.
+/// Returns the write and read latency of a client in region `from` with the leader in region `to`: the round trip to
+/// the leader plus the leader's wait for a quorum.
 pub(super) fn waits(wish: &Wish, from: usize, to: usize, commit: u64) -> (u64, u64) {
     if let Some(everywhere) = wish.everywhere {
         return waits_everywhere(wish, &everywhere, from, to, commit);
@@ -109,7 +111,7 @@ pub(super) fn waits(wish: &Wish, from: usize, to: usize, commit: u64) -> (u64, u
     (write, if wish.leases { way } else { write })
 }
 
-/// A write and a read of a client in `from`, if every node answers reads: the client asks the nearest.
+/// Returns the write and read latency of a client in region `from` with local reads. The client uses the nearest node.
 fn waits_everywhere(wish: &Wish, everywhere: &Everywhere, from: usize, to: usize, commit: u64) -> (u64, u64) {
     let places = || wish.members.iter().map(|member| wish.place(&member.region));
     let way = |one: usize, other: usize| if one == other { 0 } else { wish.round_trips[one][other] };
@@ -120,7 +122,7 @@ fn waits_everywhere(wish: &Wish, everywhere: &Everywhere, from: usize, to: usize
 }
 
 impl Choice {
-    /// Its waits with reads at the leader and at every node, if the wish has the latter.
+    /// Compares the latency with and without local reads. Returns `None` unless the request has local reads.
     #[must_use]
     pub fn trades(&self, wish: &Wish) -> Option<Vec<Trade>> {
         let (everywhere, configuration) = (wish.everywhere?, super::checked(wish, self.system.clone()).ok()?);
@@ -151,19 +153,19 @@ pub(super) fn survived(configuration: &Configuration, phase: Phase) -> Losses {
     }
 }
 
-/// Commits a second, if each member answers one.
+/// Returns the throughput in commits per second, if each member handles one request per second.
 pub(super) fn capacity_of(configuration: &Configuration) -> Option<f64> {
     let one = Capacity {
         phase1: 1.0,
         phase2: 1.0,
     };
     let each: Vec<Capacity> = configuration.members().iter().map(|_| one).collect();
-    // Four digits, so that the number stays the same when it is written and read.
+    // Round to four decimal places, so that the number survives serialization unchanged.
     let rounded = |capacity: f64| (capacity * 1e4 + 0.5) as u64 as f64 / 1e4;
     capacity(configuration, &each, 0.0).ok().map(rounded)
 }
 
-/// The data for the description of a choice.
+/// Computes the fields of a [`PlanChoice`].
 pub(super) struct Told<'a> {
     pub(super) wish: &'a Wish,
     pub(super) field: &'a Field,
@@ -211,7 +213,7 @@ impl Told<'_> {
         }
     }
 
-    /// `a commit waits for eu-west-1-1, 70.5 ms`.
+    /// Explains the commit latency, as in `a commit waits for eu-west-1-1, 70.5 ms`.
     fn why(&self, configuration: &Configuration, seat: &Seat) -> String {
         let away = |member: &crate::Member| {
             if member.node == configuration.members()[usize::from(seat.leader)].node {
@@ -222,7 +224,7 @@ impl Told<'_> {
         };
         let cost: Vec<u64> = configuration.members().iter().map(away).collect();
         let quorum = configuration.pick(Phase::Two, &cost).unwrap_or_default();
-        // The first of those that are farthest.
+        // Among equally distant members, name the first.
         let farthest = |member: &u8| (cost[usize::from(*member)], Reverse(*member));
         match quorum.iter().max_by_key(farthest) {
             Some(last) if cost[usize::from(last)] > 0 => {

@@ -1,4 +1,5 @@
-//! Systems with a short text: counts, zones, grids, weights by region, and a number of regions with a number of nodes in each.
+//! The families of quorum systems that have a short notation: counts, zones, grids, weights by region, and a number of
+//! regions with a number of nodes in each.
 
 use crate::resilience::Domain;
 use crate::{
@@ -14,8 +15,8 @@ const COMBINATIONS: usize = 512;
 const PAIRS: usize = 1 << 16;
 const LINES: [Line; 4] = [Line::Row, Line::Column, Line::EachRow, Line::EachColumn];
 
-/// Every safe system of the families over these members, the simplest first. Each is made when it is needed, because all together may
-/// not fit into memory.
+/// Returns every safe system of these families for the given members, the simplest first. The systems are built lazily,
+/// because they may not all fit into memory.
 pub(super) fn all(members: &Configuration) -> impl Iterator<Item = Configuration> {
     let specs = once(SystemSpec::Majority)
         .chain(counts(members))
@@ -86,7 +87,7 @@ fn across(members: &Configuration) -> Vec<Vec<Option<NodeId>>> {
         .collect()
 }
 
-/// Weights of 1 to 3, one for each region, alike for its nodes.
+/// Returns the weighted systems with a weight of 1 to 3 for each region, shared by all its nodes.
 fn weights(members: &Configuration) -> Vec<SystemSpec> {
     let regions = members.units(Domain::Region);
     let mut specs = Vec::new();
@@ -115,7 +116,7 @@ fn weights(members: &Configuration) -> Vec<SystemSpec> {
     specs
 }
 
-/// A number of regions, perhaps with weights, with a number of nodes in each.
+/// Returns the systems that need a number of regions, optionally weighted, with a number of nodes in each.
 fn nested(members: &Configuration) -> impl Iterator<Item = SystemSpec> + use<> {
     let regions = members.units(Domain::Region);
     let sizes: Vec<u32> = regions.iter().map(|region| region.members.len() as u32).collect();

@@ -1,11 +1,12 @@
-//! The members' answer times to a leader, with all nodes up and without a node or a region.
+//! The members' response times to each possible leader, with all nodes up and after the loss of a node or a region.
 
 use super::wish::Wish;
 use crate::resilience::Domain;
 use crate::{Configuration, NodeSet, Phase, QuorumSystem};
 use alloc::vec::Vec;
 
-/// If the nodes of each region are equivalent, the numbers of nodes in each region are enough.
+/// The voters grouped by region. If the nodes of each region are interchangeable, a set of nodes is described by its
+/// count in each region, called its *cell*.
 #[derive(Clone, Debug)]
 pub(super) struct Shape {
     /// The voters of each region.
@@ -13,10 +14,10 @@ pub(super) struct Shape {
 }
 
 impl Shape {
-    /// Maximum number of cells in a word.
+    /// The maximum number of cells, so that a set of cells fits in a `u64`.
     const CELLS: usize = 64;
 
-    /// `None` if there are more cells than fit in a word.
+    /// Returns `None` if there are more than [`Self::MAX_CELLS`] cells.
     pub(super) fn new(regions: Vec<NodeSet>) -> Option<Shape> {
         let cells = regions
             .iter()
@@ -29,13 +30,13 @@ impl Shape {
         self.regions.iter().map(|region| region.len() + 1).product()
     }
 
-    /// The cell of a set: its members counted by region.
+    /// Returns the cell of a set: its members counted by region.
     pub(super) fn cell(&self, set: NodeSet) -> usize {
         let count = |cell, region: &NodeSet| cell * (region.len() + 1) + (*region & set).len();
         self.regions.iter().fold(0, count)
     }
 
-    /// The number of members of each region in a cell.
+    /// Returns the number of members of each region in a cell.
     pub(super) fn counts(&self, mut cell: usize) -> Vec<usize> {
         let mut counts: Vec<usize> = Vec::new();
         for region in self.regions.iter().rev() {
@@ -47,7 +48,7 @@ impl Shape {
     }
 }
 
-/// Members that have answered by a time.
+/// The members that have responded by a given time.
 #[derive(Copy, Clone, Debug)]
 pub(super) struct Step {
     pub(super) time: u64,
@@ -55,9 +56,9 @@ pub(super) struct Step {
     pub(super) cell: usize,
 }
 
-/// A system in the form for the search.
+/// A quorum system in a form that the search can query.
 pub(super) enum Judge<'a> {
-    /// For each phase the cells that hold a quorum.
+    /// For each phase, a bit mask of the cells that hold a quorum.
     Cells([u64; 2]),
     Rules(&'a Configuration),
 }
@@ -79,9 +80,9 @@ impl Judge<'_> {
 #[derive(Clone, Debug)]
 pub(super) struct Seat {
     pub(super) leader: u8,
-    /// By place in the wish.
+    /// The index of the leader's region in the request.
     pub(super) region: usize,
-    /// Whether it represents its region, if the nodes of a region are equivalent.
+    /// Whether this candidate represents its region when the nodes of a region are interchangeable.
     pub(super) first: bool,
     steps: Vec<Step>,
 }
@@ -90,7 +91,7 @@ pub(super) struct Seat {
 #[derive(Clone, Debug)]
 struct Scene {
     lost: NodeSet,
-    /// Whether it represents others, if the nodes of a region are equivalent.
+    /// Whether this scenario represents equivalent ones when the nodes of a region are interchangeable.
     first: bool,
     left: Step,
     seats: Vec<Seat>,
@@ -105,14 +106,16 @@ pub(super) struct Field {
     without_region: Vec<Scene>,
 }
 
-/// The cost of a system under a leader, in microseconds. `u64::MAX`: it stops.
+/// The latencies of a quorum system under a given leader, in microseconds. `u64::MAX` means that the operation is
+/// impossible.
 #[derive(Copy, Clone, Eq, PartialEq, Debug)]
 pub(super) struct Costs {
     pub(super) commit: u64,
     pub(super) election: u64,
-    /// A commit after the worst loss of a node; if it was the leader, under the best other one.
+    /// The commit latency after the worst-case loss of one node, under the best other leader if that node was the
+    /// leader.
     pub(super) node_down: u64,
-    /// A commit after the worst loss of a region.
+    /// The commit latency after the worst-case loss of one region.
     pub(super) region_down: u64,
 }
 
@@ -138,7 +141,7 @@ impl Field {
         }
     }
 
-    /// The members that may lead.
+    /// Returns the members that may lead.
     pub(super) fn seats(&self) -> &[Seat] {
         &self.steady.seats
     }
@@ -156,14 +159,14 @@ impl Field {
         };
         Costs {
             commit,
-            // A round of canvasses, which needs both phases, and then phase 1.
+            // A pre-vote, which needs quorums of both phases, and then phase 1.
             election: phase1.max(commit).saturating_add(phase1),
             node_down: worst(&self.without_node),
             region_down: worst(&self.without_region),
         }
     }
 
-    /// The minimum latency of a commit under `seat` if no phase 2 quorum may be within any of `fatal`.
+    /// Returns the minimum commit latency under this leader if no phase 2 quorum may lie within any set of `fatal`.
     pub(super) fn floor(seat: &Seat, fatal: &[NodeSet]) -> Option<u64> {
         let outside = |step: &&Step| !fatal.iter().any(|lost| step.set.is_subset(*lost));
         seat.steps.iter().find(outside).map(|step| step.time)
@@ -217,7 +220,7 @@ impl Scene {
         self.first || matches!(judge, Judge::Rules(_))
     }
 
-    /// The latency of a commit, if `leader` led before.
+    /// Returns the commit latency in this scenario, if `leader` was the leader before the failure.
     fn commit(&self, judge: &Judge<'_>, leader: u8) -> u64 {
         let never = u64::MAX;
         let commit = |seat: &Seat| judge.time(Phase::Two, &seat.steps).unwrap_or(never);

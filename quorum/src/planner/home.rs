@@ -1,7 +1,8 @@
 //! The quorum system for a log whose leader and clients are in one region.
 //!
-//! Measured round trips change from moment to moment, and the choice should not. So the search sees no measurement: only the order of
-//! the regions by their distance from home, in steps that a user notices.
+//! Measured round trips fluctuate, but the choice should be stable. So the search does not use the measurements
+//! directly, only the order of the regions by their distance from the home region, quantized to steps that a user would
+//! notice.
 
 use super::{Choice, Clients, Impossible, Losses, Wish, appraise, plan};
 use crate::latency::RoundTrips;
@@ -12,24 +13,25 @@ use alloc::string::{String, ToString};
 use alloc::vec;
 use alloc::vec::Vec;
 
-/// A user notices a round trip that is longer by this many microseconds, and by a fifth.
+/// A round trip is noticeably longer if it is longer by at least this many microseconds and by at least a fifth.
 const NOTICEABLE: u64 = 5_000;
 
-/// What the search takes for the round trip within a region, and for each step of distance.
+/// The round trip that the search assumes within a region. Each step of distance adds `STEP_MICROS`.
 const NEAR: u64 = 1_000;
 const STEP: u64 = 10_000;
 
-/// The system with the fastest commits in `home`, among those that survive the [usual losses](Losses::usual). Of those that are about
-/// as fast: the cluster's own, otherwise one that survives as much, if there is any.
+/// Returns the quorum system with the fastest commits in `home` among those that tolerate the [default
+/// failures](FailureCounts::default_for). Among systems that are about equally fast, it prefers the cluster's own, and
+/// then one that is as fault tolerant as the cluster's.
 ///
 /// # Errors
-/// [`Impossible`]: a round trip from home is not known, or no system survives the usual losses.
+/// [`PlanError`] if a round trip from `home` is unknown, or no system tolerates the default failures.
 pub fn at_home(cluster: &Configuration, home: &str, measured: &RoundTrips) -> Result<SystemSpec, Impossible> {
     let usual = wish(cluster, home, measured)?;
     let from_home = |choices: Vec<Choice>| choices.into_iter().find(|choice| choice.region == home);
     let nobody = || Impossible(format!("no member in {home} may lead"));
     let own = from_home(appraise(&usual, cluster.spec())?).ok_or_else(nobody)?;
-    // Of two voters the fastest quorum is one disk.
+    // With two voters, the fastest quorum would be a single disk.
     if usual.electing.nodes == 0 {
         return Ok(own.system);
     }
@@ -38,7 +40,7 @@ pub fn at_home(cluster: &Configuration, home: &str, measured: &RoundTrips) -> Re
     if is_as_fast(&own) && own.electing.covers(usual.electing) && own.committing.covers(usual.committing) {
         return Ok(own.system);
     }
-    // The cluster survives what both of its phases do.
+    // The cluster tolerates only the failures that both phases tolerate.
     let most = |domain| (own.electing.of(domain).min(own.committing.of(domain))).max(usual.electing.of(domain));
     let losses = Losses {
         nodes: most(Domain::Node),
@@ -54,7 +56,7 @@ pub fn at_home(cluster: &Configuration, home: &str, measured: &RoundTrips) -> Re
     Ok(strong.unwrap_or(fastest).system)
 }
 
-/// The usual wish for clients at home, with distances in steps.
+/// Builds the default request for clients in the home region, with quantized distances.
 fn wish(cluster: &Configuration, home: &str, measured: &RoundTrips) -> Result<Wish, Impossible> {
     let mut regions: Vec<String> = cluster.members().iter().map(|member| member.region.clone()).collect();
     regions.sort_unstable();
@@ -84,7 +86,8 @@ fn wish(cluster: &Configuration, home: &str, measured: &RoundTrips) -> Result<Wi
     })
 }
 
-/// The shortest measured round trip between home and a region; 0 for home itself, and for one without voters.
+/// Returns the shortest measured round trip between the home region and `region`. It is 0 for the home region itself
+/// and for a region without voters.
 fn distance(cluster: &Configuration, home: &str, region: &str, measured: &RoundTrips) -> Result<u64, Impossible> {
     let members = || cluster.members().iter();
     let theirs = || members().filter(|member| member.region == region && member.role.votes());

@@ -13,14 +13,15 @@ use alloc::vec::Vec;
 /// A member's capacity, in requests a second.
 #[derive(Copy, Clone, PartialEq, Debug)]
 pub struct Capacity {
-    /// Its requests in phase 1 quorums.
+    /// The requests per second that the member can handle in phase 1 quorums.
     pub phase1: f64,
-    /// Its requests in phase 2 quorums.
+    /// The requests per second that the member can handle in phase 2 quorums.
     pub phase2: f64,
 }
 
-/// The maximum number of requests a second; `phase1` is the share that uses phase 1 quorums (0 to 1), the rest uses phase 2
-/// quorums. `capacity[i]` belongs to member `i`. Its inverse is the load of the busiest member under one request a second.
+/// Returns the maximum number of requests a second; `phase1` is the share that uses phase 1 quorums (0 to 1), the rest
+/// uses phase 2 quorums. `capacity[i]` belongs to member `i`. Its inverse is the load of the busiest member under one
+/// request a second.
 ///
 /// # Errors
 /// [`TooMany`] if members repeat in a rule and its quorums cannot be listed.
@@ -80,7 +81,7 @@ pub fn capacity(system: &dyn QuorumSystem, capacity: &[Capacity], phase1: f64) -
 
 /// Finds the cheapest quorum of a rule.
 enum Quorums<'a> {
-    /// Its parts share no member, so the cheapest parts are the cheapest quorum.
+    /// A rule whose children share no member, so the cheapest children form the cheapest quorum.
     ReadOnce(&'a Rule),
     Listed(Vec<NodeSet>),
 }

@@ -1,12 +1,13 @@
-//! The best quorum system and leader for given nodes, distances, clients and losses.
+//! Finds the best quorum system and leader for given nodes, round trips, clients and required fault tolerance.
 //!
-//! A [`Wish`] has the nodes and the requirements, a [`Plan`] the answer and its cost; both are plain data, for commands, pages and files.
-//! [`plan`] compares families of systems with a short text, and all systems that treat the nodes of a region alike, if there are not too
-//! many. Phase 1 is always the dual of phase 2, because a stricter one has only disadvantages.
+//! A [`PlanRequest`] holds the nodes and the requirements, and a [`Plan`] the result and its cost. Both are plain data,
+//! for use in commands, web pages and files. [`plan`] compares the families of systems that have a short notation and,
+//! if there are not too many, all systems that treat the nodes of a region alike. Phase 1 is always the dual of phase
+//! 2, because a stricter phase 1 has only disadvantages.
 //!
-//! Systems are compared column by column, first rounded to two digits, so that a tenth of a millisecond does not outweigh
-//! another column, then exactly. So no other compared system is better in one column without being worse in another. The
-//! result depends only on the wish.
+//! Systems are compared criterion by criterion: first rounded to two digits, so that a tenth of a millisecond does not
+//! outweigh a later criterion, and then exactly. So the result is Pareto-optimal among the compared systems. It depends
+//! only on the request.
 //!
 //! Costs are round trips, in microseconds: a commit waits for the nearest phase 2 quorum of its leader. Disks are not included.
 
@@ -26,6 +27,8 @@ pub use load::{Capacity, capacity};
 pub use outage::{Outage, outage};
 pub use wish::{Clients, Losses, Wish};
 
+//ALIAS pub use crate::deprecated::in_planner::*;
+
 use crate::resilience::Domain;
 use crate::{Configuration, NodeSet, Phase, Proposal, QuorumSystem, SystemSpec};
 use alloc::collections::BTreeSet;
@@ -39,7 +42,7 @@ use field::{Costs, Field, Judge, Seat};
 use shapes::Remains;
 use wish::counted;
 
-/// Why there is no plan, in a sentence or two.
+/// The error for a request that has no plan, with an explanation for the user.
 #[derive(Clone, Eq, PartialEq, Debug)]
 pub struct Impossible(String);
 
@@ -51,10 +54,11 @@ impl fmt::Display for Impossible {
 
 impl core::error::Error for Impossible {}
 
-/// The best systems and leaders for a wish, the recommended one first; then alternatives with other leaders and other survivable losses.
+/// Returns the best quorum systems and leaders for a request. The recommended choice comes first, followed by
+/// alternatives with other leaders and other fault tolerance.
 ///
 /// # Errors
-/// [`Impossible`] names the fault of the wish, or the obstacle.
+/// [`PlanError`] if the request is invalid or cannot be satisfied.
 pub fn plan(wish: &Wish) -> Result<Plan, Impossible> {
     let members = checked(wish, SystemSpec::Majority)?;
     if let Some(conflict) = conflict(wish, &members) {
@@ -98,10 +102,11 @@ pub fn plan(wish: &Wish) -> Result<Plan, Impossible> {
     })
 }
 
-/// Cost and survivable losses of a system with the leader in each possible region; in a region the node with the fastest commits leads.
+/// Returns the latency and fault tolerance of `system` with the leader in each possible region. Within a region, the
+/// node with the fastest commits leads.
 ///
 /// # Errors
-/// [`Impossible`] names the fault of the wish or the system.
+/// [`PlanError`] if the request or the system is invalid.
 pub fn appraise(wish: &Wish, system: &SystemSpec) -> Result<Vec<Choice>, Impossible> {
     let configuration = checked(wish, system.clone())?;
     let field = Field::new(wish, &configuration);
@@ -126,7 +131,7 @@ pub fn appraise(wish: &Wish, system: &SystemSpec) -> Result<Vec<Choice>, Impossi
     Ok(seats.iter().map(choice).collect())
 }
 
-/// The members of the wish under a system.
+/// Validates the request, and builds a configuration of its members with `system`.
 fn checked(wish: &Wish, system: SystemSpec) -> Result<Configuration, Impossible> {
     if let Some(fault) = wish.fault() {
         return Err(Impossible(fault));
@@ -142,8 +147,8 @@ fn checked(wish: &Wish, system: SystemSpec) -> Result<Configuration, Impossible>
     Configuration::new(proposal).map_err(|faults| Impossible(faults.to_string()))
 }
 
-/// Two losses that cannot both be survived by any system: an election without the one and a commit without the other would have
-/// no node in common.
+/// Explains why no system can tolerate the requested failures, if an election after one failure and a commit after
+/// another would have no node in common.
 fn conflict(wish: &Wish, members: &Configuration) -> Option<String> {
     for domain in Domain::ALL.into_iter().rev() {
         let (electing, committing) = (wish.electing.of(domain), wish.committing.of(domain));
@@ -186,7 +191,7 @@ fn conflict(wish: &Wish, members: &Configuration) -> Option<String> {
     None
 }
 
-/// All losses of this number of units; none if there are too many.
+/// Returns every set of members that the failure of `count` units removes, or nothing if there are too many.
 fn losses(members: &Configuration, domain: Domain, count: u32) -> Vec<NodeSet> {
     let units = members.units(domain);
     if count == 0 || units.len() > 16 {
@@ -200,7 +205,7 @@ fn losses(members: &Configuration, domain: Domain, count: u32) -> Vec<NodeSet> {
     sets.map(members).collect()
 }
 
-/// Why commits cannot be as fast as required; `quickest` has the quickest ones.
+/// Explains why commits cannot be as fast as required. `quickest` is the choice with the fastest commits.
 fn too_slow(wish: &Wish, members: &Configuration, field: &Field, quickest: &Choice, allowed: u64) -> String {
     let allowed = choice::millis(allowed);
     for domain in Domain::ALL.into_iter().rev() {
@@ -219,8 +224,7 @@ fn too_slow(wish: &Wish, members: &Configuration, field: &Field, quickest: &Choi
             };
             let leader = &members.members()[usize::from(seat.leader)];
             return format!(
-                "to survive the loss of {} while electing, commits must leave {leave}: {} at least, with the leader in {}; {allowed} \
-                 are allowed",
+                "to survive the loss of {} while electing, commits must leave {leave}: {} at least, with the leader in {}; the limit is {allowed}",
                 counted(wish.electing.of(domain), domain),
                 choice::millis(floor),
                 leader.region
@@ -228,23 +232,23 @@ fn too_slow(wish: &Wish, members: &Configuration, field: &Field, quickest: &Choi
         }
     }
     format!(
-        "the quickest commit that survives all that is wished takes {}, with the leader in {} ({}); {allowed} are allowed",
+        "the fastest commit with the requested fault tolerance takes {}, with the leader in {} ({}); the limit is {allowed}",
         choice::millis(quickest.commit),
         quickest.region,
         quickest.why
     )
 }
 
-/// The category in which a row of a plan is the best.
+/// The constraints under which one choice of a plan is the best.
 struct Goal {
     reason: Reason,
     electing: Losses,
     committing: Losses,
-    /// The leader's required region, by its index in the wish.
+    /// The leader's required region, by its index in the request.
     region: Option<usize>,
 }
 
-/// The sort key of a system: less is better, from the first entry on.
+/// The sort key of a quorum system, compared lexicographically. Lower is better.
 type Rank = [u64; 18];
 
 struct Found {
@@ -264,7 +268,7 @@ struct Best<'a> {
     seat: &'a Seat,
 }
 
-/// Maximum number of kept systems that are equal in every column.
+/// The maximum number of systems that are kept when they tie on every criterion.
 const EQUALS: usize = 64;
 
 struct Search<'a> {
@@ -272,7 +276,7 @@ struct Search<'a> {
     members: &'a Configuration,
     field: &'a Field,
     demand: Vec<(usize, u64)>,
-    /// The sets of cells that are the quorums of a named system.
+    /// The phase 2 cells of each system from a named family, so that it is not examined twice.
     named: BTreeSet<u64>,
     goals: Vec<Goal>,
     found: Vec<Option<Found>>,
@@ -404,7 +408,7 @@ impl<'a> Search<'a> {
         let mean = waits.sum::<u64>() / requests.max(1);
         let less = |count: u32| 64 - u64::from(count);
         [
-            // 0 for all that are quick enough; if none is, the quickest is the first.
+            // This is 0 for every system within the latency limit. If none is, the fastest one ranks first.
             costs.commit.saturating_sub(self.wish.commit_within.unwrap_or(u64::MAX)),
             rounded(mean),
             rounded(costs.region_down),
@@ -426,7 +430,7 @@ impl<'a> Search<'a> {
         ]
     }
 
-    /// The best for a goal: of equal ones the system with the lowest load, then the simplest.
+    /// Returns the best choice for a goal. Ties go to the system with the lowest load, then to the simplest.
     fn best(&self, goal: &Goal) -> Option<Best<'a>> {
         let position = self.goals.iter().position(|known| core::ptr::eq(known, goal))?;
         let found = self.found[position].as_ref()?;
@@ -463,7 +467,8 @@ impl<'a> Search<'a> {
     }
 }
 
-/// The cells that hold a phase 2 quorum, if the system treats the nodes of a region alike and phase 1 is the dual.
+/// Returns the cells that hold a phase 2 quorum, if the system treats the nodes of a region alike and phase 1 is the
+/// dual.
 fn cells(shape: &field::Shape, configuration: &Configuration) -> Option<u64> {
     let alike = match configuration.spec() {
         SystemSpec::Majority | SystemSpec::Counts { .. } | SystemSpec::Rules { .. } | SystemSpec::Weighted { .. } => {

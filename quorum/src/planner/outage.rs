@@ -1,4 +1,4 @@
-//! The phases that still work without some members, and their cost.
+//! Which operations still work when some members are down, and at what latency.
 
 use super::choice::waits;
 use super::{Impossible, Losses, Wait, Wish, checked};
@@ -9,7 +9,7 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
-/// A cluster without some of its members. Times are microseconds.
+/// The availability and latency of a cluster with some members down. Times are in microseconds.
 #[derive(Clone, Eq, PartialEq, Debug, Serialize, Deserialize)]
 pub struct Outage {
     /// Whether writes can be committed, under the present leader or the next one.
@@ -26,18 +26,19 @@ pub struct Outage {
     pub quorum: Vec<NodeId>,
     /// The clients' latency, in each region with a remaining voter.
     pub clients: Vec<Wait>,
-    /// Further losses, of any members, after which a leader can still be elected; `None`: none can be elected now.
+    /// The further failures, of arbitrary members, after which a leader can still be elected. `None` if no leader can
+    /// be elected now.
     pub electing: Option<Losses>,
-    /// Further losses after which the present leader can still commit.
+    /// The further failures after which the current leader can still commit.
     pub committing: Option<Losses>,
     /// Single disks, zones or regions that can lose acknowledged writes, because they hold a phase 2 quorum.
     pub hazards: Vec<String>,
 }
 
-/// A cluster with this system, led by `leader`, without the members in `gone`, which may be empty.
+/// Evaluates a cluster with this system and `leader` while the members in `gone` are down. `gone` may be empty.
 ///
 /// # Errors
-/// [`Impossible`] names the fault of the wish or the system.
+/// [`PlanError`] if the request or the system is invalid.
 pub fn outage(wish: &Wish, system: &SystemSpec, leader: Option<NodeId>, gone: &[NodeId]) -> Result<Outage, Impossible> {
     let configuration = checked(wish, system.clone())?;
     let members = configuration.members();
@@ -97,7 +98,7 @@ pub fn outage(wish: &Wish, system: &SystemSpec, leader: Option<NodeId>, gone: &[
     })
 }
 
-/// A cluster without commits.
+/// Returns the report for a cluster that cannot commit.
 fn stopped(configuration: &Configuration, elections: bool, left: NodeSet) -> Outage {
     let more = |phase| {
         let of = |domain| configuration.slack(phase, domain, left).ok().flatten();
@@ -125,7 +126,7 @@ fn stopped(configuration: &Configuration, elections: bool, left: NodeSet) -> Out
     }
 }
 
-/// The answer time of each member to `leader`; lost members never answer.
+/// Returns the response time of each member to `leader`, which is `u64::MAX` for members that are down.
 fn costs(wish: &Wish, configuration: &Configuration, leader: u8, gone: NodeSet) -> Vec<u64> {
     let members = configuration.members();
     let home = wish.place(&members[usize::from(leader)].region);

@@ -1,5 +1,6 @@
-//! Every system that treats the nodes of a region alike, as a word: bit `c` is set if cell `c` of the shape holds a phase 2
-//! quorum. Phase 1 is the dual. Three regions of three nodes have 232 846 such systems.
+//! Enumerates every quorum system that treats the nodes of a region alike. A system is a `u64` in which bit `c` is set
+//! if cell `c` of the shape holds a phase 2 quorum. Phase 1 is the dual. Three regions of three nodes have 232 846 such
+//! systems.
 
 use super::field::Shape;
 use super::wish::Losses;
@@ -14,7 +15,7 @@ const MOST: usize = 300_000;
 /// Maximum number of units for which all losses are enumerated.
 const UNITS: usize = 12;
 
-/// The remaining cells after the loss of units, by their number, for each domain.
+/// For each failure domain and each number of failed units, the cells that the surviving members can form.
 pub(super) struct Remains([Vec<u64>; 3]);
 
 impl Remains {
@@ -39,7 +40,7 @@ impl Remains {
         Some(Remains([node?, zone?, region?]))
     }
 
-    /// The losses that a phase survives if these cells are its quorums.
+    /// Returns the losses that a phase survives if these cells are its quorums.
     pub(super) fn survived(&self, cells: u64) -> Losses {
         let [nodes, zones, regions] = [0, 1, 2].map(|domain: usize| {
             let whole = self.0[domain].iter().take_while(|left| *left & !cells == 0);
@@ -81,7 +82,8 @@ pub(super) fn each(shape: &Shape, visit: &mut dyn FnMut(u64)) -> bool {
     complete
 }
 
-/// Decides the cells below `cell`, from above: one may hold a quorum if all that have a member more do.
+/// Decides the cells below `cell` in descending order. A cell may hold a quorum only if every cell with one more member
+/// does.
 fn grow(above: &[u64], cell: usize, chosen: u64, found: &mut Vec<u64>) -> bool {
     if cell <= 1 {
         found.push(chosen);
@@ -92,7 +94,7 @@ fn grow(above: &[u64], cell: usize, chosen: u64, found: &mut Vec<u64>) -> bool {
     grow(above, next, chosen, found) && (!may || grow(above, next, chosen | 1 << next, found))
 }
 
-/// The system as a clause: any of its minimal cells.
+/// Returns the system as a clause: any of its minimal cells.
 pub(super) fn spec(shape: &Shape, names: &[String], phase2: u64) -> SystemSpec {
     let holds = |cell: usize| phase2 >> cell & 1 == 1;
     let counts: Vec<Vec<usize>> = (0..shape.cells())

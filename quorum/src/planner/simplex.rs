@@ -22,8 +22,8 @@ impl Column {
     }
 }
 
-/// The maximum gain within `limits`, none of which is negative. `offer` returns the most valuable column at given prices of the
-/// rows. `None` if rounding errors prevent a result.
+/// Returns the maximum gain within `limits`, none of which is negative. `offer` returns the most valuable column at
+/// given prices of the rows. `None` if rounding errors prevent a result.
 pub(super) fn most(limits: &[f64], offer: &mut dyn FnMut(&[f64]) -> Option<Column>) -> Option<f64> {
     let rows = limits.len();
     // The limits differ slightly, so that no two rows are exhausted at once and the search cannot cycle.

@@ -1,4 +1,4 @@
-//! The input of a plan: nodes, distances, clients, and the losses to survive.
+//! The planner's input: nodes, round trips, clients, and the failures to tolerate.
 
 use crate::everywhere::Everywhere;
 use crate::resilience::Domain;
@@ -10,7 +10,7 @@ use core::fmt;
 use core::str::FromStr;
 use serde::{Deserialize, Serialize};
 
-/// Nodes, distances and requirements. Times are microseconds.
+/// The nodes, round trips and requirements to plan for. Times are in microseconds.
 #[derive(Clone, Eq, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Wish {
@@ -29,19 +29,19 @@ pub struct Wish {
     /// Whether the leader answers reads under a lease, without asking a quorum.
     #[serde(default)]
     pub leases: bool,
-    /// Whether every node answers reads, and how it is written then.
+    /// The write load and the settings for local reads, if every node serves reads.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub everywhere: Option<Everywhere>,
-    /// Losses after which a leader must still be electable.
+    /// The failures after which it must still be possible to elect a leader.
     pub electing: Losses,
-    /// Losses after which commits must still be possible.
+    /// The failures after which commits must still be possible.
     pub committing: Losses,
     /// Maximum duration of a commit.
     #[serde(default)]
     pub commit_within: Option<u64>,
 }
 
-/// Clients of a region.
+/// The clients of one region, and their share of the load.
 #[derive(Clone, Eq, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Clients {
@@ -51,7 +51,7 @@ pub struct Clients {
     pub share: u32,
 }
 
-/// A number of any nodes, zones or regions.
+/// Numbers of arbitrary nodes, zones or regions that fail.
 #[derive(Copy, Clone, Eq, PartialEq, Ord, PartialOrd, Hash, Debug, Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Losses {
@@ -64,7 +64,7 @@ pub struct Losses {
 }
 
 impl Losses {
-    /// The default for these members: a node, and a region if there are three.
+    /// Returns the failures to tolerate by default: one node given three voters, and one region given three regions.
     #[must_use]
     pub fn usual(members: &[Member]) -> Losses {
         let voters: Vec<&Member> = members.iter().filter(|member| member.role.votes()).collect();
@@ -78,7 +78,7 @@ impl Losses {
         }
     }
 
-    /// A number of units of a kind.
+    /// Returns the number of failed units in a failure domain.
     #[must_use]
     pub fn of(self, domain: Domain) -> u32 {
         match domain {
@@ -88,7 +88,7 @@ impl Losses {
         }
     }
 
-    /// Whether a system that survives `self` also survives `other`.
+    /// Returns whether a system that survives `self` also survives `other`.
     #[must_use]
     pub fn covers(self, other: Losses) -> bool {
         Domain::ALL.iter().all(|domain| self.of(*domain) >= other.of(*domain))
@@ -129,21 +129,21 @@ impl FromStr for Losses {
                 "region" | "regions" => &mut losses.regions,
                 _ => {
                     return Err(format!(
-                        "\"{part}\" is no loss: write for example \"region\", \"2 nodes\" or \"1 region, 2 nodes\""
+                        "\"{part}\" is not a valid failure count: write for example \"region\", \"2 nodes\" or \"1 region, 2 nodes\""
                     ));
                 }
             };
             *slot = count
                 .filter(|count| *count <= 64)
-                .ok_or_else(|| format!("\"{part}\": there are at most 64 of them"))?;
+                .ok_or_else(|| format!("\"{part}\": the maximum is 64"))?;
         }
         Ok(losses)
     }
 }
 
 impl Wish {
-    /// The default for these members: the [usual losses](Losses::usual), and clients that only write, equally many in
-    /// each region with voters.
+    /// Creates a request with the [default failures](FailureCounts::default_for) and write-only clients, spread evenly
+    /// over the regions with voters.
     #[must_use]
     pub fn usual(members: Vec<Member>, regions: Vec<String>, round_trips: Vec<Vec<u64>>) -> Wish {
         let survive = Losses::usual(&members);
@@ -161,12 +161,12 @@ impl Wish {
         }
     }
 
-    /// The fault of the wish itself, as a sentence.
+    /// Returns why the request itself is invalid, if it is.
     pub(super) fn fault(&self) -> Option<String> {
         let regions = self.regions.len();
         if self.round_trips.len() != regions || self.round_trips.iter().any(|row| row.len() != regions) {
             return Some(format!(
-                "there must be a round trip for each two of the {regions} regions"
+                "there must be a round trip for each pair of the {regions} regions"
             ));
         }
         let named = self.members.iter().map(|member| &member.region);
@@ -176,7 +176,7 @@ impl Wish {
             }
         }
         if self.reads > 100 {
-            return Some(format!("{} of a hundred requests cannot be reads", self.reads));
+            return Some(format!("the share of reads is {} %, the maximum is 100", self.reads));
         }
         if !self.clients.is_empty() && self.clients.iter().all(|clients| clients.share == 0) {
             return Some(String::from("there are no clients: every share is 0"));
@@ -184,13 +184,13 @@ impl Wish {
         None
     }
 
-    /// The index of a region in the table of round trips.
+    /// Returns the index of a region in the table of round trips.
     pub(super) fn place(&self, region: &str) -> usize {
         let found = self.regions.iter().position(|known| known == region);
-        found.expect("the regions of a wish were checked")
+        found.expect("the request's regions were validated")
     }
 
-    /// The clients, by the index of their region.
+    /// Returns the index of each region with clients, and its share of the load.
     pub(super) fn demand(&self, configuration: &Configuration) -> Vec<(usize, u64)> {
         if self.clients.is_empty() {
             let units = configuration.units(Domain::Region);

@@ -39,7 +39,7 @@ pub(crate) fn configuration(regions: &[&str], spec: &str) -> Configuration {
     Configuration::new(proposal(regions, spec)).unwrap_or_else(|faults| panic!("{spec}: {faults}"))
 }
 
-/// Members that are not checked for anything but the system.
+/// Builds a configuration of valid members, so that only `system` can make it fail.
 pub(crate) fn try_spec(regions: &[&str], system: SystemSpec) -> Result<Configuration, quorum::Faults> {
     Configuration::new(Proposal {
         epoch: Epoch(1),
@@ -150,10 +150,11 @@ impl Parser<'_> {
     }
 }
 
-/// Every set is a word of `n` bits, and every answer comes from an enumeration of all sets.
+/// A brute-force reference implementation. Each set is a mask of `n` bits, and every result comes from enumerating all
+/// sets.
 pub(crate) struct Oracle {
     pub(crate) n: u8,
-    /// `quorum[bits]`.
+    /// Whether each set is a quorum, indexed by its bits.
     pub(crate) quorum: Vec<bool>,
 }
 
@@ -188,7 +189,7 @@ impl Oracle {
             .collect()
     }
 
-    /// The least total size of a quorum of this and a quorum of `other` without a common member.
+    /// Returns the least total size of a quorum of this and a quorum of `other` without a common member.
     pub(crate) fn least_disjoint(&self, other: &Oracle) -> Option<u32> {
         let theirs = other.minimal();
         let pairs = self
@@ -201,7 +202,7 @@ impl Oracle {
             .min()
     }
 
-    /// The number of any units that may be lost, and all minimal fatal sets of units as words.
+    /// Returns the number of arbitrary units that may fail, and all minimal fatal sets of units as bit masks.
     pub(crate) fn tolerance(&self, units: &[u64]) -> (u32, Vec<u64>) {
         let left = |lost: u64| {
             let gone = units
