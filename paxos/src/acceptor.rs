@@ -14,20 +14,20 @@ use crate::mutant::{Mutant, mutated, wrong};
 use crate::replica::Replica;
 use crate::value::Value;
 
-/// Votes are taken up to this many windows ahead of the chosen prefix; further ahead this node must catch up first.
+/// An acceptor votes at most this many windows ahead of its chosen prefix. Beyond that, it must catch up first.
 const WINDOWS_AHEAD: u64 = 2;
 
 /// This node's promise. Its votes are in the log.
 #[derive(Clone, Debug)]
 pub(crate) struct Acceptor {
-    /// What was told to others of it is durable; this may run ahead of the disk.
+    /// The highest promised ballot. It may be ahead of the disk, but other nodes learn of it only once it is durable.
     promised: Ballot,
-    /// The page of a promise that was last reported, and the write that it leaves with (L9).
+    /// The last promise page that was reported, and the write that releases it (L9).
     reporting: Option<((MemberId, Ballot, Slot), WriteId)>,
 }
 
 impl Acceptor {
-    /// For a process that finds this promise on its disk.
+    /// Creates an acceptor with the promise recovered from disk.
     pub(crate) fn new(promised: Ballot) -> Acceptor {
         Acceptor {
             promised,
@@ -35,31 +35,31 @@ impl Acceptor {
         }
     }
 
-    /// The promise, durable or about to be.
+    /// Returns the promised ballot, which may not be durable yet.
     pub(crate) fn promised(&self) -> Ballot {
         self.promised
     }
 
-    /// Promises `ballot`. No other node may hear of it before the record is durable (A3).
+    /// Promises `ballot`. No other node may learn of the promise before the returned record is durable (A3).
     #[must_use]
     pub(crate) fn promise(&mut self, ballot: Ballot) -> Record {
         self.promised = ballot;
         Record::Promised(ballot)
     }
 
-    /// For [`Replica::fingerprint`]: sent messages make no difference any more.
+    /// Hashes the state for [`Replica::fingerprint`]. A page that was already sent no longer affects behaviour.
     pub(crate) fn fingerprint(&self, persisted: WriteId, into: &mut impl Hasher) {
         let Acceptor { promised, reporting } = self;
         let waiting = reporting.filter(|(_, write)| *write > persisted);
         (promised, waiting.map(|(page, write)| (page, write.0 - persisted.0))).hash(into);
     }
 
-    /// A1, A2: whether a higher ballot than this one is promised.
+    /// A1, A2: returns whether a higher ballot than this one is promised.
     fn is_outbid(&self, ballot: Ballot) -> bool {
         ballot < self.promised && !(ballot.round == self.promised.round && mutated(Mutant::RoundsOnly))
     }
 
-    /// A2: whether an `Accept` is refused.
+    /// A2: returns whether an `Accept` must be rejected.
     fn refuses(&self, cx: &Context, ballot: Ballot, slot: Slot) -> bool {
         let outvoted = || matches!(cx.log.at(slot), Some(Logged::Voted(voted, _)) if ballot < *voted);
         if self.is_outbid(ballot) {
@@ -70,7 +70,7 @@ impl Acceptor {
 }
 
 impl Context {
-    /// The word of this node's vote, for the leader and for witnesses.
+    /// Builds the `Accepted` messages for this node's vote, addressed to the leader and the witnesses.
     pub(crate) fn accepted(
         &self,
         leader: MemberId,
@@ -117,41 +117,43 @@ impl Replica {
             .reporting
             .is_some_and(|(said, write)| said == page && write > self.cx.persisted())
         {
-            // L9: this very page waits for the disk already, and leaves with it (A3).
+            // L9: the same page is already waiting for the disk, and is sent when that write is durable (A3).
             return;
         }
         self.acceptor.reporting = Some((page, self.cx.next_write()));
         let promise = self.promise_page(ballot, first);
         let reply = self.cx.envelope(from, promise);
-        // A3: the promise leaves when it is on the disk.
+        // A3: the promise is sent only once it is durable.
         self.write(records, vec![reply]);
     }
 
-    /// L6: tells the node that acts under `ballot` of the higher promise.
+    /// L6: rejects `ballot`, and informs its owner of the higher promise.
     pub(crate) fn reject(&mut self, to: MemberId, ballot: Ballot) {
         let promised = self.acceptor.promised;
         self.answer(to, Message::Reject(message::Reject { ballot, promised }));
     }
 
-    /// Whether this acceptor may promise and vote: its disk has room for records (E5), and is not an old copy (A10).
+    /// Returns whether this acceptor may promise and vote: its disk has space for records (E5), and is confirmed not to
+    /// be a stale copy (A10).
     pub(crate) fn may_vote(&self) -> bool {
         self.cx.has_space() && self.extents.is_trusted(&self.cx)
     }
 
-    /// C3: whether this node has the slot neither in its journal nor in its state. Its promise would make the candidate wait for that slot
-    /// (L7), although the votes of others may be the only copies.
+    /// C3: returns whether this node has the slot neither in its journal nor in its state. If it promised, the
+    /// candidate would wait to learn that slot (L7), although the votes of other nodes may be the only remaining
+    /// copies.
     fn cannot_serve(&self, slot: Slot) -> bool {
         self.cx.lacks_state() && slot <= self.cx.log.trimmed()
     }
 
-    /// L9: as many votes from `first` on as fit a page. Votes in ballots below a promised one are frozen, so pages taken
-    /// at different times still make one promise.
+    /// L9: builds a promise with as many votes from `first` on as fit in a page. Votes in ballots below the promised
+    /// one can no longer change, so pages built at different times are consistent.
     fn promise_page(&self, ballot: Ballot, first: Slot) -> Message {
         let last = self.cx.log.last();
         let mut votes = Vec::new();
         let mut bytes = 0;
         let mut to = None;
-        // L7: what is decided is not reported as a vote; the candidate learns it.
+        // L7: chosen slots are not reported as votes; the candidate fetches them.
         let mut slot = first.max(self.cx.log.chosen().next());
         wrong!(OnlyLastReported => slot = slot.max(last));
         while slot <= last {
@@ -168,7 +170,8 @@ impl Replica {
                         value: value.clone(),
                     });
                 }
-                // Chosen, but above a gap: no vote outranks it, and it is safe in every ballot up to the promised one.
+                // The value is chosen but lies above a gap. No vote outranks it, and it is safe in every ballot up to
+                // the promised one.
                 Some(Logged::Learned(value)) => {
                     bytes += value.size();
                     let outranked = mutated(Mutant::LearnedOutranked);
@@ -195,7 +198,7 @@ impl Replica {
         })
     }
 
-    /// A2: votes unless a higher ballot was promised. Witnesses hear of the vote as the leader does (C5).
+    /// A2: votes unless a higher ballot was promised. The vote goes to the witnesses as well as to the leader (C5).
     pub(crate) fn on_accept(&mut self, from: MemberId, accept: message::Accept, witnesses: &[MemberId]) {
         let message::Accept {
             ballot,
@@ -211,17 +214,18 @@ impl Replica {
             return self.on_commit(from, ballot, chosen);
         }
         if !self.cx.has_memory(ballot, slot) {
-            // E6: with what is chosen by now this may be the next slot.
+            // E6: apply the message's chosen prefix first. That may make this slot the next one, which is always
+            // accepted.
             self.note_commit(ballot, chosen);
         }
         let mut records = Vec::new();
         if ballot > self.acceptor.promised && !mutated(Mutant::VoteUnpromised) && !mutated(Mutant::VoteKept) {
-            // A vote promises its ballot: an older leader must not get past it .
+            // A vote implies a promise of its ballot, so that an older leader cannot overwrite the vote.
             records.push(self.acceptor.promise(ballot));
         }
         if slot <= self.cx.log.chosen() && !mutated(Mutant::ChosenOverwritten) {
-            // L10, A9: decided; what was chosen stays. A leader that proposes another value was deposed by a ballot which
-            // this node was not asked to promise, and finds out when it learns the slot.
+            // L10, A9: the slot is decided, and a chosen value never changes. If the leader proposes another value, it
+            // was deposed by a ballot that this node has not seen, and it finds out when it learns the slot.
             let reply = self.cx.envelope(
                 from,
                 Message::Decided(message::Decided {
@@ -243,7 +247,7 @@ impl Replica {
                 records.push(Record::Voted { slot, ballot, value });
             }
             let replies = self.cx.accepted(from, witnesses, ballot, slot);
-            // A3: the vote counts when it is on the disk.
+            // A3: the vote counts only once it is durable.
             self.write(records, replies);
         } else if !records.is_empty() {
             self.write(records, Vec::new());
@@ -251,7 +255,7 @@ impl Replica {
         self.on_commit(from, ballot, chosen);
     }
 
-    /// Whether the vote is new to the disk; a repeated `Accept` is only answered again.
+    /// Returns whether the vote must be written. A repeated `Accept` is acknowledged again without a new record.
     fn must_record(&self, slot: Slot, ballot: Ballot, value: &Value) -> bool {
         match self.cx.log.at(slot) {
             Some(Logged::Voted(earlier, voted)) if *earlier == ballot => {
@@ -262,21 +266,22 @@ impl Replica {
                 );
                 false
             }
-            // A9: it is kept as chosen, which outlasts any vote.
+            // A9: the value is already recorded as chosen, which supersedes any vote.
             Some(Logged::Learned(_)) => mutated(Mutant::ChosenOverwritten),
             _ => true,
         }
     }
 
-    /// A9: whether another value was learned as chosen in this slot, above a gap. Its proposer was deposed unawares; it is
-    /// not answered, as if the message had been lost.
+    /// A9: returns whether a different value was learned as chosen in this slot, above a gap. The proposer was then
+    /// deposed without knowing it. It gets no response, as if its message had been lost.
     fn contradicts(&self, slot: Slot, value: &Value) -> bool {
         matches!(self.cx.log.at(slot), Some(Logged::Learned(known)) if known != value)
             && !mutated(Mutant::LearnedContradicted)
             && !mutated(Mutant::ChosenOverwritten)
     }
 
-    /// A node far behind takes no further votes: they would only pile up in memory.
+    /// Returns whether a vote for this slot may be kept. A node that is far behind stops voting, because the votes
+    /// would pile up in memory.
     fn may_hold(&self, ballot: Ballot, slot: Slot) -> bool {
         slot <= self
             .cx

@@ -1,13 +1,15 @@
-//! Which identities a change may take in: none that has been a member before (rule R9).
+//! Prevents a configuration change from readmitting the identity of a former member (rule R9).
 //!
-//! The others forget the extent of a member that has left (A10). Back under its old identity, on an old copy of its disk, it would be
-//! trusted although it has forgotten promises and votes.
+//! The other nodes forget the watermark of a removed member (A10). If that member returned under its old identity with
+//! a stale copy of its disk, it would be trusted although it has lost promises and votes.
 //!
-//! No list of former members is kept. A new node gets the epoch of its change as its incarnation, so the incarnations of all that have
-//! left are lower than the next epoch. An operator's own numbers, and those that a keyspace inherits, can be ahead of the epoch: founders
-//! are in the first configuration, and of the others each node keeps the extent.
+//! No list of former members is kept. A new node gets the epoch of its change as its incarnation, so all removed
+//! members have incarnations below the next epoch. Incarnations that an administrator chose, or that a keyspace
+//! inherits, can be ahead of the epoch. Such members are recognized by the first configuration if they were initial
+//! members, and otherwise by their watermark, which every node keeps.
 //!
-//! The leader decides this before it proposes. R2 does not: logs that were written without this rule must keep their meaning.
+//! The leader checks this rule before it proposes. It is not part of R2, because logs that were written without the
+//! rule must keep their meaning.
 
 use quorum::{Configuration, NodeId};
 
@@ -18,14 +20,15 @@ use crate::message::MemberId;
 use crate::mutant::{Mutant, mutated};
 
 impl Context {
-    /// R9: whether the incarnation is high enough for the next change, so that the number alone cannot keep this identity out.
+    /// R9: returns whether the incarnation is high enough for the next change, so that the incarnation alone does not
+    /// rule out this identity.
     pub(crate) fn is_ahead(&self, member: MemberId) -> bool {
         member.incarnation >= self.configurations.newest().least_incarnation(member.node)
     }
 }
 
 impl Extents {
-    /// R9: a node that `next` takes in under an identity that may have been a member before.
+    /// R9: returns a node that `next` adds under an identity that may have been a member before.
     pub(crate) fn returning(&self, cx: &Context, next: &Configuration) -> Option<NodeId> {
         let members = next.members().iter().map(MemberId::of);
         let mut new = members.filter(|member| !cx.configurations.knows_newest(*member));

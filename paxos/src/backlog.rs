@@ -1,9 +1,9 @@
-//! The bytes that wait for this node's disk, or in its memory to be chosen and applied (rule E6).
+//! Backpressure on data that waits for this node's disk, or waits in memory to be chosen and applied (rule E6).
 //!
-//! A disk may hang for long and come back. Its node cannot vote meanwhile, and need not: the others choose without it. So a node
-//! whose disk has too much to do takes no more values: it neither votes for them, nor learns them, nor proposes. To their proposer it
-//! is as if the messages had been lost: it sends them again until a quorum has voted, and never waits for more than that. When the
-//! disk comes back the node fetches the missing values.
+//! A disk may hang for a long time and then recover. Its node cannot vote meanwhile, and need not, because the others
+//! choose values without it. So a node with too large a backlog takes no more values: it does not vote, learn or
+//! propose. To the leader this looks like message loss, so it retransmits until a quorum has voted, and never waits for
+//! more than a quorum. When the disk recovers, the node fetches the missing values.
 
 use alloc::collections::VecDeque;
 
@@ -16,19 +16,19 @@ use crate::mutant::{Mutant, mutated};
 /// Writes that are not durable yet.
 #[derive(Clone, Hash, Debug, Default)]
 pub(crate) struct Backlog {
-    /// Each with its size, oldest first.
+    /// The ID and size of each write, oldest first.
     writes: VecDeque<(WriteId, usize)>,
     bytes: usize,
 }
 
 impl Backlog {
-    /// A write of so many bytes goes to the disk.
+    /// Records a write of `bytes` bytes that was submitted to the disk.
     pub(crate) fn push(&mut self, id: WriteId, bytes: usize) {
         self.writes.push_back((id, bytes));
         self.bytes += bytes;
     }
 
-    /// Every write up to this one is durable.
+    /// Removes the writes up to `id`, which are now durable.
     pub(crate) fn finish(&mut self, id: WriteId) {
         while let Some((_, bytes)) = self.writes.pop_front_if(|(write, _)| *write <= id) {
             self.bytes -= bytes;
@@ -37,7 +37,8 @@ impl Backlog {
 }
 
 impl Write {
-    /// Memory that it takes, about. Values in messages are the ones in records, or small.
+    /// Returns the approximate memory used by this write. Values in its messages are either shared with its records or
+    /// small.
     #[must_use]
     pub fn size(&self) -> usize {
         let values = self.records.iter().map(|record| match record {
@@ -52,18 +53,19 @@ impl Write {
 }
 
 impl Context {
-    /// E6: whether this node's disk has so much to do that nothing more is taken which it must hold.
+    /// E6: returns whether the write backlog has reached its limit, so that this node takes no more values.
     pub(crate) fn is_behind(&self) -> bool {
         self.backlog.bytes >= self.options.max_backlog_bytes && !mutated(Mutant::BacklogIgnored)
     }
 
-    /// E6: whether the values in memory have reached their limit.
+    /// E6: returns whether the values in memory have reached their limit.
     pub(crate) fn is_full(&self) -> bool {
         self.log.bytes() >= self.memory_limit()
     }
 
-    /// E6: whether a value of this ballot is taken for this slot. Only values that are applied before it count against it: the others
-    /// cannot leave memory until this slot is chosen. The next slot is always taken.
+    /// E6: returns whether there is memory for a value of this ballot in this slot. Only values that will be applied
+    /// before it count towards the limit, because the others cannot leave memory until this slot is chosen. The next
+    /// slot is always accepted.
     pub(crate) fn has_memory(&self, ballot: Ballot, slot: Slot) -> bool {
         !self.is_full() || slot == self.log.chosen().next() || self.log.bytes_before(ballot, slot) < self.memory_limit()
     }

@@ -4,23 +4,24 @@ use core::fmt;
 
 use quorum::NodeId;
 
-/// The number of a leader's reign: rounds grow, the leader's id breaks ties, so no two leaders ever share a ballot.
+/// Identifies a leadership term. Ballots are ordered by round and then by the leader's ID, so no two leaders share a
+/// ballot.
 #[derive(Copy, Clone, Eq, PartialEq, Ord, PartialOrd, Hash)]
 pub struct Ballot {
-    /// Grows with every candidacy anywhere; 0 only in [`Ballot::ZERO`].
+    /// Increases with every campaign in the cluster. It is 0 only in [`Ballot::ZERO`].
     pub round: u64,
     /// The leader of this ballot.
     pub leader: NodeId,
 }
 
 impl Ballot {
-    /// Below every ballot that a leader ever uses: what an acceptor that promised nothing has promised.
+    /// The promise of an acceptor that has promised nothing. It is below every ballot that a leader uses.
     pub const ZERO: Ballot = Ballot {
         round: 0,
         leader: NodeId(0),
     };
 
-    /// The smallest ballot of `leader` that is above this one.
+    /// Returns the smallest ballot of `leader` that is above this one.
     #[must_use]
     pub fn next_for(self, leader: NodeId) -> Ballot {
         Ballot {
@@ -53,16 +54,16 @@ impl fmt::Debug for Ballot {
 pub struct Slot(pub u64);
 
 impl Slot {
-    /// Before the first slot: the prefix that contains nothing.
+    /// The empty prefix, before the first slot.
     pub const ZERO: Slot = Slot(0);
 
-    /// The slot after this one.
+    /// Returns the slot after this one.
     #[must_use]
     pub fn next(self) -> Slot {
         self.plus(1)
     }
 
-    /// The slot `count` further on; the last one there is, if that would be beyond it.
+    /// Returns the slot `count` positions later, saturating at the maximum.
     #[must_use]
     pub fn plus(self, count: u64) -> Slot {
         Slot(self.0.saturating_add(count))

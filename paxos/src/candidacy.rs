@@ -1,7 +1,7 @@
-//! Phase 1: standing under a new ballot, and collecting promises until the node leads (rules L1, L2, L3 ii, L7, L9).
+//! Phase 1: campaigning under a new ballot, and collecting promises until the node leads (rules L1, L2, L3 ii, L7, L9).
 //!
-//! A candidate asks for each page of a promise with a `Prepare`, and again after a loss (N1) and after growing pauses. An acceptor does not
-//! write an answer again that still waits for its disk.
+//! A candidate requests each page of a promise with a `Prepare`. It retransmits after a connection loss (N1) and with
+//! exponential backoff. An acceptor does not queue a response again while that response still waits for its disk.
 
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -16,18 +16,18 @@ use crate::phase_one::PhaseOne;
 use crate::replica::Replica;
 use crate::time::Time;
 
-/// The longest pause before a candidate asks again, in units of the first.
+/// The maximum backoff between `Prepare`s, as a multiple of the initial one.
 const LONGEST_PAUSE: u32 = 8;
 
-/// A phase 1 under way.
+/// The state of a candidate during phase 1.
 #[derive(Clone, Hash, Debug)]
 pub(crate) struct Candidacy {
     phase_one: PhaseOne,
     started: Time,
-    /// L1: this node's own promise is durable, so the first `Prepare`s have left.
+    /// L1: whether this node's own promise is durable, so that the first `Prepare`s were sent.
     begun: bool,
     resend_at: Time,
-    /// How long to wait before asking the next time.
+    /// The delay before the next retransmission.
     pause: Duration,
     /// How long phase 1 took, once it is done.
     done: Option<Duration>,
@@ -38,15 +38,15 @@ impl Candidacy {
         self.phase_one.ballot()
     }
 
-    /// L9: when it asks again for the promises that are missing.
+    /// L9: returns when the missing promises are requested again.
     pub(crate) fn deadline(&self) -> Time {
         self.resend_at
     }
 }
 
 impl Replica {
-    /// L1: takes a larger round than any seen, and asks for promises once its own is durable. With a release, as successor of
-    /// the leader that gave its leases back (E4).
+    /// L1: starts phase 1 with a round above all that were seen, and requests promises once this node's own is durable.
+    /// `release` is set if the previous leader released its leases to transfer leadership to this node (E4).
     pub(crate) fn stand(&mut self, release: Option<Release>) {
         let mut ballot = self.election.next_ballot(&self.cx, self.acceptor.promised());
         let inherited =
@@ -54,7 +54,7 @@ impl Replica {
         wrong!(BallotReused if inherited => ballot = self.acceptor.promised());
         let wait = self.leases.withholds(&self.cx, ballot, release);
         if !wait.is_zero() {
-            // D3, D4: a candidate promises too.
+            // D3, D4: a candidate must promise its own ballot, which a granted lease forbids for now.
             self.role = Role::Follower;
             self.election.await_leader(&mut self.cx);
             return self.withhold(ballot, wait);
@@ -98,13 +98,13 @@ impl Replica {
         })
     }
 
-    /// L2: asks `to` for its promise, or for another page of it (L9).
+    /// L2: requests a promise from `to`, or the next page of one (L9).
     pub(crate) fn send_prepare(&mut self, to: MemberId, ballot: Ballot, from: Slot, release: Option<Release>) {
         let prepare = self.prepare(to, ballot, from, release);
         self.cx.send(to, prepare);
     }
 
-    /// L1: the write that this candidate's first `Prepare`s waited for is done.
+    /// L1: records that the write which held back the first `Prepare`s is durable.
     pub(crate) fn note_begun(&mut self, ballot: Ballot) {
         if let Role::Preparing(candidacy) = &mut self.role
             && candidacy.ballot() == ballot
@@ -113,8 +113,8 @@ impl Replica {
         }
     }
 
-    /// L9: asks again those peers whose promise is not complete, for the page that is missing, and waits longer each time:
-    /// their disks may be slow, and every answer has to wait for the disk (A3).
+    /// L9: requests the missing page from each peer whose promise is incomplete. The backoff doubles each time, because
+    /// every response waits for the peer's disk, which may be slow (A3).
     pub(crate) fn resend_prepares(&mut self) {
         let (now, peers, longest) = (self.cx.now, self.cx.peers(), self.cx.silence() * LONGEST_PAUSE);
         let Role::Preparing(candidacy) = &mut self.role else {
@@ -123,7 +123,7 @@ impl Replica {
         candidacy.pause = (candidacy.pause * 2).min(longest);
         candidacy.resend_at = now + candidacy.pause;
         if !candidacy.begun {
-            // L1: the first ones have not left.
+            // L1: the first `Prepare`s still wait for this node's disk.
             return;
         }
         let (ballot, release) = (candidacy.ballot(), candidacy.phase_one.release());
@@ -132,7 +132,7 @@ impl Replica {
         }
     }
 
-    /// L3 ii, L9: takes one page of a promise; the promise counts when its last page is here.
+    /// L3 ii, L9: handles one page of a promise. The promise counts once its last page has arrived.
     pub(crate) fn on_promise(&mut self, from: MemberId, promise: message::Promise) {
         let message::Promise {
             ballot,
@@ -145,7 +145,7 @@ impl Replica {
         let members = self.cx.configurations.newest().members();
         let phase_one = match &mut self.role {
             Role::Preparing(candidacy) => &mut candidacy.phase_one,
-            // R3: a leader asks the members of a new configuration.
+            // R3: a leader also collects promises, from the members of a new configuration.
             Role::Leading(leading) if !leading.opening.is_whole() => &mut leading.phase_one,
             _ => return,
         };
@@ -155,7 +155,7 @@ impl Replica {
         };
         let (decided, release) = (phase_one.decided(), phase_one.release());
         if let Some(next) = missing {
-            // L1: this ballot has been asked for, so this node's own promise of it is durable.
+            // L1: a `Prepare` for this ballot was already sent, so this node's own promise is durable.
             if from == self.cx.me() {
                 self.on_prepare(from, ballot, next, release);
             } else {
@@ -171,11 +171,11 @@ impl Replica {
         }
     }
 
-    /// Leads once a phase-1 quorum has promised and everything it reported as decided is known here (L7). What is learned
-    /// meanwhile may bring a newer configuration, whose members are then to promise.
+    /// Becomes the leader once a phase-1 quorum has promised and every slot that it reported as decided is learned
+    /// (L7). Those slots may hold a newer configuration, whose members must then promise too.
     ///
-    /// L3 ii, R3: the quorum is one of the configuration of the first open slot. Those that govern later slots of the window may follow
-    /// when it leads: each opens on its own.
+    /// L3 ii, R3: the quorum must belong to the configuration of the first open slot. Configurations that govern later
+    /// slots of the window can promise after this node has become leader; each is opened separately.
     pub(crate) fn settle_candidacy(&mut self) {
         let (now, chosen) = (self.cx.now, self.cx.log.chosen());
         let Role::Preparing(candidacy) = &mut self.role else {
@@ -200,14 +200,14 @@ impl Replica {
         self.lead(phase_one);
     }
 
-    /// A candidate learns of a newer configuration: its members are asked as well (L2).
+    /// L2: sends `Prepare`s to the members of a newer configuration that the candidate has just learned.
     pub(crate) fn prepare_newcomers(&mut self) {
         for peer in self.cx.peers() {
             self.repeat_prepare(peer);
         }
     }
 
-    /// N1: asks a peer for what is missing of its promise, if the first `Prepare`s have left (L1).
+    /// N1: requests the missing part of a peer's promise, unless the first `Prepare`s still wait for the disk (L1).
     pub(crate) fn repeat_prepare(&mut self, peer: MemberId) {
         let Role::Preparing(Candidacy {
             phase_one, begun: true, ..

@@ -1,8 +1,8 @@
 //! Catching up: fetching chosen values that this node missed, nearest peer first (rules C1, C3, C4, L7).
 //!
-//! A node prefers a peer that has sent slots which another lacked, then the nearest. Its leader is a peer even if no known configuration
-//! contains it. Entries are cheaper than a snapshot, so it asks for one only when all answers are `Trimmed`, and the other peers have ignored
-//! two requests.
+//! A node prefers a peer that has supplied slots which another peer lacked, and then the nearest peer. Its leader
+//! counts as a peer even if no known configuration contains it. Log entries are cheaper than a snapshot, so the node
+//! requests a snapshot only when all responses are `Trimmed` and the other peers have ignored two requests.
 
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -20,42 +20,44 @@ use crate::replica::Replica;
 use crate::time::Time;
 use crate::value::Value;
 
-/// Most slots asked for at once.
+/// The maximum number of slots in one request.
 const FETCH_SLOTS: u64 = 1024;
 
-/// How often the number of slots asked for at once is halved at most.
+/// How many times the size of a request may be halved.
 const MOST_HALVED: u32 = 10;
 
-/// Most bytes of values sent at once.
+/// The maximum size of the values in one response, in bytes.
 const FETCH_BYTES: usize = 4 << 20;
 
-/// The state of this node's catching up.
+/// The state of this node's catch-up.
 #[derive(Clone, Hash, Debug, Default)]
 pub(crate) struct CatchUp {
-    /// When to ask, or to ask another peer.
+    /// When to send the next request, possibly to another peer.
     due: Option<Time>,
-    /// N5: what is missing may be on its way.
+    /// N5: whether the missing slots may still be in flight from the leader.
     awaited: bool,
-    /// The peer that was asked.
+    /// The peer with the outstanding request.
     asked: Option<MemberId>,
-    /// A peer that sent slots which another had trimmed, or did not send: it will have the following ones too.
+    /// A peer that supplied slots which another peer had trimmed or did not send. It probably has the following slots
+    /// too.
     server: Option<MemberId>,
     /// Peers that could not help since the chosen prefix last grew.
     tried: Vec<NodeId>,
     /// Peers that have trimmed the next slot, since the chosen prefix last grew, with their trimmed prefixes.
     trimmed: Vec<(MemberId, Slot)>,
-    /// Only the silent peers are asked, for the second time since the chosen prefix last grew.
+    /// Whether the unresponsive peers are being tried a second time since the chosen prefix last grew.
     again: bool,
-    /// The chosen prefix when a peer was last asked.
+    /// The chosen prefix at the time of the last request.
     since: Slot,
-    /// A node that knows of later slots, and may be a member that this node has not heard of.
+    /// A node that knows of later slots. It may be a member that this node does not know yet.
     informant: Option<MemberId>,
-    /// How often the number of slots asked for at once is halved: on a slow link a large answer comes too late, and holds up the next.
+    /// How many times the size of a request is currently halved. On a slow link, a large response arrives too late and
+    /// delays the next one.
     halved: u32,
 }
 
 impl CatchUp {
-    /// The chosen prefix has grown: every peer may be asked again.
+    /// Makes every peer eligible again after the chosen prefix has grown.
     fn renew(&mut self) {
         self.tried.clear();
         self.trimmed.clear();
@@ -69,7 +71,7 @@ impl CatchUp {
         self.due.unwrap_or(Time::NEVER)
     }
 
-    /// Begins anew with asking for log entries, at that time.
+    /// Restarts fetching log entries at time `at`.
     pub(crate) fn restart_catch_up(&mut self, at: Time) {
         *self = CatchUp {
             due: Some(at),
@@ -77,14 +79,15 @@ impl CatchUp {
         };
     }
 
-    /// A node that asks for votes knows the chosen prefix up to `chosen`.
+    /// Remembers the sender of a pre-vote as a source, if its chosen prefix is ahead of this node's.
     pub(crate) fn note_informant(&mut self, cx: &Context, node: MemberId, chosen: Slot) {
         if chosen > cx.log.chosen() {
             self.informant = Some(node);
         }
     }
 
-    /// C3: every peer was asked, the silent ones twice, and all that answered have trimmed the next slot.
+    /// C3: returns whether every peer was tried, the unresponsive ones twice, and all that responded have trimmed the
+    /// next slot.
     fn is_out_of_reach(&self, peers: &[MemberId]) -> bool {
         let trimmed = &self.trimmed;
         let silent = |peer: &MemberId| trimmed.iter().all(|(known, _)| known != peer);
@@ -93,7 +96,7 @@ impl CatchUp {
 }
 
 impl Replica {
-    /// Notices that chosen slots are missing.
+    /// Schedules a fetch if chosen slots are missing.
     pub(crate) fn settle_catch_up(&mut self) {
         if self.cx.log.chosen() >= self.cx.log.known() {
             self.catch_up = CatchUp::default();
@@ -116,8 +119,9 @@ impl Replica {
         self.catch_up.since = self.cx.log.chosen();
     }
 
-    /// N5: heartbeats and answers to reads overtake the `Accept`s that they tell of. While a follower receives `Accept`s, it lacks something only
-    /// if the news of it came behind them, or if something was lost lately.
+    /// N5: returns whether the missing slots may still be in flight. Heartbeats and read responses can overtake the
+    /// `Accept`s whose slots they announce as chosen. While a follower receives `Accept`s, a slot is known to be
+    /// missing only if it was announced on the same stream, or if messages were lost recently.
     fn may_be_on_its_way(&self) -> bool {
         matches!(self.role, Role::Follower)
             && self.election.leader().is_some()
@@ -133,7 +137,7 @@ impl Replica {
         let grows = self.cx.log.chosen() > self.catch_up.since;
         let awaited = core::mem::take(&mut self.catch_up.awaited) || self.may_be_on_its_way();
         if awaited && grows {
-            // It comes, if slowly.
+            // The slots are arriving, although slowly.
             return self.await_the_rest();
         }
         if let Some(asked) = self.catch_up.asked.take() {
@@ -146,20 +150,20 @@ impl Replica {
         self.fetch();
     }
 
-    /// N5: what this node still lacks comes without being asked for, as long as its chosen prefix grows.
+    /// N5: postpones fetching, because the missing slots arrive by themselves as long as the chosen prefix grows.
     fn await_the_rest(&mut self) {
         self.catch_up.due = None;
         self.settle_catch_up();
     }
 
-    /// Peers that may have the missing slots. These may contain changes after which no known member is left. But the
-    /// leader that it follows is there in any case, and so is a node that has asked for votes.
+    /// Returns the peers that may have the missing slots. Those slots may hold changes that replace every known member,
+    /// so the list also includes the current leader and a node that has sent a pre-vote.
     pub(crate) fn sources(&self) -> Vec<MemberId> {
         let mut sources: Vec<MemberId> = Vec::new();
         let leader = self.election.leader().map(|(_, leader)| leader);
         for peer in self.cx.peers().into_iter().chain(self.catch_up.informant).chain(leader) {
             match sources.iter_mut().find(|source| source.node == peer.node) {
-                // Only the last life of a node answers.
+                // Only the newest incarnation of a node responds.
                 Some(source) => *source = peer.max(*source),
                 None => sources.push(peer),
             }
@@ -196,10 +200,11 @@ impl Replica {
         let applying = self.cx.log.applied() < self.cx.log.chosen();
         let full = (applying && self.cx.is_full()) || self.cx.is_behind() || !self.cx.has_space();
         let patience = if !full && (self.catch_up.again || server == Some(peer)) {
-            // To read a large page may take a disk long, and to fetch a whole state takes longer.
+            // Allow more time: reading a large page from disk can be slow, and the alternative, a snapshot, is slower
+            // still.
             self.cx.silence() * 2
         } else if matches!(self.role, Role::Preparing(_)) {
-            // There is no leader until this node has it.
+            // Retry quickly, because there is no leader until this candidate has the slots.
             self.cx.patience()
         } else {
             self.cx.silence()
@@ -219,7 +224,7 @@ impl Replica {
         self.cx.send(peer, Message::Fetch(message::Fetch { from, to }));
     }
 
-    /// A peer misses chosen slots.
+    /// Serves chosen slots to a peer that is catching up.
     pub(crate) fn on_fetch(&mut self, peer: MemberId, from: Slot, to: Slot) {
         let (chosen, trimmed) = (self.cx.log.chosen(), self.cx.log.trimmed());
         if from <= trimmed {
@@ -233,8 +238,8 @@ impl Replica {
         self.trimming.note_fetch(&self.cx, peer, from, to == chosen);
         let evicted = self.cx.log.evicted();
         if from <= to && from <= evicted {
-            // Evicted slots are chosen in the journal as well. Further on the journal may lag behind memory, and hold a
-            // vote that came to nothing.
+            // For evicted slots, the journal holds the chosen values. For later slots it may lag behind memory, and
+            // hold a vote that was not chosen.
             self.cx.output(Output::Load {
                 peer,
                 from,
@@ -253,7 +258,7 @@ impl Replica {
                 .value(slot)
                 .expect("a chosen slot above the evicted ones is in memory");
             bytes += value.size();
-            // A large value has a message of its own, which the network must be able to carry.
+            // A large value goes in a message of its own, to stay within the network's size limit.
             if bytes > FETCH_BYTES && !values.is_empty() {
                 break;
             }
@@ -270,7 +275,7 @@ impl Replica {
             .send(peer, Message::Chosen(message::Chosen { from, values, chosen }));
     }
 
-    /// C1: chosen values of slots from `first` on.
+    /// C1: learns the chosen values that a peer has sent.
     pub(crate) fn on_chosen(&mut self, from: MemberId, served: message::Chosen) {
         let message::Chosen {
             from: first,
@@ -279,7 +284,7 @@ impl Replica {
         } = served;
         self.cx.log.raise_known(chosen);
         if !self.cx.has_space() || self.cx.is_behind() {
-            // E5, E6: what is learned is recorded.
+            // E5, E6: learned values must be written to the journal, which is not possible now.
             return;
         }
         let before = self.cx.log.chosen();
@@ -318,7 +323,7 @@ impl Replica {
         }
     }
 
-    /// N1: what was asked of a peer, or is missing, may have been lost.
+    /// N1: repeats the outstanding request to `peer`, because it or its response may have been lost.
     pub(crate) fn repeat_fetch(&mut self, peer: NodeId) {
         if self.catch_up.asked.is_some_and(|asked| asked.node == peer) {
             self.fetch();
@@ -335,7 +340,8 @@ impl Replica {
                 );
                 return;
             }
-            // C1: if this leader announced the slot as chosen, its followers would take their votes for its own value as the chosen value.
+            // C1: this leader must step down. If it announced the slot as chosen, its followers would mistake their
+            // votes for its value for the chosen value.
             Some(Logged::Voted(ballot, voted)) if Some(*ballot) == self.own_ballot() && *voted != value => {
                 self.give_way_unseen(slot);
             }
@@ -347,7 +353,7 @@ impl Replica {
         records.push(Record::Learned { slot, value });
     }
 
-    /// C3: a peer no longer has what this node needs.
+    /// C3: handles a peer's response that it has trimmed the requested slots.
     pub(crate) fn on_trimmed(&mut self, from: MemberId, trimmed: Slot) {
         self.cx.log.raise_known(trimmed);
         if self.catch_up.asked == Some(from) {
@@ -358,7 +364,7 @@ impl Replica {
             self.fetch();
             return;
         }
-        // It was given up, and was only slow: others are preferred.
+        // A late response to a request that timed out. Record it last, so that faster peers are preferred.
         let catch_up = &mut self.catch_up;
         let counted = catch_up.trimmed.iter().any(|(peer, _)| *peer == from);
         if catch_up.tried.contains(&from.node) && !counted && trimmed > self.cx.log.chosen() {

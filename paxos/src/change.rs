@@ -1,4 +1,4 @@
-//! An operator's request to change the configuration, and the objections to it (rules R2, R5, R7, R9).
+//! A request to change the configuration, and the reasons to reject one (rules R2, R5, R7, R9).
 
 use core::fmt;
 
@@ -9,19 +9,19 @@ use crate::value::CommandId;
 
 /// The content of `Value::Reconfigure`: the origin of the change, and the configuration that should follow the newest one.
 ///
-/// R2: the epoch of the configuration says which one it is to follow, the one before. So a change is done at most once,
-/// however often it is asked for, and of two operators that change the same configuration the second is refused.
+/// R2: the epoch of the configuration identifies its predecessor. So a change takes effect at most once, however often
+/// it is requested, and if two administrators change the same configuration, the second change is rejected.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Change {
-    /// The origin of the change. Its node answers the operator.
+    /// The ID of the request. Its origin node responds to the administrator.
     pub id: CommandId,
-    /// The configuration that is to be in force from `α` slots later on.
+    /// The new configuration, which takes effect `α` slots after it is chosen.
     pub configuration: Configuration,
 }
 
-/// Risks that the operator accepts by name; all others are refused (R5, R7).
+/// The risks that an administrator accepts explicitly. A change with any other risk is rejected (R5, R7).
 ///
-/// It concerns only the leader that is asked to propose the change, and is not part of what is chosen.
+/// Only the leader that proposes the change checks the waivers. They are not part of the chosen value.
 #[derive(Copy, Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Waivers {
     /// R5: no phase-2 quorum of the new configuration has caught up, so commands may have to wait until one has.
@@ -33,7 +33,7 @@ pub struct Waivers {
 }
 
 impl Waivers {
-    /// Nothing is accepted.
+    /// Accepts no risk.
     pub const NONE: Waivers = Waivers {
         behind: false,
         one_disk: false,
@@ -41,20 +41,20 @@ impl Waivers {
     };
 }
 
-/// Why a change is not made. Those of R2 follow from the log alone, so all nodes agree on them.
+/// Why a configuration change is rejected. The reasons of R2 depend only on the log, so all nodes agree on them.
 #[derive(Copy, Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Objection {
-    /// It does not follow the newest configuration: another change was made meanwhile, or this very one.
+    /// The change does not follow the newest configuration: another change came first, or this one was already made.
     Epoch {
-        /// The newest configuration, in force or pending; the change must bear the number after it.
+        /// The epoch of the newest configuration, in force or pending. A change must have the next epoch.
         newest: Epoch,
     },
     /// Another change is chosen and not yet in force.
     Pending {
-        /// The slot from which that one is in force.
+        /// The slot from which the pending change is in force.
         from: Slot,
     },
-    /// The window `α` is fixed at genesis.
+    /// The window `α` is fixed when the cluster is bootstrapped.
     Alpha {
         /// The required value, in slots.
         alpha: u64,
@@ -69,11 +69,11 @@ pub enum Objection {
         /// The newest configuration.
         newest: Epoch,
     },
-    /// R5: too few of its voters are there and have caught up to be a quorum of each phase.
+    /// R5: too few of the new voters are reachable and caught up to form a quorum of each phase.
     Behind {
-        /// How many are.
+        /// The number of voters that are reachable and caught up.
         caught_up: u8,
-        /// Of how many.
+        /// The total number of voters.
         voters: u8,
     },
     /// R7: this member alone would be a phase-2 quorum, so its disk alone could hold an acknowledged write.
@@ -93,30 +93,30 @@ impl fmt::Display for Objection {
         match self {
             Objection::Epoch { newest } => write!(
                 f,
-                "the newest configuration has epoch {newest}: a change of it must have epoch {}",
+                "the newest configuration has epoch {newest}: the change must have epoch {}",
                 newest.0 + 1
             ),
             Objection::Pending { from } => {
-                write!(f, "another change is pending, which is in force from slot {from} on")
+                write!(f, "another change is pending and takes effect at slot {from}")
             }
             Objection::Alpha { alpha } => write!(
                 f,
-                "the window is fixed when a cluster is founded: alpha must be {alpha}"
+                "the window is fixed when a cluster is bootstrapped: alpha must be {alpha}"
             ),
             Objection::EarlierLife { node } => write!(
                 f,
-                "node {node} would come back as an earlier life (incarnation) of its disk: give it an incarnation above all that it \
+                "node {node} would return under an earlier incarnation: give it an incarnation above all that it \
                  has had, and at least the epoch of the change, or give it another node number"
             ),
             Objection::Unsettled { newest } => {
                 write!(
                     f,
-                    "epoch {newest} is not settled, or another change of it is under way: try again soon"
+                    "epoch {newest} has not fully taken effect, or another change is in progress: try again soon"
                 )
             }
             Objection::Behind { caught_up, voters } => write!(
                 f,
-                "only {caught_up} of its {voters} voters are there and have caught up, too few for a quorum: nothing could be chosen"
+                "only {caught_up} of its {voters} voters are reachable and caught up, too few for a quorum: nothing could be chosen"
             ),
             Objection::OneDisk { node } => write!(
                 f,

@@ -1,12 +1,14 @@
-//! The rates of the peers' clocks, compared with this node's (rule D8).
+//! Detects drift between this node's clock and its peers' clocks (rule D8).
 //!
-//! Leases allow for clocks that are wrong by ρ. The answer to a heartbeat carries a time of the peer's clock, which lies between
-//! two times of this node's clock: when the heartbeat left, and when the answer arrived. Two such answers bound the rate of the
-//! peer's clock, however slow the network was; the further they are apart, the closer. Only a difference that the bounds prove counts.
+//! Leases tolerate clocks that drift by ρ. A heartbeat response carries a timestamp of the peer's clock, which was
+//! taken between two times on this node's clock: when the heartbeat was sent, and when the response arrived. Two such
+//! samples bound the rate of the peer's clock, however slow the network was. The further apart they are, the tighter
+//! the bounds. Only a difference that the bounds prove counts.
 //!
-//! A follower bounds the rate of its leader's clock in the same way: a heartbeat was sent between the answer that it repeats and its own
-//! arrival. Neither side knows which of the two clocks is wrong. So a proven difference stays in force until readings refute it: for the
-//! peer's next process, for the follower's next leader, and for all peers when the follower itself leads.
+//! A follower bounds the rate of its leader's clock in the same way, because a heartbeat was sent after the response
+//! that it echoes and before it arrived. Neither side knows which of the two clocks is wrong. So a proven difference is
+//! assumed until samples refute it: for the peer's next process, for the follower's next leader, and for all peers when
+//! the follower itself becomes leader.
 
 use core::time::Duration;
 
@@ -22,15 +24,16 @@ use crate::reign::Reign;
 use crate::replica::Replica;
 use crate::time::Time;
 
-/// New readings are compared with two old ones, which are so far apart: a clock that has become right is trusted again after twice that.
+/// The time between the two baseline samples with which new ones are compared. A corrected clock is trusted again after
+/// at most twice this time.
 const SPAN: Duration = Duration::from_secs(300);
 
-/// Readings closer together than this are not compared: a clock that is set right in small steps is not wrong.
+/// Samples closer together than this are not compared, so that small clock adjustments do not count as drift.
 const SHORTEST: Duration = Duration::from_secs(10);
 
 const MILLION: u128 = 1_000_000;
 
-/// A moment of a peer's clock, and those of this node's between which it fell.
+/// A timestamp of a peer's clock, and the two local times between which it was taken.
 #[derive(Copy, Clone, Hash, Debug)]
 struct Reading {
     theirs: Moment,
@@ -38,12 +41,13 @@ struct Reading {
     arrived: Time,
 }
 
-/// The bounds from the readings of one peer's clock.
+/// The drift of one peer's clock, as bounded by samples.
 #[derive(Copy, Clone, Hash, Debug, Default)]
 pub(crate) struct ClockRate {
-    /// The readings with which others are compared, the older first.
+    /// The baseline samples with which new ones are compared, the older first.
     marks: [Option<Reading>; 2],
-    /// By how many parts in a million at least that clock runs faster than this one; slower, if that is negative.
+    /// The proven drift in parts per million: positive if the peer's clock is faster than this node's, negative if it
+    /// is slower.
     difference: i64,
 }
 
@@ -55,7 +59,7 @@ pub(crate) struct LeaderClock {
     rate: ClockRate,
 }
 
-/// The largest difference that leases allow for, in parts per million.
+/// Returns the largest drift between two clocks that leases tolerate, in parts per million.
 fn tolerance(cx: &Context) -> i64 {
     let drift = i64::from(cx.options.lease.unwrap_or(cx.options.lending.lease).drift_ppm);
     // One clock may be fast by ρ and the other slow: (1 + ρ) / (1 − ρ), less 1, rounded up.
@@ -67,20 +71,23 @@ fn parts_per_million(part: u128, whole: u128) -> i64 {
 }
 
 impl Reading {
-    /// The nanoseconds since then on the peer's clock, and the least and the most on this node's.
+    /// Returns the nanoseconds from this sample to `later` on the peer's clock, and their lower and upper bounds on the
+    /// local clock.
     fn elapsed(&self, later: &Reading) -> (u128, u128, u128) {
         let theirs = later.theirs.at.since(self.theirs.at);
         let (least, most) = (later.sent.since(self.arrived), later.arrived.since(self.sent));
         (theirs.as_nanos(), least.as_nanos(), most.as_nanos())
     }
 
-    /// Whether either clock has counted [`SHORTEST`] since then, so that both nodes find a difference at the same time.
+    /// Returns whether either clock has advanced by [`MIN_COMPARISON_INTERVAL`] between the samples. Using both clocks
+    /// makes both nodes detect drift at the same time.
     fn is_comparable(&self, later: &Reading) -> bool {
         let (theirs, least, _) = self.elapsed(later);
         theirs.max(least) >= SHORTEST.as_nanos()
     }
 
-    /// By how many parts in a million at least the peer's clock has run faster since then, or slower.
+    /// Returns the minimum drift that the two samples prove, in parts per million. It is positive if the peer's clock
+    /// is faster.
     fn difference(&self, later: &Reading) -> i64 {
         let (theirs, least, most) = self.elapsed(later);
         if theirs > most {
@@ -90,7 +97,7 @@ impl Reading {
         }
     }
 
-    /// By how many parts in a million at most the two clocks have differed since then.
+    /// Returns the maximum drift that is consistent with the two samples, in parts per million.
     fn largest_difference(&self, later: &Reading) -> i64 {
         let (theirs, least, most) = self.elapsed(later);
         parts_per_million(theirs.abs_diff(least), least).max(parts_per_million(theirs.abs_diff(most), most))
@@ -98,7 +105,7 @@ impl Reading {
 }
 
 impl ClockRate {
-    /// A comparison without readings, which assumes `difference` until readings refute it.
+    /// Creates an estimate without samples, which assumes `difference` until samples refute it.
     fn assuming(difference: i64) -> ClockRate {
         let forgets = mutated(Mutant::WrongClockForgotten);
         ClockRate {
@@ -109,7 +116,7 @@ impl ClockRate {
 
     fn note(&mut self, reading: Reading, tolerance: i64) {
         if self.marks[0].is_some_and(|mark| mark.theirs.boot != reading.theirs.boot) {
-            // Another process counts from another moment, on the same machine.
+            // The peer has restarted. Its timestamps have a new origin, but come from the same machine's clock.
             *self = ClockRate::assuming(self.difference);
         }
         let has_advanced = self.advance_marks(reading);
@@ -119,14 +126,15 @@ impl ClockRate {
         let proven = proven.max_by_key(|parts| parts.abs()).unwrap_or_default();
         let possible = marks.map(|mark| mark.largest_difference(&reading)).max();
         let known = self.difference.abs();
-        // A late answer proves nothing either way. Where no answer is quick enough to refute it, a difference expires with the marks.
+        // A slow response neither proves nor refutes drift. If no response is fast enough to refute a difference, the
+        // difference expires when the baselines advance.
         let is_refuted = has_advanced || possible.is_some_and(|possible| possible <= tolerance.max(known / 2));
         if known <= tolerance || proven.abs() > tolerance || is_refuted {
             self.difference = proven;
         }
     }
 
-    /// Keeps a reading for comparisons every [`SPAN`]. Returns whether another span has ended.
+    /// Keeps a new baseline sample every [`BASELINE_INTERVAL`]. Returns whether such an interval has ended.
     fn advance_marks(&mut self, reading: Reading) -> bool {
         let rested = |mark: Reading| reading.sent.since(mark.arrived) >= SPAN;
         match self.marks {
@@ -141,7 +149,7 @@ impl ClockRate {
         true
     }
 
-    /// By how many parts in a million at least that clock runs faster than this one; slower, if that is negative.
+    /// Returns the proven drift in parts per million: positive if the peer's clock is faster, negative if it is slower.
     pub(crate) fn difference(&self) -> i64 {
         self.difference
     }
@@ -150,12 +158,12 @@ impl ClockRate {
         self.difference.abs() > tolerance(cx)
     }
 
-    /// D8: whether that clock is not known to differ from this one by more than leases allow for.
+    /// D8: returns whether the peer's clock is usable for leases, which it is unless excessive drift is proven.
     pub(crate) fn keeps_time(&self, cx: &Context) -> bool {
         cx.lease().is_none() || !self.is_excessive(cx) || mutated(Mutant::WrongClockTrusted)
     }
 
-    /// Takes a reading of the clock of `node`, and reports if that changes whether it is good enough for leases.
+    /// Records a sample of the clock of `node`, and emits an event if the clock becomes usable or unusable for leases.
     fn note_and_report(&mut self, cx: &mut Context, node: NodeId, reading: Reading) {
         let before = self.keeps_time(cx);
         self.note(reading, tolerance(cx));
@@ -171,7 +179,7 @@ impl ClockRate {
 }
 
 impl LeaderClock {
-    /// Takes the times in a heartbeat of `ballot`.
+    /// Records the timestamps in a heartbeat of `ballot`.
     pub(crate) fn note_pulse(&mut self, cx: &mut Context, ballot: Ballot, pulse: &Pulse) {
         if self.ballot != ballot {
             let rate = ClockRate::assuming(self.rate.difference);
@@ -191,19 +199,20 @@ impl LeaderClock {
         self.rate.note_and_report(cx, ballot.leader, reading);
     }
 
-    /// D8: whether this node may grant leases.
+    /// D8: returns whether this node may grant leases.
     pub(crate) fn keeps_time(&self, cx: &Context) -> bool {
         self.rate.keeps_time(cx)
     }
 
-    /// D8: whether this node may serve reads under read leases. They can arrive before a new process knows that its log uses leases.
+    /// D8: returns whether this node may serve reads under read leases. They can arrive before a new process knows that
+    /// its log uses leases.
     pub(crate) fn allows_read_leases(&self, cx: &Context) -> bool {
         !self.rate.is_excessive(cx) || mutated(Mutant::WrongClockTrusted)
     }
 }
 
 impl Reign<'_> {
-    /// A member's clock was read.
+    /// Records the clock sample in a member's heartbeat response.
     pub(crate) fn note_reading(&mut self, from: MemberId, echo: &Echo) {
         let Some(follower) = self.leading.followers.get_mut(from) else {
             return;
@@ -221,22 +230,23 @@ impl Reign<'_> {
         };
         rate.note_and_report(self.cx, from.node, reading);
         if was_excessive && !rate.is_excessive(self.cx) {
-            // A member agrees with this node's clock. Any that does not finds that out as a follower.
+            // A member's clock agrees with this node's. Any member that disagrees detects that itself, as a follower.
             *inherited = ClockRate::default();
         }
     }
 }
 
 impl Replica {
-    /// D8: by how many parts in a million a leader's clock was faster than this node's, or slower, if that is more than leases allow for
-    /// and is not refuted yet. Pass it to [`Replica::assume_clock_difference`] of this node's next replica.
+    /// D8: returns by how many parts per million a leader's clock was faster (positive) or slower than this node's, if
+    /// that exceeds what leases tolerate and is not refuted yet. Pass the result to
+    /// [`Replica::assume_clock_difference`] of this node's next replica.
     #[must_use]
     pub fn clock_difference(&self) -> Option<i64> {
         let rate = &self.leader_clock.rate;
         rate.is_excessive(&self.cx).then_some(rate.difference)
     }
 
-    /// D8: has a new replica use no leases until readings refute the difference that an earlier one has found.
+    /// D8: makes a new replica avoid leases until samples refute the drift that an earlier replica detected.
     pub fn assume_clock_difference(&mut self, parts: i64) {
         self.leader_clock.rate = ClockRate::assuming(parts.max(-i64::MAX));
     }
@@ -252,7 +262,8 @@ mod tests {
         Time(millis * 1_000_000)
     }
 
-    /// Of a clock that runs at `rate` thousandths, with answers that take `way` each time.
+    /// Returns the largest drift detected for a clock that runs at `rate` thousandths of the true rate. `way` gives the
+    /// two one-way delays of each round.
     fn seen(rate: u64, way: impl Fn(u64) -> (u64, u64)) -> i64 {
         let mut seen = ClockRate::default();
         let readings = (0..1000).map(|round| {
@@ -280,7 +291,7 @@ mod tests {
         assert_eq!(seen(1000, short), 0);
         assert!((48_000..=50_000).contains(&seen(1050, short)));
         assert!((-50_000..=-48_000).contains(&seen(950, short)));
-        // However long a message takes, on either way, it proves nothing.
+        // Network delay in either direction must never look like drift.
         for way in [
             |round| (round * 7919 % 900, round * 104_729 % 900),
             |round| (round % 2 * 900, 0),
@@ -290,7 +301,8 @@ mod tests {
         assert!(seen(1050, |round| (round * 7919 % 900, 3)) > 40_000);
     }
 
-    /// The reading in second `second` of a clock that shows `shown` milliseconds then, with an answer that takes `way` milliseconds.
+    /// Returns a sample taken at `second` of a clock that shows `shown` milliseconds, with a round trip of `way`
+    /// milliseconds.
     fn reading(boot: u64, second: u64, shown: u64, way: u64) -> Reading {
         Reading {
             theirs: Moment {

@@ -1,8 +1,9 @@
-//! The bytes of envelopes and of journal entries.
+//! The binary encoding of envelopes and journal entries.
 //!
-//! Fixed little-endian fields, written out by hand: a large batch of commands is copied neither on its way out ([`Pieces`]) nor on its
-//! way in (it shares the frame's memory). Checksums and versions belong to the frame around these bytes. Bytes that do
-//! not decode are an error, never a panic, and allocates no more than the bytes at hand justify.
+//! The encoding is hand-written, with fixed-size little-endian fields, so that a large batch of commands is copied
+//! neither when it is sent ([`EncodedPieces`]) nor when it is received (it shares the frame's memory). Checksums and
+//! versions belong to the enclosing frame. Invalid input is an error, never a panic, and decoding allocates no more
+//! than the size of the input justifies.
 
 mod field;
 mod pieces;
@@ -28,21 +29,21 @@ use crate::message::{self, ClusterId, Envelope, MemberId, Message, SnapshotId, V
 use crate::time::Time;
 use crate::value::{Batch, Command, CommandId, Value};
 
-/// Why bytes are not what they should be.
+/// Why bytes could not be decoded.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
 pub enum CodecError {
-    /// They end too early.
+    /// The input is truncated.
     Short,
-    /// They go on after the end.
+    /// The input has trailing bytes.
     Long,
-    /// A tag has no meaning in this version.
+    /// A tag is unknown in this version.
     UnknownTag {
         /// The expected type.
         of: &'static str,
         /// The tag.
         tag: u8,
     },
-    /// A batch does not divide into commands.
+    /// A batch is not a sequence of whole commands.
     Batch,
     /// A configuration does not decode, or is not valid.
     Configuration,
@@ -51,11 +52,11 @@ pub enum CodecError {
 impl fmt::Display for CodecError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            CodecError::Short => f.write_str("the bytes end too early"),
-            CodecError::Long => f.write_str("bytes are left over at the end"),
-            CodecError::UnknownTag { of, tag } => write!(f, "{tag} names no {of} of this version"),
-            CodecError::Batch => f.write_str("a batch does not divide into commands"),
-            CodecError::Configuration => f.write_str("a configuration does not decode or is not valid"),
+            CodecError::Short => f.write_str("unexpected end of input"),
+            CodecError::Long => f.write_str("trailing bytes after the end of the value"),
+            CodecError::UnknownTag { of, tag } => write!(f, "unknown {of} tag {tag}"),
+            CodecError::Batch => f.write_str("malformed batch of commands"),
+            CodecError::Configuration => f.write_str("malformed or invalid configuration"),
         }
     }
 }
@@ -277,7 +278,7 @@ impl Field for Logged {
     }
 }
 
-/// Each message with its tag and its fields in order: the one place that says what is on the wire.
+/// Defines the wire format: each message with its tag, and its fields in order.
 macro_rules! messages {
     ($($tag:literal $name:ident { $($field:ident),* })*) => {
         $(impl Field for message::$name {
@@ -348,13 +349,13 @@ fn whole<T: Field>(mut input: Bytes) -> Result<T, CodecError> {
 }
 
 impl Envelope {
-    /// The envelope as bytes.
+    /// Returns the envelope as bytes.
     #[must_use]
     pub fn encode(&self) -> Bytes {
         Out::whole(|out| self.put_for_receiver(out))
     }
 
-    /// The bytes of [`Envelope::encode`], without a copy of large values.
+    /// Returns the bytes of [`Envelope::encode`], without a copy of large values.
     #[must_use]
     pub fn pieces(&self) -> Pieces {
         let values = match &self.message {
@@ -366,7 +367,8 @@ impl Envelope {
         Out::pieces(values, |out| self.put_for_receiver(out))
     }
 
-    /// N9: a proposal that names the receiver's own commands leaves out their payloads.
+    /// Encodes the envelope. N9: the payloads of the receiver's own commands are omitted if the relay is marked as
+    /// `named`.
     fn put_for_receiver(&self, out: &mut Out) {
         let Message::Relay(relay) = &self.message else {
             return self.put(out);
@@ -385,14 +387,14 @@ impl Envelope {
         .put(out);
     }
 
-    /// The cluster of the envelope in these bytes, without a look at the rest; nothing if they are too few.
+    /// Returns the cluster ID of an encoded envelope without decoding the rest, or `None` if `bytes` is too short.
     #[must_use]
     pub fn cluster_of(bytes: &[u8]) -> Option<ClusterId> {
         let first = bytes.first_chunk()?;
         Some(ClusterId(u64::from_le_bytes(*first)))
     }
 
-    /// An envelope from bytes; batches share their memory.
+    /// Decodes an envelope. Batches share the memory of `bytes`.
     ///
     /// # Errors
     /// [`CodecError`] if the bytes are not exactly one envelope.
@@ -402,7 +404,7 @@ impl Envelope {
 }
 
 impl Configurations {
-    /// The configurations as bytes, for state and journal.
+    /// Returns the configurations as bytes, for state and journal.
     #[must_use]
     pub fn encode(&self) -> Bytes {
         Out::whole(|out| self.put(out))
@@ -411,42 +413,42 @@ impl Configurations {
     /// Configurations from bytes.
     ///
     /// # Errors
-    /// [`CodecError`] if the bytes are not exactly that.
+    /// [`CodecError`] if the bytes are not exactly one encoded value.
     pub fn decode(bytes: Bytes) -> Result<Configurations, CodecError> {
         whole(bytes)
     }
 }
 
 impl Extent {
-    /// The extents of many disks as bytes, for the journal.
+    /// Encodes the watermarks of several members for the journal.
     #[must_use]
     pub fn encode_all(extents: &[(MemberId, Extent)]) -> Bytes {
         Out::whole(|out| extents.to_vec().put(out))
     }
 
-    /// The extents of many disks, from bytes.
+    /// Decodes the result of [`DiskWatermark::encode_all`].
     ///
     /// # Errors
-    /// [`CodecError`] if the bytes are not exactly that.
+    /// [`CodecError`] if the bytes are not exactly one encoded list.
     pub fn decode_all(bytes: Bytes) -> Result<Vec<(MemberId, Extent)>, CodecError> {
         whole(bytes)
     }
 }
 
 impl Logged {
-    /// The journal entry as bytes.
+    /// Returns the journal entry as bytes.
     #[must_use]
     pub fn encode(&self) -> Bytes {
         Out::whole(|out| self.put(out))
     }
 
-    /// The bytes of [`Logged::encode`], without a copy of a large batch. They end with the batch.
+    /// Returns the bytes of [`Logged::encode`], without a copy of a large batch. They end with the batch.
     #[must_use]
     pub fn pieces(&self) -> Pieces {
         Out::pieces(self.value().size(), |out| self.put(out))
     }
 
-    /// Appends the journal entry to other bytes.
+    /// Appends the encoded journal entry to `out`.
     pub fn encode_behind(&self, out: &mut BytesMut) {
         out.reserve(self.value().size() + 64);
         *out = Out::behind(core::mem::take(out), |out| self.put(out));

@@ -1,8 +1,8 @@
 //! Which configuration governs which slot: `config(s)` of the protocol (R1, R2).
 //!
-//! A configuration chosen in slot `r` governs the slots from `r + α` on. Whether a change takes effect depends on the log
-//! before it and on nothing else, so every node that knows the log up to `r` comes to the same answer: core, state machine
-//! and checkers all ask [`Configurations::consider`].
+//! A configuration chosen in slot `r` governs the slots from `r + α` on. Whether a change takes effect depends only on
+//! the log before it, so every node that knows the log up to `r` reaches the same result. The core, the state machine
+//! and the checkers all call [`Configurations::validate_change`].
 
 use alloc::vec;
 use alloc::vec::Vec;
@@ -15,21 +15,21 @@ use crate::change::{Change, Objection};
 use crate::message::MemberId;
 use crate::mutant::{Mutant, mutated};
 
-/// Most configurations that are remembered: one in force, one pending.
+/// The maximum number of configurations kept: one in force and one pending.
 const REMEMBERED: usize = 2;
 
 /// The newest configuration, and the one before it, each with the first slot that it governs; oldest first.
 ///
-/// A value of its own that travels with the state: the configurations as of one slot of the log. Playing the same slots once
-/// more to a later value changes nothing, because a change that was made does not follow itself, and one that was refused is
-/// refused again (R2).
+/// This is a snapshot as of one slot of the log, and is stored with the state. Replaying earlier slots on a later value
+/// changes nothing, because an applied change no longer has the next epoch, and a rejected change is rejected again
+/// (R2).
 #[derive(Clone, PartialEq, Debug)]
 pub struct Configurations {
     from: Vec<(Slot, Configuration)>,
 }
 
 impl Configurations {
-    /// Those of a cluster before its first slot.
+    /// Creates the configurations of a cluster with an empty log.
     #[must_use]
     pub fn new(genesis: Configuration) -> Configurations {
         Configurations {
@@ -37,7 +37,8 @@ impl Configurations {
         }
     }
 
-    /// Those that [`Configurations::entries`] gave elsewhere; nothing if they cannot be such.
+    /// Rebuilds the value from the result of [`Configurations::entries`]. Returns `None` if the entries are
+    /// inconsistent.
     #[must_use]
     pub fn from_entries(entries: Vec<(Slot, Configuration)>) -> Option<Configurations> {
         let follow = |pair: &[(Slot, Configuration)]| {
@@ -49,13 +50,13 @@ impl Configurations {
         sound.then_some(Configurations { from: entries })
     }
 
-    /// The configurations and the first slots that they govern, oldest first; one or two.
+    /// Returns the configurations and the first slots that they govern, oldest first; one or two.
     #[must_use]
     pub fn entries(&self) -> &[(Slot, Configuration)] {
         &self.from
     }
 
-    /// Of two states of the same log, the one of the later slot.
+    /// Returns the newer of two values from the same log.
     #[must_use]
     pub fn newer(self, other: Configurations) -> Configurations {
         if other.newest().epoch() > self.newest().epoch() {
@@ -65,10 +66,11 @@ impl Configurations {
         }
     }
 
-    /// R2: whether a change chosen in `slot` takes effect, and from which slot on. Asked in slot order.
+    /// R2: checks whether a change chosen in `slot` takes effect, and returns the first slot that it would govern. Call
+    /// this in slot order.
     ///
     /// # Errors
-    /// Why it is a no-op.
+    /// The [`ChangeRejection`] that makes the change a no-op.
     pub fn consider(&self, slot: Slot, change: &Change) -> Result<Slot, Objection> {
         let (from, newest) = &self.from[self.from.len() - 1];
         let next = &change.configuration;
@@ -92,72 +94,74 @@ impl Configurations {
         Ok(slot.plus(self.alpha()))
     }
 
-    /// R2: a change is chosen in `slot`: from which slot on it is in force, if it takes effect.
+    /// R2: applies a change chosen in `slot`, and returns the first slot that it governs.
     ///
     /// # Errors
-    /// Why it is a no-op.
+    /// The [`ChangeRejection`] that makes the change a no-op.
     pub fn take(&mut self, slot: Slot, change: &Change) -> Result<Slot, Objection> {
         let from = self.consider(slot, change)?;
         self.put(from, change.configuration.clone());
         Ok(from)
     }
 
-    /// That configuration is in force from that slot on.
+    /// Adds a configuration that governs the slots from `from` on.
     pub(crate) fn put(&mut self, from: Slot, configuration: Configuration) {
         self.from.push((from, configuration));
-        // The one before the last governs no slot from the one on in which the last was chosen, for that was in force there.
+        // Only the last two are needed: the new change was chosen under its predecessor, so older ones govern no open
+        // slot.
         let forgotten = self.from.len().saturating_sub(REMEMBERED);
         self.from.drain(..forgotten);
     }
 
-    /// R6: everything before the newest one is retired.
+    /// R6: retires every configuration before the newest one.
     pub(crate) fn retire(&mut self) {
         let older = self.from.len() - 1;
         self.from.drain(..older);
     }
 
-    /// Whether the configuration of this slot is remembered. If not, it is retired (R6).
+    /// Returns whether the configuration of this slot is still known. If not, it is retired (R6).
     pub(crate) fn reach(&self, slot: Slot) -> bool {
         self.from[0].0 <= slot
     }
 
-    /// The configuration of one slot, which is no earlier than the oldest remembered one.
+    /// Returns the configuration that governs `slot`, or the oldest known one if that configuration is retired.
     #[must_use]
     pub fn of(&self, slot: Slot) -> &Configuration {
         let at = self.from.partition_point(|(first, _)| *first <= slot).max(1) - 1;
         &self.from[at].1
     }
 
-    /// The newest configuration, in force or pending.
+    /// Returns the newest configuration, in force or pending.
     #[must_use]
     pub fn newest(&self) -> &Configuration {
         &self.from[self.from.len() - 1].1
     }
 
-    /// The first slot that the newest configuration governs.
+    /// Returns the first slot that the newest configuration governs.
     #[must_use]
     pub fn newest_from(&self) -> Slot {
         self.from[self.from.len() - 1].0
     }
 
-    /// The oldest configuration that is not retired, as far as is known here.
+    /// Returns the oldest configuration that is not retired, as far as is known here.
     #[must_use]
     pub fn oldest(&self) -> &Configuration {
         &self.from[0].1
     }
 
-    /// The window α, which is fixed at genesis (R2).
+    /// Returns the window α, which is fixed when the cluster is bootstrapped (R2).
     #[must_use]
     pub fn alpha(&self) -> u64 {
         self.from[0].1.alpha()
     }
 
-    /// R6: whether a configuration before the newest one is not retired yet.
+    /// R6: returns whether a configuration before the newest one is not retired yet.
     pub(crate) fn are_two(&self) -> bool {
         self.from.len() > 1
     }
 
-    /// The configurations that govern a slot in `(chosen, chosen + α]`, oldest first, each with the first such slot; at least one.
+    /// Returns the configurations that govern a slot in `(chosen, chosen + α]`, oldest first, each with the first such
+    /// slot; at least one.
     pub(crate) fn governing(&self, chosen: Slot) -> impl Iterator<Item = (Slot, &Configuration)> {
         let (next, last) = (chosen.next(), chosen.plus(self.alpha()));
         let first = self.from.partition_point(|(from, _)| *from <= next).max(1) - 1;
@@ -166,12 +170,13 @@ impl Configurations {
         core::iter::once((next, &self.from[first].1)).chain(later)
     }
 
-    /// Whether the newest configuration has this member.
+    /// Returns whether the newest configuration has this member.
     pub(crate) fn knows_newest(&self, member: MemberId) -> bool {
         index_of(self.newest(), member).is_some()
     }
 
-    /// Whether `acks`, which depend on the configuration, are a quorum of every configuration that governs a slot in `(chosen, chosen + α]`.
+    /// Returns whether `acks`, which depend on the configuration, are a quorum of every configuration that governs a
+    /// slot in `(chosen, chosen + α]`.
     pub(crate) fn all_have_quorum(&self, chosen: Slot, phase: Phase, acks: impl Fn(&Configuration) -> NodeSet) -> bool {
         let phase = match phase {
             Phase::One if mutated(Mutant::PhaseTwoTwice) => Phase::Two,
@@ -181,7 +186,7 @@ impl Configurations {
             .all(|(_, configuration)| configuration.is_quorum(phase, acks(configuration)))
     }
 
-    /// The members of all configurations that are not retired, each once.
+    /// Returns the members of all configurations that are not retired, each once.
     pub(crate) fn member_ids(&self) -> Vec<MemberId> {
         let mut members: Vec<MemberId> = self
             .from
@@ -194,14 +199,14 @@ impl Configurations {
         members
     }
 
-    /// Whether a configuration that is not retired has this member.
+    /// Returns whether a configuration that is not retired has this member.
     pub(crate) fn knows(&self, member: MemberId) -> bool {
         self.from
             .iter()
             .any(|(_, configuration)| index_of(configuration, member).is_some())
     }
 
-    /// Whether this member may stand for election in a configuration that governs a slot in `(chosen, chosen + α]`.
+    /// Returns whether this member may lead in a configuration that governs a slot in `(chosen, chosen + α]`.
     pub(crate) fn may_lead(&self, chosen: Slot, member: MemberId) -> bool {
         self.governing(chosen)
             .any(|(_, configuration)| may_lead(configuration, member))
@@ -216,7 +221,7 @@ impl Hash for Configurations {
     }
 }
 
-/// A8: the index of this member. Another incarnation of its node is no member (L3, L5).
+/// A8: returns the index of this member. Another incarnation of the same node is not a member (L3, L5).
 pub(crate) fn index_of(configuration: &Configuration, member: MemberId) -> Option<u8> {
     let exact = configuration.index_of(member.node, member.incarnation);
     exact.or_else(|| {
@@ -226,7 +231,7 @@ pub(crate) fn index_of(configuration: &Configuration, member: MemberId) -> Optio
     })
 }
 
-/// Whether this member votes in a configuration, and may lead.
+/// Returns whether this member votes in a configuration, and may lead.
 pub(crate) fn may_lead(configuration: &Configuration, member: MemberId) -> bool {
     index_of(configuration, member).is_some_and(|index| configuration.may_lead(index))
 }

@@ -1,4 +1,4 @@
-//! What all parts of a replica share.
+//! The state that all components of a replica share.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
@@ -19,7 +19,7 @@ use crate::rng::Rng;
 use crate::space::Space;
 use crate::time::Time;
 
-/// The surroundings of every part: what this node is told of itself, its links and its disk, its log, and the queue of outputs.
+/// The state shared by all components: options, time, the log, the status of links and disk, and the output queue.
 #[derive(Clone, Debug)]
 pub(crate) struct Context {
     pub(crate) options: Options,
@@ -30,14 +30,14 @@ pub(crate) struct Context {
     pub(crate) paths: Paths,
     pub(crate) space: Space,
     pub(crate) backlog: Backlog,
-    /// V6: the nodes that may stop at any moment.
+    /// V6: the nodes in maintenance, which may stop at any moment.
     pub(crate) on_leave: Vec<NodeId>,
-    /// While the log is read everywhere: for how long a write may wait for others (D15).
+    /// D15: how long a write may be delayed for coalescing. `Some` while local reads are enabled.
     pub(crate) write_within: Option<Duration>,
     last_write: WriteId,
     persisted: WriteId,
     outputs: VecDeque<Output>,
-    /// Inputs were taken since the parts last settled.
+    /// Whether inputs have arrived since the components last advanced.
     unsettled: bool,
 }
 
@@ -61,13 +61,14 @@ impl Context {
         }
     }
 
-    /// An input arrives. Time never goes back.
+    /// Advances the clock for a new input. Time never goes backwards.
     pub(crate) fn begin_step(&mut self, now: Time) {
         self.now = self.now.max(now);
         self.unsettled = true;
     }
 
-    /// Whether the parts are to settle now: once after each batch of inputs, when its outputs are taken.
+    /// Returns whether the components should advance now, which happens once per batch of inputs, when the output queue
+    /// is empty.
     pub(crate) fn begin_settling(&mut self) -> bool {
         self.outputs.is_empty() && core::mem::take(&mut self.unsettled)
     }
@@ -80,7 +81,8 @@ impl Context {
         self.options.me
     }
 
-    /// The other members of all configurations that are not retired; for a newcomer, the members that it was told of.
+    /// Returns the other members of all configurations that are not retired. A joining node uses the members of its
+    /// join configuration instead.
     pub(crate) fn peers(&self) -> Vec<MemberId> {
         let mut peers = match self.newcomers_guide() {
             Some(guide) => guide.members().iter().map(MemberId::of).collect(),
@@ -115,12 +117,12 @@ impl Context {
         self.output(Output::Send(envelope));
     }
 
-    /// The number that the next write will have.
+    /// Returns the number that the next write will have.
     pub(crate) fn next_write(&self) -> WriteId {
         WriteId(self.last_write.0 + 1)
     }
 
-    /// Gives the disk its next write. Only `Replica::write` knows all that belongs in one.
+    /// Submits the next write. Use `Replica::write`, which adds the records that accompany every write.
     pub(crate) fn push_write(&mut self, records: Vec<Record>, then: Vec<Envelope>) {
         let id = self.next_write();
         self.last_write = id;
@@ -130,12 +132,12 @@ impl Context {
         self.output(Output::Write(write));
     }
 
-    /// Every write up to this one is durable.
+    /// Returns the last write that is durable, together with all earlier ones.
     pub(crate) fn persisted(&self) -> WriteId {
         self.persisted
     }
 
-    /// The disk reports `write`, and so all before it, as durable.
+    /// Records that `write` and all earlier writes are durable.
     pub(crate) fn note_persisted(&mut self, write: WriteId) {
         assert!(
             write <= self.last_write,
@@ -157,7 +159,7 @@ impl Context {
             log,
             configurations,
             paths,
-            // Nothing stalls while the clock stands still, and the disk has room.
+            // Not hashed: while the clock stands still, the disk neither stalls nor fills up.
             space: _,
             backlog: _,
             on_leave,
@@ -169,7 +171,7 @@ impl Context {
         } = self;
         assert!(
             outputs.is_empty() && !unsettled,
-            "a replica that has something to say is compared"
+            "a replica with pending outputs cannot be fingerprinted"
         );
         (options.me, options.boot, configurations, paths, on_leave).hash(into);
         log.fingerprint(*persisted, into);

@@ -18,22 +18,23 @@ use crate::questions::{Inquirer, Question};
 use crate::time::Time;
 use crate::value::Value;
 
-/// Names a request of this process; also the `sequence` of the [`CommandId`](crate::CommandId) it becomes.
+/// Identifies a request within this process. For a command, it is also the `sequence` of its
+/// [`CommandId`](crate::CommandId).
 ///
-/// Commands are counted from 1, in the order in which they are given to the core, so that the state machine can keep in few
-/// bytes which of them are done (X1). Everything else is numbered [apart](RequestId::apart).
+/// Commands are numbered from 1 in the order in which they are given to the core, so that the state machine can track
+/// the applied ones compactly (X1). All other requests use [`RequestId::non_command`].
 #[derive(Copy, Clone, Eq, PartialEq, Ord, PartialOrd, Hash, Debug)]
 pub struct RequestId(pub u64);
 
 impl RequestId {
-    /// The `number`th request that is not a command.
+    /// Returns the `number`th request that is not a command.
     #[must_use]
     pub const fn apart(number: u64) -> RequestId {
         RequestId(number | 1 << 63)
     }
 }
 
-/// Names a write; writes are numbered in the order in which they must reach the disk (A4).
+/// Identifies a write. Writes are numbered in the order in which they must reach the disk (A4).
 #[derive(Copy, Clone, Eq, PartialEq, Ord, PartialOrd, Hash, Debug, Default)]
 pub struct WriteId(pub u64);
 
@@ -45,46 +46,46 @@ pub struct WriteId(pub u64);
 pub enum Input {
     /// A message arrived.
     Receive(Envelope),
-    /// A client wants a command done. If it is still unsent at `deadline`, it is refused.
+    /// A client submits a command. It is rejected if it has not been proposed or forwarded by `deadline`.
     Propose {
-        /// The request, larger than every earlier command of this process.
+        /// The request ID, which must exceed that of every earlier command of this process.
         id: RequestId,
         /// The command in the state machine's encoding.
         payload: Bytes,
-        /// When waiting is pointless.
+        /// When the request times out.
         deadline: Time,
     },
-    /// An operator of this node wants another configuration. The request goes to the leader; the outcome is
-    /// [`Outcome::Reconfigured`], or a refusal or doubt as for a command. Nothing is lost by asking twice (R2).
+    /// An administrator requests a configuration change, which goes to the leader. The outcome is
+    /// [`Outcome::Reconfigured`], or rejected or unknown as for a command. Repeating the request is safe (R2).
     Reconfigure {
-        /// The request, numbered apart from commands.
+        /// The request ID, from [`RequestId::non_command`].
         id: RequestId,
-        /// The configuration, with the epoch after the one that it is to follow.
+        /// The new configuration, whose epoch must follow that of the newest one.
         configuration: Configuration,
-        /// Risks that the operator accepts (R5, R7).
+        /// The risks that the administrator accepts (R5, R7).
         waivers: Waivers,
-        /// When waiting is pointless.
+        /// When the request times out.
         deadline: Time,
     },
     /// A client wants a linearizable read.
     Read {
-        /// The request, numbered apart from commands.
+        /// The request ID, from [`RequestId::non_command`].
         id: RequestId,
-        /// When waiting is pointless.
+        /// When the request times out.
         deadline: Time,
     },
-    /// A client wants to know what only the leader's node can say (K2). Answered with [`Outcome::Told`].
+    /// A client submits a query that only the leader's node can answer (K2). The outcome is [`Outcome::Told`].
     Ask {
-        /// The request, numbered apart from commands.
+        /// The request ID, from [`RequestId::non_command`].
         id: RequestId,
-        /// The question; a repetition must do no harm.
+        /// The query. It may be delivered more than once, so it must be idempotent.
         question: Bytes,
-        /// When waiting is pointless.
+        /// When the request times out.
         deadline: Time,
     },
     /// The answer to [`Output::Question`].
     Told {
-        /// The origin.
+        /// The origin of the query.
         inquirer: Inquirer,
         /// The answer.
         answer: Bytes,
@@ -93,8 +94,8 @@ pub enum Input {
     Persisted(WriteId),
     /// Everything up to this slot has been applied to the state machine.
     Applied(Slot),
-    /// The effects of everything up to this slot are durable in the state machine. May come before [`Input::Applied`] says that
-    /// they are there, for the two come from different threads.
+    /// The effects of all slots up to this one are durable in the state machine. This may arrive before the matching
+    /// [`Input::Applied`], because the two come from different threads.
     Flushed(Slot),
     /// The answer to [`Output::Load`]: consecutive chosen values from `from` on; fewer than asked for is allowed.
     Loaded {
@@ -107,38 +108,39 @@ pub enum Input {
     },
     /// A piece that [`Output::ReadSnapshot`] asked for, in the order of their numbers.
     SnapshotRead {
-        /// The peer that asks for it.
+        /// The requesting peer.
         peer: MemberId,
-        /// Which snapshot it is of: the one that was asked for, or a new one.
+        /// The snapshot that the piece belongs to: the requested one, or a new one.
         snapshot: SnapshotId,
-        /// Which piece, from 0.
+        /// The number of the piece, from 0.
         number: u64,
-        /// Whether it is the last.
+        /// Whether this is the last piece.
         last: bool,
-        /// Its bytes; far shorter than a frame may be.
+        /// The piece's bytes, which must be well below the frame size limit.
         payload: Bytes,
     },
-    /// Another answer to [`Output::ReadSnapshot`]: there is no such snapshot any more, or none can be made now.
+    /// A negative response to [`Output::ReadSnapshot`]: the snapshot no longer exists, or none can be created now.
     SnapshotGone {
-        /// The peer that asks for it.
+        /// The requesting peer.
         peer: MemberId,
-        /// Which was asked for.
+        /// The requested snapshot, or `None` if a new one was requested.
         snapshot: Option<SnapshotId>,
     },
-    /// The answer to [`Output::StageSnapshot`]: the piece is taken. If it was the last, then the whole snapshot is verified,
-    /// durable, and will be installed whenever the node starts next.
+    /// The response to [`Output::StageSnapshot`]: the piece is staged. After the last piece, the whole snapshot is
+    /// verified and durable, and will be installed at the node's next start.
     SnapshotStaged {
-        /// Which snapshot.
+        /// The snapshot.
         snapshot: SnapshotId,
-        /// Which piece.
+        /// The number of the piece.
         number: u64,
     },
-    /// Another answer to [`Output::StageSnapshot`]: the piece, or the whole, did not verify. What was staged is dropped.
+    /// A negative response to [`Output::StageSnapshot`]: the piece or the whole snapshot failed verification. The
+    /// staged data is discarded.
     SnapshotRefused {
-        /// Which snapshot.
+        /// The snapshot.
         snapshot: SnapshotId,
     },
-    /// How much room the disk has. Said again whenever it changes; until then it is ample.
+    /// The free disk space has changed. It is [`DiskSpace::Ample`] until the first report.
     Space(DiskSpace),
     /// The path to a peer as the transport measures it.
     Path {
@@ -147,31 +149,32 @@ pub enum Input {
         /// The path.
         path: Path,
     },
-    /// N1: something that this node and the peer have sent each other may be lost: a connection has ended, or a queue was full. What is
-    /// sent from now on arrives, or this is said again.
+    /// N1: messages between this node and the peer may have been lost, because a connection closed or a queue was full.
+    /// Messages sent from now on either arrive or cause another such input.
     Broken {
         /// The peer.
         node: NodeId,
     },
-    /// E4: another node is to lead. The outcome is [`Outcome::HandedOver`] or [`Outcome::Stays`].
+    /// E4: requests a leadership transfer. The outcome is [`Outcome::HandedOver`] or [`Outcome::Stays`].
     HandOver {
-        /// The request, numbered apart from commands.
+        /// The request ID, from [`RequestId::non_command`].
         id: RequestId,
-        /// Which; `None`: the best one there is.
+        /// The target node, or `None` for the best available one.
         to: Option<NodeId>,
     },
-    /// From now on this node waits so much longer than others before it stands: 0 stands first.
+    /// Sets this node's reluctance, which delays its campaigns relative to other nodes. A node with 0 campaigns first.
     Reluctance(u32),
-    /// From now on these nodes are on leave: they may stop at any moment (V6).
+    /// Sets the nodes that are in maintenance, and so may stop at any moment (V6).
     OnLeave(Vec<NodeId>),
-    /// D10, D15: from now on every node serves reads, and a write may wait so long for others; `None`: nodes ask the leader, as at first.
-    /// Before it is `Some`, the node makes sure that its later processes start with [`has_lent`](crate::LendingOptions::has_lent).
+    /// D10, D15: `Some` enables local reads, and gives the time for which a write may be delayed for coalescing.
+    /// `None`, the initial state, sends reads through the leader. Before passing `Some`, the node must ensure that its
+    /// later processes start with [`has_lent`](crate::ReadLeaseOptions::has_lent).
     ReadEverywhere(Option<Duration>),
-    /// Time passed: the deadline was reached.
+    /// The time given by [`Replica::deadline`](crate::Replica::deadline) was reached.
     Tick,
 }
 
-/// Something that the node must do. Outputs are done in the order in which they come.
+/// An action that the node must perform. Outputs must be performed in order.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Output {
     /// Make records durable, then release messages.
@@ -180,75 +183,76 @@ pub enum Output {
     Send(Envelope),
     /// Apply a chosen entry; entries come in slot order without gaps (C2).
     Apply(Entry),
-    /// Answer a client's request. Commands that were done are answered by the applier instead.
+    /// Respond to a client's request. Commands that succeed are answered by the applier instead.
     Answer(RequestId, Outcome),
-    /// K2: answer this with [`Input::Told`]. This node leads, and did when it was asked.
+    /// K2: answer this query with [`Input::Told`]. This node is the leader, and was when the query arrived.
     Question(Question),
     /// Read chosen values back from the journal for a peer that is far behind.
     Load {
-        /// The peer that asks for them.
+        /// The requesting peer.
         peer: MemberId,
         /// First slot.
         from: Slot,
         /// Last slot.
         to: Slot,
-        /// Most bytes of the values together; the first is returned whatever its size.
+        /// The maximum total size of the values. The first value is returned regardless of its size.
         max_bytes: usize,
     },
-    /// Read pieces of a snapshot for a peer that is behind every log; each is reported with [`Input::SnapshotRead`].
+    /// Read snapshot pieces for a peer that cannot catch up from any log. Report each with [`Input::SnapshotRead`].
     ReadSnapshot {
-        /// The peer that asks for them.
+        /// The requesting peer.
         peer: MemberId,
-        /// Which snapshot. `None`: one of the state as it is now; if the one made last for this peer was hardly read, that
-        /// one will do, for questions are repeated.
+        /// The snapshot to read, or `None` for a new one of the current state. Requests may be retransmitted, so the
+        /// last snapshot created for this peer can be reused if little of it was read.
         snapshot: Option<SnapshotId>,
         /// The first piece.
         from: u64,
-        /// How many pieces, if there are so many.
+        /// The maximum number of pieces.
         count: u64,
     },
-    /// Put a piece of a peer's snapshot beside the state machine. Pieces of one snapshot come in the order of their numbers;
-    /// number 0 begins a snapshot and drops whatever was staged before.
+    /// Stage a piece of a peer's snapshot, separately from the current state. The pieces of a snapshot come in order.
+    /// Piece 0 starts a snapshot and discards whatever was staged before.
     StageSnapshot {
-        /// Which snapshot.
+        /// The snapshot.
         snapshot: SnapshotId,
-        /// Which piece, from 0.
+        /// The number of the piece, from 0.
         number: u64,
-        /// Whether it is the last.
+        /// Whether this is the last piece.
         last: bool,
         /// Its bytes, not verified yet.
         payload: Bytes,
     },
-    /// The staged snapshot of this slot is to take the place of the state machine: the process ends here, and starts again
-    /// with what it then finds on its disk.
+    /// Replace the state machine with the staged snapshot. This replica must be dropped, and a new one started from
+    /// what is then on disk.
     InstallSnapshot {
-        /// The applied slot that it shows.
+        /// The last slot applied in the snapshot.
         slot: Slot,
     },
-    /// A10: this node's disk once had more records. The process must end, and no other one may start on this disk.
+    /// A10: this node's disk has lost records that it once held. The process must exit, and no other may start on this
+    /// disk.
     Condemn {
         /// The peer that reports it.
         by: MemberId,
-        /// How far it reached at least.
+        /// The watermark that the peer remembers for this disk.
         remembered: Extent,
-        /// How far it reaches.
+        /// The disk's actual watermark.
         held: Extent,
     },
-    /// The journal may forget every slot up to here.
+    /// The journal may delete every slot up to this one.
     Trim(Slot),
-    /// Something an operator may want to know.
+    /// An event for logs and metrics.
     Event(Event),
 }
 
-/// A write of the journal with the messages that rest on it (A3).
+/// A journal write, with the messages that depend on it (A3).
 #[derive(Clone, PartialEq, Debug)]
 pub struct Write {
-    /// Names it in [`Input::Persisted`].
+    /// The ID to report in [`Input::Persisted`].
     pub id: WriteId,
-    /// The records, all or nothing. May be empty: then `then` waits for the earlier writes only.
+    /// The records, to be written atomically. If empty, `then` waits only for the earlier writes.
     pub records: Vec<Record>,
-    /// Released when this and every earlier write is durable. A message to this node itself comes back as
-    /// [`Input::Receive`].
+    /// The messages to send once this and every earlier write is durable. A message to this node itself must be passed
+    /// back as [`Input::Receive`].
     pub then: Vec<Envelope>,
 }
 
@@ -275,10 +279,10 @@ pub enum Record {
     },
     /// Every slot up to here is chosen, and its entry in the journal is the chosen value.
     Chosen(Slot),
-    /// R2: the configurations as of a slot that is known to be chosen. Replaces what was recorded before, and outlasts both
-    /// the slots that brought them and the state.
+    /// R2: the configurations as of a chosen slot. This replaces the previous such record, and survives both the
+    /// trimming of the slots that held the changes and the loss of the state.
     Configurations(Configurations),
-    /// A10: how far the records on others' disks have reached. Replaces what was recorded before.
+    /// A10: the watermarks of the other members' disks. This replaces the previous such record.
     Heard(Vec<(MemberId, Extent)>),
 }
 
@@ -292,7 +296,7 @@ pub enum Logged {
 }
 
 impl Logged {
-    /// The value, voted for or learned.
+    /// Returns the value, voted for or learned.
     #[must_use]
     pub fn value(&self) -> &Value {
         match self {
@@ -304,9 +308,9 @@ impl Logged {
 /// A chosen slot to be applied.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Entry {
-    /// Where.
+    /// The slot.
     pub slot: Slot,
-    /// What.
+    /// The chosen value.
     pub value: Value,
 }
 
@@ -319,59 +323,59 @@ pub enum Outcome {
     Told(Bytes),
     /// The change of configuration is chosen and takes effect.
     Reconfigured {
-        /// Its number.
+        /// The epoch of the new configuration.
         epoch: Epoch,
         /// The slot in which it was chosen.
         slot: Slot,
         /// The first slot that it governs.
         from: Slot,
     },
-    /// The requested node leads.
+    /// Leadership was transferred to this node.
     HandedOver(NodeId),
-    /// It does not.
+    /// The leadership transfer failed.
     Stays(Stays),
-    /// Certainly not done.
+    /// The request was rejected, and certainly had no effect.
     Refused(Refusal),
-    /// May or may not be done.
+    /// The request may or may not have taken effect.
     Unknown(Doubt),
 }
 
-/// Why a request was certainly not done.
+/// Why a request was rejected. A rejected request certainly had no effect.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
 pub enum Refusal {
     /// No leader was found in time.
     NoLeader,
     /// The leader has lost its phase-2 quorum (E3).
     NoQuorum,
-    /// The node that was asked does not lead, or no longer under that ballot.
+    /// The receiving node is not the leader, or no longer leads under that ballot.
     NotLeader,
     /// A queue is full; try later.
     Overloaded,
     /// The command is larger than a slot may be.
     TooLarge,
-    /// This node's disk has no room.
+    /// This node's disk is full.
     NoSpace,
-    /// The change of configuration is not made.
+    /// The configuration change was rejected.
     Change(Objection),
 }
 
-/// Why it is not known whether a command was done.
+/// Why it is unknown whether a command took effect.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
 pub enum Doubt {
-    /// The leader that had it was deposed (L6).
+    /// The leader that received the command was deposed (L6).
     LeaderChanged,
-    /// It was proposed, and its deadline passed.
+    /// The command was proposed or forwarded, and then its deadline passed.
     TimedOut,
 }
 
-/// How much room the disk of a node has.
+/// How much free space a node's disk has.
 #[derive(Copy, Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub enum DiskSpace {
-    /// For all that is wanted.
+    /// There is enough space for everything.
     #[default]
     Ample,
-    /// For records, and not for what is kept as a favour to peers (C4).
+    /// There is space for new records, but not for retaining the log for peers that receive a snapshot (C4).
     Scarce,
-    /// Not for records either (E5).
+    /// There is no space even for new records (E5).
     Exhausted,
 }

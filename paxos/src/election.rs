@@ -1,13 +1,15 @@
-//! Elections: suspecting, canvassing, following, and giving way (rules E1, E2, L6). Phase 1 is in `candidacy`.
+//! Elections: failure detection, pre-vote, following a leader and stepping down (rules E1, E2, L6). Phase 1 is in
+//! `candidacy`.
 //!
-//! Safety needs only the rules with an L; the time of a candidacy matters for speed and stability.
+//! Safety depends only on the L rules. The timing of a campaign affects only speed and stability.
 //!
-//! E1: a node waits for its leader for one to two election timeouts, at random, and at least four of the longest round trips. It denies a
-//! canvass if it hears a working leader or a candidate, is a candidate itself, or has trimmed slots that the asking node lacks. The side with
-//! the lower chosen prefix fetches the rest. A node that cannot stand reports after the same time that there is no leader. One that its
-//! configuration forbids to stand still canvasses: a newer one may have made it the only voter.
+//! E1: a node waits for its leader for a random time between one and two election timeouts, and for at least four times
+//! the longest round trip. It denies a pre-vote if it hears from a healthy leader or a candidate, is a candidate
+//! itself, or has trimmed slots that the requester lacks. Whichever side has the lower chosen prefix fetches the rest.
+//! A node that cannot campaign reports after the same timeout that there is no leader. A node that may not lead in its
+//! configuration still sends pre-votes, because a newer configuration may have made it the only voter.
 //!
-//! E2: growing waits end duels, and do not interrupt a slow phase 1 that makes progress.
+//! E2: exponential backoff resolves duelling candidates, and does not interrupt a slow phase 1 that is making progress.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -25,10 +27,10 @@ use crate::mutant::{Mutant, mutated, wrong};
 use crate::replica::{Replica, members};
 use crate::time::Time;
 
-/// Heartbeats after which all members are expected to have opened a new log.
+/// The number of heartbeat intervals after which all members are expected to have opened a new log.
 const OPENING: u32 = 4;
 
-/// E2: after this many attempts in vain the time that a candidacy gets is doubled no more.
+/// E2: after this many failed attempts, the timeout of a campaign stops doubling.
 const MOST_WIDENED: u32 = 2;
 
 /// A node's role in leadership.
@@ -36,7 +38,7 @@ const MOST_WIDENED: u32 = 2;
 pub(crate) enum Role {
     /// Follows a leader, or waits for one.
     Follower,
-    /// Asks whether others miss the leader too (E1).
+    /// Runs a pre-vote, to check whether other nodes have lost the leader too (E1).
     Canvassing(Canvass),
     /// Is in phase 1.
     Preparing(Candidacy),
@@ -59,53 +61,54 @@ impl Role {
         }
     }
 
-    /// E3: whether this node leads and hears no phase-2 quorum.
+    /// E3: returns whether this node is the leader but cannot reach a phase-2 quorum.
     pub(crate) fn is_ailing(&self) -> bool {
         self.leading().is_some_and(|leading| !leading.is_healthy())
     }
 }
 
-/// A canvass under way.
+/// A pre-vote in progress.
 #[derive(Clone, Hash, Debug)]
 pub(crate) struct Canvass {
-    /// Members that miss the leader too.
+    /// The members that granted the pre-vote, because they have lost the leader too.
     granted: Vec<MemberId>,
     /// Members that answered.
     answered: Vec<MemberId>,
 }
 
-/// A node's knowledge of leadership, in every role.
+/// What a node knows about leadership, whatever its role.
 #[derive(Clone, Hash, Debug, Default)]
 pub(crate) struct Election {
     /// The ballot that is followed.
     leader: Option<Ballot>,
-    /// The last known leader. It may be a member only of a configuration that this node has yet to learn.
+    /// The last known leader. It may belong only to a configuration that this node has not learned yet.
     seen: Option<MemberId>,
-    /// D2: phase 1 of that ballot showed that slots up to here might be chosen.
+    /// D2: a ballot and its horizon, the highest slot that its phase 1 found to be possibly chosen.
     horizon: Option<(Ballot, Slot)>,
-    /// The highest ballot whose leader was asked and leads no more.
+    /// The highest ballot whose leader has responded that it no longer leads.
     over: Ballot,
-    /// The first ballot under which this process stood: this node's lower ones are of earlier processes. What its disk says of them cannot be
-    /// relied on before others have confirmed it (A10).
+    /// The first ballot under which this process campaigned. This node's lower ballots belong to earlier processes. The
+    /// promise on disk cannot serve this purpose, because the disk is not trusted until a peer has confirmed it (A10).
     first: Option<Ballot>,
-    /// E3: the ballot whose leader says that it hears no phase-2 quorum.
+    /// E3: the ballot whose leader reports that it cannot reach a phase-2 quorum.
     ailing: Option<Ballot>,
-    /// When a leader that can do something was last heard.
+    /// When a healthy leader was last heard from.
     heard: Option<Time>,
-    /// When a candidate was last heard under the ballot that is promised.
+    /// When the candidate of the promised ballot was last heard from.
     prepared: Option<Time>,
-    /// When patience ends: a follower's with its leader, a canvass's or a candidacy's with itself.
+    /// When the current wait times out: for a leader, for a pre-vote or for a campaign.
     timeout_at: Time,
-    /// Counts attempts in vain since a leader was last followed; widens the back-off and the next candidacy (E2).
+    /// The number of failed attempts since a leader was last followed. It lengthens the backoff and the next campaign's
+    /// timeout (E2).
     failures: u32,
-    /// Counts canvasses.
+    /// The number of the latest pre-vote.
     attempt: u64,
-    /// The highest ballot seen anywhere: the next candidacy goes above it.
+    /// The highest ballot seen from any node. The next campaign uses a higher one.
     highest: Ballot,
 }
 
 impl Election {
-    /// For a process that has promised this ballot before.
+    /// Creates the state for a process with the promise recovered from disk.
     pub(crate) fn new(promised: Ballot) -> Election {
         Election {
             highest: promised,
@@ -113,41 +116,42 @@ impl Election {
         }
     }
 
-    /// The ballot that this node follows, or leads under.
+    /// Returns the ballot that this node follows, or leads under.
     pub(crate) fn followed(&self) -> Option<Ballot> {
         self.leader
     }
 
-    /// This process stands under `ballot`.
+    /// Records that this process campaigns under `ballot`.
     pub(crate) fn note_stood(&mut self, ballot: Ballot) {
         self.first.get_or_insert(ballot);
         self.highest = ballot;
     }
 
-    /// This node leads under `ballot`, and its phase 1 reached up to `horizon`.
+    /// Records that this node has become leader under `ballot`, with the horizon that its phase 1 found.
     pub(crate) fn note_won(&mut self, ballot: Ballot, horizon: Slot) {
         self.leader = Some(ballot);
         self.failures = 0;
         self.note_own_horizon(ballot, horizon);
     }
 
-    /// D2, R3: how far this leader's own phase 1 has reached by now.
+    /// D2, R3: updates the horizon of this leader's own phase 1.
     pub(crate) fn note_own_horizon(&mut self, ballot: Ballot, horizon: Slot) {
         self.horizon = Some((ballot, horizon));
     }
 
-    /// D2: the horizon in a heartbeat. Later ones may be higher (C5), but what phase 1 brought back was at or below the first.
+    /// D2: records the horizon in a heartbeat. Later heartbeats may carry a higher one (C5), but the lowest is kept,
+    /// because it bounds the slots that phase 1 recovered.
     pub(crate) fn hear_horizon(&mut self, ballot: Ballot, horizon: Slot) {
         let first = self.horizon.filter(|(of, _)| *of == ballot);
         self.horizon = Some((ballot, first.map_or(horizon, |(_, first)| first.min(horizon))));
     }
 
-    /// Whether a ballot of this node is of this process (L1: later ones are larger).
+    /// Returns whether a ballot of this node belongs to the current process. By L1, later ballots are higher.
     pub(crate) fn began(&self, ballot: Ballot) -> bool {
         self.first.is_some_and(|first| ballot >= first)
     }
 
-    /// E1, E2: waits a randomised while for a leader; longer after failures, and when others are preferred.
+    /// E1, E2: restarts the randomized election timer. It is longer after failed attempts and with higher reluctance.
     pub(crate) fn await_leader(&mut self, cx: &mut Context) {
         let silence = cx.silence();
         let mut jitter = cx.rng.up_to(silence * (1 << self.failures.min(4)));
@@ -156,7 +160,7 @@ impl Election {
         self.timeout_at = cx.now + silence + reluctance + jitter;
     }
 
-    /// E3: notes what the leader of `ballot` says of itself.
+    /// E3: records the health that the leader of `ballot` reports.
     pub(crate) fn note_health(&mut self, ballot: Ballot, healthy: bool) {
         if !healthy {
             self.ailing = Some(ballot);
@@ -165,12 +169,12 @@ impl Election {
         }
     }
 
-    /// E3: whether there is a leader, and it hears a phase-2 quorum as far as this node knows.
+    /// E3: returns whether there is a leader that, as far as this node knows, can reach a phase-2 quorum.
     pub(crate) fn leader_is_healthy(&self) -> bool {
         self.leader.is_some() && self.leader != self.ailing
     }
 
-    /// The leader of this ballot has refused a request that only a leader accepts, so it does not lead any more.
+    /// Forgets the leader of `ballot`, which has rejected a request because it no longer leads.
     pub(crate) fn forget_leader(&mut self, ballot: Ballot) {
         // Nothing is forwarded under that ballot again, even if this node follows its late heartbeats for a while.
         self.over = self.over.max(ballot);
@@ -179,29 +183,30 @@ impl Election {
         }
     }
 
-    /// The leader that this node follows, and its ballot.
+    /// Returns the leader that this node follows, and its ballot.
     pub(crate) fn leader(&self) -> Option<(Ballot, MemberId)> {
         let ballot = self.leader.filter(|ballot| *ballot > self.over)?;
         let seen = self.seen.filter(|member| member.node == ballot.leader)?;
         Some((ballot, seen))
     }
 
-    /// E2: a candidacy that has failed before gets more time for each page that it waits for: disks may be slow.
+    /// E2: restarts the timer for the next promise page. It is longer after failed campaigns, because disks may be
+    /// slow.
     pub(crate) fn await_promises(&mut self, cx: &Context) {
         self.timeout_at = cx.now + cx.silence() * (2 << self.failures.min(MOST_WIDENED));
     }
 
-    /// The founder of a new log stands as soon as the other members have opened it.
+    /// Schedules the first campaign of a new log for when the other members should have opened it.
     pub(crate) fn await_founders(&mut self, cx: &Context) {
         self.timeout_at = cx.now + cx.options.heartbeat_interval * OPENING;
     }
 
-    /// L1: the ballot of this node's next candidacy, which is above its promise and all that it has seen.
+    /// L1: returns the ballot for this node's next campaign, which is above its promise and every ballot it has seen.
     pub(crate) fn next_ballot(&self, cx: &Context, promised: Ballot) -> Ballot {
         self.highest.max(promised).next_for(cx.me().node)
     }
 
-    /// L6: the ballot that leads, once all that its phase 1 brought back has gone to the applier.
+    /// L6: returns the leader's ballot, once all slots that its phase 1 recovered have been passed to the applier.
     pub(crate) fn recovered(&self, cx: &Context) -> Option<Ballot> {
         let (of, horizon) = self.horizon?;
         self.leader.filter(|ballot| *ballot == of && cx.log.handed() >= horizon)
@@ -209,12 +214,12 @@ impl Election {
 }
 
 impl Context {
-    /// E1: shortest silence that means anything on these links.
+    /// E1: returns the effective election timeout: the configured one, but at least four times the longest round trip.
     pub(crate) fn silence(&self) -> Duration {
         self.options.election_timeout.max(self.longest_round_trip() * 4)
     }
 
-    /// Whether `acks` are a quorum of every configuration that governs an open slot.
+    /// Returns whether `acks` are a quorum of every configuration that governs an open slot.
     pub(crate) fn have_quorum(&self, phase: Phase, acks: &[MemberId]) -> bool {
         self.configurations
             .all_have_quorum(self.log.chosen(), phase, |configuration| {
@@ -224,7 +229,8 @@ impl Context {
 }
 
 impl Replica {
-    /// E2: a candidate prepares, or goes on to another page: give it time.
+    /// E2: restarts the election timer when a candidate requests a promise or its next page, so that it has time to
+    /// finish.
     pub(crate) fn grant_time(&mut self) {
         self.election.prepared = Some(self.cx.now);
         if matches!(self.role, Role::Follower | Role::Canvassing(_)) {
@@ -233,12 +239,13 @@ impl Replica {
         }
     }
 
-    /// Whether this node could stand now: it votes, has its state (C3), and room for records (E5).
+    /// Returns whether this node could campaign now: it may lead, has its state (C3), and has space for records (E5).
     pub(crate) fn could_stand(&self) -> bool {
         self.reconfiguration.may_stand(&self.cx) && !self.cx.lacks_state() && self.may_vote()
     }
 
-    /// Whether this node neither stands nor asks: without its state it could not lead (C3), without space it could not promise (E5).
+    /// Returns whether this node neither campaigns nor probes its peers. Without its state it could not lead (C3), and
+    /// without disk space it could not promise (E5).
     fn sits_out(&self) -> bool {
         self.cx.lacks_state() || !(self.only_asks() || self.reconfiguration.may_stand(&self.cx) && self.cx.has_space())
     }
@@ -264,12 +271,12 @@ impl Replica {
                 self.election.await_leader(&mut self.cx);
             }
             _ if self.only_asks() => self.ask_around(),
-            // E5: a node whose disk stalls leaves it to others.
+            // E5: a node whose disk has stalled lets others campaign.
             Role::Follower if self.cx.is_stalled() => {
                 self.miss_leader();
                 self.election.await_leader(&mut self.cx);
             }
-            // D3, D4: it may not promise its own ballot either.
+            // D3, D4: a granted lease also forbids this node to promise its own ballot.
             Role::Follower if !self.withholds_any().is_zero() => {
                 self.election.timeout_at = self.cx.now + self.withholds_any() + self.cx.rng.up_to(self.cx.patience());
             }
@@ -283,28 +290,29 @@ impl Replica {
         }
     }
 
-    /// Whether this node only asks its peers when it misses a leader, because it may not stand, as far as it knows.
+    /// Returns whether this node only probes its peers when it loses the leader, because as far as it knows it may not
+    /// campaign.
     fn only_asks(&self) -> bool {
         let told = self.reconfiguration.is_dismissed();
         self.reconfiguration.is_leaving(&self.cx)
             || !self.reconfiguration.may_stand(&self.cx) && !told && self.cx.configurations.knows_newest(self.cx.me())
     }
 
-    /// Asks what others know to be chosen. A removed node may be told that it can stop (R6). And a learner may find that it is
-    /// a voter by now, without which there is no quorum: the leader until that change may lead no more (R1).
+    /// Asks the peers for their chosen prefix. A removed node may learn that it can stop (R6). A learner may learn that
+    /// it has been promoted and is needed for a quorum, since the leader that made the change may be gone (R1).
     fn ask_around(&mut self) {
         self.miss_leader();
         self.election.await_leader(&mut self.cx);
         self.send_canvass(0);
     }
 
-    /// E1: the leader was not heard for too long. Every node says so, whether or not it may stand.
+    /// E1: forgets a leader that has timed out. Every node does so, whether or not it may campaign.
     fn miss_leader(&mut self) {
         self.succession.note_successor(&mut self.cx, None);
         self.election.leader = None;
     }
 
-    /// E1: before raising its ballot a node asks whether a phase-1 quorum misses the leader as well.
+    /// E1: before raising its ballot, a node checks that a phase-1 quorum has lost the leader too.
     fn canvass(&mut self) {
         self.miss_leader();
         wrong!(CanvassSkipped => return self.stand(None));
@@ -339,7 +347,7 @@ impl Replica {
             remembered,
         } = canvass;
         self.extents.on_remembered(&mut self.cx, from, remembered);
-        // The asker knows that much: a node that is behind finds out here if it does not hear a leader.
+        // The request carries the sender's chosen prefix, so a node without a leader still finds out that it is behind.
         if !mutated(Mutant::CanvassUntold) {
             self.cx.log.raise_known(chosen);
             self.catch_up.note_informant(&self.cx, from, chosen);
@@ -357,7 +365,7 @@ impl Replica {
             .flatten()
             .any(|heard| self.cx.now.since(heard) < self.cx.options.election_timeout);
         let in_reach = chosen >= self.cx.log.trimmed();
-        // D3, D4: it could not promise yet.
+        // D3, D4: deny the pre-vote while a granted lease would forbid the promise.
         let free = self.withholds_any().is_zero();
         let granted = (!busy && !hears && in_reach && free) || mutated(Mutant::CanvassGranted);
         let (promised, mut chosen) = (self.acceptor.promised(), self.cx.log.chosen());
@@ -387,8 +395,8 @@ impl Replica {
         self.extents.on_remembered(&mut self.cx, from, remembered);
         self.extents.on_passed_on(&self.cx, others);
         self.election.highest = self.election.highest.max(promised);
-        // The other members may know more slots, and the last of them may have the configuration in which a leader can be elected again:
-        // of the one before it too many may be gone by then (R6).
+        // The peer may know more chosen slots. They may hold the only configuration that can still elect a leader,
+        // because too many members of the previous one may be gone (R6).
         self.cx.log.raise_known(chosen);
         if let Role::Canvassing(canvass) = &mut self.role
             && attempt == self.election.attempt
@@ -402,8 +410,8 @@ impl Replica {
         }
     }
 
-    /// Stands if a phase-1 quorum would have it, and a phase-2 quorum is there to be led: without one a new leader could do
-    /// no more than the old.
+    /// Campaigns if a phase-1 quorum has granted the pre-vote and a phase-2 quorum has responded. Without the latter, a
+    /// new leader could do no more than the old one.
     fn stand_if_granted(&mut self) {
         if let Role::Canvassing(canvass) = &self.role
             && self.cx.have_quorum(Phase::One, &canvass.granted)
@@ -414,7 +422,7 @@ impl Replica {
         }
     }
 
-    /// Notes a ballot seen anywhere, and gives way to it if it is above this node's own (L6).
+    /// Records a ballot seen in any message, and steps down if it is above this node's own (L6).
     pub(crate) fn observe(&mut self, ballot: Ballot) {
         self.election.highest = self.election.highest.max(ballot);
         if self.own_ballot().is_some_and(|own| own < ballot) && !mutated(Mutant::HigherBallotIgnored) {
@@ -424,7 +432,7 @@ impl Replica {
         }
     }
 
-    /// The ballot under which this node leads or stands.
+    /// Returns the ballot under which this node leads or campaigns.
     pub(crate) fn own_ballot(&self) -> Option<Ballot> {
         match &self.role {
             Role::Preparing(candidacy) => Some(candidacy.ballot()),
@@ -433,7 +441,7 @@ impl Replica {
         }
     }
 
-    /// L6: gives way to a higher ballot at once.
+    /// L6: steps down immediately because of the higher ballot `to`.
     fn step_down(&mut self, to: Ballot) {
         if let Some(from) = self.own_ballot() {
             self.cx.event(Event::SteppedDown { from, to });
@@ -441,7 +449,8 @@ impl Replica {
         }
     }
 
-    /// L6: another value than this leader's was chosen in `slot`. Only a higher ballot can have done that, whichever it is.
+    /// L6: steps down because a value other than this leader's was chosen in `slot`, which implies an unseen higher
+    /// ballot.
     pub(crate) fn give_way_unseen(&mut self, slot: Slot) {
         if let Some(from) = self.own_ballot()
             && !mutated(Mutant::OvertakenUnnoticed)
@@ -477,12 +486,12 @@ impl Replica {
                 .heard
                 .is_some_and(|heard| self.cx.paths.broke_after(heard))
             {
-                // N1: a connection ended while no leader was known.
+                // N1: a connection closed while no leader was known, so forwarded requests may have been lost.
                 self.repeat_forwards();
             }
         }
         if self.election.ailing == Some(ballot) && !mutated(Mutant::AilingFollowed) {
-            // E3: a leader that hears no quorum can do nothing for its followers: they do not wait for it.
+            // E3: a leader without a quorum cannot serve its followers, so they do not reset their election timers.
             return;
         }
         self.role = Role::Follower;
@@ -491,7 +500,7 @@ impl Replica {
         self.election.await_leader(&mut self.cx);
     }
 
-    /// An acceptor has promised more than this node asked for.
+    /// Handles a `Reject` from an acceptor that has promised a higher ballot.
     pub(crate) fn on_reject(&mut self, ballot: Ballot, promised: Ballot) {
         wrong!(RejectIgnored => return);
         if self.own_ballot() == Some(ballot) {

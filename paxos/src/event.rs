@@ -1,4 +1,4 @@
-//! A replica's reports about itself. They need no reaction.
+//! The events that a replica reports. They are informational and require no action.
 
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -11,94 +11,99 @@ use crate::hand_over::Stays;
 use crate::message::{MemberId, SnapshotId};
 use crate::time::Time;
 
-/// Something an operator may want to know. The core logs nothing itself.
+/// An event for logs and metrics. The core logs nothing itself.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Event {
-    /// This node suspects the leader and asks its peers whether they do too (E1).
+    /// The leader timed out, and this node started a pre-vote (E1).
     Canvassing,
     /// This node started phase 1.
     Preparing(Ballot),
-    /// E4: this ballot is that of a successor which the leader asked to stand; no election. Comes before there is a leader under it.
+    /// E4: this ballot results from a leadership transfer, not from an election. Reported before its candidate becomes
+    /// leader.
     Called(Ballot),
-    /// This node leads.
+    /// This node became the leader.
     Leading(Ballot),
     /// This node follows the leader of this ballot.
     Following(Ballot),
-    /// This node gave way to a higher ballot (L6).
+    /// This node stepped down because it saw a higher ballot (L6).
     SteppedDown {
-        /// Its own ballot.
+        /// This node's ballot.
         from: Ballot,
-        /// The ballot it saw.
+        /// The higher ballot.
         to: Ballot,
     },
-    /// This node led no more without knowing it: another value than its own was chosen in a slot (L6).
+    /// This node stepped down because a value other than its own was chosen, which shows that it had been deposed (L6).
     Overtaken {
-        /// Its ballot.
+        /// This node's ballot.
         from: Ballot,
         /// The slot.
         slot: Slot,
     },
-    /// The leader no longer hears a phase-2 quorum and stops accepting proposals (E3).
+    /// The leader can no longer reach a phase-2 quorum, and stops accepting proposals (E3).
     QuorumLost,
-    /// The leader hears a phase-2 quorum again.
+    /// The leader can reach a phase-2 quorum again.
     QuorumRegained,
-    /// This leader begins to hand over to another node (E4).
+    /// This leader started a leadership transfer (E4).
     HandingOver {
-        /// Which.
+        /// The target node.
         to: NodeId,
     },
-    /// The other node leads.
+    /// A leadership transfer completed.
     HandedOver {
-        /// Which.
+        /// The new leader.
         to: NodeId,
-        /// How long it took, from when it was wanted until this node heard the new leader.
+        /// The time from the request until this node heard from the new leader.
         took: Duration,
     },
-    /// A hand-over came to nothing, or another than the intended node leads. A leader that still is one goes on.
+    /// A leadership transfer failed, or a node other than the target became leader. If this node is still the leader,
+    /// it continues.
     HandOverFailed {
-        /// Which node was to lead, if a certain one was.
+        /// The target node, if there was one.
         to: Option<NodeId>,
-        /// Why it does not.
+        /// Why the transfer failed.
         reason: Stays,
     },
-    /// This acceptor does not answer a higher ballot yet: it has granted a lease, or may have before it was restarted (D3, D4).
+    /// This acceptor delays its promise of a higher ballot, because it has granted a lease, or may have done so before
+    /// a restart (D3, D4).
     PrepareWithheld {
         /// The ballot.
         ballot: Ballot,
-        /// For how long, as things are.
+        /// The remaining delay, unless the lease is renewed.
         wait: Duration,
     },
-    /// D14: reads have arrived while the log is read everywhere.
+    /// D14: reads arrived while local reads are enabled.
     ReadsTaken {
-        /// How many.
+        /// The number of reads.
         reads: usize,
-        /// What serves them.
+        /// How the reads are served.
         by: ServedBy,
     },
-    /// D8: this node's clock and that of a follower, or of its leader, differ by more than leases allow for. The two use no leases.
+    /// D8: this node's clock drifts from that of a follower, or of its leader, by more than leases tolerate. The two
+    /// nodes stop using leases with each other.
     ClockBeyond {
         /// The member.
         node: NodeId,
-        /// By how many parts in a million at least the member's is faster; slower, if that is negative.
+        /// The proven drift in parts per million: positive if the member's clock is faster, negative if it is slower.
         parts: i64,
     },
-    /// The two clocks run alike again.
+    /// The drift between the two clocks is within the tolerance again.
     ClockWithin {
         /// The member.
         node: NodeId,
     },
-    /// A message was not for this node, cluster or life of its disk (A8).
+    /// A message from this sender was ignored, because it was not addressed to this cluster, node and incarnation, or
+    /// the sender is not a current member (A8).
     Misaddressed(MemberId),
     /// N7: this leader sends directly to a member for a while, because the relay does not seem to forward its messages.
     RelayBypassed {
         /// The member.
         member: MemberId,
-        /// The relay; the member itself, if it is one that is not heard.
+        /// The relay. It equals `member` if the relay itself is unresponsive.
         relay: MemberId,
     },
-    /// An acceptor refused a ballot of this node.
+    /// An acceptor rejected a ballot of this node.
     Rejected {
-        /// The ballot that was refused.
+        /// The rejected ballot.
         ballot: Ballot,
         /// The acceptor's promise.
         promised: Ballot,
@@ -111,7 +116,7 @@ pub enum Event {
         proposed: Time,
         /// The member whose vote completed the quorum.
         last: NodeId,
-        /// The voters until then, as members of the slot's configuration.
+        /// The members that had voted by then, as indexes in the slot's configuration.
         voters: NodeSet,
     },
     /// A phase-1 quorum promised.
@@ -119,122 +124,124 @@ pub enum Event {
         /// How long it took.
         took: Duration,
     },
-    /// This node needs slots that every peer it hears has trimmed: it asks for a snapshot (C3).
+    /// Every responding peer has trimmed the slots that this node needs, so it requests a snapshot (C3).
     OutOfReach {
-        /// Every one of them has trimmed this prefix at least.
+        /// The lowest trimmed prefix among those peers.
         trimmed: Slot,
     },
-    /// This node's disk has no room: it neither votes nor leads (E5).
+    /// This node's disk is full, so the node neither votes nor leads (E5).
     SpaceExhausted,
-    /// This node's disk has room again.
+    /// This node's disk has free space again.
     SpaceRegained,
-    /// This node leads no more, because its own disk stalls (E5).
+    /// This node stepped down because its disk has stalled (E5).
     Stalled {
         /// How long its oldest write has taken so far.
         since: Duration,
     },
-    /// The first piece of a snapshot is here.
+    /// The first piece of a snapshot has arrived.
     SnapshotBegun {
         /// The sender.
         peer: NodeId,
-        /// Which.
+        /// The snapshot.
         snapshot: SnapshotId,
     },
-    /// The log above a snapshot is no longer kept for a peer that has not caught up yet: it may need another copy (C4).
+    /// The log after a snapshot is no longer retained for a peer that has not caught up. The peer may need another
+    /// snapshot (C4).
     ReaderLetGo {
         /// The peer.
         peer: NodeId,
-        /// Why.
+        /// Why the retention ended.
         reason: LetGo,
     },
     /// A change of configuration is chosen and takes effect (R2): this node's peers may have changed
     /// ([`Replica::contacts`](crate::Replica::contacts)).
     ChangeChosen {
-        /// Its number.
+        /// The epoch of the new configuration.
         epoch: Epoch,
         /// The slot in which it was chosen.
         slot: Slot,
         /// The first slot that it governs.
         from: Slot,
     },
-    /// A change of configuration is chosen and takes no effect (R2).
+    /// A configuration change was chosen but has no effect (R2).
     ChangeVoid {
         /// The slot.
         slot: Slot,
-        /// Why.
+        /// Why the change has no effect.
         objection: Objection,
     },
     /// At the leader: a phase-1 quorum of a new configuration has promised, so it may propose in its slots (R3).
     ConfigurationOpened {
-        /// Its number.
+        /// The epoch of the new configuration.
         epoch: Epoch,
     },
-    /// Every slot before the first of the newest configuration is chosen: it governs all that follows.
+    /// All slots of the previous configuration are chosen, so the newest one governs every open slot.
     InForce {
-        /// Its number.
+        /// The epoch of the newest configuration.
         epoch: Epoch,
     },
-    /// R6: the configurations before this one are not needed any more. At the leader first, which tells the others.
+    /// R6: the configurations before `epoch` are no longer needed. The leader decides this, and then notifies the other
+    /// members.
     ConfigurationRetired {
-        /// The number of the one that took over.
+        /// The epoch of the remaining configuration.
         epoch: Epoch,
-        /// Removed members: these nodes may be switched off.
+        /// The removed members, which may now be shut down.
         left: Vec<MemberId>,
     },
-    /// R6: this node is no member any more and may be switched off.
+    /// R6: this node is no longer a member and may be shut down.
     MayStop {
-        /// The number of the configuration that does without it.
+        /// The epoch of the configuration that excludes this node.
         epoch: Epoch,
     },
-    /// R8: this leader is no voter of the configuration that is in force, and leads no more.
+    /// R8: this node stepped down because it may not lead in the configuration in force.
     LeftOut {
-        /// The number of that configuration.
+        /// The epoch of that configuration.
         epoch: Epoch,
     },
-    /// A snapshot, or the attempt to get one, came to nothing. Another attempt follows if one is needed.
+    /// A snapshot transfer failed or was cancelled. Another attempt follows if one is needed.
     SnapshotAbandoned {
         /// The peer that was asked.
         peer: NodeId,
-        /// Why.
+        /// Why the transfer ended.
         reason: Abandoned,
     },
 }
 
-/// Why a snapshot was given up.
+/// Why a snapshot transfer was aborted.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
 pub enum Abandoned {
-    /// The peer did not answer, or no longer.
+    /// The peer did not respond, or stopped responding.
     Silent,
     /// The peer has no such snapshot, or cannot make one.
     Gone,
     /// The snapshot is of a slot that this node has applied already, or of one below its journal's beginning.
     Old,
-    /// Its pieces do not verify.
+    /// The snapshot failed verification.
     Refused,
-    /// The log brought what was missing.
+    /// This node caught up from the log in the meantime.
     Overtaken,
-    /// The disk has no room for it.
+    /// The disk has no space for the snapshot.
     NoRoom,
 }
 
-/// Why the log is no longer kept for a peer that reads, or has read, a snapshot from this node (C4).
+/// Why the log is no longer retained for a peer that is receiving, or has received, a snapshot from this node (C4).
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
 pub enum LetGo {
-    /// It has neither read nor fetched for too long.
+    /// The peer has requested neither pieces nor slots for too long.
     Silent,
-    /// More would have to be kept than another copy costs.
+    /// Retaining the log would cost more than sending another snapshot.
     TooMuch,
-    /// The disk is short of room.
+    /// The disk is low on space.
     NoRoom,
 }
 
-/// What serves a read in a log that is read everywhere.
+/// How a read is served while local reads are enabled.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
 pub enum ServedBy {
-    /// Its node, without waiting for any other.
+    /// Locally, without waiting for another node.
     Itself,
-    /// Its node, once the slot of its read lease has shown.
+    /// Locally, once the slot of the node's read lease is applied.
     ItselfLater,
-    /// A question to the leader, or the leader's own round: there is no lease.
+    /// Through a request to the leader, or the leader's own confirmation round, because there is no lease.
     Leader,
 }

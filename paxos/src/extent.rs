@@ -1,9 +1,10 @@
-//! The extent of a disk's record, and the other nodes' memory of it (rule A10).
+//! Disk watermarks, with which peers detect a disk that has lost acknowledged records (rule A10).
 //!
-//! A disk that was restored to an earlier day is whole, but has lost the promises and votes given since; so has a disk that
-//! reported a sync without doing it. Nothing on the disk shows this. But the other nodes know its extent: a node reports it when it
-//! answers heartbeats, its leader passes it on, and each node stores it on its own disk. A node that asks another for its vote
-//! tells it the remembered extent. A process does not vote before it has been told, and ends if its disk holds less.
+//! A disk that was restored from an older copy is consistent, but has lost the promises and votes made since. So has a
+//! disk that acknowledged a sync without performing it. Nothing on the disk reveals the loss, but the other nodes know
+//! its watermark: each node reports its own in heartbeat responses, the leader distributes it, and every node persists
+//! it. A node that requests a vote includes the watermark that it remembers for the receiver. A process does not vote
+//! until it has received such a watermark, and exits if its disk is behind it.
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
@@ -19,26 +20,27 @@ use crate::message::MemberId;
 use crate::mutant::{Mutant, mutated};
 use crate::time::Time;
 
-/// Shortest time between two records of what others said: a copy that was put back is older than that.
+/// The minimum time between two writes of the peers' watermarks. A restored copy of a disk is assumed to be older than
+/// this.
 const NOTE_EVERY: Duration = Duration::from_secs(1);
 
-/// How far the record on a disk reaches. Neither part gets less in one life of the disk.
+/// How far a disk's journal has advanced. Neither field decreases within one incarnation.
 #[derive(Copy, Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Extent {
-    /// The highest ballot that is promised.
+    /// The highest promised ballot.
     pub promised: Ballot,
     /// Every slot up to here is recorded as chosen.
     pub chosen: Slot,
 }
 
 impl Extent {
-    /// Whether a disk that reaches so far may have reached as far as `other`.
+    /// Returns whether this watermark is at least `other` in both fields.
     #[must_use]
     pub fn covers(self, other: Extent) -> bool {
         self.promised >= other.promised && self.chosen >= other.chosen
     }
 
-    /// How far it reaches with one record more.
+    /// Returns the watermark after `record` is written.
     fn with(self, record: &Record) -> Extent {
         let more = match record {
             Record::Promised(promised) => Extent {
@@ -62,33 +64,33 @@ impl Extent {
     }
 }
 
-/// Whether this node's disk may speak for it.
+/// Whether this node's disk is known not to have lost records.
 #[derive(Copy, Clone, PartialEq, Eq, Hash, Debug)]
 enum Trust {
-    /// No other node has told yet what it remembers. This is the extent that the process found: values that it has learned since must
-    /// not hide a forgotten vote.
+    /// No peer has reported this disk's watermark yet. Holds the watermark at process start, because values learned
+    /// since then must not mask a lost vote.
     Untold(Extent),
-    /// A peer has, and the disk holds as much.
+    /// A peer has reported a watermark, and the disk covers it.
     Told,
-    /// The disk held more once.
+    /// The disk has lost records.
     Denied,
 }
 
-/// A node's knowledge of its own disk and of the others'.
+/// The watermarks of this node's disk and of its peers' disks.
 #[derive(Clone, Debug)]
 pub(crate) struct Extents {
     own: Extent,
-    /// Writes that are not durable yet, and how far the record reaches with them.
+    /// The writes that are not durable yet, each with the resulting watermark.
     growing: VecDeque<(WriteId, Extent)>,
     heard: BTreeMap<MemberId, Extent>,
-    /// Something was heard since the journal was told last.
+    /// Whether a peer's watermark has advanced since the last journal record.
     news: bool,
     noted: Option<Time>,
     trust: Trust,
 }
 
 impl Extents {
-    /// For a process that finds a record of this extent on its disk, and there what others had said.
+    /// Creates the state from this disk's watermark and the recovered watermarks of the peers.
     pub(crate) fn new(own: Extent, heard: Vec<(MemberId, Extent)>) -> Extents {
         Extents {
             own,
@@ -100,7 +102,8 @@ impl Extents {
         }
     }
 
-    /// For [`Replica::fingerprint`](crate::Replica::fingerprint): of a write, how far it is from being durable.
+    /// Hashes the state for [`Replica::fingerprint`](crate::Replica::fingerprint). Write IDs are hashed relative to
+    /// `persisted`.
     pub(crate) fn fingerprint(&self, persisted: WriteId, into: &mut impl Hasher) {
         let Extents {
             own,
@@ -116,12 +119,12 @@ impl Extents {
         }
     }
 
-    /// How far this node's record durably reaches.
+    /// Returns this node's durable watermark.
     pub(crate) fn own(&self) -> Extent {
         self.own
     }
 
-    /// A write is made.
+    /// Tracks a newly submitted write.
     pub(crate) fn note_growth(&mut self, write: WriteId, records: &[Record]) {
         let before = self.growing.back().map_or(self.own, |(_, extent)| *extent);
         let extent = records.iter().fold(before, Extent::with);
@@ -130,7 +133,7 @@ impl Extents {
         }
     }
 
-    /// Every write up to this one is durable.
+    /// Advances the durable watermark over the writes up to `persisted`.
     pub(crate) fn note_grown(&mut self, persisted: WriteId) {
         while let Some((write, extent)) = self.growing.front().copied() {
             if write > persisted {
@@ -141,7 +144,7 @@ impl Extents {
         }
     }
 
-    /// A10: `by` remembers that this node's record reached so far.
+    /// A10: checks this node's disk against the watermark that the peer `by` remembers for it.
     pub(crate) fn on_remembered(&mut self, cx: &mut Context, by: MemberId, remembered: Extent) {
         if by == cx.me() {
             return;
@@ -159,7 +162,8 @@ impl Extents {
         }
     }
 
-    /// A10: whether this node may promise and vote. A node that is a quorum of both phases by itself has no peer to ask.
+    /// A10: returns whether this node may promise and vote. A node that is a quorum of both phases by itself has no
+    /// peer to ask.
     pub(crate) fn is_trusted(&self, cx: &Context) -> bool {
         let alone = [cx.me()];
         match self.trust {
@@ -172,38 +176,39 @@ impl Extents {
         }
     }
 
-    /// This node stands. If it is a quorum by itself, it may do so untold. Its record then grows beyond the extent that the process found,
-    /// and a peer may hear of the longer record before it tells what it remembers.
+    /// Trusts the disk when this node campaigns, which it may do unconfirmed if it is a quorum by itself. The journal
+    /// then grows beyond the watermark at process start, and a peer may report the newer watermark, which must not be
+    /// mistaken for lost records.
     pub(crate) fn note_unasked(&mut self) {
         if matches!(self.trust, Trust::Untold(_)) {
             self.trust = Trust::Told;
         }
     }
 
-    /// How far another node's record is known to have reached.
+    /// Returns the last known watermark of another member.
     pub(crate) fn remembered(&self, of: MemberId) -> Extent {
         self.heard.get(&of).copied().unwrap_or_default()
     }
 
-    /// Whether anything is known of that disk.
+    /// Returns whether a watermark is known for the member.
     pub(crate) fn remembers(&self, of: MemberId) -> bool {
         self.heard.contains_key(&of)
     }
 
-    /// All that is known of disks, this node's own included.
+    /// Returns all known watermarks, including this node's own.
     pub(crate) fn all_remembered(&self, cx: &Context) -> Vec<(MemberId, Extent)> {
         let others = self.heard.iter().map(|(member, extent)| (*member, *extent));
         others.chain([(cx.me(), self.own)]).collect()
     }
 
-    /// Another node says what it knows of all members' disks.
+    /// Merges the watermarks that another node has forwarded.
     pub(crate) fn on_passed_on(&mut self, cx: &Context, extents: Vec<(MemberId, Extent)>) {
         for (of, extent) in extents {
             self.note_extent(cx, of, extent);
         }
     }
 
-    /// Another node's record reaches so far, as it says itself or as a peer has heard.
+    /// Merges a member's watermark, reported by that member or forwarded by a peer.
     pub(crate) fn note_extent(&mut self, cx: &Context, of: MemberId, extent: Extent) {
         if of == cx.me() || !cx.keeps_extent(of) {
             return;
@@ -214,8 +219,8 @@ impl Extents {
         *heard = joined;
     }
 
-    /// The record with the known extents of other disks, if it is due. It is written together with other records: without
-    /// those, there is nothing important to forget.
+    /// Returns a record of the peers' watermarks, if one is due. It is only written along with other records, because
+    /// without those there is no progress to protect.
     pub(crate) fn heard_record(&mut self, cx: &Context) -> Option<Record> {
         let due = self.noted.is_none_or(|noted| cx.now.since(noted) >= NOTE_EVERY);
         if !due || !self.news {
@@ -232,7 +237,8 @@ impl Extents {
 }
 
 impl Context {
-    /// Whether the extent of that disk is kept: it is a member's, or one that must be recognised if a change names it again (R9).
+    /// Returns whether the watermark of `of` is kept: it is a member, or a former member that must be recognized if a
+    /// change names it again (R9).
     fn keeps_extent(&self, of: MemberId) -> bool {
         self.configurations.knows(of) || (self.is_ahead(of) && !mutated(Mutant::FormerForgotten))
     }

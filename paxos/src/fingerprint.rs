@@ -1,15 +1,16 @@
-//! A replica's state as a number, so that an exploration recognizes the states that it has visited.
+//! Hashes a replica's state, so that a model checker can recognize states that it has already visited.
 
 use core::hash::{Hash, Hasher};
 
 use crate::replica::Replica;
 
 impl Replica {
-    /// Feeds `into` all that decides what this replica does next, if every span in its options is zero and its clock
-    /// stands still: then no random number matters, and of a write only whether it is durable.
+    /// Hashes everything that determines this replica's future behaviour, provided that all durations in its options
+    /// are zero and its clock stands still. Under those conditions random numbers have no effect, and all that matters
+    /// about a write is whether it is durable.
     ///
     /// # Panics
-    /// If it has something left to say: [`Replica::next_output`] comes first.
+    /// If the replica has pending outputs. Drain [`Replica::next_output`] first.
     pub fn fingerprint(&self, into: &mut impl Hasher) {
         let Replica {
             cx,
@@ -19,7 +20,7 @@ impl Replica {
             succession,
             reconfiguration,
             extents,
-            // Without leases nothing is lent, and the age of the state decides nothing.
+            // Not hashed: without leases no read lease is granted, and staleness does not affect behaviour.
             leases: _,
             leader_clock: _,
             lending: _,

@@ -1,4 +1,4 @@
-//! A leader's knowledge of each member.
+//! The progress of each member, as tracked by the leader.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -15,29 +15,29 @@ use crate::replica::Replica;
 use crate::status::MemberProgress;
 use crate::time::Time;
 
-/// A leader's knowledge of one member.
+/// The progress of one member, as tracked by the leader.
 #[derive(Clone, Copy, Hash, Debug)]
 pub(crate) struct Follower {
-    /// The last round of heartbeats that it answered (D1).
+    /// The last heartbeat round that the member acknowledged (D1).
     round: u64,
-    /// When it was last heard under this ballot.
+    /// When the member last responded under this ballot.
     heard: Time,
-    /// The chosen prefix that it knows.
+    /// The member's chosen prefix.
     chosen: Slot,
-    /// The prefix that its state machine holds durably.
+    /// The prefix that is durable in the member's state machine.
     flushed: Slot,
-    /// The times in its answers, and its own state.
+    /// The timestamps and the readiness to lead from the member's heartbeat responses.
     pub(crate) contact: Contact,
-    /// D8: how fast its clock runs.
+    /// D8: the drift of the member's clock.
     pub(crate) clock_rate: ClockRate,
-    /// What of its votes is awaited.
+    /// The member's recent votes, for retransmission.
     pub(crate) voting: Voting,
-    /// Whether it shares copies with others.
+    /// Whether the member can be reached through a relay.
     pub(crate) sharing: Sharing,
 }
 
 impl Follower {
-    /// A member of which nothing was heard yet, as of `now`.
+    /// Creates the progress of a member that has not responded yet. Its timeout starts at `now`.
     pub(crate) fn new(now: Time) -> Follower {
         Follower {
             round: 0,
@@ -51,20 +51,20 @@ impl Follower {
         }
     }
 
-    /// It has voted in `slot`.
+    /// Records the member's vote in `slot`.
     pub(crate) fn note_vote(&mut self, slot: Slot, now: Time) {
         self.heard = now;
         self.voting.note(slot, now);
         self.sharing.note_vote(slot);
     }
 
-    /// It says that every slot up to `chosen` is chosen.
+    /// Records the chosen prefix that the member reports.
     pub(crate) fn note_chosen(&mut self, chosen: Slot, now: Time) {
         self.heard = now;
         self.chosen = self.chosen.max(chosen);
     }
 
-    /// It has answered a heartbeat.
+    /// Records a heartbeat response.
     pub(crate) fn note_ack(&mut self, cx: &Context, ack: &HeartbeatAck) {
         self.note_chosen(ack.chosen, cx.now);
         self.round = self.round.max(ack.round);
@@ -72,28 +72,28 @@ impl Follower {
         self.contact.note(cx, ack.round, &ack.echo);
     }
 
-    /// D1: whether it has answered that round of heartbeats, or a later one.
+    /// D1: returns whether the member has acknowledged that heartbeat round or a later one.
     pub(crate) fn has_answered(&self, round: u64) -> bool {
         self.round >= round
     }
 
-    /// For how long it has not been heard.
+    /// Returns the time since the member last responded.
     pub(crate) fn silent_for(&self, now: Time) -> Duration {
         now.since(self.heard)
     }
 
-    /// The chosen prefix that it knows.
+    /// Returns the member's chosen prefix.
     pub(crate) fn chosen(&self) -> Slot {
         self.chosen
     }
 
-    /// Whether it lacks a window at most, so that it would vote or lead without delay.
+    /// Returns whether the member is at most one window behind, so that it could vote or lead without delay.
     pub(crate) fn is_near(&self, cx: &Context) -> bool {
         self.chosen.plus(cx.configurations.alpha()) >= cx.log.chosen()
     }
 }
 
-/// A leader's knowledge of its peers.
+/// The progress of all peers, as tracked by the leader.
 #[derive(Clone, Hash, Debug, Default)]
 pub(crate) struct Followers(BTreeMap<MemberId, Follower>);
 
@@ -110,13 +110,13 @@ impl Followers {
         self.0.iter().map(|(member, follower)| (*member, follower))
     }
 
-    /// The members whose followers pass this test.
+    /// Returns the members whose progress satisfies the predicate.
     pub(crate) fn those(&self, passes: impl Fn(&Follower) -> bool) -> impl Iterator<Item = MemberId> {
         self.iter()
             .filter_map(move |(member, follower)| passes(follower).then_some(member))
     }
 
-    /// Keeps one follower for each peer, and no others.
+    /// Adds an entry for each new peer, and removes those of former peers.
     pub(crate) fn meet_peers(&mut self, cx: &Context) {
         let peers = cx.peers();
         self.0.retain(|member, _| peers.contains(member));
@@ -129,13 +129,13 @@ impl Followers {
         self.0.retain(|member, _| !members.contains(member));
     }
 
-    /// C4: the prefix that the state machines of all members hold durably.
+    /// C4: returns the prefix that the state machines of all members hold durably.
     pub(crate) fn everywhere(&self, cx: &Context) -> Slot {
         let flushed = self.0.values().map(|follower| follower.flushed);
         flushed.fold(cx.spare(), Slot::min)
     }
 
-    /// How far each member has come, for the operator.
+    /// Returns the progress of each member for the status report.
     pub(crate) fn progress(&self, replica: &Replica) -> Vec<MemberProgress> {
         let Replica { cx, extents, .. } = replica;
         let progress = |(member, follower): (MemberId, &Follower)| MemberProgress {

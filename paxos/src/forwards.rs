@@ -1,7 +1,7 @@
-//! Commands between the node that took them from its client and the leader (rules X2, N1, N4).
+//! Forwarding of commands from the client's node to the leader (rules X2, N1, N4).
 //!
-//! Each message has a number. The leader judges each number once, by taking its commands or refusing them, so the origin may send it again
-//! whenever it may be lost.
+//! Each message has a number. The leader handles each number once, by accepting or rejecting its commands, so the
+//! origin can retransmit a message whenever it may have been lost.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -21,43 +21,44 @@ use crate::queue::Queued;
 use crate::replica::Replica;
 use crate::value::Command;
 
-/// Most numbers that may still come after a higher one. What is older is taken for judged.
+/// The maximum number of skipped numbers that may still arrive late. Older ones count as handled.
 const MOST_MISSED: u64 = 1024;
 
-/// How long a command that a peer forwarded may wait in the leader's queue.
+/// How long a forwarded command may wait in the leader's queue.
 pub(crate) const FORWARDED_PATIENCE: Duration = Duration::from_secs(5);
 
-/// The numbers of the messages that this process has forwarded, and of those that it has judged.
+/// Numbers the messages that this process forwards, and deduplicates those that it receives.
 #[derive(Clone, Hash, Debug, Default)]
 pub(crate) struct Forwards {
     sent: u64,
-    /// What each process has forwarded to this one.
+    /// The handled message numbers of each sending process.
     judged: BTreeMap<(NodeId, u64), Judged>,
 }
 
 impl Forwards {
-    /// The number for a new message to the leader.
+    /// Returns the number for a new message to the leader.
     pub(crate) fn next_number(&mut self) -> u64 {
         self.sent += 1;
         self.sent
     }
 }
 
-/// The numbers of one process that were judged here.
+/// The message numbers of one sending process that this node has handled.
 #[derive(Clone, Hash, Debug, Default)]
 struct Judged {
     highest: u64,
-    /// N4: lower numbers that were not judged. Their connection may have ended, and later numbers may have arrived over the next one.
+    /// N4: lower numbers that have not arrived yet. Their connection may have closed, and later numbers may have
+    /// arrived over a new one.
     missed: BTreeSet<u64>,
 }
 
 impl Judged {
-    /// Whether this number was judged.
+    /// Returns whether this number was already handled.
     fn contains(&self, number: u64) -> bool {
         number <= self.highest && !self.missed.contains(&number)
     }
 
-    /// Notes that this number is judged now; returns whether it is the first time.
+    /// Marks this number as handled. Returns whether it is new.
     fn note(&mut self, number: u64) -> bool {
         if number <= self.highest {
             return self.missed.remove(&number);
@@ -85,7 +86,7 @@ impl Context {
         );
     }
 
-    /// The leader of `ballot` does certainly not propose these.
+    /// Notifies `origin` that the leader of `ballot` will certainly not propose these commands.
     pub(crate) fn send_forward_refused(
         &mut self,
         origin: MemberId,
@@ -107,7 +108,7 @@ impl Context {
 }
 
 impl Proposals {
-    /// Takes what is queued to the leader.
+    /// Forwards all queued commands to the leader.
     pub(crate) fn forward_commands(&mut self, cx: &mut Context, ballot: Ballot, leader: MemberId) {
         while !self.queue.is_empty() {
             let taken = self.queue.take(cx.options.max_batch_bytes);
@@ -120,7 +121,8 @@ impl Proposals {
 }
 
 impl Replica {
-    /// N1: sends the leader again what it was sent under its ballot and is not settled, under the old numbers.
+    /// N1: retransmits, under their original numbers, the outstanding requests that were forwarded under the leader's
+    /// ballot.
     pub(crate) fn repeat_forwards(&mut self) {
         let Some((ballot, leader)) = self.election.leader() else {
             return;
@@ -143,20 +145,23 @@ impl Replica {
         }
     }
 
-    /// X2: whether this process is to judge what another forwarded under `ballot`; that it does so is noted.
+    /// X2: returns whether this process should handle a message forwarded under `ballot`, and marks the message as
+    /// handled.
     pub(crate) fn judges(&mut self, origin: NodeId, boot: u64, ballot: Ballot, number: u64) -> bool {
         let earlier = !self.election.began(ballot) && !mutated(Mutant::EarlierProcessRefuses);
         if ballot.leader != self.cx.me().node || earlier {
-            // An earlier process of this node led then. It may have taken this, so refusing it would not be certain.
+            // The ballot belongs to another node, or to an earlier process of this node. That process may have accepted
+            // the message, so a rejection could be wrong.
             return false;
         }
         let judged = self.proposals.forwards.judged.entry((origin, boot)).or_default();
-        // Repeated: accepting the commands could execute them twice, and a refusal could be wrong. Their origin waits,
-        // and then reports the outcome as unknown.
+        // A duplicate is ignored: accepting the commands could execute them twice, and a rejection could be wrong.
+        // Their origin waits, and then reports the outcome as unknown.
         judged.note(number) || mutated(Mutant::ForwardTakenTwice) || mutated(Mutant::RepeatRefused)
     }
 
-    /// Why this node does not take what was forwarded to the leader of `ballot`, if so. `full` says that there is no room for it.
+    /// Returns why this node rejects a message forwarded under `ballot`, if it does. `full` is whether the queue is
+    /// full.
     pub(crate) fn refusal_of_forward(&self, ballot: Ballot, full: bool) -> Option<Refusal> {
         match &self.role {
             Role::Leading(leading) if leading.ballot() == ballot => match (leading.is_healthy(), full) {
@@ -168,7 +173,7 @@ impl Replica {
         }
     }
 
-    /// A peer forwards its clients' commands.
+    /// Queues the commands that a peer has forwarded.
     pub(crate) fn on_forward(&mut self, from: MemberId, forward: message::Forward) {
         let message::Forward {
             ballot,
@@ -206,7 +211,8 @@ impl Replica {
         self.proposals.schedule_sweep(&self.cx);
     }
 
-    /// The leader of `ballot` did certainly not propose these. An earlier one may have, if they were in doubt before (X2).
+    /// Handles commands that the leader of `ballot` certainly did not propose. If they are retries, an earlier leader
+    /// may still have proposed them (X2).
     pub(crate) fn on_forward_refused(&mut self, refused: message::ForwardRefused) {
         let message::ForwardRefused {
             ballot,
@@ -220,7 +226,7 @@ impl Replica {
         if reason == Refusal::NotLeader {
             self.election.forget_leader(ballot);
         }
-        // From the back, so that what returns to the front of the queue keeps its order.
+        // Iterate in reverse, so that requests pushed to the front of the queue keep their order.
         for sequence in sequences.iter().rev() {
             let Some(request) = self.proposals.outstanding.take_back(*sequence, ballot) else {
                 continue;

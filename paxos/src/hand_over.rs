@@ -1,12 +1,14 @@
-//! Handing leadership over on request (rule E4).
+//! Leadership transfer (rule E4).
 //!
-//! The leader continues until its successor has nearly caught up, then proposes nothing more, waits until all its proposals are chosen,
-//! returns its leases and asks the successor to stand at once. The successor does not canvass, and shows the acceptors
-//! that the leases they granted are returned. Commands that arrive meanwhile wait in the queue and go to the next
-//! leader. If the successor does not take over in time, the leader continues as before: it never gave up its ballot.
+//! The leader continues until its successor has nearly caught up. It then stops proposing, waits until all its
+//! proposals are chosen, releases its leases, and asks the successor to campaign immediately. The successor skips the
+//! pre-vote, and shows the acceptors that the leases they granted are released. Commands that arrive meanwhile wait in
+//! the queue and go to the next leader. If the successor does not take over in time, the leader continues as before,
+//! since it never gave up its ballot.
 //!
-//! It waits for one election timeout, and then uses only leases of later heartbeats. The successor's `Prepare`s name the returned leases by
-//! ballot and last heartbeat, so a late one does not override newer leases.
+//! The leader waits for one election timeout, and afterwards uses only leases from later heartbeats. The successor's
+//! `Prepare`s identify the released leases by ballot and last heartbeat, so a late `Prepare` does not override newer
+//! leases.
 //!
 //! The safety of the log depends on none of this. The successor's ballot goes through phase 1 like any other.
 
@@ -31,64 +33,65 @@ use crate::reign::Reign;
 use crate::replica::Replica;
 use crate::time::Time;
 
-/// After this number of failed hand-overs, the pause before a leader begins another one by itself stops doubling.
+/// After this many failed transfers, the backoff before an automatic transfer stops doubling.
 const MOST_WIDENED: u32 = 6;
 
-/// Why leadership stays where it is.
+/// Why a leadership transfer was rejected or failed.
 #[derive(Copy, Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Stays {
-    /// The node that was asked does not lead.
+    /// The node that received the request is not the leader.
     NotLeader,
-    /// Another hand-over is under way.
+    /// Another transfer is in progress.
     Busy,
-    /// No member has that name.
+    /// The target is not a member.
     NoSuchMember,
-    /// It leads already.
+    /// The target is already the leader.
     AlreadyLeads,
-    /// Learners and acceptors never lead.
+    /// The target is a learner or an acceptor, which never lead.
     CannotLead,
-    /// The leader does not hear it.
+    /// The target does not respond to the leader.
     Unheard,
-    /// It says that it could not lead just now: its disk is full or stalls, its state is missing, or it has just started.
+    /// The target reports that it cannot lead now: its disk is full or stalled, its state is missing, or it has just
+    /// started.
     Unfit,
-    /// It lacks slots that its peers have trimmed, or did not come near in time.
+    /// The target lacks slots that were trimmed, or did not catch up in time.
     Behind,
     /// No member but the leader could lead.
     NoneFit,
-    /// It did not take over in time.
+    /// The target did not take over in time.
     TimedOut,
-    /// Another node leads by now.
+    /// Another node became the leader.
     Overtaken,
-    /// Too few nodes are there to elect another leader.
+    /// Too few nodes are reachable to elect another leader.
     NoQuorum,
 }
 
 impl fmt::Display for Stays {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Stays::NotLeader => "the node that was asked does not lead",
-            Stays::Busy => "another hand-over is under way",
+            Stays::NotLeader => "the node that received the request is not the leader",
+            Stays::Busy => "another leadership transfer is in progress",
             Stays::NoSuchMember => "there is no such member",
-            Stays::AlreadyLeads => "it leads already",
-            Stays::CannotLead => "it is no voter, so it cannot lead",
-            Stays::Unheard => "the leader does not hear it",
+            Stays::AlreadyLeads => "the target is already the leader",
+            Stays::CannotLead => "the target is not a voter, so it cannot lead",
+            Stays::Unheard => "the target does not respond to the leader",
             Stays::Unfit => {
-                "it could not lead just now (its disk is full or stalls, its state is missing, or it has just started)"
+                "the target cannot lead now (its disk is full or stalled, its state is missing, or it has just started)"
             }
-            Stays::Behind => "it is too far behind",
-            Stays::NoneFit => "no other member could lead just now",
-            Stays::TimedOut => "it did not take over in time",
-            Stays::Overtaken => "another node leads by now",
-            Stays::NoQuorum => "too few nodes are there to elect another leader",
+            Stays::Behind => "the target is too far behind",
+            Stays::NoneFit => "no other member can lead now",
+            Stays::TimedOut => "the target did not take over in time",
+            Stays::Overtaken => "another node has become the leader",
+            Stays::NoQuorum => "too few nodes are reachable to elect another leader",
         })
     }
 }
 
-/// E4: a leader's hand-overs.
+/// E4: the leader's state of leadership transfers.
 #[derive(Clone, Hash, Debug, Default)]
 pub(crate) struct Handing {
     current: Option<HandOver>,
-    /// The last heartbeat whose lease was given back.
+    /// The last heartbeat round whose lease was released.
     given_back: u64,
     preferred: Preferred,
 }
@@ -98,26 +101,26 @@ impl Handing {
         self.current.is_some()
     }
 
-    /// E4: the last heartbeat whose lease must not be used any more.
+    /// E4: returns the last heartbeat round whose lease must no longer be used.
     pub(crate) fn given_back(&self) -> u64 {
         self.given_back
     }
 }
 
-/// E4: the hand-overs of a node that does not lead.
+/// E4: the state of a leadership transfer at a node that is not the leader.
 #[derive(Clone, Hash, Debug, Default)]
 pub(crate) struct Succession {
-    /// The leader asks this node to take its place, when it has everything up to that slot.
+    /// The leader's request that this node take over once its chosen prefix reaches the slot.
     called: Option<(Release, Slot)>,
-    /// This node led, and asked another to take its place.
+    /// The transfer that this node started before it stepped down.
     handed_over: Option<HandedOver>,
 }
 
-/// A hand-over under way, at the leader.
+/// A leadership transfer in progress at the leader.
 #[derive(Clone, Hash, Debug)]
 struct HandOver {
     to: MemberId,
-    /// The requests for it; none, if the leader began by itself.
+    /// The requests that wait for the transfer. Empty if the leader started it automatically.
     wishes: Vec<RequestId>,
     began: Time,
     until: Time,
@@ -126,15 +129,15 @@ struct HandOver {
 
 #[derive(Copy, Clone, PartialEq, Eq, Hash, Debug)]
 enum Stage {
-    /// The successor is behind: the leader goes on.
+    /// The successor is catching up, and the leader continues to propose.
     Nearing,
-    /// The leader proposes nothing more, and waits for what it has proposed.
+    /// The leader has stopped proposing, and waits until its proposals are chosen.
     Draining,
-    /// The successor was asked to stand.
+    /// The leases are released, and the successor was asked to campaign.
     Released(Release),
 }
 
-/// A hand-over whose old leader has given way.
+/// A transfer whose old leader has stepped down, and waits to learn who the new leader is.
 #[derive(Clone, Hash, Debug)]
 struct HandedOver {
     to: NodeId,
@@ -142,28 +145,28 @@ struct HandedOver {
     began: Time,
 }
 
-/// Since when a better leader is available. The member is chosen only when the hand-over is due: of two equally good members,
-/// jitter makes sometimes the one and sometimes the other the nearer.
+/// Tracks since when a less reluctant leader has been available. The target is picked only when the transfer is due,
+/// because jitter changes which of two equally good members is nearer.
 #[derive(Copy, Clone, Hash, Debug, Default)]
 struct Preferred {
     since: Option<Time>,
     failures: u32,
 }
 
-/// A member that could lead; the best is the least.
+/// The sort key of a possible successor. The lowest is the best.
 #[derive(Copy, Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct Successor {
-    /// V6: it may stop at any moment.
+    /// V6: whether the member is in maintenance, and so may stop at any moment.
     on_leave: bool,
     reluctance: u32,
-    /// It lacks more than a window.
+    /// Whether the member is more than one window behind.
     far: bool,
     round_trip: Duration,
     member: MemberId,
 }
 
 impl Leading {
-    /// E4: whether it proposes nothing new any more.
+    /// E4: returns whether the leader has stopped proposing because of a transfer.
     pub(crate) fn has_drained(&self) -> bool {
         self.handing
             .current
@@ -171,13 +174,13 @@ impl Leading {
             .is_some_and(|handing| handing.stage != Stage::Nearing)
     }
 
-    /// E4: whether it has given its leases back and has not taken up its reign again.
+    /// E4: returns whether the leader has released its leases for a transfer that is still in progress.
     pub(crate) fn has_released(&self) -> bool {
         let stage = self.handing.current.as_ref().map(|handing| handing.stage);
         matches!(stage, Some(Stage::Released(_)))
     }
 
-    /// Whether a node may be asked to lead.
+    /// Checks that `node` can take over the leadership.
     fn may_succeed(&self, cx: &Context, node: NodeId) -> Result<MemberId, Stays> {
         let member = cx.configurations.newest().member(node);
         let member = MemberId::of(member.ok_or(Stays::NoSuchMember)?);
@@ -201,14 +204,15 @@ impl Leading {
         Ok(member)
     }
 
-    /// Whether the members that are there could elect another leader. This node's promise does not come while its disk stalls.
+    /// Returns whether the reachable members could elect another leader. This node does not count while its disk is
+    /// stalled, because it could not promise.
     fn could_elect_another(&self, cx: &Context) -> bool {
         let own = Some(cx.me()).filter(|_| !cx.is_stalled());
         self.hears_quorum(cx, Phase::One, own)
     }
 
-    /// The best successor among those that lead less reluctantly than `below`: the least reluctant, then the one that lacks
-    /// least, then the nearest.
+    /// Returns the best successor with a reluctance under `below`. It prefers members that are not in maintenance, then
+    /// low reluctance, then members that have caught up, then the nearest.
     pub(crate) fn best_successor(&self, cx: &Context, below: u32) -> Option<MemberId> {
         self.successors(cx, below)
             .into_iter()
@@ -216,7 +220,7 @@ impl Leading {
             .map(|candidate| candidate.member)
     }
 
-    /// The members that could lead now and are less reluctant than `below`.
+    /// Returns the members that could lead now and are less reluctant than `below`.
     fn successors(&self, cx: &Context, below: u32) -> Vec<Successor> {
         let able = self.followers.iter().filter_map(|(member, follower)| {
             let reluctance = follower.contact.reluctance().filter(|fit| *fit < below)?;
@@ -233,7 +237,7 @@ impl Leading {
         able.collect()
     }
 
-    /// Asks the successor to stand, again if need be.
+    /// Asks the successor to campaign, if the leases are released. The request may be repeated.
     fn ask_successor(&self, cx: &mut Context) {
         let chosen = cx.log.chosen();
         if let Some(handing) = &self.handing.current
@@ -245,7 +249,7 @@ impl Leading {
 }
 
 impl Context {
-    /// A hand-over comes to nothing.
+    /// Reports a failed transfer, and responds to its requests.
     fn note_stays(&mut self, to: Option<NodeId>, wishes: Vec<RequestId>, reason: Stays) {
         self.event(Event::HandOverFailed { to, reason });
         for id in wishes {
@@ -255,7 +259,7 @@ impl Context {
 }
 
 impl Succession {
-    /// This node has led and gives way: what becomes of its hand-over is seen when another leads.
+    /// Remembers the transfer in progress when this leader steps down. Its result is known once another node leads.
     pub(crate) fn note_gone(&mut self, leading: &Leading) {
         self.handed_over = leading.handing.current.as_ref().map(|handing| HandedOver {
             to: handing.to.node,
@@ -264,7 +268,7 @@ impl Succession {
         });
     }
 
-    /// Another node leads, or, with no ballot, no leader was heard of for long.
+    /// Completes the outgoing transfer. `ballot` is the new leader's, or `None` if no leader appeared in time.
     pub(crate) fn note_successor(&mut self, cx: &mut Context, ballot: Option<Ballot>) {
         let Some(HandedOver { to, wishes, began }) = self.handed_over.take() else {
             return;
@@ -284,12 +288,12 @@ impl Succession {
 }
 
 impl Reign<'_> {
-    /// Joins the hand-over under way, begins one, or refuses.
+    /// Joins the transfer in progress, starts a new one, or rejects the request.
     fn take_wish(&mut self, id: RequestId, to: Option<NodeId>) {
         if let Some(handing) = &mut self.leading.handing.current
             && to.is_none_or(|to| to == handing.to.node)
         {
-            // That is under way.
+            // The requested transfer is already in progress.
             handing.wishes.push(id);
             return;
         }
@@ -316,12 +320,12 @@ impl Reign<'_> {
             stage: Stage::Nearing,
         });
         self.cx.event(Event::HandingOver { to: to.node });
-        // Its answer says how far it is.
+        // The successor's response reports how far it has caught up.
         self.send_heartbeats();
         self.settle_hand_over();
     }
 
-    /// E4: goes on with a hand-over as soon as the next step can be done.
+    /// E4: moves the transfer to its next stage, if possible.
     pub(crate) fn settle_hand_over(&mut self) {
         let Some(handing) = &self.leading.handing.current else {
             return;
@@ -333,7 +337,7 @@ impl Reign<'_> {
         if follower.contact.reluctance().is_none() {
             return self.stay(Stays::Unfit);
         }
-        // D13: writes go on until the read leases have ended.
+        // D13: writes continue until the read leases have expired.
         let lends = self.lending.lent_for(self.cx).is_some() && !mutated(Mutant::HandedOverLending);
         match stage {
             Stage::Nearing if follower.is_near(self.cx) && !lends => self.stop_proposing(),
@@ -354,8 +358,8 @@ impl Reign<'_> {
         }
     }
 
-    /// E4: gives the leases back, and asks the successor to stand. From here on nothing is read under a lease of an earlier
-    /// heartbeat, whatever becomes of the hand-over: acceptors may promise the successor's ballot at any time.
+    /// E4: releases the leases, and asks the successor to campaign. From now on no read uses a lease from an earlier
+    /// heartbeat, even if the transfer fails, because acceptors may promise the successor's ballot at any time.
     pub(crate) fn release(&mut self) {
         if !self.leading.could_elect_another(self.cx) {
             return self.stay(Stays::NoQuorum);
@@ -371,7 +375,7 @@ impl Reign<'_> {
         self.leading.ask_successor(self.cx);
     }
 
-    /// A hand-over comes to nothing: the leader goes on.
+    /// Aborts the transfer. This node remains the leader.
     fn stay(&mut self, reason: Stays) {
         let Some(handing) = self.leading.handing.current.take() else {
             return;
@@ -379,11 +383,12 @@ impl Reign<'_> {
         self.leading.handing.preferred.since = None;
         self.leading.handing.preferred.failures += 1;
         self.cx.note_stays(Some(handing.to.node), handing.wishes, reason);
-        // Leases are asked for again.
+        // Request leases again.
         self.send_heartbeats();
     }
 
-    /// With the leader's own beat: gives up, asks again, or begins by itself.
+    /// Runs on each heartbeat tick: times out the transfer, repeats the request to the successor, or starts an
+    /// automatic transfer.
     pub(crate) fn tick_hand_over(&mut self) {
         match &self.leading.handing.current {
             Some(handing) if handing.until <= self.cx.now => {
@@ -395,7 +400,8 @@ impl Reign<'_> {
         }
     }
 
-    /// E2, E4: hands over to a less reluctant node that is near, once some such node has been fit for long enough.
+    /// E2, E4: transfers leadership to a less reluctant node that has caught up, once some such node has been able to
+    /// lead for long enough.
     fn consider_handing_back(&mut self) {
         let Some(rest) = self.cx.options.hand_back else { return };
         if self.cx.options.reluctance == 0 {
@@ -421,7 +427,8 @@ impl Reign<'_> {
 }
 
 impl Replica {
-    /// An operator, or a node that stops, wants another node to lead: a certain one, or the best.
+    /// Handles a request, from an administrator or a node that is shutting down, to transfer leadership to `to` or to
+    /// the best successor.
     pub(crate) fn on_wish(&mut self, id: RequestId, to: Option<NodeId>) {
         match self.reign() {
             Some(mut reign) => reign.take_wish(id, to),
@@ -429,7 +436,7 @@ impl Replica {
         }
     }
 
-    /// The leader asks this node to take its place.
+    /// Handles the leader's request that this node take over.
     pub(crate) fn on_hand_over(&mut self, from: MemberId, release: Release, chosen: Slot) {
         let ballot = release.ballot;
         if ballot < self.acceptor.promised() {
@@ -441,7 +448,8 @@ impl Replica {
         self.settle_call();
     }
 
-    /// Stands as successor once everything is here that the leader has seen chosen: until then that one can go on.
+    /// Campaigns as the successor once this node has learned the leader's whole chosen prefix. Until then the leader
+    /// can still continue.
     pub(crate) fn settle_call(&mut self) {
         let Some((release, chosen)) = self.succession.called else {
             return;
@@ -454,12 +462,12 @@ impl Replica {
             && !self.cx.is_stalled()
         {
             self.succession.called = None;
-            // Without canvassing: the leader itself wants it.
+            // Skip the pre-vote, because the leader itself requested the campaign.
             self.stand(Some(release));
         }
     }
 
-    /// The next leader, if this node hands over.
+    /// Returns the target of this node's leadership transfer, if one is in progress.
     pub(crate) fn handing_over_to(&self) -> Option<NodeId> {
         match &self.role {
             Role::Leading(leading) => leading.handing.current.as_ref().map(|handing| handing.to.node),

@@ -1,4 +1,4 @@
-//! The mutants that need more than one line. No build but a test's contains it.
+//! Helpers for the mutants that need more than one line. Only test builds contain them.
 
 use alloc::vec::Vec;
 
@@ -9,7 +9,7 @@ use crate::context::Context;
 use crate::message::MemberId;
 
 impl Context {
-    /// So few of these that they are a phase-2 quorum with this node.
+    /// Truncates `peers` to the shortest prefix that forms a phase-2 quorum with this node.
     pub(crate) fn thrifty(&self, mut peers: Vec<MemberId>) -> Vec<MemberId> {
         let enough = |count: &usize| {
             let some = peers[..*count].iter().copied().chain([self.me()]);
@@ -19,7 +19,7 @@ impl Context {
         peers
     }
 
-    /// How far the log goes on without gaps, chosen or not.
+    /// Returns the end of the gapless run of slots after `slot`, whether or not they are chosen.
     pub(crate) fn voted_up_to(&self, mut slot: Slot, last: Slot) -> Slot {
         while slot < last && self.log.value(slot.next()).is_some() {
             slot = slot.next();
@@ -28,13 +28,13 @@ impl Context {
     }
 }
 
-/// Counts a vote of a member that gave none.
+/// Adds a vote for a member that has not voted.
 pub(crate) fn invent_vote(configuration: &Configuration, votes: &mut NodeSet) {
     let absent = (0..configuration.members().len() as u8).find(|index| !votes.contains(*index));
     votes.extend(absent);
 }
 
-/// These, and one of the others.
+/// Returns `counted` plus one member of `others`.
 pub(crate) fn and_one_of(counted: NodeSet, others: NodeSet) -> NodeSet {
     let one = others.iter().take(1);
     one.fold(counted, |all, index| all | NodeSet::single(index))

@@ -15,17 +15,18 @@ use crate::reign::Reign;
 use crate::replica::Replica;
 use crate::time::Time;
 
-/// A10: in one of so many rounds of heartbeats a leader passes on what it knows of all members' disks.
+/// A10: the leader distributes all members' watermarks once in this many heartbeat rounds.
 const PASSED_ON_EVERY: u64 = 8;
 
-/// A leader's heartbeats, and what their answers say of its health.
+/// The leader's heartbeat schedule, and its health as derived from the responses.
 #[derive(Clone, Hash, Debug)]
 pub(crate) struct Beat {
     /// The number of the last round.
     round: u64,
-    /// The time of the next regular heartbeat, with which the leader also repeats lost messages. Additional heartbeats for reads do not change it.
+    /// The time of the next regular heartbeat, at which the leader also retransmits lost messages. Extra heartbeats for
+    /// reads do not change it.
     next_at: Time,
-    /// E3: whether a phase-2 quorum was heard within the election timeout.
+    /// E3: whether a phase-2 quorum has responded within the election timeout.
     healthy: bool,
 }
 
@@ -38,19 +39,19 @@ impl Beat {
         }
     }
 
-    /// The number of the last round that was sent.
+    /// Returns the number of the last round that was sent.
     pub(crate) fn round(&self) -> u64 {
         self.round
     }
 }
 
 impl Leading {
-    /// E3: whether it hears a phase-2 quorum.
+    /// E3: returns whether the leader can reach a phase-2 quorum.
     pub(crate) fn is_healthy(&self) -> bool {
         self.beat.healthy
     }
 
-    /// A regular heartbeat is due: sets the time of the next.
+    /// Schedules the next regular heartbeat.
     pub(crate) fn schedule_beat(&mut self, cx: &Context) {
         let mut next = cx.now + cx.beat_interval();
         if cx.options.heartbeats_together {
@@ -59,7 +60,7 @@ impl Leading {
         self.beat.next_at = next;
     }
 
-    /// Whether the members that this leader has heard lately are a quorum, together with `other`.
+    /// Returns whether the responsive members, together with `other`, form a quorum.
     pub(crate) fn hears_quorum(&self, cx: &Context, phase: Phase, other: Option<MemberId>) -> bool {
         let heard = self
             .followers
@@ -70,7 +71,7 @@ impl Leading {
         cx.have_quorum(phase, &heard)
     }
 
-    /// Whether a member has answered this leader lately.
+    /// Returns whether a member has responded to this leader within the election timeout.
     pub(crate) fn hears(&self, cx: &Context, member: MemberId) -> bool {
         let follower = self.followers.get(member);
         follower.is_some_and(|follower| follower.silent_for(cx.now) < cx.silence())
@@ -78,13 +79,14 @@ impl Leading {
 }
 
 impl Reign<'_> {
-    /// E3: tells the followers not to wait for this leader, which is about to give way.
+    /// E3: notifies the followers that this leader is about to step down, so that they do not wait for it.
     pub(crate) fn resign(&mut self) {
         self.leading.beat.healthy = false;
         self.send_heartbeats();
     }
 
-    /// E3: a leader that has not heard a phase-2 quorum for an election timeout takes no more proposals.
+    /// E3: updates the leader's health. A leader that has not reached a phase-2 quorum for an election timeout stops
+    /// accepting proposals.
     pub(crate) fn check_health(&mut self) {
         let healthy =
             self.leading.hears_quorum(self.cx, Phase::Two, Some(self.cx.me())) || mutated(Mutant::AilingUnnoticed);
@@ -106,7 +108,7 @@ impl Reign<'_> {
     pub(crate) fn send_heartbeats(&mut self) {
         let (now, chosen) = (self.cx.now, self.cx.log.chosen());
         let lease = self.leading.wanted_lease(self.cx);
-        // D2: until the horizon is known, more may have been chosen than this leader says.
+        // D2: until the horizon is known, more slots may be chosen than this heartbeat reports.
         let confirmed = self
             .leading
             .confirmed(self.cx)
@@ -158,7 +160,7 @@ impl Reign<'_> {
         self.lend_reads();
     }
 
-    /// A follower has answered a heartbeat of this ballot.
+    /// Records a follower's response to a heartbeat of this ballot.
     fn note_ack(&mut self, from: MemberId, ack: &message::HeartbeatAck) {
         if let Some(follower) = self.leading.followers.get_mut(from) {
             follower.note_ack(self.cx, ack);
@@ -189,7 +191,8 @@ impl Replica {
         self.extents.on_remembered(&mut self.cx, from, remembered);
         self.extents.on_passed_on(&self.cx, others);
         if ballot < self.acceptor.promised() && !mutated(Mutant::HeartbeatAlwaysAnswered) {
-            // D1: no confirmation once a higher ballot is promised; L6: the old leader learns of it.
+            // D1: an acceptor that has promised a higher ballot must not confirm the round. L6: the rejection deposes
+            // the old leader.
             return self.reject(from, ballot);
         }
         self.election.note_health(ballot, healthy);
@@ -201,7 +204,7 @@ impl Replica {
         self.note_oldest(oldest);
         self.leases.note_pulse(&self.cx, &pulse, chosen.max(horizon));
         self.leader_clock.note_pulse(&mut self.cx, ballot, &pulse);
-        // E3: a leader without a quorum holds no follower back from electing another.
+        // E3: a leader without a quorum gets no lease, so that it cannot delay the election of another.
         let granted = (healthy || mutated(Mutant::AilingFollowed))
             && self.leader_clock.keeps_time(&self.cx)
             && self.leases.grant(&self.cx, ballot, round, pulse.lease);
@@ -226,10 +229,12 @@ impl Replica {
             return;
         };
         let cx = &mut *reign.cx;
-        // This leader may know only a configuration that is retired, in which no node votes any more (R6).
+        // The follower may be ahead, because this leader may know only a retired configuration, in which no node votes
+        // any more (R6).
         cx.log.raise_known(ack.chosen);
         if !reign.leading.opening.is_whole() && ack.chosen > cx.log.chosen().plus(cx.configurations.alpha()) {
-            // Another leader has got that far. The members wait for none that has to fetch it all first.
+            // Another leader has advanced the log by more than a window. Step down, so that the members need not wait
+            // while this node catches up.
             return self.hand_in();
         }
         reign.note_ack(from, &ack);

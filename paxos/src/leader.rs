@@ -41,23 +41,23 @@ struct InFlight {
     proposed: Time,
 }
 
-/// The state of a leader: its proposals, and the parts that end with its ballot.
+/// The state of a leader: its proposals, and the components that last only as long as its ballot.
 #[derive(Clone, Hash, Debug)]
 pub(crate) struct Leading {
     ballot: Ballot,
-    /// D2: every slot that phase 1 showed might be chosen is at or below this one.
+    /// D2: the highest slot that phase 1 found to be possibly chosen.
     horizon: Slot,
-    /// C5: others may know that slots up to here are chosen before this leader does.
+    /// C5: the highest slot that a witness may know to be chosen before this leader does.
     witnessed: Slot,
     /// The members that have promised (L3 ii, R3), and the values that their votes bind to slots, until these are proposed (L3 iii).
     pub(crate) phase_one: PhaseOne,
-    /// R3: the slots in which it may propose.
+    /// R3: the slots in which the leader may propose.
     pub(crate) opening: Opening,
     /// The slots above the chosen prefix that hold a change of configuration, or are bound to one.
     changes: BTreeSet<Slot>,
-    /// The old configuration, from the change until it is retired.
+    /// The removal of old members, from a change until the old configuration is retired.
     pub(crate) leaving: Leaving,
-    /// The slots from `first` on, without gaps.
+    /// The proposals for the slots from `first` on, without gaps.
     in_flight: VecDeque<InFlight>,
     first: Slot,
     in_flight_bytes: usize,
@@ -67,7 +67,7 @@ pub(crate) struct Leading {
     /// The chosen prefix that was last announced to all.
     announced: Slot,
     pub(crate) followers: Followers,
-    /// N8: the members that get copies from another region than this one.
+    /// N8: the members that receive proposals through a relay in another region.
     pub(crate) onward: Onward,
     pub(crate) beat: Beat,
     pub(crate) rounds: Rounds,
@@ -107,19 +107,19 @@ impl Leading {
         self.ballot
     }
 
-    /// Whether everything that it has proposed, or has to, is chosen.
+    /// Returns whether all proposals are chosen, including those that phase 1 requires.
     pub(crate) fn is_idle(&self) -> bool {
         self.in_flight.is_empty() && self.next() > self.horizon
     }
 
-    /// D2: above its chosen prefix, only slots up to here can be known as chosen to any node.
+    /// D2: returns the highest slot beyond the chosen prefix that any node can know to be chosen.
     pub(crate) fn visible(&self) -> Slot {
         let mut witnessed = self.witnessed;
         wrong!(WitnessForgotten => witnessed = Slot::ZERO);
         self.horizon.max(witnessed)
     }
 
-    /// The slots that are not chosen yet, in order, with the times at which they were proposed.
+    /// Returns the slots that are not chosen yet, in order, with the times at which they were proposed.
     pub(crate) fn unchosen(&self) -> impl Iterator<Item = (Slot, Time)> {
         self.awaited().map(|(slot, proposal)| (slot, proposal.proposed))
     }
@@ -129,32 +129,32 @@ impl Leading {
         slots.zip(&self.in_flight).filter(|(_, proposal)| !proposal.chosen)
     }
 
-    /// Whether a change of configuration is proposed, or has to be, and is not in the chosen prefix.
+    /// Returns whether a configuration change is proposed or recovered by phase 1, and is not yet in the chosen prefix.
     pub(crate) fn is_changing(&self) -> bool {
         !self.changes.is_empty()
     }
 
-    /// The first slot without a proposal.
+    /// Returns the first slot without a proposal.
     pub(crate) fn next(&self) -> Slot {
         self.first.plus(self.in_flight.len() as u64)
     }
 
-    /// L3 iii: phase 1 of more slots is done, those that are open: it binds values to them. Returns the horizon.
+    /// L3 iii: adopts the values that phase 1 has bound to the open slots. Returns the new horizon.
     pub(crate) fn adopt(&mut self) -> Slot {
         let next = self.next();
         for (slot, value) in self.phase_one.bound(next, self.opening.last()) {
             if matches!(value, Value::Reconfigure(_)) {
                 self.changes.insert(slot);
             }
-            // D2: what may have been chosen there is to be chosen and applied before anything is read.
+            // D2: a value that may have been chosen must be chosen again and applied before any read is served.
             self.horizon = self.horizon.max(slot);
         }
         self.horizon
     }
 
-    /// A9: where this node has learned what is chosen, above a gap, it proposes that or nothing. A phase 1 binds the slot to
-    /// whatever was chosen there before, so another value is one of a higher ballot, of which this leader has not heard (L6).
-    /// Returns the slot in which this leader is overtaken so.
+    /// A9: returns the next slot if this node has learned a value there, above a gap, that differs from what it would
+    /// propose. Phase 1 binds a slot to any value chosen under a lower ballot, so a different value implies a higher
+    /// ballot that this leader has not seen (L6).
     fn heed_learned(&self, cx: &Context) -> Option<Slot> {
         let slot = self.next();
         let Some(Logged::Learned(known)) = cx.log.at(slot) else {
@@ -164,14 +164,15 @@ impl Leading {
         (slot > self.horizon || bound != known).then_some(slot)
     }
 
-    /// D2: whether all that may have been chosen before this reign is at or below the horizon. It is not as long as a change that
-    /// phase 1 brought back may name members that were not asked.
+    /// D2: returns whether every slot that may have been chosen before this term is at or below the horizon. That is
+    /// not certain while a change recovered by phase 1 may add members that have not promised.
     pub(crate) fn knows_horizon(&self) -> bool {
         self.opening.is_whole() && self.changes.first().is_none_or(|slot| *slot > self.horizon)
     }
 
-    /// L3 i, R3: whether config(s) is known for the next slot, and has promised. The window also bounds what a successor may have
-    /// to recover, and how far the state machine may fall behind. E6: and whether this node's own disk keeps up.
+    /// Returns whether the leader may propose in the next slot. L3 i, R3: the slot's configuration must be known and
+    /// must have promised. The window also bounds what a successor may have to recover, and how far the state machine
+    /// may fall behind. E6: this node's own disk must keep up.
     fn may_open(&self, cx: &Context) -> bool {
         let (chosen, alpha) = (cx.log.chosen(), cx.configurations.alpha());
         !cx.is_behind()
@@ -182,7 +183,7 @@ impl Leading {
             && self.in_flight_bytes < cx.options.max_inflight_bytes
     }
 
-    /// When a batch that waits to fill, or a round of reads, has waited long enough.
+    /// Returns when a partly filled batch or a read round is due.
     fn next_batch_at(&self, cx: &Context, proposals: &Proposals) -> Time {
         let interval = cx.options.batch_interval;
         let takes = self.is_healthy() && !self.has_drained();
@@ -234,7 +235,7 @@ impl Leading {
         true
     }
 
-    /// The end of the run of chosen proposals that follows the chosen prefix, if there is one.
+    /// Returns the end of the run of chosen proposals that follows the chosen prefix, if there is one.
     pub(crate) fn chosen_run(&self) -> Option<Slot> {
         let mut run = self.in_flight.iter().take_while(|proposal| proposal.chosen).count() as u64;
         let last = || self.in_flight.iter().rposition(|proposal| proposal.chosen);
@@ -242,8 +243,8 @@ impl Leading {
         (run > 0).then(|| Slot(self.first.0 - 1 + run))
     }
 
-    /// The slots that are not chosen and that `peer`, a member of their configuration, has not answered, with the times at which they were
-    /// proposed.
+    /// Returns the slots that are not chosen and that `peer`, a member of their configuration, has not answered, with
+    /// the times at which they were proposed.
     pub(crate) fn unanswered(&self, cx: &Context, peer: MemberId) -> Vec<(Slot, Time)> {
         let missing = self.awaited().filter(|(slot, proposal)| {
             let index = index_of(cx.configurations.of(*slot), peer);
@@ -252,7 +253,7 @@ impl Leading {
         missing.map(|(slot, proposal)| (slot, proposal.proposed)).collect()
     }
 
-    /// Lets go of proposals that the chosen prefix has passed, however that was learned.
+    /// Drops the proposals that are now within the chosen prefix, regardless of how they were learned.
     fn drop_chosen(&mut self, cx: &Context) {
         let chosen = cx.log.chosen();
         while self.first <= chosen {
@@ -291,7 +292,7 @@ impl Reign<'_> {
         if !self.leading.is_healthy() || self.leading.has_drained() {
             return None;
         }
-        // D13: commands go on while a change waits for the end of the read leases.
+        // D13: commands continue while a change waits for the read leases to expire.
         let lends = self.lending.lent_for(self.cx).is_some() && !mutated(Mutant::ChangedLending);
         if !lends && let Some(change) = self.next_change(slot) {
             return Some((slot, change));
@@ -299,7 +300,7 @@ impl Reign<'_> {
         self.next_commands(slot).or_else(|| self.cx.next_filler(slot))
     }
 
-    /// New commands, if there are enough of them or they have waited long enough.
+    /// Returns a batch of new commands, if it is full or has waited long enough.
     fn next_commands(&mut self, slot: Slot) -> Option<(Slot, Value)> {
         let now = self.cx.now;
         let (eager, interval) = (self.cx.options.eager_slots, self.cx.options.batch_interval);
@@ -316,8 +317,8 @@ impl Reign<'_> {
         Some((slot, self.proposals.next_batch(self.cx, ballot)))
     }
 
-    /// L4, L8: sends the one value of this ballot and slot to all members, in parallel with this node's own write. Returns
-    /// that write: the record of its vote, and the word of it.
+    /// L4, L8: sends the one value of this ballot and slot to all members, in parallel with this node's own write.
+    /// Returns that write: the record of the leader's vote, and the `Accepted` messages that depend on it.
     fn propose(&mut self, slot: Slot, value: Value) -> (Record, Vec<Envelope>) {
         let (now, chosen) = (self.cx.now, self.cx.log.chosen());
         let ballot = self.leading.ballot;
@@ -350,7 +351,7 @@ impl Reign<'_> {
         self.leading.note_sources(self.cx, &proposal.1, &origins);
         let witnesses = self.cx.witnesses(self.lending, &origins);
         if slot <= horizon {
-            // N9: another leader's commands may be settled where they come from.
+            // N9: send full payloads for a recovered value, because its origin nodes may have dropped their commands.
             origins.clear();
         }
         if !witnesses.is_empty() {
@@ -358,7 +359,7 @@ impl Reign<'_> {
         }
         self.leading.announce(self.cx, Some(&proposal), &witnesses, &origins);
         let (slot, value) = proposal;
-        // L5: its own vote counts like any other's, when it is durable.
+        // L5: the leader's own vote counts like any other, once it is durable.
         self.cx
             .log
             .put(slot, Logged::Voted(ballot, value.clone()), self.cx.next_write());
@@ -368,7 +369,7 @@ impl Reign<'_> {
 }
 
 impl Replica {
-    /// Begins a reign: a phase-1 quorum of the first open slot's configuration has promised.
+    /// Starts a leadership term, after a phase-1 quorum of the first open slot's configuration has promised.
     pub(crate) fn lead(&mut self, phase_one: PhaseOne) {
         let ballot = phase_one.ballot();
         assert!(
@@ -386,14 +387,15 @@ impl Replica {
         self.ask_newcomers();
     }
 
-    /// L6: what was proposed and not seen chosen has an unknown outcome; what was not proposed goes elsewhere.
+    /// L6: ends a leadership term. Proposals that were not seen chosen have an unknown outcome, and requests that were
+    /// not proposed go to the next leader.
     pub(crate) fn abandon(&mut self, leading: Leading) {
         self.succession.note_gone(&leading);
         self.proposals.return_foreign(&mut self.cx, leading.ballot);
         self.return_rounds(leading.rounds);
     }
 
-    /// Proposes what may be proposed now: first what phase 1 bound, then new commands.
+    /// Proposes as much as is allowed now: first the values bound by phase 1, then new commands.
     fn propose_all(&mut self) {
         while let Some(leading) = self.role.leading()
             && leading.may_open(&self.cx)
@@ -434,7 +436,8 @@ impl Replica {
         }
     }
 
-    /// C1 at the leader: the chosen prefix is as long as the run of chosen slots. D11: but no read lease that runs misses any of it.
+    /// C1 at the leader: extends the chosen prefix over the run of chosen slots. D11: the prefix must not pass the slot
+    /// of any valid read lease.
     fn extend_chosen(&mut self) {
         if let Some(leading) = self.role.leading()
             && let Some(prefix) = leading.chosen_run()
@@ -446,7 +449,8 @@ impl Replica {
         }
     }
 
-    /// L10: an acceptor knows that slots up to `chosen` were decided. They are learned, whichever node proposed them.
+    /// L10: handles an acceptor's report that the slots up to `chosen` are decided. This node fetches them, whichever
+    /// node proposed them.
     pub(crate) fn on_decided(&mut self, from: MemberId, decided: message::Decided) {
         let message::Decided { ballot, chosen } = decided;
         if let Role::Leading(leading) = &mut self.role
@@ -458,7 +462,7 @@ impl Replica {
         self.cx.log.raise_known(chosen);
     }
 
-    /// Leads if it is time to, proposes, and announces.
+    /// Becomes the leader if phase 1 is complete, then proposes and announces chosen slots.
     pub(crate) fn settle_leader(&mut self) {
         self.settle_call();
         self.settle_candidacy();

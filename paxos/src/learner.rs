@@ -9,24 +9,25 @@ use crate::replica::Replica;
 use crate::time::Time;
 use crate::value::Value;
 
-/// The leaders' announcements.
+/// Tracks the chosen prefixes that leaders have announced.
 #[derive(Clone, Hash, Debug, Default)]
 pub(crate) struct Learner {
     /// C1: the highest ballot whose leader announced a chosen prefix, and that prefix.
     commit: (Ballot, Slot),
-    /// The chosen prefix that came on the way of the `Accept`s, behind all that it is about, and when something last came there.
+    /// The chosen prefix announced on the stream of `Accept`s, where it cannot overtake them, and when that stream last
+    /// delivered a message.
     announced: (Slot, Time),
-    /// The chosen prefix that the journal was last told.
+    /// The last chosen prefix written to the journal.
     recorded: Slot,
 }
 
 impl Learner {
-    /// The chosen prefix that the journal was last told, durable or about to be.
+    /// Returns the last chosen prefix written to the journal, which may not be durable yet.
     pub(crate) fn recorded(&self) -> Slot {
         self.recorded
     }
 
-    /// The record that keeps `chosen` over a restart, if the journal does not have it yet.
+    /// Returns a record that persists `chosen`, unless the journal already has it.
     pub(crate) fn chosen_record(&mut self, chosen: Slot) -> Option<Record> {
         (chosen > self.recorded).then(|| {
             self.recorded = chosen;
@@ -34,7 +35,7 @@ impl Learner {
         })
     }
 
-    /// N5: whether `Accept`s came lately, and all that was announced behind them is chosen here.
+    /// N5: returns whether `Accept`s arrived recently, and this node has learned every slot announced on their stream.
     pub(crate) fn hears_accepts(&self, cx: &Context) -> bool {
         let (announced, heard) = self.announced;
         announced <= cx.log.chosen() && cx.now.since(heard) < cx.silence()
@@ -42,7 +43,7 @@ impl Learner {
 }
 
 impl Replica {
-    /// After a restart: what the disk knows to be chosen is chosen still. The journal has recorded as much as `recorded` of it.
+    /// Restores the chosen prefix after a restart. `recorded` is the part of it that the journal has recorded.
     pub(crate) fn restore_chosen(&mut self, chosen: Slot, recorded: Slot) {
         self.learner.recorded = recorded;
         while self.cx.log.chosen() < chosen {
@@ -66,7 +67,7 @@ impl Replica {
         self.note_commit(ballot, chosen);
     }
 
-    /// C1, wherever the news comes from.
+    /// C1: records a chosen prefix announced under `ballot` in any kind of message.
     pub(crate) fn note_commit(&mut self, ballot: Ballot, chosen: Slot) {
         let (highest, prefix) = self.learner.commit;
         if ballot > highest || (ballot == highest && chosen > prefix) {
@@ -76,7 +77,7 @@ impl Replica {
         self.advance();
     }
 
-    /// Extends the chosen prefix over every slot whose chosen value is at hand.
+    /// Extends the chosen prefix over every slot whose chosen value is available locally.
     pub(crate) fn advance(&mut self) {
         let (ballot, prefix) = self.learner.commit;
         loop {
@@ -100,7 +101,8 @@ impl Replica {
         self.feed_applier();
     }
 
-    /// R1, R2: the chosen prefix has reached `slot`; if it holds a change of configuration, that is judged now, by all alike.
+    /// R1, R2: applies the configuration change in `slot`, if there is one, when the chosen prefix reaches it. Every
+    /// node reaches the same result.
     fn judge_change(&mut self, slot: Slot) {
         if let Some(Value::Reconfigure(change)) = self.cx.log.value(slot) {
             let change = change.clone();
@@ -110,10 +112,10 @@ impl Replica {
 
     /// C2: hands chosen entries to the applier, in slot order, each once.
     ///
-    /// An entry waits until this node's own copy is durable. So whatever the state machine has applied, the journal
-    /// holds as it was chosen, and can serve it to others after any crash.
+    /// An entry waits until it is durable in this node's journal. So the journal holds the chosen value of every
+    /// applied slot, and can serve it to peers after any crash.
     pub(crate) fn feed_applier(&mut self) {
-        // C3: a state machine that was lost has nothing to apply entries to.
+        // C3: if the state was lost, no entries can be applied until a snapshot is installed.
         while self.cx.log.handed() < self.cx.log.chosen() && self.cx.log.handed() >= self.cx.log.trimmed() {
             let slot = self.cx.log.handed().next();
             let write = self.cx.log.write_of(slot);

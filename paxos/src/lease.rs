@@ -1,18 +1,18 @@
-//! Leases: linearizable reads at the leader without a round (rules D3, D4, D5, D7).
+//! Leader leases: linearizable reads at the leader without a confirmation round (rules D3, D4, D5, D7).
 //!
-//! A leader's heartbeat may ask for a lease. The acceptor that grants it neither answers a `Prepare` nor votes above the
-//! leader's ballot for that long on its own clock. While the grantors are a phase-2 quorum of every configuration that
-//! governs an open slot, they meet every rival's phase-1 quorum: no rival leads, nothing is chosen behind the leader's back,
-//! and its own chosen prefix is the newest there is.
+//! A leader's heartbeat may request a lease. An acceptor that grants it neither promises nor votes in a higher ballot
+//! for the lease's duration, measured on its own clock. While the grantors form a phase-2 quorum of every configuration
+//! that governs an open slot, they intersect every phase-1 quorum. So no other node can become leader or choose a
+//! value, and the leader's chosen prefix is the newest.
 //!
-//! The leader counts from the moment at which it asked, by its own clock, and subtracts the largest difference between two clocks' rates.
-//! The acceptor's answer repeats that moment, so no node keeps a list of requests. A read takes its place in the
-//! order of things when the lease is looked at: after it arrived, by a clock that was read after that. A state that is read
-//! later can only be newer (D5).
+//! The leader measures the lease on its own clock from when it sent the request, and subtracts the maximum drift
+//! between two clocks. The acceptor's response echoes the send time, so no node keeps a list of requests. A read is
+//! linearized when the lease is checked, using a time that was read after the read arrived. A state that is read later
+//! can only be newer (D5).
 //!
-//! A grant of a member whose clock is known to be wrong by more than that does not count (D8, `clock_rate`).
+//! A grant does not count if the member's clock is known to drift by more than that maximum (D8, `clock_rate`).
 //!
-//! Nothing else depends on leases, or on clocks: no error of a clock makes two values chosen (D7).
+//! Nothing else depends on leases or on clocks: no clock error can cause two values to be chosen (D7).
 
 use core::time::Duration;
 
@@ -29,25 +29,25 @@ use crate::read_lease::Distance;
 use crate::replica::{Replica, members};
 use crate::time::Time;
 
-/// The leases that a node asks for and grants.
+/// The options of the leader leases that a node requests and grants.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
 pub struct LeaseOptions {
-    /// How long a granted lease lasts. A node grants none that is longer than its own setting, and promises
-    /// nothing for so long after its process began (D4): longer than the election timeout delays elections.
+    /// The duration of a granted lease. A node grants no lease longer than its own setting, and promises nothing for
+    /// this long after its process starts (D4). So a duration above the election timeout delays elections.
     pub duration: Duration,
     /// ρ: by how many parts in a million a clock may run faster or slower than true time.
     pub drift_ppm: u32,
 }
 
 impl LeaseOptions {
-    /// D3: how long the holder counts, from when it asked: `duration · (1 − 2ρ)`, at least 0.
+    /// D3: returns how long the leader may rely on a lease after requesting it: `duration · (1 − 2ρ)`, and at least 0.
     #[must_use]
     pub fn held(&self) -> Duration {
         wrong!(DriftIgnored => return self.duration);
         self.by_any_clock(self.duration)
     }
 
-    /// `span · (1 − 2ρ)`: the slowest clock has counted that before the fastest has counted `span`.
+    /// Returns `span · (1 − 2ρ)`, which elapses on the slowest clock before `span` elapses on the fastest.
     pub(crate) fn by_any_clock(&self, span: Duration) -> Duration {
         let kept = 1_000_000_u64.saturating_sub(2 * u64::from(self.drift_ppm));
         let nanos = span.as_nanos() * u128::from(kept) / 1_000_000;
@@ -55,48 +55,50 @@ impl LeaseOptions {
     }
 }
 
-/// A moment on the clock of one process.
+/// A timestamp from the clock of one process.
 #[derive(Copy, Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Moment {
-    /// The process: no other can make anything of the moment.
+    /// The boot ID of the process. The timestamp is meaningless to any other process.
     pub boot: u64,
-    /// The moment.
+    /// The timestamp.
     pub at: Time,
 }
 
-/// The times in a heartbeat. Clocks of two nodes are never compared: times are only sent back.
+/// The timing fields of a heartbeat. Timestamps of different nodes are never compared, only echoed back.
 #[derive(Copy, Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Pulse {
-    /// The leader's clock when this was sent; the answer repeats it.
+    /// The leader's time when it sent the heartbeat. The response echoes it.
     pub sent: Time,
-    /// D3: for how long, from its arrival on, the leader asks that no higher ballot be promised; zero: it does not ask.
+    /// D3: the requested lease, during which the receiver must not promise a higher ballot. It starts on arrival. Zero
+    /// requests no lease.
     pub lease: Duration,
-    /// How long before `sent` a phase-2 quorum is known to have followed this ballot, if ever: everything that was chosen
-    /// by then is at or below the chosen prefix or the horizon.
+    /// How long before `sent` a phase-2 quorum last confirmed this ballot, if ever. Every slot chosen by then is at or
+    /// below the chosen prefix or the horizon.
     pub confirmed: Option<Duration>,
-    /// The receiver's clock in its last answer that has arrived.
+    /// The receiver's timestamp from its latest response to reach the leader.
     pub heard: Option<Moment>,
 }
 
-/// The times in the answer to a heartbeat, and the state of its sender.
+/// The timing fields of a heartbeat response, and whether its sender could lead.
 #[derive(Copy, Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Echo {
     /// [`Pulse::sent`] of the heartbeat that is answered.
     pub sent: Time,
-    /// D3: the lease is granted.
+    /// D3: whether the lease is granted.
     pub granted: bool,
-    /// The clock of the process that answers.
+    /// The sender's time when it received the heartbeat.
     pub heard: Moment,
-    /// How reluctantly the sender leads; `None`: it could not at all just now.
+    /// The sender's reluctance, or `None` if it cannot lead now.
     pub fit: Option<u32>,
 }
 
-/// E4: a leader gives back the leases of its heartbeats up to `round`. A candidate that shows this is the successor it chose.
+/// E4: a leader's release of the leases from its heartbeats up to `round`. A candidate presents it to prove that it is
+/// the chosen successor.
 #[derive(Copy, Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Release {
     /// The leader's ballot.
     pub ballot: Ballot,
-    /// The last of its heartbeats whose lease it will not use again.
+    /// The last heartbeat round whose lease the leader will not use again.
     pub round: u64,
 }
 
@@ -109,20 +111,21 @@ struct Grant {
     until: Time,
 }
 
-/// A node's knowledge of leases besides its own.
+/// The lease that this node has granted, and the freshness of its state.
 #[derive(Clone, Hash, Debug, Default)]
 pub(crate) struct Leases {
     grant: Option<Grant>,
-    /// D4: what the processes before this one granted has passed by then.
+    /// D4: the time by which all leases granted by earlier processes have expired.
     free_at: Time,
-    /// This node's state is at least as new as everything was at that moment.
+    /// The applied state contains everything that was chosen by this time.
     fresh: Option<Time>,
-    /// It will be as new as everything was at that moment once this prefix is applied.
+    /// A prefix and a time: once the prefix is applied, the state contains everything that was chosen by that time.
     freshens: Option<(Slot, Time)>,
 }
 
 impl Leases {
-    /// D4: at the start of a process. What it granted before is forgotten, so it waits for the longest lease that it may have granted.
+    /// D4: creates the state at process start. Earlier grants are not persisted, so the node waits for the longest
+    /// lease that it may have granted.
     pub(crate) fn new(options: &Options, now: Time) -> Leases {
         let configured = options.lease.map(|lease| lease.duration);
         let implicit = options.lending.earlier_lease().map(|lease| lease.duration);
@@ -136,7 +139,8 @@ impl Leases {
         }
     }
 
-    /// D3: grants the lease that a heartbeat asks for, unless it is for longer than this node can remember (D4).
+    /// D3: grants the lease that a heartbeat requests, unless it is longer than this node would wait after a restart
+    /// (D4). Returns whether it was granted.
     pub(crate) fn grant(&mut self, cx: &Context, ballot: Ballot, round: u64, span: Duration) -> bool {
         let Some(own) = cx.lease() else { return false };
         let outbid = self.grant.is_some_and(|grant| {
@@ -159,7 +163,8 @@ impl Leases {
         true
     }
 
-    /// D3, D4: for how long this acceptor may not promise `ballot`, whatever its candidate shows.
+    /// D3, D4: returns how long this acceptor must wait before it promises `ballot`, taking the candidate's `release`
+    /// into account.
     pub(crate) fn withholds(&self, cx: &Context, ballot: Ballot, release: Option<Release>) -> Duration {
         let mut until = self.free_at;
         if let Some(grant) = self.grant
@@ -172,27 +177,29 @@ impl Leases {
         until.since(cx.now)
     }
 
-    /// `ballot` is promised: no lease of a lower one runs, or its holder has given it back.
+    /// Drops the grant to a lower ballot when `ballot` is promised. That lease has expired or was released.
     pub(crate) fn forget_grant(&mut self, ballot: Ballot) {
         self.grant.take_if(|grant| grant.ballot < ballot);
     }
 
-    /// Everything that was chosen at the moment `at` is at or below `prefix`.
+    /// Records that every slot chosen by time `at` is at or below `prefix`.
     pub(crate) fn note_fresh(&mut self, cx: &Context, prefix: Slot, at: Time) {
         if prefix <= cx.log.applied() {
             self.fresh = self.fresh.max(Some(at));
         } else if self.freshens.is_none() {
-            // The first such prefix is kept until it is applied: later ones would put it off for ever.
+            // Keep the first pending prefix until it is applied. Replacing it with later ones could postpone the update
+            // for ever.
             self.freshens = Some((prefix, at));
         }
     }
 
-    /// A time of this node's own clock in a heartbeat: every slot chosen by then is at or below `prefix`.
+    /// Updates the freshness from a heartbeat that echoes this node's own timestamp. Every slot chosen by then is at or
+    /// below `prefix`.
     pub(crate) fn note_pulse(&mut self, cx: &Context, pulse: &Pulse, prefix: Slot) {
         if let (Some(heard), Some(confirmed)) = (pulse.heard, pulse.confirmed)
             && heard.boot == cx.options.boot
         {
-            // The heartbeat left after this node's answer had arrived, so no earlier than `heard.at`.
+            // The heartbeat was sent after this node's response had arrived, so no earlier than `heard.at`.
             let from_arrival = mutated(Mutant::FreshFromArrival);
             let at = if from_arrival {
                 cx.now
@@ -203,7 +210,7 @@ impl Leases {
         }
     }
 
-    /// More is applied.
+    /// Updates the freshness after more slots were applied.
     pub(crate) fn note_applied_fresh(&mut self, cx: &Context) {
         if let Some((prefix, at)) = self.freshens
             && prefix <= cx.log.applied()
@@ -215,7 +222,7 @@ impl Leases {
 }
 
 impl Leading {
-    /// D3, D5: whether its grantors are a quorum at that moment of its clock.
+    /// D3, D5: returns whether a quorum's grants are valid at local time `at`.
     pub(crate) fn is_leased(&self, cx: &Context, at: Time) -> bool {
         let Some(lease) = cx.lease() else {
             return false;
@@ -234,11 +241,12 @@ impl Leading {
         };
         let old = cx.configurations.of(cx.log.chosen().next());
         wrong!(LeaseOfOldConfiguration => return old.is_quorum(Phase::Two, grantors(old)));
-        // D3: a phase-2 quorum of each meets every phase-1 quorum of each, those of a pending configuration included.
+        // D3: a phase-2 quorum of each configuration, including a pending one, intersects all its phase-1 quorums.
         cx.configurations.all_have_quorum(cx.log.chosen(), Phase::Two, grantors)
     }
 
-    /// The lease that a leader's heartbeats ask for; zero for none. While it hands over, it wants none (E4).
+    /// Returns the lease duration to request in heartbeats. It is zero without leases, and after their release for a
+    /// transfer (E4).
     pub(crate) fn wanted_lease(&self, cx: &Context) -> Duration {
         match cx.lease() {
             Some(lease) if !self.has_released() => lease.duration,
@@ -246,7 +254,7 @@ impl Leading {
         }
     }
 
-    /// How long the lease still lasts without a renewal; `None` without one.
+    /// Returns how long the lease still lasts without a renewal; `None` without one.
     pub(crate) fn lease_left(&self, cx: &Context) -> Option<Duration> {
         let lease = cx.lease()?;
         let given_back = self.handing.given_back();
@@ -258,8 +266,8 @@ impl Leading {
         (!left.is_zero()).then(|| left.min(lease.held()))
     }
 
-    /// The last moment of which a phase-2 quorum of every governing configuration can say what `moment` tells, this leader
-    /// included. [`Time::NEVER`] if it is a quorum by itself.
+    /// Returns the latest time that `moment` reaches for a phase-2 quorum of every governing configuration, counting
+    /// this leader. Returns [`Time::NEVER`] if the leader is a quorum by itself.
     fn quorum_since(&self, cx: &Context, moment: impl Fn(&Follower) -> Option<Time>) -> Option<Time> {
         let me = cx.me();
         let enough = |since: Time| {
@@ -276,7 +284,7 @@ impl Leading {
         if enough(Time::NEVER) { Some(Time::NEVER) } else { latest }
     }
 
-    /// How long ago a phase-2 quorum is known to have followed this leader (D1); `None`: never yet.
+    /// D1: returns how long ago a phase-2 quorum last confirmed this leader, or `None` if none has yet.
     pub(crate) fn confirmed(&self, cx: &Context) -> Option<Duration> {
         let since = self.quorum_since(cx, |follower| follower.contact.answered)?;
         Some(cx.now.since(since))
@@ -284,15 +292,15 @@ impl Leading {
 }
 
 impl Replica {
-    /// D3: whether this acceptor may not vote in `ballot` yet, because a vote promises it. Its leader may need no promise from here: R3, or
-    /// another quorum.
+    /// D3: returns whether a granted lease forbids this acceptor to vote in `ballot`, since a vote implies a promise.
+    /// That leader may have been elected without this node's promise, by another quorum or under R3.
     pub(crate) fn withholds_vote(&self, ballot: Ballot) -> bool {
         ballot > self.acceptor.promised()
             && !self.leases.withholds(&self.cx, ballot, None).is_zero()
             && !mutated(Mutant::GrantOutvoted)
     }
 
-    /// For how long this acceptor withholds its promise from any new ballot, its own too.
+    /// Returns how long this acceptor must wait before it promises any new ballot, including its own.
     pub(crate) fn withholds_any(&self) -> Duration {
         self.leases.withholds(
             &self.cx,
@@ -301,13 +309,13 @@ impl Replica {
         )
     }
 
-    /// D3, D4: says that a `Prepare` is not answered yet. Its candidate asks again.
+    /// D3, D4: reports that a `Prepare` is ignored for now. The candidate will retransmit it.
     pub(crate) fn withhold(&mut self, ballot: Ballot, wait: Duration) {
         self.cx.event(Event::PrepareWithheld { ballot, wait });
     }
 
-    /// D3, D5: whether this node leads and, at that moment of its clock, holds a lease: nothing can have been chosen then that it
-    /// does not know of.
+    /// D3, D5: returns whether this node is the leader and holds a lease at local time `at`. If so, no value can have
+    /// been chosen by then without its knowledge.
     #[must_use]
     pub fn holds_lease(&self, at: Time) -> bool {
         self.role
@@ -315,14 +323,14 @@ impl Replica {
             .is_some_and(|leading| leading.is_leased(&self.cx, at))
     }
 
-    /// D6: how old, at most, the applied state is at that moment of this node's clock: it has everything that was chosen so long
-    /// ago. `None`: this process cannot tell yet.
+    /// D6: returns an upper bound on the age of the applied state at local time `at`. The state contains everything
+    /// that was chosen that long ago. Returns `None` if this process has no bound yet.
     #[must_use]
     pub fn staleness(&self, at: Time) -> Option<Duration> {
         self.leases.fresh.map(|fresh| at.since(fresh))
     }
 
-    /// The answer's part about time.
+    /// Builds the timing fields of a heartbeat response.
     pub(crate) fn echo(&self, sent: Time, granted: bool) -> Echo {
         let heard = Moment {
             boot: self.cx.options.boot,
@@ -337,70 +345,70 @@ impl Replica {
         }
     }
 
-    /// Whether this node could lead if it were asked to.
+    /// Returns whether this node could lead if it were asked to.
     fn is_fit(&self) -> bool {
         self.could_stand() && !self.cx.is_stalled() && self.leases.free_at <= self.cx.now
     }
 }
 
-/// A leader's knowledge of a member from the times in its answers.
+/// What the leader has learned about a member from the timing fields of its responses.
 #[derive(Copy, Clone, Hash, Debug, Default)]
 pub(crate) struct Contact {
     /// D3: the newest heartbeat whose lease was granted, and when it was sent.
     granted: Option<(u64, Time)>,
-    /// When the newest heartbeat that was answered had been sent (D1).
+    /// When the newest acknowledged heartbeat was sent (D1).
     answered: Option<Time>,
-    /// Its clock, as it showed it last.
+    /// The member's timestamp in its latest response.
     heard: Option<Moment>,
-    /// D10: when that answer arrived, and how long answers take.
+    /// D10: the arrival time of that response, and the estimated round trip.
     distance: Option<Distance>,
-    /// How reluctantly it would lead, if it could.
+    /// The member's reluctance, or `None` if it cannot lead now.
     fit: Option<u32>,
 }
 
 impl Contact {
-    /// Takes the answer to heartbeat `round`, which arrives now.
+    /// Records the response to heartbeat `round`, which has just arrived.
     pub(crate) fn note(&mut self, cx: &Context, round: u64, echo: &Echo) {
         let now = cx.now;
         if self.answered <= Some(echo.sent) {
-            // Of answers that overtake each other, the one to the newest heartbeat is the newest.
+            // Responses can be reordered, so keep only the one to the newest heartbeat.
             self.answered = Some(echo.sent);
             self.heard = Some(echo.heard);
             self.distance = Some(Distance::after(self.distance, echo.sent, now, cx.beat_interval()));
             self.fit = echo.fit;
         }
         if echo.granted {
-            // D3: from when it was asked for; the answer may have been under way for long.
+            // D3: the lease starts when it was requested, because the response may have been delayed.
             let from_receipt = mutated(Mutant::LeaseFromReceipt);
             let since = if from_receipt { now } else { echo.sent };
             self.granted = self.granted.max(Some((round, since)));
         }
     }
 
-    /// E4: since when the lease counts, if it was granted for a later heartbeat than the last that was given back.
+    /// E4: returns when the granted lease starts, unless its round was released.
     fn granted_after(&self, given_back: u64) -> Option<Time> {
         let (round, since) = self.granted?;
         (round > given_back || mutated(Mutant::LeaseKept)).then_some(since)
     }
 
-    /// Its clock in its last answer.
+    /// Returns the member's timestamp in its latest response.
     pub(crate) fn heard(&self) -> Option<Moment> {
         self.heard
     }
 
-    /// When its last answer arrived, and its round trip.
+    /// Returns the arrival time of the latest response, and the estimated round trip.
     pub(crate) fn distance(&self) -> Option<Distance> {
         self.distance
     }
 
-    /// How reluctantly it would lead; `None` if it could not just now.
+    /// Returns the member's reluctance, or `None` if it cannot lead now.
     pub(crate) fn reluctance(&self) -> Option<u32> {
         self.fit
     }
 }
 
 impl Grant {
-    /// E4: whether its holder has given it back. A lease granted later than that holds.
+    /// E4: returns whether `release` covers this grant. A lease granted in a later round remains valid.
     fn is_released(&self, release: Option<Release>) -> bool {
         release.is_some_and(|release| {
             release.ballot == self.ballot && (release.round >= self.round || mutated(Mutant::ReleaseForEver))

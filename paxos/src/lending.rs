@@ -1,14 +1,16 @@
-//! Reads at every node, without asking the leader (rules D10 to D15).
+//! Local reads: linearizable reads at every node, without a request to the leader (rules D10 to D15).
 //!
-//! With its heartbeats a leader tells every member: "until that moment, nothing above slot `p` is applied anywhere." Meanwhile a node that has
-//! applied `p` serves reads by itself. No node asks for such a read lease, confirms it or returns it: the leader alone keeps its word, by holding
-//! its chosen prefix back. So a write waits for the leader's clock, and never for a node that reads.
+//! With each heartbeat the leader grants every member a read lease: a guarantee that no slot above `p` is applied
+//! anywhere until a given time. During the lease, a node that has applied `p` serves reads locally. Nodes do not
+//! request, acknowledge or return read leases. The leader alone upholds the guarantee, by holding back its chosen
+//! prefix. So a write waits for the leader's clock, and never for a reading node.
 //!
-//! A read lease lasts one heartbeat (50 ms), the round trip to the farthest member that answers, and an eighth of that or 10 ms: so the next
-//! one arrives in time. The estimate of round trips falls at once and rises slowly, so a node that was frozen lengthens no lease.
+//! A read lease lasts one heartbeat interval (50 ms), plus the round trip to the farthest responsive member, plus a
+//! margin of an eighth of that round trip or 10 ms, so that the renewal arrives in time. The round-trip estimate falls
+//! immediately and rises slowly, so a node that was frozen does not lengthen the leases.
 //!
-//! D15: a hidden write waits for those that follow within two heartbeats; a lone write waits for none. With a longer `write_within`, the leader
-//! raises `p` only so often that no write waits longer than that.
+//! D15: a write that is not yet visible is coalesced with those that follow within two heartbeats; a lone write is not
+//! delayed. With a longer `write_within`, the leader raises `p` just often enough that no write waits longer than that.
 
 use core::time::Duration;
 
@@ -27,23 +29,24 @@ use crate::reign::Reign;
 use crate::replica::Replica;
 use crate::time::Time;
 
-/// How a log is read at every node, from [`Input::ReadEverywhere`](crate::Input::ReadEverywhere) on.
+/// The options of local reads, which [`Input::ReadEverywhere`](crate::Input::ReadEverywhere) enables.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
 pub struct LendingOptions {
-    /// The leases meanwhile, if [`Options::lease`](crate::Options::lease) has none.
+    /// The leader lease to use during local reads if [`Options::lease`](crate::Options::lease) is `None`.
     pub lease: LeaseOptions,
-    /// The longest interval of heartbeats meanwhile.
+    /// The maximum heartbeat interval during local reads.
     pub heartbeat_interval: Duration,
-    /// By how much at least a read lease is longer than the way and the wait for the next one.
+    /// The minimum margin by which a read lease exceeds the round trip plus the heartbeat interval.
     pub margin: Duration,
-    /// A member with a longer round trip gets no read leases, and does not lengthen them.
+    /// The maximum round trip. A more distant member gets no read leases, and does not lengthen those of others.
     pub farthest: Duration,
-    /// D12: whether an earlier process on this disk may have been given that input.
+    /// D12: whether an earlier process on this disk may have enabled local reads.
     pub has_lent: bool,
 }
 
 impl Default for LendingOptions {
-    /// The lease ends before the usual election timeout, and outlasts a round trip and a read lease to the farthest member.
+    /// The default leader lease is shorter than the usual election timeout, and longer than a round trip plus a read
+    /// lease to the farthest member.
     fn default() -> LendingOptions {
         LendingOptions {
             lease: LeaseOptions {
@@ -59,41 +62,42 @@ impl Default for LendingOptions {
 }
 
 impl LendingOptions {
-    /// D12: the leases that an earlier process may have granted for the sake of lending.
+    /// D12: returns the leader lease that an earlier process may have granted for local reads.
     pub(crate) fn earlier_lease(&self) -> Option<LeaseOptions> {
         (self.has_lent && !mutated(Mutant::LendingForgotten)).then_some(self.lease)
     }
 }
 
-/// Why a member has to ask its leader, although the log is read everywhere.
+/// Why a member must read through the leader although local reads are enabled.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
 pub enum Unlent {
     /// The leader holds no lease (D12).
     NoLease,
-    /// The leader or the configuration changes (D13).
+    /// A leader change or a configuration change is in progress (D13).
     Changing,
-    /// It does not answer heartbeats.
+    /// The member does not respond to heartbeats.
     Silent,
-    /// Its clock is wrong (D8).
+    /// The member's clock drifts too much (D8).
     Clock,
-    /// It is too far.
+    /// The member's round trip is too long.
     Distance,
-    /// It gets read leases, and lacks more than a window of their slots.
+    /// The member receives read leases, but is more than one window behind.
     Behind,
 }
 
-/// A moment of a log that is read everywhere.
+/// The current state of a node's read leases.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
 pub struct LendingStatus {
-    /// D15: for how long a write may wait for others.
+    /// D15: how long a write may be delayed for coalescing.
     pub write_within: Duration,
-    /// At a leader: the length of the read leases that it lends.
+    /// At the leader: the duration of the read leases that it grants.
     pub lent: Option<Duration>,
-    /// How long this node's own read leases still run.
+    /// The remaining time of the read leases that this node holds.
     pub borrowed: Option<Duration>,
 }
 
-/// The read leases of a node, in every role: those that it has lent outlast its reign.
+/// The read leases that a node has granted or holds. They are kept in every role, because granted leases outlast a
+/// leadership term.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Lending {
     lent: ReadLeases,
@@ -102,18 +106,18 @@ pub(crate) struct Lending {
 }
 
 impl Lending {
-    /// D11: how much of the slots up to `chosen` may show now.
+    /// D11: returns how much of the prefix `chosen` may become visible now.
     pub(crate) fn showable(&self, cx: &Context, chosen: Slot) -> Slot {
         let first = self.lent.first(cx.now).filter(|_| !mutated(Mutant::LentShown));
         first.map_or(chosen, |lease| lease.prefix.min(chosen))
     }
 
-    /// For how long nodes may still read under this node's word; `None` if none may.
+    /// Returns the time until the last read lease granted by this node expires, or `None` if none is valid.
     pub(crate) fn lent_for(&self, cx: &Context) -> Option<Duration> {
         self.lent.left(cx.now)
     }
 
-    /// D14: takes a read lease. It is true whichever node leads by now.
+    /// D14: stores a received read lease. The lease remains valid even if the leader has changed.
     fn borrow(&mut self, cx: &Context, lease: message::ReadLease) {
         let message::ReadLease { since, span, prefix } = lease;
         if since.boot != cx.options.boot && !mutated(Mutant::ReadLeaseInherited) {
@@ -124,35 +128,35 @@ impl Lending {
         self.borrowed.add(ReadLease { until, prefix }, cx.now);
     }
 
-    /// D14: what a read must see that has arrived before that moment, if a read lease runs then.
+    /// D14: returns the prefix that a read which arrived before `at` must see, if a read lease is valid at that time.
     pub(crate) fn borrowed(&self, at: Time) -> Option<Slot> {
         self.borrowed.first(at).map(|lease| lease.prefix)
     }
 }
 
 impl Context {
-    /// The leases that this node asks for and grants now.
+    /// Returns the options of the leader leases that this node currently requests and grants.
     pub(crate) fn lease(&self) -> Option<LeaseOptions> {
         self.options
             .lease
             .or(self.write_within.map(|_| self.options.lending.lease))
     }
 
-    /// The interval of a leader's heartbeats now.
+    /// Returns the current heartbeat interval.
     pub(crate) fn beat_interval(&self) -> Duration {
         let usual = self.options.heartbeat_interval;
         self.write_within
             .map_or(usual, |_| usual.min(self.options.lending.heartbeat_interval))
     }
 
-    /// C5: whether this node may learn from the votes for a ballot that it does not lead now.
+    /// C5: returns whether this node may learn from the votes for a ballot that it does not lead now.
     pub(crate) fn may_witness(&self, ballot: Ballot) -> bool {
         !self.options.lending.has_lent || ballot.leader != self.me().node || mutated(Mutant::OwnVotesHeard)
     }
 }
 
 impl Follower {
-    /// D10: its round trip, if it gets read leases.
+    /// D10: returns the member's round trip if it is eligible for read leases.
     fn as_reader(&self, cx: &Context) -> Result<Duration, Unlent> {
         let heard = self
             .contact
@@ -167,11 +171,11 @@ impl Follower {
 }
 
 impl Leading {
-    /// D12, D13: for how long at most it may lend reads now.
+    /// D12, D13: returns the longest read lease that the leader may grant now.
     fn may_lend(&self, cx: &Context, proposals: &Proposals) -> Result<Duration, Unlent> {
         let early = !self.knows_horizon() && !mutated(Mutant::ReadsLentEarly);
         let handing = self.handing.is_under_way() && !mutated(Mutant::HandedOverLending);
-        // A change that phase 1 found is a matter of the horizon.
+        // A change recovered by phase 1 is already covered by the check of the horizon.
         let changing = (self.is_changing() && self.knows_horizon()) || !proposals.changes.is_empty();
         if early || handing || (changing && !mutated(Mutant::ChangedLending)) {
             return Err(Unlent::Changing);
@@ -179,7 +183,7 @@ impl Leading {
         self.lease_left(cx).filter(|_| self.is_healthy()).ok_or(Unlent::NoLease)
     }
 
-    /// The length of a read lease now, if any member gets one.
+    /// Returns the length of a read lease now, if any member gets one.
     fn read_span(&self, cx: &Context, proposals: &Proposals) -> Option<Duration> {
         let longest = self.may_lend(cx, proposals).ok()?;
         let readers = self
@@ -193,7 +197,7 @@ impl Leading {
 }
 
 impl Reign<'_> {
-    /// D10: with each round of heartbeats, tells the members what they may read for a while.
+    /// D10: grants new read leases to the members with each heartbeat round.
     pub(crate) fn lend_reads(&mut self) {
         let (Some(write_within), Some(lease)) = (self.cx.write_within, self.cx.lease()) else {
             return;
@@ -201,7 +205,7 @@ impl Reign<'_> {
         let Some(span) = self.leading.read_span(self.cx, self.proposals) else {
             return;
         };
-        // D12: this node's own acceptor may be the one that a rival needs.
+        // D12: bind this node's own acceptor too, because another candidate may need its promise.
         let (ballot, round) = (self.leading.ballot(), self.leading.beat.round());
         if !mutated(Mutant::LenderUnbound) && !self.leases.grant(self.cx, ballot, round, span.min(lease.duration)) {
             return;
@@ -213,7 +217,7 @@ impl Reign<'_> {
         let gather = if rest > interval * JOINING {
             Gather::Rest(rest)
         } else {
-            // Heartbeats are a little late.
+            // Add half an interval, because heartbeats can be slightly late.
             Gather::Join(interval * JOINING + interval / 2)
         };
         let (prefix, below) = self.lending.level.next(shown, proposed, gather, now);
@@ -229,7 +233,7 @@ impl Reign<'_> {
             if let (Some(since), Some(distance)) = (follower.contact.heard(), follower.contact.distance())
                 && follower.as_reader(self.cx).is_ok()
             {
-                // The member had read its clock before its answer arrived.
+                // The member took its timestamp before its response arrived here, so this duration is conservative.
                 let whole = until.since(distance.arrived);
                 let mut span = lease.by_any_clock(whole);
                 wrong!(ReadDriftIgnored => span = whole);
@@ -246,10 +250,10 @@ impl Replica {
         self.cx.options.lending.has_lent |= write_within.is_some();
     }
 
-    /// D14: a read lease also serves the reads that wait for a higher slot.
+    /// D14: stores a read lease, which also serves the reads that were waiting for a higher slot.
     pub(crate) fn on_read_lease(&mut self, lease: message::ReadLease) {
         if !self.leader_clock.allows_read_leases(&self.cx) {
-            // D8: a new leader, or one that has restarted, does not know that yet.
+            // D8: this node's clock drifts too much, which a new or restarted leader does not know yet.
             return;
         }
         wrong!(LateLeaseServes => self.reads.lower_borrowed(&mut self.cx, lease.prefix));
@@ -259,7 +263,8 @@ impl Replica {
         }
     }
 
-    /// When a read lease ends for which a chosen slot, a hand-over or a change may wait.
+    /// Returns when the next read lease expires, if a chosen slot, a leadership transfer or a change may be waiting for
+    /// that.
     pub(crate) fn lending_deadline(&self) -> Time {
         let (Some(first), Some(leading)) = (self.lending.lent.first(self.cx.now), self.role.leading()) else {
             return Time::NEVER;
@@ -269,7 +274,8 @@ impl Replica {
         if waits { first.until } else { Time::NEVER }
     }
 
-    /// D14: the slot from which this node would serve a read by itself at that moment of its clock.
+    /// D14: returns the prefix that this node must have applied to serve a read locally at local time `at`, or `None`
+    /// without a valid read lease.
     #[must_use]
     pub fn read_lease(&self, at: Time) -> Option<Slot> {
         self.lending.borrowed(at)
@@ -284,7 +290,7 @@ impl Replica {
         })
     }
 
-    /// At the leader of a log that is read everywhere: why a member asks it all the same.
+    /// At the leader, while local reads are enabled: returns why `member` cannot serve reads locally.
     pub(crate) fn unlent(&self, member: MemberId) -> Option<Unlent> {
         let leading = self.role.leading().filter(|_| self.cx.write_within.is_some())?;
         let follower = leading.followers.get(member)?;

@@ -1,11 +1,12 @@
-//! The time of the leases that clients hold (rules K1 to K5). They have nothing to do with a leader's lease for reads (`lease`).
+//! Expiry of the leases that clients hold (rules K1 to K5). These are unrelated to the leader lease for reads
+//! (`lease`).
 //!
-//! The log has the list of leases, and the end of each; only the leader knows the remaining time of each, and no other
-//! node. So a keep-alive costs no write. Each node has a lessor that hears of every lease. It begins to keep the time when its
-//! node leads and the log confirms it (K3): from then on no earlier leader can end a lease (K4), and each gets its full time
-//! again, because its last renewal is unknown.
+//! The log records the grant and the expiry of each lease, but only the leader knows the remaining time. So a
+//! keep-alive costs no write. Every node has a lessor that tracks all leases. It starts their timers once its node is
+//! the leader and the log has recorded its term (K3). From then on no earlier leader can expire a lease (K4). Each
+//! lease restarts with its full TTL, because its last renewal is unknown.
 //!
-//! It only decides: the node sends its answers, and proposes the ends that it finds.
+//! The lessor performs no I/O: the node sends the responses and proposes the expiries.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -17,52 +18,52 @@ use crate::time::Time;
 
 const MILLION: u128 = 1_000_000;
 
-/// A lease that this node knows of.
+/// The timer of one client lease.
 #[derive(Copy, Clone, Debug)]
 struct Held {
     ttl: Duration,
     born: Slot,
-    /// When this node heard of it.
+    /// When this node learned of the grant.
     heard: Time,
-    /// When it may end.
+    /// The earliest time at which the lease may expire.
     until: Time,
-    /// Its place among the deadlines: at `until` or before. A keep-alive does not move it.
+    /// The lease's key in the deadline queue, at or before `expires_at`. A keep-alive does not change it.
     queued: Time,
-    /// K5: its end is proposed.
+    /// K5: whether the expiry has been proposed.
     ending: bool,
 }
 
 /// The result of a keep-alive.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
 pub enum Renewal {
-    /// The lease has its full time again.
+    /// The lease was reset to its full TTL.
     Renewed {
-        /// That time.
+        /// The lease's TTL.
         ttl: Duration,
     },
     /// There is no such lease.
     Unknown,
-    /// It cannot be said yet: to be asked again.
+    /// The result is not known yet. Retry later.
     Later,
 }
 
 /// The remaining time of a lease.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
 pub enum Left {
-    /// It exists.
+    /// The lease exists.
     Left {
-        /// Its full time.
+        /// The TTL with which the lease was granted.
         ttl: Duration,
         /// The remaining time.
         left: Duration,
     },
     /// There is no such lease.
     Unknown,
-    /// It cannot be said yet: to be asked again.
+    /// The result is not known yet. Retry later.
     Later,
 }
 
-/// Keeps the time of all leases while its node leads.
+/// Tracks all client leases, and runs their timers while its node is the leader.
 #[derive(Clone, Debug, Default)]
 pub struct Lessor {
     drift_ppm: u32,
@@ -71,23 +72,24 @@ pub struct Lessor {
     deadlines: BTreeSet<(Time, i64)>,
     /// The ballot under which the node leads.
     leads: Option<Ballot>,
-    /// The newest leader that keeps the time, as far as the log is applied here.
+    /// The newest leadership term recorded in the applied log.
     term: Ballot,
     looked: Option<Time>,
-    /// Nothing ends before.
+    /// No lease expires before this time.
     grace: Time,
 }
 
-/// K4: whether an end that was found by the leader of ballot `by` counts, when the leader of ballot `term` was the last to begin
-/// keeping the time.
+/// K4: returns whether an expiry proposed by the leader of ballot `by` is valid, where `term` is the newest leadership
+/// term recorded in the log.
 #[must_use]
 pub fn heeds_expiry(term: Ballot, by: Ballot) -> bool {
     by >= term || mutated(Mutant::OldTermHeeded)
 }
 
 impl Lessor {
-    /// Knows no lease yet. Clocks may be wrong by `drift_ppm` parts in a million. A lessor that is not asked what is
-    /// [`overdue`](Lessor::overdue) for longer than `pause` was suspended, or could not hear keep-alives.
+    /// Creates a lessor without leases, for clocks that drift by at most `drift_ppm` parts per million. If
+    /// [`take_expired`](Lessor::take_expired) is not called for longer than `pause`, the lessor assumes that it was
+    /// suspended or could not receive keep-alives.
     #[must_use]
     pub fn new(drift_ppm: u32, pause: Duration) -> Lessor {
         Lessor {
@@ -97,33 +99,33 @@ impl Lessor {
         }
     }
 
-    /// How many leases there are.
+    /// Returns the number of leases.
     #[must_use]
     pub fn len(&self) -> usize {
         self.leases.len()
     }
 
-    /// Whether there is none.
+    /// Returns whether there are no leases.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.leases.is_empty()
     }
 
-    /// Whether there is a lease of this name.
+    /// Returns whether a lease with this ID exists.
     #[must_use]
     pub fn knows(&self, id: i64) -> bool {
         self.leases.contains_key(&id)
     }
 
-    /// The names of all leases, from the one that ends first. Only the leader knows of keep-alives.
+    /// Returns the IDs of all leases in order of expiry. Only the leader's order reflects keep-alives.
     pub fn names(&self) -> impl Iterator<Item = i64> {
         let ends = self.leases.iter().map(|(id, held)| (held.until, held.born, *id));
         ends.collect::<BTreeSet<_>>().into_iter().map(|(_, _, id)| id)
     }
 
-    // ---- what the log says ----
+    // ---- Inputs from the log ----
 
-    /// A lease was granted in the slot `born`, for so long.
+    /// Adds a lease that was granted in slot `born`.
     pub fn granted(&mut self, now: Time, id: i64, ttl: Duration, born: Slot) {
         let until = now + stretched(ttl, self.drift_ppm);
         self.ended(id);
@@ -141,14 +143,15 @@ impl Lessor {
         );
     }
 
-    /// A lease is gone.
+    /// Removes a lease that has expired or was revoked.
     pub fn ended(&mut self, id: i64) {
         if let Some(held) = self.leases.remove(&id) {
             self.deadlines.remove(&(held.queued, id));
         }
     }
 
-    /// K3: the leader of this ballot keeps the time. If that is this node, each lease has its full time from now on.
+    /// K3: records that the leader of ballot `term` now runs the timers. If that is this node, every lease restarts
+    /// with its full TTL.
     pub fn begin_term(&mut self, now: Time, term: Ballot) {
         self.term = self.term.max(term);
         if self.keeps_time() {
@@ -169,9 +172,9 @@ impl Lessor {
         }
     }
 
-    // ---- what the node says ----
+    // ---- Inputs from the node ----
 
-    /// Under which ballot the node leads, if it does.
+    /// Sets the ballot under which the node leads, or `None` if it does not lead.
     pub fn lead(&mut self, now: Time, ballot: Option<Ballot>) {
         if self.leads == ballot {
             return;
@@ -183,7 +186,7 @@ impl Lessor {
         }
     }
 
-    /// K3: what the log has to say before this node may keep the time.
+    /// K3: returns the term that must be recorded in the log before this node may run the timers.
     #[must_use]
     pub fn wants_term(&self) -> Option<Ballot> {
         self.leads
@@ -195,7 +198,8 @@ impl Lessor {
             .is_some_and(|ballot| ballot == self.term || mutated(Mutant::TermUnlogged))
     }
 
-    /// K2: a keep-alive that arrived at `arrived`, when this node led under `ballot` and no other node led.
+    /// K2: handles a keep-alive that arrived at `arrived`, when this node was confirmed as the only leader, under
+    /// `ballot`.
     pub fn renew(&mut self, ballot: Ballot, arrived: Time, id: i64) -> Renewal {
         if self.leads != Some(ballot) {
             return Renewal::Later;
@@ -204,7 +208,7 @@ impl Lessor {
         let Some(held) = self.leases.get_mut(&id) else {
             return Renewal::Unknown;
         };
-        // K5: it is unknown whether that end will be chosen.
+        // K5: it is unknown whether a proposed expiry will be chosen.
         if !keeps_time || (held.ending && !mutated(Mutant::EndingRenewed)) {
             return Renewal::Later;
         }
@@ -217,7 +221,7 @@ impl Lessor {
         Renewal::Renewed { ttl: held.ttl }
     }
 
-    /// How much time a lease has left, for a question that came when this node led under `ballot`.
+    /// Returns the remaining time of a lease, for a query that arrived while this node led under `ballot`.
     #[must_use]
     pub fn left(&self, ballot: Ballot, now: Time, id: i64) -> Left {
         if self.leads != Some(ballot) {
@@ -233,16 +237,16 @@ impl Lessor {
         }
     }
 
-    /// The leases whose time has passed, at most `most`, each with the slot of its grant, and the term in whose name their end
-    /// may be proposed. Each is told once; [`again`](Lessor::again) has it told anew. To be asked all the time while the leader
-    /// hears a quorum, and never while it does not.
+    /// Returns up to `most` expired leases, each with the slot of its grant, and the term under which to propose their
+    /// expiry. Each lease is returned once, unless it is passed to [`retry_expiry`](Lessor::retry_expiry). Call this
+    /// regularly while the leader can reach a quorum, and never while it cannot.
     pub fn overdue(&mut self, now: Time, most: usize) -> Option<(Ballot, Vec<(i64, Slot)>)> {
         let paused = self
             .looked
             .replace(now)
             .map_or(Duration::ZERO, |looked| now.since(looked));
         if paused > self.pause {
-            // Keep-alives that waited come first.
+            // Allow a grace period for the keep-alives that were queued during the pause.
             self.grace = now + paused.min(self.pause * 4);
         }
         let by = self.leads.filter(|_| self.keeps_time() && now >= self.grace)?;
@@ -264,7 +268,7 @@ impl Lessor {
         (!found.is_empty()).then_some((by, found))
     }
 
-    /// The end of these leases was proposed, and may not have been chosen.
+    /// Queues these leases for expiry again, because the proposal may not have been chosen.
     pub fn again(&mut self, now: Time, leases: &[(i64, Slot)]) {
         for (id, born) in leases {
             if let Some(held) = self.leases.get_mut(id)
@@ -278,7 +282,8 @@ impl Lessor {
     }
 }
 
-/// K1: what a clock that is too fast has to show before a clock that is too slow has shown `ttl`: `ttl · (1 + ρ) / (1 − ρ)`.
+/// K1: returns `ttl · (1 + ρ) / (1 − ρ)`, the time that the fastest clock must measure for `ttl` to have elapsed on the
+/// slowest.
 fn stretched(ttl: Duration, drift_ppm: u32) -> Duration {
     let drift = u128::from(drift_ppm).min(MILLION / 2);
     let nanos = (ttl.as_nanos() * (MILLION + drift)).div_ceil(MILLION - drift);
@@ -310,14 +315,14 @@ mod tests {
         }
     }
 
-    /// Looks every second from `from` on until something is overdue.
+    /// Polls every second from `from` on, until a lease expires.
     fn first_end(lessor: &mut Lessor, from: u64) -> (u64, Vec<i64>) {
         for second in from..from + 1000 {
             if let Some((_, found)) = lessor.overdue(at(second), 100) {
                 return (second, found.into_iter().map(|(id, _)| id).collect());
             }
         }
-        panic!("nothing ends")
+        panic!("no lease expires")
     }
 
     /// A lessor that leads under ballot 1 from second 0 on and has two leases.
@@ -364,7 +369,11 @@ mod tests {
         assert_eq!(lessor.wants_term(), Some(ballot(3)));
         assert_eq!(lessor.overdue(at(41), 9), None, "K3");
         lessor.begin_term(at(42), ballot(3));
-        assert_eq!(lessor.renew(ballot(1), at(42), 7), Renewal::Later, "of another reign");
+        assert_eq!(
+            lessor.renew(ballot(1), at(42), 7),
+            Renewal::Later,
+            "from an earlier term"
+        );
         assert_eq!(first_end(&mut lessor, 42), (52, vec![7]));
         assert!(heeds_expiry(ballot(3), ballot(3)) && !heeds_expiry(ballot(3), ballot(1)));
     }

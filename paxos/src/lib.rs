@@ -1,62 +1,64 @@
-//! Flexible Multi-Paxos as a pure state machine: the messages that a node may send next.
+//! Flexible Multi-Paxos as a pure state machine.
 //!
-//! A [`Replica`] is one node's acceptor, learner and (at times) leader. It gets events ([`Input`]) and returns
-//! tasks ([`Output`]): records to make durable, messages to send before or after that, chosen entries to
-//! apply, clients to answer. Time and randomness are arguments. There is no clock, socket, disk, thread or `async` in
-//! here, and with `no_std` none can creep in; so the simulator runs exactly this code, and one seed is one run.
+//! A [`Replica`] is one node's acceptor, learner and, at times, leader. It consumes [`Input`]s and produces
+//! [`Output`]s: records to persist, messages to send, chosen entries to apply, and responses to clients. Time and
+//! randomness are arguments. The crate uses no clock, socket, disk, thread or `async`, which `no_std` enforces. So the
+//! simulator runs exactly this code, and a seed determines a run.
 //!
-//! The rules that make it safe are numbered in `docs/protocol.md` (A1, L3, C1 …), and each number stands at the line
-//! that implements the rule:
+//! The safety rules are numbered in `docs/protocol.md` (A1, L3, C1 …), and each number is cited at the line that
+//! implements the rule.
 //!
 //! | module | content |
 //! |---|---|
-//! | `replica` | begin here: holds the parts, routes inputs |
-//! | `context` | what all parts share: options, time, log, configurations, paths, disk, outputs |
-//! | `reign` | a leader together with the parts that it works on |
+//! | `replica` | start here: owns the components, and routes inputs |
+//! | `context` | shared state: options, time, log, configurations, paths, disk, outputs |
+//! | `leader_context` | the leader's state, borrowed together with the other components |
 //! | `log`, `ballot`, `value` | the slots that a node holds, their ballots and content |
 //! | `message`, `member` | the messages between nodes, and their addresses |
 //! | `acceptor` | promises and votes (A1–A3, A8, A9, L10) |
 //! | `leader` | proposals, counting votes, announcing (L3–L5, L8) |
-//! | `heartbeat`, `follower` | heartbeats, health, and a leader's knowledge of each member (D1, E3) |
-//! | `extent` | the extent of a disk's record, and the detection of old copies (A10) |
-//! | `election` | suspecting, canvassing, following, giving way (E1, E2, L6) |
-//! | `candidacy`, `phase_one` | standing and collecting promises (L1, L2, L3, L7, L9) |
+//! | `heartbeat`, `follower` | heartbeats, health, and the progress of each member (D1, E3) |
+//! | `watermark` | detection of disks that have lost records (A10) |
+//! | `election` | failure detection, pre-vote, following, stepping down (E1, E2, L6) |
+//! | `candidacy`, `phase_one` | campaigning and collecting promises (L1, L2, L3, L7, L9) |
 //! | `learner` | chosen values, applied in order (C1, C2) |
 //! | `catch_up` | fetching missed values (C1) |
-//! | `snapshot` | a copy of a peer's state, for a node behind every log (C3) |
+//! | `snapshot` | snapshot transfer, for a node that cannot catch up from any log (C3) |
 //! | `trimming` | removal of slots from the journal (C4) |
-//! | `space` | a disk that is full, or stalls (E5) |
-//! | `backlog` | the bound on data that waits for the disk (E6) |
-//! | `repetition` | what is sent again, and when (N1–N3) |
-//! | `witness` | votes that clients' nodes hear themselves (C5) |
-//! | `names` | commands that come back to their node by name (N9) |
+//! | `space` | full and stalled disks (E5) |
+//! | `backlog` | the limit on data that waits for the disk (E6) |
+//! | `retransmission` | what is sent again, and when (N1–N3) |
+//! | `witness` | sending votes directly to the clients' nodes (C5) |
+//! | `payload_elision` | omitting payloads that the receiver already has (N9) |
 //! | `relay` | one copy of each value for each region (N6 to N8) |
 //! | `paths` | round trips |
-//! | `hand_over` | hand-over of leadership on request (E4) |
+//! | `transfer` | leadership transfer (E4) |
 //! | `reads` | linearizable reads (D1, D2, D6) |
-//! | `lease` | a leader's lease: reads without a round, and the age of a state (D3–D5, D7) |
-//! | `lending`, `read_lease` | reads at every node, without asking the leader (D10–D15) |
-//! | `clock_rate` | the rates of the peers' clocks (D8) |
-//! | `questions` | questions that only a leader can answer (K2) |
-//! | `lessor` | the time of the leases that clients hold; beside the replica, not in it (K1–K5) |
+//! | `lease` | leader leases, and the staleness of a state (D3–D5, D7) |
+//! | `local_reads`, `read_lease` | reads at every node, under read leases (D10–D15) |
+//! | `clock_rate` | detection of clock drift (D8) |
+//! | `queries` | queries that only the leader can answer (K2) |
+//! | `lessor` | expiry of client leases; separate from the replica (K1–K5) |
 //! | `configurations` | the configuration of each slot, and the validity of changes (R1, R2) |
-//! | `operator` | changes from operator to log, and their outcomes (R2, X2) |
-//! | `reconfiguration` | changing members and quorum system: refusals, phase 1 of the new configuration, the window (R3–R5, R7) |
-//! | `admission` | which identities a change may take in (R9) |
-//! | `retirement` | the end of an old configuration, and of a leader or member that the new one leaves out (R6, R8) |
-//! | `proposals` | commands from client to log, tried again when in doubt, and their outcomes (L6, X1–X3) |
-//! | `queue`, `outstanding` | a request before and after it leaves for the log (X2, E7) |
-//! | `forwards` | commands between the node that took them and the leader (X2, N4) |
+//! | `change_requests` | queueing and forwarding of configuration changes, and their outcomes (R2, X2) |
+//! | `reconfiguration` | validating a change, phase 1 of the new configuration, filling the window (R3–R5, R7) |
+//! | `admission` | which identities a change may add (R9) |
+//! | `retirement` | retiring an old configuration, and removing its leader and members (R6, R8) |
+//! | `proposals` | commands from client to log, their retries and outcomes (L6, X1–X3) |
+//! | `queue`, `outstanding` | requests before and after they are proposed or forwarded (X2, E7) |
+//! | `forwards` | forwarding of commands to the leader (X2, N4) |
 //!
-//! A part keeps its fields private to its file, and gets the `Context` as an argument. A method belongs to the narrowest type that has all it
-//! needs: a part, `Leading` (the parts of a leader), `Reign` (a leader and other parts), or `Replica`, which alone writes and changes the role.
+//! Each component keeps its fields private to its file, and gets the `Context` as an argument. A method belongs to the
+//! narrowest type that has all it needs: a component, `LeaderState` (the components that only a leader has),
+//! `LeaderContext` (those and the other components), or `Replica`. Only `Replica` writes to the disk and changes the
+//! role.
 //!
-//! `effect` has the inputs and outputs, `event` a replica's reports about itself, `options` its initial data.
+//! `effect` defines the inputs and outputs, `event` the events for logs and metrics, and `options` the initial data.
 //!
-//! `mutant` lists the ways in which tests make it wrong on purpose, which no build but a test's contains; `harm` does what takes more than
-//! a line.
+//! `mutant` lists the deliberate bugs that tests can enable, and `mutant_helpers` has their longer implementations.
+//! Only test builds contain them.
 //!
-//! Not here: the meaning of commands, and the detection of repeated ones (X1). Both belong to the state machine.
+//! The meaning of commands and the detection of duplicates (X1) belong to the state machine, not to this crate.
 #![no_std]
 
 extern crate alloc;
@@ -74,6 +76,7 @@ mod clock_rate;
 mod codec;
 mod configurations;
 mod context;
+//ALIAS mod deprecated;
 mod effect;
 mod election;
 mod event;
@@ -123,6 +126,7 @@ pub use ballot::{Ballot, Slot};
 pub use change::{Change, Objection, Waivers};
 pub use codec::{CodecError, Pieces};
 pub use configurations::Configurations;
+//ALIAS pub use deprecated::*;
 pub use effect::{DiskSpace, Doubt, Entry, Input, Logged, Outcome, Output, Record, Refusal, RequestId, Write, WriteId};
 pub use event::{Abandoned, Event, LetGo, ServedBy};
 pub use extent::Extent;
@@ -139,5 +143,6 @@ pub use status::{MemberProgress, Standing, Status};
 pub use time::Time;
 pub use value::{Batch, Command, CommandId, MalformedBatch, Value};
 
-/// Whether this build can be made wrong: the feature `mutants` is on, which nothing that keeps data may have.
+/// Whether the `mutants` feature is enabled, which lets tests break the protocol's rules. A build that stores real data
+/// must not have it.
 pub const MUTABLE: bool = cfg!(feature = "mutants");

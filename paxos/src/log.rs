@@ -1,9 +1,10 @@
-//! The log as one node sees it: the window in memory, and the end of each prefix.
+//! A node's view of the log: the slots in memory, and the end of each prefix.
 //!
-//! `trimmed ≤ flushed ≤ applied ≤ handed ≤ chosen ≤ known`, but for a node whose state machine was lost: its `flushed`,
-//! `applied` and `handed` stay below `trimmed` until it has a snapshot (C3). Prefixes only grow, and only by the functions of
-//! [`Log`], each of which asserts that its prefix does not pass the next. Cells at or below `applied` are a cache for peers that
-//! are slightly behind; older ones are in the journal down to `trimmed`.
+//! The invariant is `trimmed ≤ flushed ≤ applied ≤ dispatched ≤ chosen ≤ known`. The exception is a node that has lost
+//! its state: its `flushed`, `applied` and `dispatched` stay below `trimmed` until it installs a snapshot (C3).
+//! Prefixes only grow, and only through the methods of [`Log`], each of which asserts that its prefix does not pass the
+//! next. Cells at or below `applied` are a cache for peers that are slightly behind; older slots are in the journal,
+//! down to `trimmed`.
 
 use alloc::collections::VecDeque;
 use core::hash::{Hash, Hasher};
@@ -16,7 +17,7 @@ use crate::value::Value;
 #[derive(Clone, Debug)]
 struct Cell {
     logged: Logged,
-    /// The write that makes it durable.
+    /// The write that makes the entry durable.
     write: WriteId,
 }
 
@@ -36,7 +37,7 @@ pub(crate) struct Log {
 }
 
 impl Log {
-    /// A log of which everything up to `applied` is in the state machine, durably.
+    /// Creates a log whose slots up to `applied` are durable in the state machine.
     pub(crate) fn new(trimmed: Slot, applied: Slot) -> Log {
         let base = applied.max(trimmed);
         Log {
@@ -52,42 +53,42 @@ impl Log {
         }
     }
 
-    /// Every slot up to here is gone from the journal.
+    /// Returns the last slot deleted from the journal.
     pub(crate) fn trimmed(&self) -> Slot {
         self.trimmed
     }
 
-    /// Effects up to here are durable in the state machine.
+    /// Returns the last slot whose effects are durable in the state machine.
     pub(crate) fn flushed(&self) -> Slot {
         self.flushed
     }
 
-    /// The state machine has applied everything up to here.
+    /// Returns the last slot applied to the state machine.
     pub(crate) fn applied(&self) -> Slot {
         self.applied
     }
 
-    /// Everything up to here was given to the applier.
+    /// Returns the last slot passed to the applier.
     pub(crate) fn handed(&self) -> Slot {
         self.handed
     }
 
-    /// Every slot up to here is known to be chosen, and its value is known.
+    /// Returns the end of the chosen prefix, in which the chosen value of every slot is known.
     pub(crate) fn chosen(&self) -> Slot {
         self.chosen
     }
 
-    /// Some peer has said that every slot up to here is chosen.
+    /// Returns the longest chosen prefix that any peer has reported.
     pub(crate) fn known(&self) -> Slot {
         self.known
     }
 
-    /// A peer says that every slot up to `slot` is chosen.
+    /// Records a chosen prefix that a peer has reported.
     pub(crate) fn raise_known(&mut self, slot: Slot) {
         self.known = self.known.max(slot);
     }
 
-    /// The slot after the chosen prefix is chosen, too.
+    /// Extends the chosen prefix by one slot.
     pub(crate) fn raise_chosen(&mut self, slot: Slot) {
         assert!(
             slot == self.chosen.next(),
@@ -98,28 +99,28 @@ impl Log {
         self.raise_known(slot);
     }
 
-    /// The slot after the handed prefix goes to the applier.
+    /// Records that the next slot is passed to the applier.
     pub(crate) fn raise_handed(&mut self, slot: Slot) {
         assert!(
             slot == self.handed.next() && slot <= self.chosen,
-            "slot {slot} is handed over after {}, and {} are chosen",
+            "slot {slot} is dispatched after {}, and {} are chosen",
             self.handed,
             self.chosen
         );
         self.handed = slot;
     }
 
-    /// The state machine has applied everything up to `slot`.
+    /// Records that the state machine has applied the slots up to `slot`.
     pub(crate) fn raise_applied(&mut self, slot: Slot) {
         assert!(
             slot <= self.handed,
-            "slot {slot} is reported applied but only {} was handed over",
+            "slot {slot} is reported applied but only {} was dispatched",
             self.handed
         );
         self.applied = self.applied.max(slot);
     }
 
-    /// Effects up to `slot` are durable in the state machine.
+    /// Records that the effects up to `slot` are durable in the state machine.
     pub(crate) fn raise_flushed(&mut self, slot: Slot) {
         assert!(
             slot <= self.applied,
@@ -129,7 +130,7 @@ impl Log {
         self.flushed = self.flushed.max(slot);
     }
 
-    /// C4: the journal forgets every slot up to `slot`.
+    /// C4: records that the journal deletes the slots up to `slot`.
     pub(crate) fn raise_trimmed(&mut self, slot: Slot) {
         assert!(
             slot <= self.flushed || mutated(Mutant::TrimmedUnflushed),
@@ -148,17 +149,17 @@ impl Log {
         self.cells.get(self.index(slot)?)?.as_ref()
     }
 
-    /// The content of a slot, if it is in memory.
+    /// Returns the content of a slot, if it is in memory.
     pub(crate) fn at(&self, slot: Slot) -> Option<&Logged> {
         self.cell(slot).map(|cell| &cell.logged)
     }
 
-    /// The value in a slot, if it is in memory.
+    /// Returns the value in a slot, if it is in memory.
     pub(crate) fn value(&self, slot: Slot) -> Option<&Value> {
         self.at(slot).map(Logged::value)
     }
 
-    /// The write that makes a slot's cell durable, if the cell is in memory.
+    /// Returns the write that makes a slot's cell durable, if the cell is in memory.
     pub(crate) fn write_of(&self, slot: Slot) -> Option<WriteId> {
         self.cell(slot).map(|cell| cell.write)
     }
@@ -177,7 +178,7 @@ impl Log {
         }
     }
 
-    /// The highest slot that holds anything, or the chosen prefix if that is higher.
+    /// Returns the highest slot that holds anything, or the chosen prefix if that is higher.
     pub(crate) fn last(&self) -> Slot {
         let held = self
             .cells
@@ -192,7 +193,8 @@ impl Log {
         self.bytes
     }
 
-    /// Bytes of the values in memory that are chosen, or voted for in `ballot`, in slots before `slot`; the chosen prefix counts whole.
+    /// Returns the bytes in memory of the whole chosen prefix, plus those of the slots before `slot` that are learned
+    /// or voted for in `ballot`.
     pub(crate) fn bytes_before(&self, ballot: Ballot, slot: Slot) -> usize {
         let open = (self.chosen.0 + 1..=self.last().0).map(Slot);
         let held = open.filter_map(|at| Some((at, self.at(at)?)));
@@ -201,13 +203,14 @@ impl Log {
         self.bytes - others.map(|(_, logged)| logged.value().size()).sum::<usize>()
     }
 
-    /// Every slot up to here is trimmed, or applied, durable in the journal as it was chosen, and no longer in memory.
+    /// Returns the last slot evicted from memory. Evicted slots are either trimmed, or applied and durable in the
+    /// journal with their chosen value.
     pub(crate) fn evicted(&self) -> Slot {
         self.base
     }
 
-    /// Lets go of the oldest applied cells while more than `keep` bytes are held. A cell whose write is not durable
-    /// stays: the journal could not answer for it yet.
+    /// Evicts the oldest applied cells while more than `keep` bytes are held. A cell whose write is not durable stays,
+    /// because it could not be read back from the journal yet.
     pub(crate) fn evict(&mut self, keep: usize, persisted: WriteId) {
         while self.base < self.applied && (self.bytes > keep || self.cells.len() > 1 << 16) {
             match self.cells.front() {
@@ -220,7 +223,8 @@ impl Log {
         }
     }
 
-    /// For [`Replica::fingerprint`](crate::Replica::fingerprint): of a cell's write, how far it is from being durable.
+    /// Hashes the state for [`Replica::fingerprint`](crate::Replica::fingerprint). Write IDs are hashed relative to
+    /// `persisted`.
     pub(crate) fn fingerprint(&self, persisted: WriteId, into: &mut impl Hasher) {
         let Log {
             base,

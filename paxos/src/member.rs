@@ -1,15 +1,15 @@
-//! The names by which messages are addressed (A8).
+//! The identifiers with which messages are addressed (A8).
 
 use core::fmt;
 
 use quorum::{Incarnation, Member, NodeId};
 
-/// Names one cluster; messages of another are ignored and counted (A8).
+/// Identifies a cluster. Messages from another cluster are ignored and counted (A8).
 #[derive(Copy, Clone, Eq, PartialEq, Ord, PartialOrd, Hash, Debug)]
 pub struct ClusterId(pub u64);
 
-/// A node with one incarnation of its disk, which is what a configuration has as a member. A message to another
-/// incarnation is not answered (A8).
+/// Identifies a member: a node with one incarnation of its disk. A message addressed to another incarnation is ignored
+/// (A8).
 #[derive(Copy, Clone, Eq, PartialEq, Ord, PartialOrd, Hash)]
 pub struct MemberId {
     /// The node.
@@ -19,7 +19,7 @@ pub struct MemberId {
 }
 
 impl MemberId {
-    /// The ID of a member of a configuration.
+    /// Returns the ID of a member of a configuration.
     #[must_use]
     pub fn of(member: &Member) -> MemberId {
         MemberId {

@@ -15,10 +15,12 @@ use crate::lease::{Echo, Moment, Pulse, Release};
 pub use crate::member::{ClusterId, MemberId};
 use crate::value::{Command, Value};
 
+//ALIAS pub use crate::deprecated::in_message::*;
+
 /// A message with its full address (A8).
 #[derive(Clone, PartialEq, Debug)]
 pub struct Envelope {
-    /// The cluster in which it was said.
+    /// The cluster that the message belongs to.
     pub cluster: ClusterId,
     /// The sender.
     pub from: MemberId,
@@ -33,29 +35,30 @@ pub struct Envelope {
 /// A vote that an acceptor reports in a promise.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Vote {
-    /// Where.
+    /// The slot of the vote.
     pub slot: Slot,
-    /// Under which ballot.
+    /// The ballot of the vote.
     pub ballot: Ballot,
-    /// For what.
+    /// The value voted for.
     pub value: Value,
 }
 
-/// Names a snapshot: a copy of the state machine as it was at one slot, which travels in numbered pieces (C3).
+/// Identifies a snapshot: the state machine's state as of one slot, transferred in numbered pieces (C3).
 #[derive(Copy, Clone, Eq, PartialEq, Ord, PartialOrd, Hash, Debug)]
 pub struct SnapshotId {
-    /// The applied slot that it shows: the effects of every slot up to here are in it, and of none above.
+    /// The last slot applied in the snapshot.
     pub slot: Slot,
-    /// A number that the serving process gave it, drawn so that no other snapshot of that slot has it.
+    /// A number chosen by the serving process to distinguish snapshots of the same slot.
     pub serial: u64,
 }
 
-/// How urgent a message is: kinds of different urgency travel on streams of their own and never wait for each other.
+/// The priority of a message. Each priority has its own stream, so messages of different priorities never block each
+/// other.
 #[derive(Copy, Clone, Eq, PartialEq, Ord, PartialOrd, Debug)]
 pub enum Urgency {
-    /// Small and waited for: heartbeats, votes, elections, read confirmations.
+    /// Small, latency-sensitive messages: heartbeats, votes, elections and read confirmations.
     Control,
-    /// The log as it grows.
+    /// Replication of new log entries.
     Replication,
     /// Catch-up, which may be large and can wait.
     Bulk,
@@ -110,31 +113,32 @@ messages! {
     SnapshotGone,
 }
 
-/// E1: "is your leader silent too, and is my log not hopelessly behind yours?" Asked before a ballot is raised.
+/// E1: a pre-vote request, sent before a node raises its ballot. It asks whether the receiver has lost its leader too,
+/// and whether the sender can still catch up from the receiver's log.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Canvass {
-    /// Distinguishes one canvass of a node from its next.
+    /// The number of this pre-vote among the sender's attempts.
     pub attempt: u64,
-    /// The chosen prefix of the node that asks.
+    /// The sender's chosen prefix.
     pub chosen: Slot,
-    /// A10: how far the record on the receiver's disk has reached, as far as the sender knows.
+    /// A10: the watermark that the sender remembers for the receiver's disk.
     pub remembered: Extent,
 }
 
-/// Answer to [`Message::Canvass`].
+/// The response to a pre-vote request, [`Message::Canvass`].
 #[derive(Clone, PartialEq, Debug)]
 pub struct CanvassReply {
     /// The attempt that is answered.
     pub attempt: u64,
-    /// Whether the sender would let the asker try.
+    /// Whether the pre-vote is granted.
     pub granted: bool,
     /// The highest ballot that the sender has promised.
     pub promised: Ballot,
     /// The chosen prefix of the sender.
     pub chosen: Slot,
-    /// A10: how far the record on the receiver's disk has reached, as far as the sender knows.
+    /// A10: the watermark that the sender remembers for the receiver's disk.
     pub remembered: Extent,
-    /// The extents of all members' disks: a candidate passes on what it was told.
+    /// The watermarks of all members that the sender knows, which a candidate passes on.
     pub others: Vec<(MemberId, Extent)>,
 }
 
@@ -143,11 +147,11 @@ pub struct CanvassReply {
 pub struct Prepare {
     /// The candidate's ballot.
     pub ballot: Ballot,
-    /// First slot asked about; everything above is asked about as well.
+    /// The first slot that the promise must cover, along with all later ones.
     pub from: Slot,
-    /// E4: the leases that the leader gave back in favour of this candidate.
+    /// E4: the leases that the previous leader released for this candidate.
     pub release: Option<Release>,
-    /// A10: how far the record on the receiver's disk has reached, as far as the sender knows.
+    /// A10: the watermark that the sender remembers for the receiver's disk.
     pub remembered: Extent,
 }
 
@@ -156,9 +160,9 @@ pub struct Prepare {
 pub struct Promise {
     /// The ballot that is promised.
     pub ballot: Ballot,
-    /// First slot that this page speaks of.
+    /// The first slot that this page covers.
     pub from: Slot,
-    /// Last slot that this page speaks of; `None`: it speaks of all that follow, and is the last page.
+    /// The last slot that this page covers. `None` marks the last page, which covers all later slots.
     pub to: Option<Slot>,
     /// The votes in that range, in slot order. Slots ≤ `chosen` are left out: they are decided (L7).
     pub votes: Vec<Vote>,
@@ -190,16 +194,16 @@ pub struct Accepted {
     pub slot: Slot,
 }
 
-/// A1, A2: the sender has promised a higher ballot than the one it was asked for.
+/// A1, A2: rejects a ballot, because the sender has promised a higher one.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Reject {
-    /// The ballot that is refused.
+    /// The rejected ballot.
     pub ballot: Ballot,
     /// The sender's promise.
     pub promised: Ballot,
 }
 
-/// L10: the slot of an `Accept` was decided long ago.
+/// L10: the response to an `Accept` for a slot that is already in the sender's chosen prefix.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Decided {
     /// The ballot of the `Accept` that is answered.
@@ -217,15 +221,15 @@ pub struct Commit {
     pub chosen: Slot,
 }
 
-/// An [`Accept`], or a [`Commit`] without a proposal, that concerns others as well: members to which the receiver passes it on (N6), or which hear of
-/// the vote (C5).
+/// An [`Accept`], or a [`Commit`] if there is no proposal, with routing information: the members to which the receiver
+/// forwards it (N6), and the witnesses to which it sends its vote (C5).
 #[derive(Clone, PartialEq, Debug)]
 pub struct Relay {
     /// The leader.
     pub from: MemberId,
     /// The newest configuration that the leader knows.
     pub epoch: Epoch,
-    /// The members to which the receiver passes it on.
+    /// The members to which the receiver forwards the message.
     pub to: Vec<MemberId>,
     /// The leader's ballot.
     pub ballot: Ballot,
@@ -233,9 +237,10 @@ pub struct Relay {
     pub chosen: Slot,
     /// The slot, and the value proposed there.
     pub proposal: Option<(Slot, Value)>,
-    /// The members that hear of each vote for it, besides the leader.
+    /// The members that receive each vote for the proposal, in addition to the leader.
     pub witnesses: Vec<MemberId>,
-    /// N9: the receiver's own commands in the value travel without their payloads; a checksum of the whole value.
+    /// N9: if set, the payloads of the receiver's own commands are omitted, and this is the checksum of the complete
+    /// value.
     pub named: Option<u64>,
 }
 
@@ -244,23 +249,23 @@ pub struct Relay {
 pub struct Heartbeat {
     /// The leader's ballot.
     pub ballot: Ballot,
-    /// Counts heartbeats of that ballot.
+    /// The number of the heartbeat round within this ballot.
     pub round: u64,
     /// C1: every slot up to here is chosen.
     pub chosen: Slot,
-    /// D2: every slot that phase 1 of this ballot showed might be chosen is at or below this one.
+    /// D2: the highest slot that phase 1 of this ballot found to be possibly chosen.
     pub horizon: Slot,
     /// Every member has this prefix durably applied: no member will ask for it again.
     pub everywhere: Slot,
-    /// Whether the leader still hears a phase-2 quorum (E3).
+    /// Whether the leader can still reach a phase-2 quorum (E3).
     pub healthy: bool,
     /// R6: every configuration before this one is retired.
     pub oldest: Epoch,
-    /// Times, for leases and the age of states (D3, D6).
+    /// The timing fields for leases and staleness bounds (D3, D6).
     pub pulse: Pulse,
-    /// A10: how far the record on the receiver's disk has reached, as far as the leader knows.
+    /// A10: the watermark that the leader remembers for the receiver's disk.
     pub remembered: Extent,
-    /// The extents of all members' disks, for the receiver to remember as well; now and then.
+    /// The watermarks of all members, for the receiver to remember. Empty in most rounds.
     pub others: Vec<(MemberId, Extent)>,
 }
 
@@ -275,27 +280,28 @@ pub struct HeartbeatAck {
     pub chosen: Slot,
     /// The prefix whose effects are durable at the sender.
     pub flushed: Slot,
-    /// How far the record on the sender's disk reaches: what it knows without asking a peer (R6, A10).
+    /// The watermark of the sender's disk, which shows what it could recover without a peer (R6, A10).
     pub extent: Extent,
-    /// Times, and whether the sender could lead (D3, D6, E4).
+    /// The timing fields, and whether the sender could lead (D3, D6, E4).
     pub echo: Echo,
 }
 
-/// E4: the leader asks the receiver to take its place at once. It proposes nothing more, and all that it proposed is chosen.
+/// E4: a leadership transfer, which asks the receiver to campaign immediately. The leader has stopped proposing, and
+/// all its proposals are chosen.
 #[derive(Clone, PartialEq, Debug)]
 pub struct HandOver {
-    /// The leases that it gives back.
+    /// The leases that the leader releases.
     pub release: Release,
     /// C1: every slot up to here is chosen.
     pub chosen: Slot,
 }
 
-/// Commands of a node that does not lead, for the leader of `ballot` and no other.
+/// Commands that a follower forwards to the leader of `ballot`. No other leader may accept them.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Forward {
     /// The ballot under which the sender believes the receiver to lead.
     pub ballot: Ballot,
-    /// Grows with every `Forward` of the sender's process; a leader takes none twice.
+    /// Increases with every `Forward` of the sender's process. A leader handles each number once.
     pub number: u64,
     /// The commands.
     pub commands: Vec<Command>,
@@ -306,88 +312,90 @@ pub struct Forward {
 pub struct ForwardRefused {
     /// The ballot to which they were forwarded.
     pub ballot: Ballot,
-    /// The process whose commands they are.
+    /// The boot ID of the process that forwarded the commands.
     pub boot: u64,
-    /// Why.
+    /// Why the commands were rejected.
     pub reason: Refusal,
-    /// Sequence numbers of the refused commands.
+    /// Sequence numbers of the rejected commands.
     pub sequences: Vec<u64>,
 }
 
-/// An operator's change, for the leader of `ballot` and no other. Numbered together with [`Message::Forward`].
+/// A configuration change forwarded to the leader of `ballot`. No other leader may accept it. It shares its numbering
+/// with [`Message::Forward`].
 #[derive(Clone, PartialEq, Debug)]
 pub struct ForwardChange {
     /// The ballot under which the sender believes the receiver to lead.
     pub ballot: Ballot,
-    /// Grows with everything that the sender's process forwards; a leader takes nothing twice.
+    /// Increases with every message that the sender's process forwards. A leader handles each number once.
     pub number: u64,
     /// The change.
     pub change: Change,
-    /// Risks that the operator accepts (R5, R7).
+    /// The risks that the administrator accepts (R5, R7).
     pub waivers: Waivers,
 }
 
-/// R6: the configuration of that epoch has taken over, and the receiver is no member of it: it is not needed any more.
+/// R6: notifies the receiver that the configuration of `epoch` is in force without it, so that it may stop.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Retired {
     /// The epoch.
     pub epoch: Epoch,
 }
 
-/// D6: "which prefix must I have applied to serve reads that arrived by now?"
+/// D6: requests the prefix that the sender must have applied to serve the reads that have arrived so far.
 #[derive(Clone, PartialEq, Debug)]
 pub struct ReadIndex {
-    /// The process that asks.
+    /// The boot ID of the requesting process.
     pub boot: u64,
-    /// Names the question; later questions have larger numbers.
+    /// The number of the request. Later requests have larger numbers.
     pub batch: u64,
 }
 
 /// Answer to [`Message::ReadIndex`].
 #[derive(Clone, PartialEq, Debug)]
 pub struct ReadIndexReply {
-    /// The process that asked.
+    /// The boot ID of the requesting process.
     pub boot: u64,
-    /// The question.
+    /// The number of the request.
     pub batch: u64,
-    /// The prefix, or why it is not to be had.
+    /// The prefix, or why the request was rejected.
     pub result: Result<Slot, Refusal>,
 }
 
-/// D10: "for so long, nothing above this slot is applied anywhere." Since wire version 10.
+/// D10: a read lease, which guarantees that no slot above `prefix` is applied anywhere until it expires. Since wire
+/// version 10.
 #[derive(Clone, PartialEq, Debug)]
 pub struct ReadLease {
-    /// The receiver's clock in an answer that the leader had when it said this.
+    /// The start of the lease: the receiver's own timestamp from a response that the leader had received.
     pub since: Moment,
-    /// For how long from then on.
+    /// The duration of the lease from `since`.
     pub span: Duration,
-    /// The slot.
+    /// The highest slot that may be applied anywhere during the lease.
     pub prefix: Slot,
 }
 
-/// K2: "answer this, if you lead." Since wire version 6, as its answer.
+/// K2: a query that only the leader may answer. Since wire version 6, like its response.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Ask {
-    /// The process that asks.
+    /// The boot ID of the requesting process.
     pub boot: u64,
-    /// Names the question.
+    /// The number of the query.
     pub number: u64,
-    /// The question, which only the leader's node understands.
+    /// The query, which is opaque to the core.
     pub question: Bytes,
 }
 
-/// Answer to [`Message::Ask`].
+/// The response to a query, [`Message::Ask`].
 #[derive(Clone, PartialEq, Debug)]
 pub struct Told {
-    /// The process that asked.
+    /// The boot ID of the requesting process.
     pub boot: u64,
-    /// The question.
+    /// The number of the query.
     pub number: u64,
     /// The answer, or why there is none.
     pub result: Result<Bytes, Refusal>,
 }
 
-/// C1: "send me the chosen values from here on."
+/// C1: requests the chosen values of a range of slots.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Fetch {
     /// First slot wanted.
@@ -407,48 +415,49 @@ pub struct Chosen {
     pub chosen: Slot,
 }
 
-/// The sender no longer has what was fetched (C3).
+/// The response to a [`Fetch`] for slots that the sender has trimmed (C3).
 #[derive(Clone, PartialEq, Debug)]
 pub struct Trimmed {
     /// Every slot up to here is gone.
     pub trimmed: Slot,
 }
 
-/// C3: "send me these pieces of a snapshot."
+/// C3: requests pieces of a snapshot.
 #[derive(Clone, PartialEq, Debug)]
 pub struct AskSnapshot {
-    /// A snapshot of an earlier slot is of no use to the asker.
+    /// The oldest slot whose snapshot is useful to the requester.
     pub least: Slot,
-    /// Which snapshot; `None`: a new one.
+    /// The snapshot, or `None` to request a new one.
     pub snapshot: Option<SnapshotId>,
     /// The first piece wanted; pieces are numbered from 0.
     pub from: u64,
-    /// How many pieces are wanted, if there are so many.
+    /// The maximum number of pieces.
     pub count: u64,
 }
 
 /// One piece of a snapshot.
 #[derive(Clone, PartialEq, Debug)]
 pub struct SnapshotPiece {
-    /// Which snapshot.
+    /// The snapshot that the piece belongs to.
     pub snapshot: SnapshotId,
-    /// Which piece, from 0.
+    /// The number of the piece, from 0.
     pub number: u64,
-    /// Whether it is the last.
+    /// Whether this is the last piece.
     pub last: bool,
     /// Bytes for the state machine, with checksums of their own.
     pub payload: Bytes,
 }
 
-/// The sender no longer has that snapshot, or cannot make one: ask for a new one, or another node.
+/// The sender no longer has the snapshot, or cannot create one. The receiver should request a new one, or try another
+/// node.
 #[derive(Clone, PartialEq, Debug)]
 pub struct SnapshotGone {
-    /// Which snapshot; `None`: it was asked for a new one.
+    /// The requested snapshot, or `None` if a new one was requested.
     pub snapshot: Option<SnapshotId>,
 }
 
 impl Message {
-    /// The ballot in whose name this is said, if only that ballot's leader may say it.
+    /// Returns the message's ballot, if only the leader of that ballot may send the message.
     pub(crate) fn reign(&self) -> Option<Ballot> {
         match self {
             Message::Prepare(Prepare { ballot, .. })
@@ -460,7 +469,7 @@ impl Message {
         }
     }
 
-    /// The first wire version that has it: an older peer must not be sent it.
+    /// Returns the first wire version that has this message. It must not be sent to an older peer.
     #[must_use]
     pub fn since(&self) -> u16 {
         match self {
@@ -471,7 +480,7 @@ impl Message {
         }
     }
 
-    /// Which stream carries it.
+    /// Returns the priority, which selects the stream that carries the message.
     #[must_use]
     pub fn urgency(&self) -> Urgency {
         match self {

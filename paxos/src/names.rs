@@ -1,8 +1,9 @@
-//! Commands that come back to the node that has forwarded them: by name, without their bytes (rule N9).
+//! Omits from a proposal the payloads that its receiver forwarded itself (rule N9).
 //!
-//! A client's command crosses the long way to the leader, and as part of a proposal it would cross it again. But the node that forwarded it keeps
-//! it until it is answered. So the proposal that this node gets has the names of its own commands only, and a checksum of the whole value. If the
-//! node lacks one of these commands, it ignores the proposal like a lost one, and gets it again with all bytes (N2).
+//! A client's command crosses the wide-area link to the leader, and would cross it again as part of a proposal. But the
+//! node that forwarded the command keeps it until it is answered. So the proposal to that node has only the IDs of its
+//! own commands, and a checksum of the complete value. If the node lacks one of these commands, it ignores the proposal
+//! as if it were lost, and the retransmission has all payloads (N2).
 //!
 //! Values that an earlier leader may have proposed are sent whole, because their node may have dropped their commands.
 
@@ -17,7 +18,7 @@ use crate::proposals::Proposals;
 use crate::value::{Batch, Command, CommandId, Value};
 
 impl Value {
-    /// A checksum, which hardly any two values share.
+    /// Returns a non-cryptographic checksum of the value.
     pub(crate) fn checksum(&self) -> u64 {
         let Value::Commands(batch) = self else { return 0 };
         let mut words = batch.as_bytes().chunks_exact(8);
@@ -50,7 +51,7 @@ impl Value {
         Some(Value::Commands(Batch::pack(&commands?)))
     }
 
-    /// The value for a node that has forwarded some of its commands.
+    /// Returns the value without the payloads of the commands that node `of` has forwarded.
     pub(crate) fn without_payloads(&self, of: NodeId) -> Value {
         self.with_payloads(of, |_| Some(Bytes::new()))
             .expect("each command has a payload, if an empty one")
@@ -58,7 +59,8 @@ impl Value {
 }
 
 impl Proposals {
-    /// N9: a value whose commands of this node came without their payloads, as it was proposed.
+    /// N9: restores the payloads of this node's own commands in `value`. Returns `None` if one is missing or the
+    /// checksum differs.
     pub(crate) fn completed(&self, cx: &Context, value: &Value, checksum: u64) -> Option<Value> {
         let forwarded = |id: &CommandId| {
             self.outstanding

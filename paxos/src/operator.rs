@@ -1,7 +1,8 @@
-//! Changes of configuration on their way from an operator to the log, and their outcomes (R2, X2).
+//! Queueing and forwarding of configuration changes, and their outcomes (R2, X2).
 //!
-//! They travel like commands: kept by the operator's node until it knows the outcome, forwarded once under a
-//! ballot, in doubt when that ballot's leader is deposed. Only the leader refuses, because only it knows the members' progress.
+//! Changes are handled like commands. The administrator's node keeps a change until it knows the outcome, and forwards
+//! it under one ballot only. The outcome is unknown if that ballot's leader is deposed. Only the leader validates a
+//! change, because only the leader knows the members' progress.
 
 use alloc::collections::VecDeque;
 
@@ -18,7 +19,7 @@ use crate::replica::Replica;
 use crate::time::Time;
 use crate::value::CommandId;
 
-/// Most changes that wait at one node. One at a time can be made, and one is all that an operator should want.
+/// The maximum number of changes queued at one node. It is small, because only one change can be made at a time.
 const MAX_CHANGES: usize = 8;
 
 /// A change that waits to be proposed or forwarded.
@@ -59,7 +60,7 @@ impl Changes {
         self.0.len() >= MAX_CHANGES
     }
 
-    /// It is tried again, before later ones.
+    /// Queues a change for a retry, ahead of later ones.
     pub(crate) fn push_front(&mut self, queued: QueuedChange) {
         self.0.push_front(queued);
     }
@@ -85,7 +86,7 @@ impl Context {
 }
 
 impl Proposals {
-    /// Forwards what is queued to the leader.
+    /// Forwards this node's queued changes to the leader.
     pub(crate) fn forward_changes(&mut self, cx: &mut Context, ballot: Ballot, leader: MemberId) {
         while let Some(queued) = self.changes.0.pop_front() {
             if queued.change.id.origin != cx.me().node {
@@ -97,19 +98,19 @@ impl Proposals {
         }
     }
 
-    /// The oldest change that waits at this leader, which is now answered or proposed.
+    /// Dequeues the oldest change, which the leader must now propose or reject.
     pub(crate) fn next_queued_change(&mut self, cx: &Context, ballot: Ballot) -> Option<(Change, Waivers)> {
         let queued = self.changes.0.pop_front()?;
         self.outstanding.keep_change(cx, ballot, None, &queued);
         Some((queued.change, queued.waivers))
     }
 
-    /// It is settled what became of a request of this process: true if its client still waits.
+    /// Stops tracking a request whose outcome is known. Returns whether its client is still waiting.
     pub(crate) fn forget_outstanding(&mut self, sequence: u64) -> bool {
         self.outstanding.forget(sequence)
     }
 
-    /// This leader does certainly not propose that change.
+    /// Rejects a change that this leader will certainly not propose.
     pub(crate) fn refuse_change(&mut self, cx: &mut Context, ballot: Ballot, change: &Change, reason: Refusal) {
         let CommandId { origin, boot, sequence } = change.id;
         if origin == cx.me().node {
@@ -124,7 +125,7 @@ impl Proposals {
 }
 
 impl Replica {
-    /// An operator of this node wants another configuration.
+    /// Queues a configuration change that an administrator has requested at this node.
     pub(crate) fn on_reconfigure(
         &mut self,
         id: RequestId,
@@ -153,7 +154,7 @@ impl Replica {
         self.proposals.schedule_sweep(&self.cx);
     }
 
-    /// A peer forwards what its operator asked for.
+    /// Queues a configuration change that a peer has forwarded.
     pub(crate) fn on_forward_change(&mut self, from: MemberId, forward: message::ForwardChange) {
         let message::ForwardChange {
             ballot,

@@ -20,66 +20,73 @@ pub struct Options {
     pub cluster: ClusterId,
     /// This node with the incarnation of its disk.
     pub me: MemberId,
-    /// Names this process; drawn at random at each start.
+    /// The boot ID, which identifies this process. It is random for each start.
     pub boot: u64,
     /// The configuration of slot 1 onwards.
     pub genesis: Configuration,
-    /// For a node that is no member of the first configuration: the one that it was told of when it was added. Until the
-    /// node has learned it from the log, this configuration only gives the addresses of the others.
+    /// The join configuration, for a node that is not an initial member. Until the node has learned that configuration
+    /// from the log, it only provides the addresses of the other members.
     pub introduced: Option<Configuration>,
-    /// How often a leader says that it is alive.
+    /// The interval between the leader's heartbeats.
     pub heartbeat_interval: Duration,
-    /// Heartbeats leave at multiples of their interval on this node's clock: those of all its logs in the same packets.
+    /// Whether heartbeats are sent at multiples of their interval on this node's clock, so that those of all its logs
+    /// share packets.
     pub heartbeats_together: bool,
-    /// Shortest silence after which a leader is suspected; the wait is drawn between one and two of these.
+    /// The minimum time without a heartbeat after which the leader is suspected. The actual timeout is random, between
+    /// one and two times this value.
     pub election_timeout: Duration,
-    /// This node leads a new log first: while nothing was ever promised it waits only until the others have opened theirs.
+    /// Whether this node bootstraps a new log. While it has promised nothing, it campaigns as soon as the other members
+    /// should have opened the log.
     pub founds: bool,
-    /// How much longer than others this node waits before it stands: 0 stands first.
+    /// How much longer than other nodes this one waits before it campaigns. A node with 0 campaigns first.
     pub reluctance: u32,
-    /// Leases for reads; `None`: neither asked for nor granted. A node that may have granted a lease must not be restarted with
-    /// a shorter one, or none, within the time of the old (D4).
+    /// The leader leases for reads. With `None`, leases are neither requested nor granted. A node that may have granted
+    /// a lease must not be restarted with a shorter one, or none, before the old one has expired (D4).
     pub lease: Option<LeaseOptions>,
-    /// Reads at every node.
+    /// The options of local reads.
     pub lending: LendingOptions,
-    /// A leader hands over by itself to a less reluctant node that could have led for so long; `None`: never (E4).
+    /// The leader automatically transfers leadership to a less reluctant node that has been able to lead for this long.
+    /// `None` disables that (E4).
     pub hand_back: Option<Duration>,
-    /// Most bytes of commands in one slot.
+    /// The maximum number of bytes of commands in one slot.
     pub max_batch_bytes: usize,
-    /// Most bytes of commands proposed and not yet chosen.
+    /// The maximum number of bytes of commands proposed and not yet chosen.
     pub max_inflight_bytes: usize,
-    /// Shortest time between the slots of a leader that has several in flight; gives batches time to fill.
+    /// The minimum time between proposals while several slots are in flight, which gives batches time to fill.
     pub batch_interval: Duration,
-    /// Slots in flight up to which a leader does not wait for a batch to fill.
+    /// While fewer slots than this are in flight, the leader does not wait for a batch to fill.
     pub eager_slots: usize,
-    /// Most commands that wait to be proposed or forwarded, or for their outcome.
+    /// The maximum number of commands that wait to be proposed or forwarded, or for their outcome.
     pub max_queued: usize,
-    /// Most bytes of commands that wait to be proposed or forwarded.
+    /// The maximum number of bytes of commands that wait to be proposed or forwarded.
     pub max_queued_bytes: usize,
-    /// Most bytes of writes that wait for this node's disk, and of values that wait to be applied (E6).
+    /// The maximum number of bytes of writes that wait for this node's disk, and of values that wait to be applied (E6).
     pub max_backlog_bytes: usize,
     /// Bytes of applied entries kept in memory for peers that are slightly behind.
     pub cache_bytes: usize,
-    /// Applied slots kept in the journal although every member has them …
+    /// The number of applied slots that the journal keeps although every member has them.
     pub keep_slots: u64,
-    /// … as long as their values have no more bytes than this.
+    /// The maximum size in bytes of the values kept by `keep_slots`.
     pub keep_bytes: u64,
-    /// Slots that the journal keeps at most for members that lack them, as far as this node's state holds them durably (C4).
+    /// The maximum number of slots that the journal keeps for lagging members, counting only slots that are durable in
+    /// this node's state (C4).
     pub max_log_slots: u64,
-    /// Bytes of values that it keeps at most for them. For a peer that has read a snapshot and not caught up yet four times as
-    /// many, or as many as it has read, if that is more, and any number of slots.
+    /// The maximum size in bytes of the values kept for lagging members. For a peer that is catching up after a
+    /// snapshot, the limit is four times this or the bytes of the snapshot that it has read, whichever is more, and
+    /// `max_log_slots` does not apply.
     pub max_log_bytes: u64,
-    /// Slots that are trimmed together, because forgetting a range costs about the same whatever its length …
+    /// The number of slots that are trimmed together, because deleting a range costs about the same whatever its
+    /// length.
     pub trim_step: u64,
-    /// … or fewer, if their values have more bytes than this.
+    /// Fewer than `trim_step` slots are trimmed if their values exceed this many bytes.
     pub trim_bytes: u64,
-    /// Most bytes of values in one page of a promise (L9); one vote is reported even if it is larger.
+    /// The maximum number of bytes of values in one page of a promise (L9); one vote is reported even if it is larger.
     pub page_bytes: usize,
 }
 
 impl Options {
-    /// For tests, which change what they are about: no lease, no handing back, and limits that a few commands do not reach.
-    /// Applied slots are trimmed at once. A node that keeps data decides each option itself.
+    /// Creates options for tests: no lease, no automatic leadership transfer, and limits that a few commands do not
+    /// reach. Applied slots are trimmed immediately. A production node should set every option explicitly.
     #[must_use]
     pub fn new(cluster: ClusterId, me: MemberId, boot: u64, genesis: Configuration) -> Options {
         Options {
@@ -122,20 +129,20 @@ pub struct Recovered {
     pub promised: Ballot,
     /// Every slot up to here is chosen.
     pub chosen: Slot,
-    /// The journal says so itself of the slots up to here, whatever becomes of the state.
+    /// The chosen prefix that the journal itself has recorded, which survives the loss of the state.
     pub recorded: Slot,
-    /// The state machine has durably applied everything up to here; the core asks for what follows again.
+    /// The last slot that is durable in the state machine. The core outputs the later slots again.
     pub applied: Slot,
-    /// Every slot up to here is gone from the journal. Beyond `applied`, if the state machine was lost: then the node votes as
-    /// before and asks for a snapshot (C3).
+    /// The last slot deleted from the journal. It exceeds `applied` if the state was lost; the node then votes as
+    /// before and requests a snapshot (C3).
     pub trimmed: Slot,
-    /// Bytes of the values that the journal holds of the slots from `trimmed` on and up to `applied`; an estimate will do.
+    /// The size in bytes of the journal's values between `trimmed` and `applied`. An estimate is enough.
     pub log_bytes: u64,
     /// The journal's entries above `applied` and `trimmed`, in slot order.
     pub log: Vec<(Slot, Logged)>,
-    /// The later ([`Configurations::newer`]) of what the journal recorded and what came with the state; nothing while there was
+    /// The newer ([`Configurations::newer`]) of the journal's and the state's configurations. `None` if there has been
     /// no change.
     pub configurations: Option<Configurations>,
-    /// A10: how far the records on others' disks had reached when this was last recorded.
+    /// A10: the last recorded watermarks of the other members' disks.
     pub heard: Vec<(MemberId, Extent)>,
 }

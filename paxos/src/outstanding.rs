@@ -1,6 +1,6 @@
-//! This node's requests that were proposed or forwarded, and of which nothing was heard yet (rules X2, E7).
+//! This node's requests that were proposed or forwarded and have no outcome yet (rules X2, E7).
 //!
-//! A time without a leader is no overload, nor is the wait of `write_within` (D15).
+//! Waiting for a leader does not count as overload, nor does the coalescing delay `write_within` (D15).
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -15,7 +15,7 @@ use crate::operator::QueuedChange;
 use crate::queue::Queued;
 use crate::time::Time;
 
-/// A request as it was queued, kept for a repetition.
+/// A request as it was queued, kept for retransmission and retries.
 #[derive(Clone, Hash, Debug)]
 pub(crate) enum Request {
     Command(Queued),
@@ -23,25 +23,25 @@ pub(crate) enum Request {
 }
 
 impl Request {
-    /// X2: whether a leader before the last one that got it may have proposed it.
+    /// X2: returns whether an earlier leader may already have proposed the request.
     pub(crate) fn is_doubted(&self) -> bool {
         matches!(self, Request::Command(queued) if queued.is_doubted())
     }
 }
 
-/// A request that has left its queue.
+/// A request that was proposed or forwarded.
 #[derive(Clone, Hash, Debug)]
 pub(crate) struct Sent {
     request: Request,
     ballot: Ballot,
-    /// The number of the message that took it to the leader; none if this node proposed it.
+    /// The number of the message that forwarded the request, or `None` if this node proposed it.
     forward: Option<u64>,
-    /// When its client asked; for a change, when it left the queue.
+    /// When the client submitted the command or, for a change, when it was dequeued.
     since: Time,
 }
 
 impl Sent {
-    /// The ballot of the leader that got it.
+    /// Returns the ballot of the leader that received the request.
     pub(crate) fn ballot(&self) -> Ballot {
         self.ballot
     }
@@ -58,7 +58,7 @@ impl Sent {
     }
 }
 
-/// When a command was done, and how long its client had waited.
+/// When a command completed, and how long its client had waited.
 #[derive(Clone, Copy, Hash, Debug)]
 struct Done {
     at: Time,
@@ -69,7 +69,7 @@ struct Done {
 #[derive(Clone, Hash, Debug, Default)]
 pub(crate) struct Outstanding {
     sent: BTreeMap<u64, Sent>,
-    /// E7: the last command of this node that was done.
+    /// E7: this node's most recently completed command.
     last_done: Option<Done>,
 }
 
@@ -82,7 +82,7 @@ impl Outstanding {
         self.sent.len()
     }
 
-    /// Keeps this node's own commands until it is known what became of them.
+    /// Tracks this node's own commands until their outcome is known.
     pub(crate) fn keep_commands(&mut self, cx: &Context, ballot: Ballot, forward: Option<u64>, taken: &[Queued]) {
         for queued in taken.iter().filter(|queued| queued.id().origin == cx.me().node) {
             let sent = Sent {
@@ -95,7 +95,7 @@ impl Outstanding {
         }
     }
 
-    /// Keeps a change, if it is this node's own, until it is known what became of it.
+    /// Tracks a change that originated at this node until its outcome is known.
     pub(crate) fn keep_change(&mut self, cx: &Context, ballot: Ballot, forward: Option<u64>, queued: &QueuedChange) {
         if queued.id().origin == cx.me().node {
             let sent = Sent {
@@ -108,7 +108,7 @@ impl Outstanding {
         }
     }
 
-    /// A command is done. Returns whether it was outstanding.
+    /// Records that a command has completed. Returns whether it was outstanding.
     pub(crate) fn note_done(&mut self, sequence: u64, now: Time) -> bool {
         let Some(sent) = self.sent.remove(&sequence) else {
             return false;
@@ -118,29 +118,29 @@ impl Outstanding {
         true
     }
 
-    /// It is settled what became of a request. Returns whether its client still waits.
+    /// Stops tracking a request whose outcome is known. Returns whether its client is still waiting.
     pub(crate) fn forget(&mut self, sequence: u64) -> bool {
         self.sent.remove(&sequence).is_some()
     }
 
-    /// Takes a request back from the leader of `ballot`, unless it has gone to another since.
+    /// Removes and returns a request that was sent under `ballot`, unless it has since been sent to another leader.
     pub(crate) fn take_back(&mut self, sequence: u64, ballot: Ballot) -> Option<Request> {
         self.sent.get(&sequence).filter(|sent| sent.ballot == ballot)?;
         self.sent.remove(&sequence).map(Sent::into_request)
     }
 
-    /// Takes these requests out, in the order of their sequence numbers.
+    /// Removes and returns the matching requests, in the order of their sequence numbers.
     pub(crate) fn take_where(&mut self, mut which: impl FnMut(&Sent) -> bool) -> Vec<(u64, Sent)> {
         self.sent.extract_if(.., |_, sent| which(sent)).collect()
     }
 
-    /// N1: the requests that were forwarded under `ballot`, each with the number of its message.
+    /// N1: returns the requests that were forwarded under `ballot`, each with the number of its message.
     pub(crate) fn forwarded(&self, ballot: Ballot) -> impl Iterator<Item = (u64, &Request)> {
         let under = self.sent.values().filter(move |sent| sent.ballot == ballot);
         under.filter_map(|sent| Some((sent.forward?, &sent.request)))
     }
 
-    /// N9: the payload of a command.
+    /// N9: returns the payload of a command.
     pub(crate) fn payload(&self, sequence: u64) -> Option<Bytes> {
         match &self.sent.get(&sequence)?.request {
             Request::Command(queued) => Some(queued.command().payload.clone()),
@@ -148,8 +148,8 @@ impl Outstanding {
         }
     }
 
-    /// E7: whether commands get done so late that one more would only make all clients wait longer. One that is stuck while others are
-    /// quick does not count.
+    /// E7: returns whether commands complete so slowly that accepting another would only delay all clients further. A
+    /// single stuck command does not count while others complete quickly.
     pub(crate) fn is_overloaded(&self, cx: &Context) -> bool {
         let (now, silence) = (cx.now, cx.silence());
         let late = |waited: Duration| waited >= silence * 2 + cx.write_within.unwrap_or_default();

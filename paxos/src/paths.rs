@@ -1,4 +1,4 @@
-//! The paths to other nodes, as the transport measures them.
+//! The network paths to other nodes, as measured by the transport.
 
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -8,15 +8,15 @@ use quorum::NodeId;
 use crate::context::Context;
 use crate::time::Time;
 
-/// What the core assumes of a round trip before the first measurement.
+/// The round trip that is assumed before the first measurement.
 const ASSUMED_ROUND_TRIP: Duration = Duration::from_millis(50);
 
-/// The path to a peer.
+/// The properties of the network path to a peer.
 #[derive(Copy, Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Path {
     /// Smoothed round trip.
     pub round_trip: Duration,
-    /// N6: whether the peer's build passes on what it is sent for others, and takes what others pass on.
+    /// N6: whether the peer's build supports relaying, both as a relay and as a receiver.
     pub relays: bool,
 }
 
@@ -24,7 +24,7 @@ pub struct Path {
 #[derive(Clone, Hash, Debug)]
 pub(crate) struct Paths {
     known: Vec<(NodeId, Path)>,
-    /// N1: when something may have been lost last. Before this process began, everything was.
+    /// N1: the last time at which a message may have been lost. It starts as the process's start time.
     broken: Time,
 }
 
@@ -43,7 +43,7 @@ impl Paths {
         }
     }
 
-    /// The node is no member any more: no phase waits for it.
+    /// Forgets a removed member, so that its round trip no longer affects timeouts.
     pub(crate) fn forget(&mut self, node: NodeId) {
         self.known.retain(|(peer, _)| *peer != node);
     }
@@ -52,40 +52,40 @@ impl Paths {
         self.known.iter().find(|(peer, _)| *peer == node).map(|(_, path)| *path)
     }
 
-    /// N6: whether that node and this one's messages for others may go together.
+    /// N6: returns whether the node supports relaying.
     pub(crate) fn relays(&self, node: NodeId) -> bool {
         self.to(node).is_some_and(|path| path.relays)
     }
 
-    /// N1: a connection has ended.
+    /// N1: records that a connection has closed.
     pub(crate) fn note_break(&mut self, now: Time) {
         self.broken = now;
     }
 
-    /// N1: whether something may have been lost after that moment.
+    /// N1: returns whether a message may have been lost after `moment`.
     pub(crate) fn broke_after(&self, moment: Time) -> bool {
         moment < self.broken
     }
 
-    /// For how long nothing can have been lost.
+    /// Returns the time since a message may last have been lost.
     pub(crate) fn whole_for(&self, now: Time) -> Duration {
         now.since(self.broken)
     }
 }
 
 impl Context {
-    /// The last measured round trip to a peer.
+    /// Returns the last measured round trip to a peer.
     pub(crate) fn round_trip(&self, node: NodeId) -> Duration {
         self.paths.to(node).map_or(ASSUMED_ROUND_TRIP, |path| path.round_trip)
     }
 
-    /// The longest measured round trip to any peer: what a phase that needs every member would take.
+    /// Returns the longest measured round trip to any peer: what a phase that needs every member would take.
     pub(crate) fn longest_round_trip(&self) -> Duration {
         let all = self.paths.known.iter().map(|(_, path)| path.round_trip);
         all.max().unwrap_or(ASSUMED_ROUND_TRIP)
     }
 
-    /// How long an answer may take that nothing delays.
+    /// Returns how long to wait for a response that is not delayed by a disk or a queue.
     pub(crate) fn patience(&self) -> Duration {
         (self.longest_round_trip() * 2).max(self.options.heartbeat_interval)
     }

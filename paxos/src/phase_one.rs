@@ -1,4 +1,4 @@
-//! The promises that a candidate gathers, and a leader goes on to gather for a new configuration (L3 ii, L7, L9, R3).
+//! Collects promises for a candidate, and later for the leader when it opens a new configuration (L3 ii, L7, L9, R3).
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -16,11 +16,11 @@ use crate::value::Value;
 #[derive(Clone, Hash, Debug)]
 pub(crate) struct PhaseOne {
     ballot: Ballot,
-    /// The first slot asked about.
+    /// The first slot that the `Prepare`s cover.
     from: Slot,
-    /// E4: what its `Prepare`s show, if its candidate was chosen to succeed the leader.
+    /// E4: the lease release sent with the `Prepare`s, after a leadership transfer.
     release: Option<Release>,
-    /// R3: the first slot asked about, for members that were asked for a new configuration only.
+    /// R3: the first slot covered, for members whose promise was requested only for a new configuration.
     later: BTreeMap<MemberId, Slot>,
     /// Next slot that a page of each promise must begin at (L9).
     pages: BTreeMap<MemberId, Slot>,
@@ -33,7 +33,7 @@ pub(crate) struct PhaseOne {
 }
 
 impl PhaseOne {
-    /// No promise of `ballot` yet for the slots from `from` on; those before are known to be chosen.
+    /// Starts collecting promises of `ballot` for the slots from `from` on. The earlier slots are known to be chosen.
     pub(crate) fn new(ballot: Ballot, from: Slot, chosen: Slot, release: Option<Release>) -> PhaseOne {
         PhaseOne {
             ballot,
@@ -51,7 +51,7 @@ impl PhaseOne {
         self.ballot
     }
 
-    /// E4: what its `Prepare`s show.
+    /// E4: returns the lease release sent with the `Prepare`s.
     pub(crate) fn release(&self) -> Option<Release> {
         self.release
     }
@@ -61,47 +61,47 @@ impl PhaseOne {
         self.decided
     }
 
-    /// The members whose promise is complete.
+    /// Returns the members whose promise is complete.
     pub(crate) fn promised(&self) -> &[MemberId] {
         &self.promised
     }
 
-    /// Whether a phase-1 quorum of `configuration` has promised for the slots from `first` on.
+    /// Returns whether a phase-1 quorum of `configuration` has promised for the slots from `first` on.
     pub(crate) fn has_quorum(&self, configuration: &Configuration, first: Slot) -> bool {
         let mut phase = Phase::One;
         wrong!(PhaseTwoTwice => phase = Phase::Two);
         configuration.is_quorum(phase, self.promisers(configuration, first)) || mutated(Mutant::PhaseOneSkipped)
     }
 
-    /// L9: the first slot of the page that is missing from a promise.
+    /// L9: returns the first slot of the page that is missing from a promise.
     fn expected(&self, from: MemberId) -> Slot {
         let first = self.later.get(&from).copied().unwrap_or(self.from);
         self.pages.get(&from).copied().unwrap_or(first)
     }
 
-    /// R3: a member that has promised nothing yet is asked for the slots from `first` on.
+    /// R3: limits the promise of a member that has not responded yet to the slots from `first` on.
     pub(crate) fn ask_later(&mut self, member: MemberId, first: Slot) {
         if !self.pages.contains_key(&member) {
             self.later.entry(member).or_insert(first);
         }
     }
 
-    /// Those among `members` whose promise is missing, with the page that is (L9).
+    /// L9: returns the `members` whose promise is incomplete, each with the first slot of the missing page.
     pub(crate) fn missing(&self, members: impl IntoIterator<Item = MemberId>) -> Vec<(MemberId, Slot)> {
         let missing = members.into_iter().filter(|member| !self.promised.contains(member));
         missing.map(|member| (member, self.expected(member))).collect()
     }
 
-    /// L3 ii: the members of `configuration` whose promise speaks of every slot from `first` on.
+    /// L3 ii: returns the members of `configuration` whose promise covers every slot from `first` on.
     fn promisers(&self, configuration: &Configuration, first: Slot) -> NodeSet {
         let speaks = |member: &&MemberId| self.later.get(member).is_none_or(|from| *from <= first);
         let whole = self.promised.iter().filter(speaks);
         whole.filter_map(|member| index_of(configuration, *member)).collect()
     }
 
-    /// L3 ii, L9: takes a page: the slot from which on the next one is to be asked for, if it is not the last (mutant
-    /// `partial-promise`). Nothing if it is of an older ballot (`old-promise-counted`), repeated (`promise-counted-twice`), or
-    /// not the page that is missing.
+    /// L3 ii, L9: adds a page of a promise. Returns `Some(Some(slot))` if another page must be requested from `slot`
+    /// (mutant `partial-promise`), and `Some(None)` if the promise is complete. Returns `None` if the page is from an
+    /// older ballot (`old-promise-counted`), a duplicate (`promise-counted-twice`), or not the expected one.
     pub(crate) fn take(
         &mut self,
         from: MemberId,
@@ -115,7 +115,7 @@ impl PhaseOne {
         if (old || repeated || first != self.expected(from)) && !(repeated && mutated(Mutant::PromiseCountedTwice)) {
             return None;
         }
-        // L7, L10: what an acceptor knows as decided is learned, never proposed.
+        // L7, L10: slots that an acceptor reports as decided are learned, never proposed.
         self.decided = self.decided.max(decided);
         let top = votes.iter().map(|vote| vote.ballot).max();
         for vote in votes {
@@ -139,17 +139,17 @@ impl PhaseOne {
         }
     }
 
-    /// L3 iii: the values that the votes bind to the slots from `first` to `to`. The votes stay here with their ballots: members that are asked
-    /// later (R3) may report a higher one.
+    /// L3 iii: returns the values that the votes bind to the slots from `first` to `to`. The votes are kept with their
+    /// ballots, because members of a new configuration (R3) may later report a higher one.
     pub(crate) fn bound(&mut self, first: Slot, to: Slot) -> impl Iterator<Item = (Slot, &Value)> {
-        // Those before are proposed, or chosen.
+        // The earlier slots are already proposed or chosen.
         self.votes = self.votes.split_off(&first);
         wrong!(AdoptNone => self.votes.clear());
         let votes = self.votes.range(first..).take_while(move |(slot, _)| **slot <= to);
         votes.map(|(slot, (_, value))| (*slot, value))
     }
 
-    /// L3 iii: the value that the votes bind to one slot.
+    /// L3 iii: returns the value that the votes bind to one slot.
     pub(crate) fn bound_to(&self, slot: Slot) -> Option<&Value> {
         self.votes.get(&slot).map(|(_, value)| value)
     }
@@ -167,7 +167,8 @@ impl PhaseOne {
     }
 }
 
-/// L3 iii: whether a vote takes the place of the best one reported for its slot so far: that of the highest ballot wins.
+/// L3 iii: returns whether a vote takes the place of the best one reported for its slot so far: that of the highest
+/// ballot wins.
 fn outranks(vote: Ballot, best: Option<Ballot>) -> bool {
     match best {
         None => !mutated(Mutant::AdoptConfirmed),

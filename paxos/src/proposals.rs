@@ -1,10 +1,10 @@
-//! Commands on their way into the log: queued, forwarded to the leader, batched, tried again, and given up (rules L6, E3, X1,
+//! The life cycle of commands: queueing, forwarding to the leader, batching, retries and timeouts (rules L6, E3, X1,
 //! X2).
 //!
-//! The client's node keeps the command until it knows the outcome. When the leader changes, a command
-//! of unknown outcome is sent to the next leader under the same number: the state machine does it once, even if
-//! it is chosen in several slots (X1). A command that has never been in doubt was forwarded under one ballot and proposed in one slot of that
-//! ballot, or refused, so that "refused" is certain. One that ever was in doubt ends as done or as unknown (X2).
+//! The client's node keeps a command until it knows the outcome. When the leader changes, a command with an unknown
+//! outcome is sent to the next leader under the same ID, and the state machine executes it once even if it is chosen in
+//! several slots (X1). A command that was never retried this way was either proposed in one slot of one ballot or
+//! rejected, so a rejection is certain. A retried command can only complete or end with an unknown outcome (X2).
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -27,7 +27,7 @@ use crate::replica::Replica;
 use crate::time::Time;
 use crate::value::{Batch, Command, CommandId, Value};
 
-/// How often deadlines are looked at while anything waits.
+/// How often deadlines are checked while any request is waiting.
 const SWEEP: Duration = Duration::from_millis(50);
 
 /// The commands that this node is responsible for.
@@ -37,13 +37,13 @@ pub(crate) struct Proposals {
     pub(crate) changes: Changes,
     pub(crate) outstanding: Outstanding,
     pub(crate) forwards: Forwards,
-    /// Every outstanding request of a lower ballot has been asked again or given up.
+    /// Every outstanding request of a lower ballot has been retried or abandoned.
     settled: Ballot,
     sweep_at: Option<Time>,
 }
 
 impl Context {
-    /// The name of a request that this process has taken.
+    /// Returns the ID of this process's request with this sequence number.
     pub(crate) fn command_id(&self, sequence: u64) -> CommandId {
         CommandId {
             origin: self.me().node,
@@ -54,7 +54,7 @@ impl Context {
 }
 
 impl Proposals {
-    /// How many commands wait to be proposed or forwarded.
+    /// Returns how many commands wait to be proposed or forwarded.
     pub(crate) fn queued(&self) -> usize {
         self.queue.len()
     }
@@ -71,31 +71,31 @@ impl Proposals {
         }
     }
 
-    /// Whether the commands that wait are enough for a batch of full size.
+    /// Returns whether the commands that wait are enough for a batch of full size.
     pub(crate) fn fills_batch(&self, cx: &Context) -> bool {
         self.queue.bytes() >= cx.options.max_batch_bytes
     }
 
-    /// X2: this node will not hear what became of the requests that have left it.
+    /// X2: reports every outstanding request as having an unknown outcome, because this node will never learn it.
     pub(crate) fn doubt_outstanding(&mut self, cx: &mut Context) {
         self.give_up(cx, Doubt::LeaderChanged, |_| true);
     }
 
-    /// X2: the outcome of these outstanding requests is unknown.
+    /// X2: reports the matching outstanding requests as having an unknown outcome.
     fn give_up(&mut self, cx: &mut Context, doubt: Doubt, which: impl FnMut(&Sent) -> bool) {
         for (sequence, _) in self.outstanding.take_where(which) {
             cx.output(Output::Answer(RequestId(sequence), Outcome::Unknown(doubt)));
         }
     }
 
-    /// The next batch of a leader.
+    /// Returns the next batch of a leader.
     pub(crate) fn next_batch(&mut self, cx: &Context, ballot: Ballot) -> Value {
         let taken = self.queue.take(cx.options.max_batch_bytes);
         self.outstanding.keep_commands(cx, ballot, None, &taken);
         Value::Commands(Batch::pack(taken.iter().map(Queued::command)))
     }
 
-    /// An entry goes to the applier, which answers this node's clients: their commands are settled.
+    /// Completes this node's commands in an entry that is passed to the applier, which responds to their clients.
     pub(crate) fn note_handed(&mut self, cx: &Context, value: &Value) {
         let Value::Commands(batch) = value else { return };
         if self.outstanding.is_empty() && !self.queue.has_doubted() {
@@ -104,13 +104,14 @@ impl Proposals {
         let ids = batch.iter().map(|command| command.id);
         for id in ids.filter(|id| *id == cx.command_id(id.sequence)) {
             if !self.outstanding.note_done(id.sequence, cx.now) && self.queue.has_doubted() {
-                // It was about to be tried again, and is done.
+                // The command was queued for a retry, which is no longer needed.
                 self.queue.retain(|queued| queued.id() != id);
             }
         }
     }
 
-    /// Requests that were not proposed, or have no effect the second time (X1), are sent again, before later ones.
+    /// Queues a request for a retry, ahead of later ones. It must not have been proposed, or be deduplicated if it was
+    /// (X1).
     pub(crate) fn ask_anew(&mut self, cx: &Context, request: Request) {
         match request {
             Request::Command(queued) => self.queue.push_front(queued),
@@ -119,12 +120,14 @@ impl Proposals {
         self.schedule_sweep(cx);
     }
 
-    /// A reign ends: what peers had forwarded and was not proposed goes back to them. This node's own stays queued.
+    /// At the end of a leadership term, rejects the queued requests that peers had forwarded. This node's own requests
+    /// stay queued.
     pub(crate) fn return_foreign(&mut self, cx: &mut Context, ballot: Ballot) {
         self.refuse_queued(cx, ballot, Refusal::NotLeader, false);
     }
 
-    /// E5: this node's own commands that have not left it are refused. Those in doubt wait for their deadline (X2).
+    /// E5: rejects this node's own queued requests. Retries that may already be in the log wait for their deadline
+    /// instead (X2).
     pub(crate) fn refuse_own(&mut self, cx: &mut Context, reason: Refusal) {
         let me = cx.me().node;
         let mut own = Vec::new();
@@ -161,7 +164,8 @@ impl Proposals {
             }
             !own_too
         };
-        // X2: what is in doubt cannot be refused; it waits for another leader, or for its deadline.
+        // X2: a command that may already be in the log cannot be rejected. It waits for another leader or for its
+        // deadline.
         self.queue.retain(|queued| queued.is_doubted() || stays(queued.id()));
         self.changes.retain(|queued| stays(queued.id()));
         for sequence in own {
@@ -169,7 +173,7 @@ impl Proposals {
         }
         let peers = cx.peers();
         for ((origin, boot), sequences) in foreign {
-            // If two incarnations of a node are members, only the process that asked accepts the refusal.
+            // If two incarnations of a node are members, only the process that sent the request accepts the rejection.
             for peer in peers.iter().filter(|peer| peer.node == origin) {
                 cx.send_forward_refused(*peer, ballot, boot, reason, sequences.clone());
             }
@@ -182,7 +186,7 @@ impl Proposals {
 }
 
 impl Reign<'_> {
-    /// E3: without a phase-2 quorum nothing can be chosen; waiting clients are told so.
+    /// E3: rejects all waiting requests, because nothing can be chosen without a phase-2 quorum.
     pub(crate) fn refuse_everything(&mut self) {
         self.proposals
             .refuse_queued(self.cx, self.leading.ballot(), Refusal::NoQuorum, true);
@@ -191,14 +195,14 @@ impl Reign<'_> {
 }
 
 impl Replica {
-    /// A client of this node wants a command done.
+    /// Queues or rejects a command from a client of this node.
     pub(crate) fn on_propose(&mut self, id: RequestId, payload: Bytes, deadline: Time) {
         let command = Command {
             id: self.cx.command_id(id.0),
             payload,
         };
         let refusal = if !self.cx.has_space() {
-            // E5: its client is answered when this node applies the command, which takes a record.
+            // E5: the client gets its response when this node applies the command, which requires a journal record.
             Some(Refusal::NoSpace)
         } else if self.reconfiguration.is_dismissed() {
             Some(Refusal::NoLeader)
@@ -211,7 +215,7 @@ impl Replica {
         {
             Some(Refusal::Overloaded)
         } else if deadline <= self.cx.now && !mutated(Mutant::LateTaken) {
-            // X3: its client has given up, and may have asked elsewhere.
+            // X3: the client has timed out, and may have retried at another node.
             Some(self.reason_for_waiting())
         } else {
             None
@@ -225,7 +229,7 @@ impl Replica {
         }
     }
 
-    /// Forwards what is queued, if another node leads. A leader's own queue is emptied by its proposals.
+    /// Forwards the queued requests if another node leads. A leader empties its own queue by proposing.
     pub(crate) fn settle_proposals(&mut self) {
         self.doubt_older();
         if matches!(self.role, Role::Leading(_)) {
@@ -238,8 +242,9 @@ impl Replica {
         self.proposals.forward_commands(&mut self.cx, ballot, leader);
     }
 
-    /// L6: under a newer leader, what was asked under older ballots and its phase 1 did not bring back is in doubt: it may lie in
-    /// slots that a later leader recovers. Commands are tried again (X1); a change of configuration is its operator's to repeat.
+    /// L6: handles requests sent under older ballots that the new leader's phase 1 did not recover. Their outcome is
+    /// unknown, because a later leader may still recover them. Commands are retried (X1), but a configuration change is
+    /// left to the administrator to repeat.
     fn doubt_older(&mut self) {
         let Some(ballot) = self
             .election
@@ -250,7 +255,7 @@ impl Replica {
         };
         self.proposals.settled = ballot;
         let older = self.proposals.outstanding.take_where(|sent| sent.ballot() < ballot);
-        // From the back, so that what returns to the front of the queue keeps its order.
+        // Iterate in reverse, so that requests pushed to the front of the queue keep their order.
         for (sequence, sent) in older.into_iter().rev() {
             if mutated(Mutant::DoubtRefused) {
                 let outcome = Outcome::Refused(Refusal::NotLeader);
@@ -264,7 +269,8 @@ impl Replica {
         }
     }
 
-    /// Answers requests whose deadline has passed: refused if nothing left this node, in doubt otherwise (X2).
+    /// Responds to requests whose deadline has passed. A request that never left this node is rejected; otherwise its
+    /// outcome is unknown (X2).
     pub(crate) fn tick_expiry(&mut self) {
         if self.cx.now < self.proposals.expiry_deadline() {
             return;
@@ -301,7 +307,7 @@ impl Replica {
         self.proposals.sweep_at = (!idle).then_some(now + SWEEP);
     }
 
-    /// Why a request that is still queued has waited in vain.
+    /// Returns the rejection for a request that timed out in the queue.
     fn reason_for_waiting(&self) -> Refusal {
         match (&self.role, self.election.followed()) {
             (Role::Leading(leading), _) if leading.is_healthy() => Refusal::Overloaded,

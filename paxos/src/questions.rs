@@ -1,11 +1,11 @@
-//! Questions that only a leader can answer, because the answer is in no log (K2).
+//! Queries that only the leader can answer, because the answer is not in the log (K2).
 //!
-//! A node asks on behalf of its clients. The leader confirms, with a round that begins after the question arrived (D1, or D5
-//! under a lease), that no other node led at that moment, waits until it has applied every slot that was chosen by then, and only then
-//! gives the question to its node. The core does not read the question.
+//! A node sends a query on behalf of its client. The leader confirms that no other node led when the query arrived,
+//! with a round that starts afterwards (D1) or under its lease (D5). It waits until it has applied every slot that was
+//! chosen by then, and only then passes the query to its node. The query is opaque to the core.
 //!
-//! A question without an answer is repeated, under its number, to the then leader. So it may be answered twice, and must
-//! tolerate that.
+//! An unanswered query is retransmitted to the current leader under the same number. So it may be answered twice, and
+//! must be idempotent.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -20,44 +20,44 @@ use crate::message::{self, MemberId, Message};
 use crate::replica::Replica;
 use crate::time::Time;
 
-/// The receiver of the answer to a question.
+/// Identifies a query, and the process that awaits its answer.
 #[derive(Copy, Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Inquirer {
-    /// The node that asks.
+    /// The requesting member.
     pub member: MemberId,
-    /// Its process.
+    /// The boot ID of the requesting process.
     pub boot: u64,
-    /// Its number for the question.
+    /// The number of the query within that process.
     pub number: u64,
 }
 
-/// A question as it reaches the node that leads.
+/// A query, as passed to the leader's node.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Question {
-    /// The origin.
+    /// The origin of the query.
     pub inquirer: Inquirer,
-    /// The ballot under which this node leads, and led when the question arrived.
+    /// The ballot under which this node leads, and led when the query arrived.
     pub ballot: Ballot,
-    /// When it arrived here.
+    /// When the query arrived at this node.
     pub arrived: Time,
-    /// The question.
+    /// The content of the query.
     pub text: Bytes,
 }
 
-/// A question of this node's clients.
+/// An unanswered query from a client of this node.
 #[derive(Clone, Hash, Debug)]
 struct Asked {
     text: Bytes,
     deadline: Time,
-    /// Under which ballot its leader was asked, and when.
+    /// The ballot under which the query was last sent, and when.
     put: Option<(Ballot, Time)>,
 }
 
-/// Questions from and to this node.
+/// The queries from and to this node.
 #[derive(Clone, Hash, Debug, Default)]
 pub(crate) struct Questions {
     asked: BTreeMap<u64, Asked>,
-    /// Confirmed for a prefix that is not applied here yet.
+    /// The confirmed queries, by the prefix that must be applied before they are answered.
     ready: BTreeMap<Slot, Vec<Question>>,
 }
 
@@ -66,12 +66,12 @@ impl Questions {
         self.asked.is_empty()
     }
 
-    /// N1: what the leader was asked may not have reached it: it is asked again.
+    /// N1: marks all queries for retransmission, because they may not have reached the leader.
     pub(crate) fn forget_put(&mut self) {
         self.asked.values_mut().for_each(|asked| asked.put = None);
     }
 
-    /// The questions that the leader of `ballot` has not been asked within `patience`. They count as put from now on.
+    /// Returns the queries that were not sent to the leader of `ballot` within `timeout`, and marks them as sent.
     fn due(&mut self, cx: &Context, ballot: Ballot, patience: Duration) -> Vec<(u64, Bytes)> {
         let mut due = Vec::new();
         for (number, asked) in &mut self.asked {
@@ -84,7 +84,7 @@ impl Questions {
         due
     }
 
-    /// No other node led when the question arrived: the node may answer it once `prefix` is applied.
+    /// Queues a query for which leadership is confirmed. The node may answer it once `prefix` is applied.
     pub(crate) fn pose(&mut self, cx: &mut Context, prefix: Slot, question: Question) {
         self.ready.entry(prefix).or_default().push(question);
         self.pose_ready(cx);
@@ -100,7 +100,7 @@ impl Questions {
         }
     }
 
-    /// The node has an answer, or the core knows that there will be none.
+    /// Sends the node's answer, or the core's rejection, to the origin of a query.
     pub(crate) fn on_told_by_node(&mut self, cx: &mut Context, inquirer: Inquirer, result: Result<Bytes, Refusal>) {
         let Inquirer { member, boot, number } = inquirer;
         if member == cx.me() {
@@ -111,7 +111,7 @@ impl Questions {
     }
 
     pub(crate) fn on_told(&mut self, cx: &mut Context, boot: u64, number: u64, result: Result<Bytes, Refusal>) {
-        // A leader that leads no more: the question stands, and is put again in its time.
+        // Ignore `NotLeader`: the query stays pending and is retransmitted later.
         if boot != cx.options.boot || result == Err(Refusal::NotLeader) {
             return;
         }
@@ -124,7 +124,7 @@ impl Questions {
         }
     }
 
-    /// Gives up questions whose time has passed.
+    /// Rejects the queries whose deadline has passed.
     pub(crate) fn tick_questions(&mut self, cx: &mut Context, reason: Refusal) {
         let now = cx.now;
         let late = self.asked.extract_if(.., |_, asked| asked.deadline <= now);
@@ -136,7 +136,7 @@ impl Questions {
 }
 
 impl Replica {
-    /// A client of this node wants to know something that the leader knows.
+    /// Queues a query from a client of this node.
     pub(crate) fn on_inquiry(&mut self, id: RequestId, text: Bytes, deadline: Time) {
         if self.questions.asked.len() >= self.cx.options.max_queued {
             return self
@@ -148,7 +148,8 @@ impl Replica {
         self.proposals.schedule_sweep(&self.cx);
     }
 
-    /// Puts questions to the leader: new ones, those that were put to an earlier leader, and those not answered for long.
+    /// Sends queries to the leader: new ones, those sent to an earlier leader, and those that have been unanswered for
+    /// too long.
     pub(crate) fn settle_questions(&mut self) {
         if self.questions.is_idle() {
             return;
@@ -166,7 +167,7 @@ impl Replica {
         }
     }
 
-    /// K2: a node asks the leader.
+    /// K2: handles a query addressed to the leader.
     pub(crate) fn on_ask(&mut self, from: MemberId, boot: u64, number: u64, text: Bytes) {
         let inquirer = Inquirer {
             member: from,

@@ -13,12 +13,12 @@ pub(crate) struct Queued {
     command: Command,
     since: Time,
     deadline: Time,
-    /// X2: an earlier leader may have proposed it.
+    /// X2: whether an earlier leader may have proposed the command.
     doubted: bool,
 }
 
 impl Queued {
-    /// A command that has come to this node `now`.
+    /// Wraps a command that has arrived at this node at `now`.
     pub(crate) fn new(command: Command, now: Time, deadline: Time) -> Queued {
         Queued {
             command,
@@ -28,7 +28,7 @@ impl Queued {
         }
     }
 
-    /// X2: the same command, after a leader that had it was deposed.
+    /// X2: marks the command as a retry, after the leader that received it was deposed.
     pub(crate) fn in_doubt(self) -> Queued {
         Queued {
             doubted: !mutated(Mutant::DoubtForgotten),
@@ -36,7 +36,7 @@ impl Queued {
         }
     }
 
-    /// X2: whether it may be in the log already, so that it cannot be refused.
+    /// X2: returns whether the command may already be in the log, so that it must not be rejected.
     pub(crate) fn is_doubted(&self) -> bool {
         self.doubted
     }
@@ -53,7 +53,7 @@ impl Queued {
         self.command.id
     }
 
-    /// When it came to this node.
+    /// Returns when the command arrived at this node.
     pub(crate) fn since(&self) -> Time {
         self.since
     }
@@ -68,7 +68,7 @@ impl Queued {
 pub(crate) struct Queue {
     commands: VecDeque<Queued>,
     bytes: usize,
-    /// How many of them may be proposed already.
+    /// The number of commands that an earlier leader may have proposed.
     doubted: usize,
 }
 
@@ -85,7 +85,7 @@ impl Queue {
         self.bytes
     }
 
-    /// X2: whether a command waits that an earlier leader may have proposed.
+    /// X2: returns whether a command waits that an earlier leader may have proposed.
     pub(crate) fn has_doubted(&self) -> bool {
         self.doubted > 0
     }

@@ -1,6 +1,7 @@
-//! Read leases as data: those that run, the slot that a leader lends, and the distance of a reader (rules D10, D14, D15).
+//! The data structures of read leases: the valid leases, the prefix that the leader grants, and the round trip to a
+//! reader (rules D10, D14, D15).
 //!
-//! `lending` decides when they are sent, and what waits for them.
+//! `local_reads` decides when read leases are granted, and what waits for them.
 
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -9,10 +10,10 @@ use crate::ballot::Slot;
 use crate::mutant::{Mutant, mutated};
 use crate::time::Time;
 
-/// The estimate of a round trip rises by at most this part of the time that passes.
+/// The round-trip estimate rises by at most the elapsed time divided by this.
 const RISE: u32 = 16;
 
-/// Until a moment of this node's clock, nothing above a slot is applied anywhere.
+/// A guarantee that no slot above `prefix` is applied anywhere before local time `until`.
 #[derive(Copy, Clone, Hash, Debug)]
 pub(crate) struct ReadLease {
     pub(crate) until: Time,
@@ -25,10 +26,10 @@ impl ReadLease {
     }
 }
 
-/// The read leases that a node has lent, or holds: at most one for each heartbeat within their length.
+/// The read leases that a node has granted or holds. There is at most one for each heartbeat within a lease's duration.
 #[derive(Clone, Hash, Debug, Default)]
 pub(crate) struct ReadLeases {
-    /// None implies another, so later ones have higher slots and end later.
+    /// No lease implies another, so later ones have higher slots and expire later.
     running: Vec<ReadLease>,
 }
 
@@ -43,38 +44,40 @@ impl ReadLeases {
         self.running.insert(place, lease);
     }
 
-    /// Of those that run at that moment, the one with the lowest slot.
+    /// Returns the lease with the lowest slot among those valid at `at`.
     pub(crate) fn first(&self, at: Time) -> Option<ReadLease> {
         self.running.iter().copied().find(|lease| lease.until > at)
     }
 
-    /// How long the last one still runs.
+    /// Returns the time until the last lease expires.
     pub(crate) fn left(&self, now: Time) -> Option<Duration> {
         let last = self.running.last().filter(|last| last.until > now);
         last.map(|last| last.until.since(now))
     }
 }
 
-/// D15: how a leader has several writes show together, so that readers wait once for them.
+/// D15: how the leader makes several writes visible together, so that readers wait only once for them.
 #[derive(Copy, Clone, Debug)]
 pub(crate) enum Gather {
-    /// It lends each slot for so long, whatever it proposes meanwhile.
+    /// Keep granting the same prefix for this long, regardless of new proposals.
     Rest(Duration),
-    /// It lends new slots at once. If another follows within this time, the first waits for it.
+    /// Grant new prefixes immediately. If another write follows within this time, the first stays invisible until both
+    /// are.
     Join(Duration),
 }
 
-/// D15: the slot that a leader lends.
+/// D15: the prefix for which the leader grants read leases.
 #[derive(Copy, Clone, Hash, Debug, Default)]
 pub(crate) struct Level {
-    /// That slot, and since when.
+    /// The current prefix, and since when it has been granted.
     lent: Option<(Slot, Time)>,
-    /// The slot below the writes that others may join, and since when higher ones are lent.
+    /// The prefix before the writes that are being coalesced, and since when higher ones have been granted.
     below: Option<(Slot, Time)>,
 }
 
 impl Level {
-    /// The slot for the next read lease, and a lower one to lend for as long as the last lease runs. Slots up to `shown` may be applied.
+    /// Returns the prefix for the next read lease, and optionally a lower prefix whose lease is extended until the last
+    /// lease expires. Slots up to `shown` may already be applied.
     pub(crate) fn next(&mut self, shown: Slot, proposed: Slot, gather: Gather, now: Time) -> (Slot, Option<Slot>) {
         let holds =
             |(slot, since): (Slot, Time), span| now < since + span && (slot >= shown || mutated(Mutant::LevelOutlived));
@@ -93,7 +96,8 @@ impl Level {
     }
 }
 
-/// The round trip of heartbeats to a member. Every write waits for the longest, so one member's late answers must not lengthen it at once.
+/// The estimated heartbeat round trip to a member. Every write waits for the longest one, so a member's late responses
+/// must raise the estimate only slowly.
 #[derive(Copy, Clone, Hash, Debug)]
 pub(crate) struct Distance {
     pub(crate) round_trip: Duration,
@@ -102,7 +106,7 @@ pub(crate) struct Distance {
 }
 
 impl Distance {
-    /// After the answer to a heartbeat that was `sent` then. Heartbeats are `interval` apart.
+    /// Updates the estimate with the response to a heartbeat that was sent at `sent`. Heartbeats are `interval` apart.
     pub(crate) fn after(before: Option<Distance>, sent: Time, arrived: Time, interval: Duration) -> Distance {
         let most = |before: Distance| before.round_trip + arrived.since(before.arrived).min(interval) / RISE;
         Distance {

@@ -1,9 +1,9 @@
 //! Linearizable reads (rules D1, D2, D6, D14).
 //!
-//! A leader confirms, with a round of heartbeats begun after the read arrived, that a phase-2 quorum has promised nothing
-//! above its ballot; every rival's phase-1 quorum meets that quorum, so nothing newer was chosen when the read arrived.
-//! Another node asks the leader for the prefix so confirmed and waits until it has applied it. Under a lease the leader need not
-//! ask (`lease`), and under a read lease no node need (`lending`).
+//! The leader starts a heartbeat round after a read arrives, to confirm that a phase-2 quorum has promised nothing
+//! above its ballot. Every phase-1 quorum intersects that quorum, so no newer leader had chosen anything when the read
+//! arrived. A follower requests the confirmed prefix from the leader, and waits until it has applied that prefix. A
+//! leader lease avoids the round (`lease`), and a read lease also avoids the request (`local_reads`).
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec::Vec;
@@ -30,7 +30,7 @@ struct Waiting {
     deadline: Time,
 }
 
-/// Reads that were put to a leader together.
+/// Reads that were sent to the leader in one `ReadIndex` request.
 #[derive(Clone, Hash, Debug)]
 struct Asked {
     ballot: Ballot,
@@ -41,16 +41,16 @@ struct Asked {
 /// The reads of this node's clients.
 #[derive(Clone, Hash, Debug, Default)]
 pub(crate) struct Reads {
-    /// Not put to a leader yet.
+    /// The reads that have not been sent to a leader yet.
     waiting: Vec<Waiting>,
-    /// Put to another node.
+    /// The reads sent to another node, by batch number.
     asked: BTreeMap<u64, Asked>,
     batches: u64,
-    /// D14: batches among those that need no answer once a prefix is applied here.
+    /// D14: the sent batches that a read lease covers, each with the prefix after which it needs no response.
     borrowed: BTreeSet<(Slot, u64)>,
-    /// Confirmed for a prefix that is not applied here yet.
+    /// The confirmed reads, by the prefix that must be applied before they are served.
     ready: BTreeMap<Slot, Vec<Waiting>>,
-    /// Taken and not answered yet, wherever they are.
+    /// The total number of unanswered reads.
     pending: usize,
 }
 
@@ -59,7 +59,8 @@ impl Reads {
         self.pending == 0
     }
 
-    /// At a node that does not lead: serves the reads that wait under its read lease of the prefix `borrowed` (D14), or asks.
+    /// At a follower: serves the waiting reads under its read lease for the prefix `borrowed` (D14), or sends them to
+    /// the leader.
     fn take(&mut self, cx: &mut Context, borrowed: Option<Slot>, leader: Option<(Ballot, MemberId)>) {
         if self.waiting.is_empty() {
             return;
@@ -75,7 +76,7 @@ impl Reads {
         }
     }
 
-    /// D14: a read lease of `prefix` runs now, so no read that has arrived needs more.
+    /// D14: applies a valid read lease for `prefix`, so that no read which has already arrived waits for a higher slot.
     pub(crate) fn lower_borrowed(&mut self, cx: &mut Context, prefix: Slot) {
         let higher = self.borrowed.split_off(&(prefix.next(), 0));
         self.borrowed
@@ -90,7 +91,7 @@ impl Reads {
         }
     }
 
-    /// D6: asks the leader about the reads that wait, all in one question.
+    /// D6: sends one `ReadIndex` request for all waiting reads.
     fn put_to(&mut self, cx: &mut Context, ballot: Ballot, leader: MemberId) {
         self.batches += 1;
         let (boot, batch, sent) = (cx.options.boot, self.batches, cx.now);
@@ -105,7 +106,8 @@ impl Reads {
             return;
         }
         if result == Err(Refusal::NotLeader) {
-            // This may be a late answer of an earlier leader. The question stays open, and is repeated later.
+            // This may be a late response from an earlier leader. The request stays pending, and is retransmitted
+            // later.
             return;
         }
         let Some(Asked { reads, .. }) = self.asked.remove(&batch) else {
@@ -121,7 +123,7 @@ impl Reads {
         }
     }
 
-    /// These reads may be served once `prefix` is applied here.
+    /// Queues reads to be served once `prefix` is applied.
     fn ready(&mut self, cx: &mut Context, prefix: Slot, reads: Vec<Waiting>) {
         self.ready.entry(prefix).or_default().extend(reads);
         self.answer_ready_reads(cx);
@@ -153,7 +155,7 @@ impl Reads {
         }
     }
 
-    /// Refuses the reads whose time has passed, but for those in this node's own rounds.
+    /// Rejects the reads whose deadline has passed, except those in this node's own rounds.
     fn expire(&mut self, cx: &mut Context, reason: Refusal) {
         let now = cx.now;
         let late = |read: &mut Waiting| read.deadline <= now;
@@ -171,7 +173,7 @@ impl Reads {
     }
 }
 
-/// A waiting read or question.
+/// A request that waits for a confirmation round.
 #[derive(Clone, Hash, Debug)]
 enum Asker {
     Own(Vec<Waiting>),
@@ -180,17 +182,17 @@ enum Asker {
         boot: u64,
         batch: u64,
     },
-    /// A question, which needs more than a prefix (K2).
+    /// A query, which is passed to the node once it is confirmed (K2).
     Question(Question),
 }
 
-/// A round that has begun.
+/// A confirmation round in progress.
 #[derive(Clone, Hash, Debug)]
 struct Round {
     number: u64,
-    /// What its reads must see.
+    /// The prefix that the round's reads must see.
     prefix: Slot,
-    /// The configuration of the slot after the chosen prefix at that time.
+    /// The epoch of the first open slot when the round started.
     epoch: Epoch,
     askers: Vec<Asker>,
 }
@@ -198,7 +200,7 @@ struct Round {
 /// A leader's rounds of confirmation.
 #[derive(Clone, Hash, Debug, Default)]
 pub(crate) struct Rounds {
-    /// Arrived since the last round began.
+    /// The requests that have arrived since the last round started.
     waiting: Vec<Asker>,
     open: VecDeque<Round>,
     last: Option<Time>,
@@ -219,7 +221,7 @@ impl Rounds {
         }
     }
 
-    /// Takes out this node's own reads whose time has passed.
+    /// Removes and returns this node's own reads whose deadline has passed.
     fn take_expired(&mut self, now: Time) -> Vec<Waiting> {
         let mut expired = Vec::new();
         let open = self.open.iter_mut().flat_map(|round| &mut round.askers);
@@ -242,13 +244,13 @@ impl Context {
 }
 
 impl Leading {
-    /// D1, D2, D5: under a lease, what a read that has arrived must see.
+    /// D1, D2, D5: returns the prefix that a read must see, if the leader holds a lease.
     fn leased_prefix(&self, cx: &Context) -> Option<Slot> {
         let holds = self.knows_horizon() && self.is_leased(cx, cx.now);
         holds.then(|| cx.log.chosen().max(self.visible()))
     }
 
-    /// Has a peer's reads, or a question, wait for the next round.
+    /// Queues a peer's reads, or a query, for the next round.
     fn await_round(&mut self, cx: &Context, asker: Asker) -> Result<(), Refusal> {
         if !self.is_healthy() {
             return Err(Refusal::NoQuorum);
@@ -262,7 +264,7 @@ impl Leading {
 }
 
 impl Reign<'_> {
-    /// The leader's own reads: served under its lease, or confirmed by its next round.
+    /// Serves the leader's own reads under its lease, or queues them for the next round.
     fn take_reads(&mut self) {
         if self.reads.waiting.is_empty() {
             return;
@@ -293,7 +295,8 @@ impl Reign<'_> {
             return;
         }
         let askers = core::mem::take(&mut self.leading.rounds.waiting);
-        // D2: nothing is read before what phase 1 brought back, and what others may know as chosen (C5), is chosen and applied.
+        // D2: reads must wait for the slots that phase 1 recovered, and for those that a witness may know to be chosen
+        // (C5).
         let mut prefix = chosen.max(self.leading.visible());
         wrong!(HorizonIgnored => prefix = chosen);
         self.leading.rounds.last = Some(now);
@@ -346,7 +349,8 @@ impl Reign<'_> {
             .open
             .partition_point(|round| round.number <= confirmed);
         let mut done: Vec<Round> = self.leading.rounds.open.drain(..done).collect();
-        // R1: members that are not asked any more may have elected another leader. Another round asks those that count now.
+        // R1: the configuration changed during these rounds, and members that are no longer polled may have elected
+        // another leader. Repeat the rounds with the current members.
         let overtaken = done.extract_if(.., |round| round.epoch < epoch && !mutated(Mutant::RoundOutlived));
         self.leading
             .rounds
@@ -363,7 +367,8 @@ impl Reign<'_> {
         }
     }
 
-    /// K2: has a question confirmed by the next round, or by a lease. The answer need not be newer than that.
+    /// K2: confirms leadership for a query, under the lease or with the next round. The answer need not reflect
+    /// anything later.
     pub(crate) fn confirm_question(&mut self, question: Question) -> Result<(), Refusal> {
         if let Some(prefix) = self.leading.leased_prefix(self.cx) {
             self.questions.pose(self.cx, prefix, question);
@@ -373,7 +378,7 @@ impl Reign<'_> {
         self.leading.await_round(self.cx, Asker::Question(question))
     }
 
-    /// E3: the leader's own clients, and those of its peers, are told that nothing can be confirmed.
+    /// E3: rejects all reads and queries that wait for a round, both local ones and those of peers.
     pub(crate) fn refuse_waiting_reads(&mut self, reason: Refusal) {
         let rounds = core::mem::take(&mut self.leading.rounds);
         for asker in rounds.into_askers() {
@@ -387,7 +392,7 @@ impl Reign<'_> {
 }
 
 impl Replica {
-    /// A client of this node wants to read.
+    /// Queues a read from a client of this node.
     pub(crate) fn on_read(&mut self, id: RequestId, deadline: Time) {
         if self.reads.pending >= self.cx.options.max_queued {
             self.cx
@@ -399,7 +404,7 @@ impl Replica {
         self.proposals.schedule_sweep(&self.cx);
     }
 
-    /// Puts waiting reads to the leader: to this node's next round, or to the node that leads.
+    /// Passes the waiting reads to this node's next round if it leads, and otherwise to the leader.
     pub(crate) fn settle_reads(&mut self) {
         self.settle_questions();
         if let Some(mut reign) = self.reign() {
@@ -411,7 +416,7 @@ impl Replica {
         }
     }
 
-    /// D6: another node asks on behalf of its clients.
+    /// D6: handles a follower's request for the prefix that its reads must see.
     pub(crate) fn on_read_index(&mut self, peer: MemberId, boot: u64, batch: u64) {
         let Some(leading) = self.role.leading_mut() else {
             return self.cx.answer_peer(peer, boot, batch, Err(Refusal::NotLeader));
@@ -423,7 +428,8 @@ impl Replica {
         }
     }
 
-    /// A reign ends: its unconfirmed reads start again elsewhere. Reading twice does no harm.
+    /// At the end of a leadership term, returns the unconfirmed reads for a retry at the next leader. Retrying a read
+    /// is harmless.
     pub(crate) fn return_rounds(&mut self, rounds: Rounds) {
         for asker in rounds.into_askers() {
             match asker {
@@ -438,7 +444,7 @@ impl Replica {
         self.proposals.schedule_sweep(&self.cx);
     }
 
-    /// Gives up reads whose time has passed, and asks again what the leader did not answer or another leads now.
+    /// Rejects expired reads, and retransmits requests that are unanswered or were sent to an earlier leader.
     pub(crate) fn tick_reads(&mut self, reason: Refusal) {
         self.reads.expire(&mut self.cx, reason);
         self.questions.tick_questions(&mut self.cx, reason);
@@ -449,14 +455,14 @@ impl Replica {
         }
     }
 
-    /// N1: puts to the leader again whatever it has not answered.
+    /// N1: retransmits every unanswered request to the leader.
     pub(crate) fn repeat_reads(&mut self) {
         self.questions.forget_put();
         self.ask_again(Duration::ZERO);
     }
 
-    /// Asks again what was not answered for long, or was put to a node that leads no more. The question keeps its
-    /// number: an answer that comes late is as good, because its round began after the reads had arrived.
+    /// Retransmits requests that have been unanswered for `timeout`, or were sent to an earlier leader. A request keeps
+    /// its number, because a late response is equally valid: its round started after the reads had arrived.
     fn ask_again(&mut self, patience: Duration) {
         if matches!(self.role, Role::Leading(_)) {
             for (_, asked) in core::mem::take(&mut self.reads.asked) {

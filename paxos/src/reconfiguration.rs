@@ -1,11 +1,12 @@
-//! Changing members and quorum system while the log goes on (rules R3 to R5 and R7; `admission` and `retirement` have the rest).
+//! Changes the members and the quorum system without stopping the log (rules R3 to R5 and R7; `admission` and
+//! `retirement` have the rest).
 //!
-//! Its safety comes from `configurations` (the configuration of each slot) and from the leader's rule that it
-//! proposes in a slot only under the promises of that slot's configuration (L3 ii). This file has the conditions for a proposal of a change,
-//! phase 1 with a new configuration under the ballot that leads already, and filling the window.
+//! Safety follows from `configurations`, which assigns each slot one configuration, and from the rule that a leader
+//! proposes in a slot only with promises from that slot's configuration (L3 ii). This module checks whether a change
+//! may be proposed, runs phase 1 with the new configuration under the current ballot, and fills the window.
 //!
-//! R5: new members count towards the phase-1 quorum before they have started. If the present configuration has no reachable one either, members
-//! that have promised count, too.
+//! R5: new members count towards the phase-1 quorum before they have started. If the current configuration has no
+//! reachable phase-1 quorum either, members that have already promised count too.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -29,21 +30,21 @@ use crate::replica::{Replica, members};
 use crate::time::Time;
 use crate::value::Value;
 
-/// The changes in progress, known in every role.
+/// The progress of configuration changes, tracked in every role.
 #[derive(Clone, Hash, Debug)]
 pub(crate) struct Reconfiguration {
-    /// The newest configuration that the journal was told.
+    /// The newest epoch written to the journal.
     recorded: u64,
-    /// The newest configuration of which it was said that it is in force.
+    /// The newest epoch reported as in force.
     in_force: u64,
-    /// Changes up to here were judged by earlier processes.
+    /// The changes up to this slot were already processed by earlier processes.
     judged: Slot,
-    /// R6: the configuration that does without this node, if it was told so.
+    /// R6: the epoch that removed this node, once the node has been notified.
     may_stop: Option<u64>,
 }
 
 impl Reconfiguration {
-    /// For a process that finds on its disk the configuration of that epoch, and a chosen prefix.
+    /// Creates the state from the epochs and the chosen prefix recovered from disk.
     pub(crate) fn new(recorded: Epoch, in_force: Epoch, judged: Slot) -> Reconfiguration {
         Reconfiguration {
             recorded: recorded.0,
@@ -57,24 +58,26 @@ impl Reconfiguration {
         self.may_stop.map(Epoch)
     }
 
-    /// R6: the configuration of that epoch does without this node. Returns whether that is news.
+    /// R6: records that the configuration of `epoch` excludes this node. Returns whether that is new.
     pub(crate) fn dismiss(&mut self, epoch: Epoch) -> bool {
         let news = self.may_stop < Some(epoch.0);
         self.may_stop = self.may_stop.max(Some(epoch.0));
         news
     }
 
-    /// Whether the journal has not been told yet of a change that was chosen. It must not forget its slot before (A7).
+    /// Returns whether a chosen change is not yet recorded in the journal. Until it is, its slot must not be trimmed
+    /// (A7).
     pub(crate) fn awaits_record(&self, cx: &Context) -> bool {
         self.recorded < cx.configurations.newest().epoch().0
     }
 
-    /// Whether this node may stand for election: it is one that may lead in a configuration that governs an open slot, as far as it knows.
+    /// Returns whether this node may campaign: as far as it knows, it may lead in a configuration that governs an open
+    /// slot.
     pub(crate) fn may_stand(&self, cx: &Context) -> bool {
         self.may_stop.is_none() && cx.configurations.may_lead(cx.log.chosen(), cx.me())
     }
 
-    /// R6: whether clients have to ask another node, because the cluster does without this one.
+    /// R6: returns whether this node was removed from the cluster, so that clients must use another node.
     pub(crate) fn is_dismissed(&self) -> bool {
         self.may_stop.is_some()
     }
@@ -83,11 +86,11 @@ impl Reconfiguration {
 /// R3: the slots in which a leader may propose.
 #[derive(Clone, Hash, Debug)]
 pub(crate) struct Opening {
-    /// Slots up to here are open; all there are, if a phase-1 quorum of every known configuration has promised.
+    /// The last open slot. It is `u64::MAX` if a phase-1 quorum of every known configuration has promised.
     last: Slot,
     /// The newest configuration that is open.
     epoch: Epoch,
-    /// When the members of one that is not were last asked for their promises.
+    /// When promises were last requested from the members of a configuration that is not open.
     asked: Time,
 }
 
@@ -102,23 +105,23 @@ impl Opening {
         }
     }
 
-    /// The last slot that is open.
+    /// Returns the last slot that is open.
     pub(crate) fn last(&self) -> Slot {
         self.last
     }
 
-    /// The newest configuration that is open.
+    /// Returns the newest configuration that is open.
     pub(crate) fn epoch(&self) -> Epoch {
         self.epoch
     }
 
-    /// Whether every known configuration that governs an open slot has promised.
+    /// Returns whether every known configuration that governs an open slot has promised.
     pub(crate) fn is_whole(&self) -> bool {
         self.last == Slot(u64::MAX)
     }
 
-    /// L3 ii: how far a leader with these promises may propose, and the newest configuration that is open then: each one's slots
-    /// open on their own (R3). Those up to `opened` are open already.
+    /// L3 ii: returns the last slot in which a leader with these promises may propose, and the newest open epoch. Each
+    /// configuration opens separately (R3). Those up to `opened` are already open.
     fn open_to(cx: &Context, phase_one: &PhaseOne, mut opened: Epoch) -> (Slot, Epoch) {
         let undecided = phase_one.decided() <= cx.log.chosen() || mutated(Mutant::DecidedIgnored);
         for (first, configuration) in cx.configurations.governing(cx.log.chosen()) {
@@ -136,19 +139,19 @@ impl Opening {
 }
 
 impl Context {
-    /// Whether every slot before the first of the newest configuration is chosen.
+    /// Returns whether every slot before the first of the newest configuration is chosen.
     pub(crate) fn is_complete(&self) -> bool {
         self.log.chosen().next() >= self.configurations.newest_from()
     }
 
-    /// The configuration of a newcomer's join document, until it knows a later one.
+    /// Returns the configuration from a joining node's join document, until the node has learned it from the log.
     pub(crate) fn newcomers_guide(&self) -> Option<&Configuration> {
         let newest = self.configurations.newest().epoch();
         let introduced = self.options.introduced.as_ref();
         introduced.filter(|introduced| introduced.epoch() > newest)
     }
 
-    /// R4: a no-op for `slot`, if a chosen change waits for the slots before its first to be chosen.
+    /// R4: returns a no-op for `slot`, if a chosen change needs the slot to be filled before it takes effect.
     pub(crate) fn next_filler(&self, slot: Slot) -> Option<(Slot, Value)> {
         let wanting = slot < self.configurations.newest_from() && !mutated(Mutant::WindowUnfilled);
         wanting.then_some((slot, Value::Noop))
@@ -156,14 +159,14 @@ impl Context {
 }
 
 impl Leading {
-    /// R3: the slots of the newest configuration are not open unless its members have promised as members of the old ones.
+    /// R3: closes the slots of a newly chosen configuration, until a phase-1 quorum of its members has promised.
     fn on_more_members(&mut self, cx: &Context) {
         self.followers.meet_peers(cx);
         let before = Slot(cx.configurations.newest_from().0 - 1);
         self.opening.last = self.opening.last.min(before);
     }
 
-    /// R3: the members to ask for their promises now, each with the first slot to ask about.
+    /// R3: returns the members whose promises must be requested now, each with the first slot to cover.
     fn unpromised(&mut self, cx: &Context) -> Vec<(MemberId, Slot)> {
         let mut asked = Vec::new();
         if self.opening.is_whole() || mutated(Mutant::NewcomersLeftAlone) {
@@ -186,8 +189,8 @@ impl Leading {
         asked
     }
 
-    /// R3: whatever configurations a phase-1 quorum has promised for by now are open, once all that was reported as decided is
-    /// known here (L7).
+    /// R3: opens every configuration for which a phase-1 quorum has promised, once all slots reported as decided are
+    /// learned (L7).
     pub(crate) fn open_configurations(&mut self, cx: &mut Context, election: &mut Election) {
         if self.opening.is_whole() {
             return;
@@ -202,22 +205,23 @@ impl Leading {
         cx.event(Event::ConfigurationOpened { epoch });
     }
 
-    /// R5: whether the connected voters that have caught up to within a window are too few for a phase-2 quorum, or those that can promise
-    /// (R3) too few for a phase-1 quorum. Nothing could be chosen after the change, and it could not be undone.
+    /// R5: rejects `next` if too few of its voters are connected and within one window for a phase-2 quorum, or too few
+    /// can promise (R3) for a phase-1 quorum. Nothing could be chosen after such a change, so it could not be undone.
     fn behind(&self, cx: &Context, next: &Configuration) -> Option<Objection> {
         let (now, silence) = (cx.now, cx.silence());
-        // Every member counts as heard when a reign begins.
+        // Require an actual response, because every member counts as recently heard at the start of a term.
         let there = |follower: &Follower| follower.has_answered(1) && follower.silent_for(now) < silence;
         let near = |follower: &Follower| there(follower) && follower.is_near(cx);
         let followers =
             |fit: &dyn Fn(&Follower) -> bool| -> Vec<MemberId> { self.followers.those(fit).chain([cx.me()]).collect() };
         let caught_up = members(next, followers(&near)) & next.universe();
-        // A new disk may start only after the change.
+        // Count new members as able to promise, because a node with a new disk may start only after the change.
         let new = next.members().iter().map(MemberId::of);
         let new = new.filter(|member| !cx.configurations.knows_newest(*member));
         let mut electing = followers(&there);
         if may_lead(next, cx.me()) && !cx.have_quorum(Phase::One, &electing) {
-            // Now, too, no other node could be elected. It is enough that the slots open, for this node goes on.
+            // No other node could be elected under the current configuration either. This node stays leader, so it is
+            // enough that the new slots can be opened.
             electing.extend(self.phase_one.promised());
         }
         let electing = members(next, electing.into_iter().chain(new)) & next.universe();
@@ -233,7 +237,7 @@ impl Leading {
 }
 
 impl Reign<'_> {
-    /// The next change that waits to be proposed, for `slot`; those that cannot be made are refused.
+    /// Returns the next queued change to propose in `slot`, and rejects the invalid ones before it.
     pub(crate) fn next_change(&mut self, slot: Slot) -> Option<Value> {
         let ballot = self.leading.ballot();
         loop {
@@ -247,7 +251,7 @@ impl Reign<'_> {
         }
     }
 
-    /// R2, R5, R7, R9: what there is to say against proposing a change in `slot`.
+    /// R2, R5, R7, R9: returns the reason not to propose a change in `slot`, if there is one.
     fn object(&self, slot: Slot, change: &Change, waivers: Waivers) -> Option<Objection> {
         match self.cx.configurations.consider(slot, change) {
             Err(Objection::Pending { .. }) if mutated(Mutant::PendingIgnored) => return None,
@@ -273,7 +277,7 @@ impl Reign<'_> {
 }
 
 impl Replica {
-    /// R2: a change is chosen in `slot`, which the chosen prefix has just reached.
+    /// R2: handles a change chosen in `slot`, which the chosen prefix has just reached.
     pub(crate) fn on_change_chosen(&mut self, slot: Slot, change: &Change) {
         let verdict = self.take_change(slot, change);
         let epoch = change.configuration.epoch();
@@ -282,7 +286,7 @@ impl Replica {
                 self.cx.event(Event::ChangeChosen { epoch, slot, from });
                 self.on_new_configuration();
             }
-            // A process that starts plays what its disk knows of once more: that is no news.
+            // Report nothing for changes that are replayed at process start.
             Err(_) if slot <= self.reconfiguration.judged => {}
             Err(objection) => self.cx.event(Event::ChangeVoid { slot, objection }),
         }
@@ -297,7 +301,7 @@ impl Replica {
         }
     }
 
-    /// R1, R2: whether a change chosen in `slot` takes effect, and from which slot on.
+    /// R1, R2: applies a change chosen in `slot` if it is valid, and returns the first slot that it governs.
     fn take_change(&mut self, slot: Slot, change: &Change) -> Result<Slot, Objection> {
         let newest = self.cx.configurations.newest().epoch();
         wrong!(ChangeJudgedLocally if self.cx.configurations.are_two() => return Err(Objection::Unsettled { newest }));
@@ -312,7 +316,7 @@ impl Replica {
         Ok(from)
     }
 
-    /// There are new members to talk to, and perhaps to be led by.
+    /// Contacts the members of a newly chosen configuration.
     fn on_new_configuration(&mut self) {
         if self.cx.configurations.knows_newest(self.cx.me()) {
             self.reconfiguration.may_stop = None;
@@ -328,7 +332,7 @@ impl Replica {
         }
     }
 
-    /// Records what must outlast a crash, and notes what the chosen prefix has brought about.
+    /// Persists a new configuration, and reports when it has come into force.
     pub(crate) fn settle_reconfiguration(&mut self) {
         let newest = self.cx.configurations.newest().epoch();
         if self.reconfiguration.recorded < newest.0 && self.cx.has_space() {
@@ -345,15 +349,17 @@ impl Replica {
         }
         let unkept = self.learner.recorded().next() < self.cx.configurations.newest_from();
         if complete && unkept && self.cx.has_space() && self.extents.is_trusted(&self.cx) {
-            // R6: this disk must know by itself that the old configuration's slots are chosen.
+            // R6: persist that the old configuration's slots are chosen, so that this disk can recover them without a
+            // peer.
             let record = self.learner.chosen_record(self.cx.log.chosen());
             self.write(record.into_iter().collect(), Vec::new());
         }
         self.settle_retirement();
     }
 
-    /// The peers that this node may have to reach, with their addresses: the members of all configurations that are
-    /// not retired, as the newest describes them, and for a newcomer those of the one that it was told of.
+    /// Returns the peers that this node may need to reach, with their addresses. They are the members of all
+    /// configurations that are not retired, as described by the newest one, and for a joining node also those of its
+    /// join configuration.
     #[must_use]
     pub fn contacts(&self) -> Vec<Member> {
         let mut contacts: Vec<Member> = Vec::new();
@@ -379,7 +385,7 @@ impl Replica {
         contacts
     }
 
-    /// R3: asks the members of a configuration that has not opened for the ballot that leads already.
+    /// R3: requests promises of the current ballot from the members of a configuration that is not open yet.
     pub(crate) fn ask_newcomers(&mut self) {
         let Some(leading) = self.role.leading_mut() else { return };
         let (ballot, release) = (leading.ballot(), leading.phase_one.release());
@@ -392,7 +398,7 @@ impl Replica {
         }
     }
 
-    /// Sees to what was lost: promises of a new configuration that are missing (R3), and farewells (R6).
+    /// Retransmits `Prepare`s to the members of a new configuration (R3), and `Retired` to removed members (R6).
     pub(crate) fn tick_reconfiguration(&mut self) {
         let (now, silence) = (self.cx.now, self.cx.silence());
         if let Role::Leading(leading) = &self.role
@@ -408,7 +414,7 @@ impl Replica {
 }
 
 impl Waivers {
-    /// The risks that a configuration takes (R7): its operator has accepted them.
+    /// Returns the waivers for the risks that a configuration has (R7), which an administrator must have accepted.
     #[must_use]
     pub fn taken_by(configuration: &Configuration) -> Waivers {
         Waivers {

@@ -1,7 +1,7 @@
-//! A leader together with the parts that it works on.
+//! The leader's state, borrowed together with the other components that the leader uses.
 //!
-//! A [`Reign`] exists only while its node leads, so its methods need not ask for the role, and cannot change it. What may end a reign, or
-//! writes to the disk, is a method of [`Replica`].
+//! A [`LeaderContext`] exists only while its node leads, so its methods need not check the role, and cannot change it.
+//! Anything that may end the leadership term, or that writes to the disk, is a method of [`Replica`].
 
 use crate::acceptor::Acceptor;
 use crate::clock_rate::LeaderClock;
@@ -18,7 +18,7 @@ use crate::reconfiguration::Reconfiguration;
 use crate::replica::Replica;
 use crate::trimming::Trimming;
 
-/// The parts of a replica that leads.
+/// The components of a replica that is the leader.
 pub(crate) struct Reign<'a> {
     pub(crate) leading: &'a mut Leading,
     pub(crate) cx: &'a mut Context,
@@ -36,7 +36,7 @@ pub(crate) struct Reign<'a> {
 }
 
 impl Replica {
-    /// This node as leader, if it leads.
+    /// Borrows the leader's components. Returns `None` if this node is not the leader.
     pub(crate) fn reign(&mut self) -> Option<Reign<'_>> {
         Some(Reign {
             leading: self.role.leading_mut()?,

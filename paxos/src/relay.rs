@@ -1,13 +1,14 @@
-//! One copy of each value for each region (rules N6 to N8).
+//! Relays, which let the leader send one copy of each value to each region (rules N6 to N8).
 //!
-//! What a leader proposes goes to every member. Where several of them are in another region, one gets it and passes it on, so that the long
-//! way is paid once. Regions whose votes come too late to count get it from the farthest region whose votes do count, so that the leader's
-//! region need not send them copies at all. All members answer the leader directly, and forwarded messages name the leader as their sender:
-//! nothing else in the protocol knows of relays.
+//! Every proposal goes to every member. If several members are in another region, one of them receives it and forwards
+//! it to the others, so that it crosses the wide-area link once. Regions whose votes arrive too late to count receive
+//! it from the farthest region whose votes do count, so the leader's region sends them no copy at all. All members
+//! respond to the leader directly, and forwarded messages name the leader as their sender, so the rest of the protocol
+//! is unaware of relays.
 //!
-//! A member that was silent for an election timeout is no relay. No slot waits for the votes of the farthest regions (N8), and their copy
-//! arrives no later than its `Commit`; so N7 applies to them only after four election timeouts. In a log that is read everywhere `Commit`s go
-//! directly, because reads wait for them (D14).
+//! A member that has not responded for an election timeout is not used as a relay. No slot waits for the votes of the
+//! farthest regions (N8), and their copy arrives no later than its `Commit`, so N7 applies to them only after four
+//! election timeouts. With local reads, `Commit`s are sent directly, because reads wait for them (D14).
 
 use alloc::vec::Vec;
 use core::hash::{Hash, Hasher};
@@ -26,17 +27,17 @@ use crate::replica::Replica;
 use crate::time::Time;
 use crate::value::Value;
 
-/// For how long a member that a relay did not reach, or a relay that is not heard, is spoken to directly.
+/// How long the leader sends directly to a member that its relay did not reach, or to a relay that did not respond.
 const APART: Duration = Duration::from_secs(5);
 
-/// A leader's knowledge of a member that shares copies with others.
+/// What the leader tracks about a member to detect a failed relay.
 #[derive(Clone, Copy, Hash, Debug)]
 pub(crate) struct Sharing {
-    /// N7: until then it shares no copy.
+    /// N7: until this time, the member neither uses a relay nor acts as one.
     apart_until: Time,
-    /// The highest slot in which it has voted.
+    /// The highest slot in which the member has voted.
     voted: Slot,
-    /// Since when its relay is ahead of it, and the highest slot in which it had voted then.
+    /// The member's highest vote when its relay got ahead of it, and when that was.
     behind: Option<(Slot, Time)>,
 }
 
@@ -49,16 +50,17 @@ impl Sharing {
         }
     }
 
-    /// It has voted in `slot`.
+    /// Records the member's vote in `slot`.
     pub(crate) fn note_vote(&mut self, slot: Slot) {
         self.voted = self.voted.max(slot);
     }
 }
 
-/// A member gets its copies from that region only if its round trip is at least this many halves of the relay's (N8).
+/// N8: a member is served through another region's relay only if its round trip is at least this many halves of the
+/// relay's.
 const FARTHER: u32 = 3;
 
-/// N8: members whose votes nothing waits for, and one of the region that passes on to them.
+/// N8: the members whose votes no slot waits for, and the relay in a nearer region that forwards to them.
 #[derive(Clone, Hash, Debug, Default)]
 pub(crate) struct Onward {
     epoch: Option<Epoch>,
@@ -67,17 +69,17 @@ pub(crate) struct Onward {
     sources: Sources,
 }
 
-/// Where values come from.
+/// Measures how much of the proposed data originates in the relay's region.
 #[derive(Clone, Copy, Debug, Default)]
 struct Sources {
-    /// Bytes proposed lately.
+    /// The bytes proposed recently.
     all: usize,
-    /// Those of them that came from the region that passes on to others.
+    /// The part of `all` that came from the relay's region.
     relay: usize,
 }
 
 impl Sources {
-    /// Whether the relay's region has sent the leader more than this part of all values.
+    /// Returns whether the relay's region has sent more than `1 / part` of all bytes.
     fn relay_exceeds(&self, part: usize) -> bool {
         self.relay * part > self.all
     }
@@ -90,7 +92,7 @@ impl Hash for Sources {
 }
 
 impl message::Relay {
-    /// What the leader says.
+    /// Converts this to the plain `Accept` or `Commit` that it carries.
     #[must_use]
     pub fn into_said(self) -> Message {
         let (ballot, chosen) = (self.ballot, self.chosen);
@@ -107,7 +109,8 @@ impl message::Relay {
 }
 
 impl Context {
-    /// The first member of each region, with the members to which it forwards: all that share copies and are served through that region.
+    /// Groups the members by the region through which they are served. Returns the first member of each group, with the
+    /// members to which it forwards. A member that does not satisfy `shares` is a group of its own.
     fn grouped<'a>(
         &self,
         members: impl Iterator<Item = (MemberId, Option<&'a str>)>,
@@ -131,7 +134,7 @@ impl Context {
 }
 
 impl Leading {
-    /// N6: the members to which this leader sends directly, each with the members to which it forwards.
+    /// N6: returns the members to which this leader sends directly, each with the members to which it forwards.
     pub(crate) fn routes(&self, cx: &Context) -> Vec<(MemberId, Vec<MemberId>)> {
         let own = cx.region(cx.me());
         let shares = |member: MemberId| {
@@ -148,8 +151,9 @@ impl Leading {
         cx.grouped(near.chain(far.into_iter().map(|peer| (peer, through))), shares)
     }
 
-    /// N8: finds the members whose votes nothing waits for, because nearer ones are a phase-2 quorum with this leader. Once found, they
-    /// stay that as long as it is nearly true: after a change of route, new values wait for those on the old one.
+    /// N8: finds the members whose votes no slot waits for, because nearer members form a phase-2 quorum with the
+    /// leader. The plan is kept while it is approximately right, because after a route change new values wait for those
+    /// still on the old route.
     fn plan_onward(&mut self, cx: &Context) {
         // The region that sends the leader most values should not also relay them. Two thresholds keep the plan from flapping.
         let part = if self.onward.to.is_empty() { 4 } else { 2 };
@@ -194,7 +198,7 @@ impl Leading {
         self.onward = onward;
     }
 
-    /// N8: where the bytes of a new proposal come from.
+    /// N8: records how many bytes of a new proposal come from the relay's region.
     pub(crate) fn note_sources(&mut self, cx: &Context, value: &Value, far_origins: &[MemberId]) {
         let through = self.onward.through.and_then(|relay| cx.region(relay));
         let near = |node| {
@@ -213,7 +217,7 @@ impl Leading {
         self.onward.sources.relay += returned;
     }
 
-    /// Says to all members what this leader proposes, if anything, and what is chosen.
+    /// Sends the proposal, if any, and the chosen prefix to all members.
     pub(crate) fn announce(
         &self,
         cx: &mut Context,
@@ -225,7 +229,7 @@ impl Leading {
         let checksum = proposal
             .filter(|_| !origins.is_empty())
             .map(|(_, value)| value.checksum());
-        // N8: reads wait for a `Commit`, wherever they are, and it is short.
+        // N8: with local reads, a `Commit` is sent directly, because it is small and reads at every node wait for it.
         let is_awaited = proposal.is_none() && cx.write_within.is_some() && !mutated(Mutant::CommitDetoured);
         let mut routes = if is_awaited {
             cx.peers().into_iter().map(|peer| (peer, Vec::new())).collect()
@@ -259,7 +263,8 @@ impl Leading {
         }
     }
 
-    /// N7, with each beat of a leader: sends directly to members that their relay does not reach, and to all whose relay does not answer.
+    /// N7, on each heartbeat tick: bypasses a relay for the members that it does not reach, or for all its members if
+    /// it does not respond.
     pub(crate) fn check_relays(&mut self, cx: &mut Context) {
         self.plan_onward(cx);
         let (now, patience) = (cx.now, cx.patience());
@@ -272,11 +277,11 @@ impl Leading {
                 others.into_iter().for_each(|member| self.repeat_to(cx, member));
                 continue;
             }
-            // If the slots are chosen without a member's vote, that may only be late: there is time to wait for it.
+            // If the slots are chosen without a member's vote, allow more time, because the vote may only be late.
             let awaited = self.first_unchosen().is_some_and(|slot| slot <= relay.sharing.voted);
             let patience = if awaited { patience } else { cx.silence() };
             for member in others {
-                // N8: nothing waits for the votes of those far behind.
+                // N8: no slot waits for the votes of distant members.
                 let far = self.onward.to.contains(&member);
                 let patience = if far { cx.silence() * 4 } else { patience };
                 let Some(follower) = self.followers.get_mut(member) else {
@@ -296,12 +301,12 @@ impl Leading {
         }
     }
 
-    /// The first slot that waits for votes.
+    /// Returns the first slot that waits for votes.
     fn first_unchosen(&self) -> Option<Slot> {
         self.unchosen().next().map(|(slot, _)| slot)
     }
 
-    /// Whether something that was proposed that long ago is not chosen.
+    /// Returns whether a proposal older than `span` is still not chosen.
     fn awaits_votes(&self, cx: &Context, span: Duration) -> bool {
         let oldest = self.unchosen().next();
         oldest.is_some_and(|(_, proposed)| cx.now.since(proposed) >= span)
@@ -318,10 +323,10 @@ impl Leading {
 }
 
 impl Replica {
-    /// A leader speaks to this node and to others, perhaps through another node.
+    /// Handles a `Relay` from the leader or another relay: forwards it to the listed members, and processes it locally.
     pub(crate) fn on_relay(&mut self, mut relay: message::Relay) {
         let (from, epoch, ballot) = (relay.from, relay.epoch, relay.ballot);
-        // A8, with the leader as the sender: its message came through another node.
+        // A8: validate the leader as the sender, because the envelope may be from a relay.
         let known = self.cx.configurations.knows(from) || epoch > self.cx.configurations.newest().epoch();
         if !known || epoch < self.cx.configurations.oldest().epoch() || ballot.leader != from.node {
             return self.cx.event(Event::Misaddressed(from));

@@ -1,14 +1,14 @@
-//! What is said again, and when (rules N1 to N4).
+//! Retransmission: what is sent again, and when (rules N1 to N4).
 //!
-//! While a connection lives, it delivers everything, in order, however long that takes. A repetition by the clock would wait behind the
-//! original, and take the place of something new on a link that is slow already. So the transport says when something may have
-//! been lost ([`Input::Broken`](crate::Input::Broken)), and only then is everything repeated that has no answer yet.
+//! A live connection delivers everything in order, however long that takes. A timer-based retransmission would queue
+//! behind the original, and waste bandwidth on a link that is already slow. So the transport reports when messages may
+//! have been lost ([`Input::Broken`](crate::Input::Broken)), and only then are all unanswered messages sent again.
 //!
-//! A peer may also pass over what it receives: its disk is full or busy, or it is too far behind. It does not say so. A leader notices
-//! because answers come in order, and asks once in a while where nothing is answered at all.
+//! A peer may also drop a message silently, because its disk is full or busy, or it is too far behind. The leader
+//! detects this because responses arrive in order, and it periodically probes a member that does not respond at all.
 //!
-//! The transport reports a loss when messages get through again. The end of either connection matters, because votes use the one that their
-//! sender has dialled.
+//! The transport reports a loss once messages get through again. The loss of either connection to a peer matters,
+//! because votes use the connection that their sender has dialled.
 
 use alloc::vec::Vec;
 
@@ -20,19 +20,19 @@ use crate::mutant::{Mutant, mutated, wrong};
 use crate::replica::Replica;
 use crate::time::Time;
 
-/// The votes that a leader awaits from one member.
+/// One member's recent votes, from which the leader decides what to retransmit.
 #[derive(Clone, Copy, Hash, Debug)]
 pub(crate) struct Voting {
-    /// When it last answered an `Accept`, or was reminded.
+    /// When the member last acknowledged an `Accept`, or was sent a retransmission.
     last: Time,
-    /// When it was last sent something again.
+    /// When the member was last sent a retransmission.
     repeated: Time,
-    /// The highest slot that it has answered since.
+    /// The highest slot that the member has acknowledged since then.
     answered: Slot,
 }
 
 impl Voting {
-    /// For a node that has not been asked yet.
+    /// Creates the state for a member with no acknowledgements yet.
     pub(crate) fn new(now: Time) -> Voting {
         Voting {
             last: now,
@@ -41,7 +41,7 @@ impl Voting {
         }
     }
 
-    /// It has answered the `Accept` of that slot.
+    /// Records that the member has acknowledged the `Accept` for `slot`.
     pub(crate) fn note(&mut self, slot: Slot, now: Time) {
         self.last = now;
         self.answered = self.answered.max(slot);
@@ -49,7 +49,7 @@ impl Voting {
 }
 
 impl Leading {
-    /// With each beat of a leader: sends again what members have passed over.
+    /// On each heartbeat tick, retransmits the proposals that members have skipped.
     pub(crate) fn remind_members(&mut self, cx: &mut Context) {
         let (now, patience, silence) = (cx.now, cx.patience(), cx.silence());
         for member in cx.peers() {
@@ -60,10 +60,11 @@ impl Leading {
             let Some(voting) = self.followers.get(member).map(|follower| follower.voting) else {
                 continue;
             };
-            // N2: it has answered a later slot, so it has seen these and passed over them.
+            // N2: the member has acknowledged a later slot, so it received these and dropped them.
             let passed_over = voting.answered > *first && !mutated(Mutant::PassedOverForgotten);
-            // N3: it may have passed over everything. The first is what all others wait for; the answer to the last tells of the rest.
-            // A full memory (E6) may refuse the last, but not the end of the lowest gap.
+            // N3: the member may have dropped everything. Resend the first slot, which all others wait for, and the
+            // last, whose response reveals the missing ones. Also resend the end of the lowest gap, because a member
+            // whose memory is full (E6) may drop the last slot but not that one.
             let silent = now.since(voting.last.max(*proposed)) >= silence && !mutated(Mutant::SilenceEndured);
             if passed_over && now.since(voting.repeated) >= patience {
                 let before = unanswered.iter().map(|(slot, _)| *slot);
@@ -78,20 +79,20 @@ impl Leading {
         }
     }
 
-    /// Sends a member directly all that it has not answered.
+    /// Retransmits all unacknowledged proposals directly to a member.
     pub(crate) fn repeat_to(&mut self, cx: &mut Context, member: MemberId) {
         let unanswered = self.unanswered(cx, member).into_iter().map(|(slot, _)| slot).collect();
         self.repeat_accepts(cx, member, unanswered);
     }
 
-    /// N6: what went through `peer` to others may be lost as well.
+    /// N6: retransmits to the members behind the relay `peer`, whose messages may have been lost too.
     fn repeat_through(&mut self, cx: &mut Context, peer: quorum::NodeId) {
         for (_, others) in self.routes(cx).into_iter().filter(|(head, _)| head.node == peer) {
             others.into_iter().for_each(|member| self.repeat_to(cx, member));
         }
     }
 
-    /// L4: the same values.
+    /// Retransmits the proposals for these slots. L4: the values are unchanged.
     fn repeat_accepts(&mut self, cx: &mut Context, to: MemberId, slots: Vec<Slot>) {
         let now = cx.now;
         if let Some(follower) = self.followers.get_mut(to) {
@@ -122,8 +123,8 @@ impl Leading {
 }
 
 impl Replica {
-    /// N1: what this node and `peer` have sent each other may be lost. What has no answer is sent again, in the old order and under
-    /// the old numbers.
+    /// N1: handles the possible loss of messages between this node and `peer`. Every unanswered message is sent again,
+    /// in its original order and with its original number.
     pub(crate) fn on_broken(&mut self, peer: quorum::NodeId) {
         wrong!(BreakIgnored => return);
         self.cx.paths.note_break(self.cx.now);

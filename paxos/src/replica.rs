@@ -1,7 +1,7 @@
-//! One node's protocol: its parts, and the routing of inputs.
+//! The replica: its components, and the routing of inputs.
 //!
-//! Each message is handled in the file of its rule; this file only routes, composes writes, and decides when
-//! [`Replica::settle`] turns the results of a batch of steps into messages.
+//! Each message is handled in the module of its rule. This module only routes inputs, composes writes, and decides when
+//! [`Replica::advance`] turns the results of a batch of steps into messages.
 
 use alloc::vec::Vec;
 
@@ -35,18 +35,18 @@ use crate::time::Time;
 use crate::trimming::Trimming;
 use crate::witness::Witness;
 
-/// Why a replica wants to be woken.
+/// The reason for a replica's next deadline.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
 pub enum Wake {
-    /// Nothing is waited for.
+    /// No timer is running.
     Never,
-    /// The leader may have died, or a canvass or a candidacy has taken too long.
+    /// The leader, a pre-vote or a campaign times out.
     Election,
-    /// It is time to say that the leader is alive, or to ask again what was not answered.
+    /// A heartbeat or a retransmission is due.
     Leader,
-    /// A batch, a round of reads, or what waits for the end of a read lease has waited long enough.
+    /// A batch or a read round is due, or a read lease expires that something is waiting for.
     Batch,
-    /// A peer did not deliver what it was asked for.
+    /// A request for log entries or snapshot pieces times out.
     CatchUp,
     /// Some request may have reached its deadline.
     Expiry,
@@ -54,8 +54,9 @@ pub enum Wake {
 
 /// One node of the protocol: acceptor, learner and, at times, leader.
 ///
-/// It performs nothing. Feed it with [`step`](Replica::step), then do what [`next_output`](Replica::next_output) says
-/// until it says nothing more, and come back at [`deadline`](Replica::deadline).
+/// A replica performs no I/O. Pass it inputs with [`step`](Replica::step), perform the outputs of
+/// [`next_output`](Replica::next_output) until there are none, and step it again at its
+/// [`deadline`](Replica::deadline).
 #[derive(Clone, Debug)]
 pub struct Replica {
     pub(crate) cx: Context,
@@ -79,7 +80,7 @@ pub struct Replica {
 }
 
 impl Replica {
-    /// A node that starts, or starts again, with what it found on its disk.
+    /// Creates a replica from the state recovered from disk.
     ///
     /// # Panics
     /// If `recovered` contradicts itself: a journal that lacks a chosen slot which is neither trimmed nor applied.
@@ -88,7 +89,7 @@ impl Replica {
         let mut log = Log::new(recovered.trimmed, recovered.applied);
         let applied_slots = recovered.applied.0.saturating_sub(recovered.trimmed.0);
         let trimming = Trimming::new(recovered.applied, applied_slots, recovered.log_bytes);
-        // A vote may have raised the promise without a record of its own reaching this recovery.
+        // A vote implies a promise, whose own record may not have been recovered.
         let mut promised = recovered.promised;
         for (slot, logged) in recovered.log {
             if let crate::effect::Logged::Voted(ballot, _) = &logged {
@@ -100,7 +101,7 @@ impl Replica {
         }
         let configurations = recovered.configurations;
         let configurations = configurations.unwrap_or_else(|| Configurations::new(options.genesis.clone()));
-        // The journal has not been told of a configuration that came with a snapshot. So each start records the newest once more.
+        // A configuration that came with a snapshot is not in the journal, so every start records the newest one again.
         let (recorded, oldest) = (options.genesis.epoch(), configurations.oldest().epoch());
         let extent = Extent {
             promised: recovered.promised,
@@ -134,7 +135,7 @@ impl Replica {
         replica
     }
 
-    /// Takes one input. Never fails and never blocks; what follows from it comes out of [`Replica::next_output`].
+    /// Processes one input. This never fails or blocks. The results are returned by [`Replica::next_output`].
     pub fn step(&mut self, now: Time, input: Input) {
         self.cx.begin_step(now);
         match input {
@@ -181,10 +182,10 @@ impl Replica {
         }
     }
 
-    /// The next thing to do, oldest first; `None` when everything has been said.
+    /// Returns the oldest pending output, or `None` if there is none.
     ///
-    /// Commands and reads that arrived since the last `None` are batched together here, so it pays to take many
-    /// inputs before draining.
+    /// Commands and reads that arrived since the last `None` are batched here, so it is more efficient to step many
+    /// inputs before draining the outputs.
     pub fn next_output(&mut self) -> Option<Output> {
         if self.cx.begin_settling() {
             self.settle();
@@ -226,7 +227,7 @@ impl Replica {
         self.tick_expiry();
     }
 
-    /// Turns what gathered since the last settling into batches, rounds and announcements.
+    /// Turns the requests and responses accumulated since the last call into batches, rounds and announcements.
     fn settle(&mut self) {
         self.settle_proposals();
         self.settle_reads();
@@ -236,7 +237,7 @@ impl Replica {
         self.settle_snapshot();
     }
 
-    /// A8: accepts a message only from a member of this cluster, and only for this node's present incarnation.
+    /// A8: accepts a message only from a member of this cluster, and only for this node's current incarnation.
     fn on_envelope(&mut self, envelope: Envelope) {
         let Envelope {
             cluster,
@@ -269,7 +270,7 @@ impl Replica {
         self.on_message(from, message);
     }
 
-    /// Passes each message to the file of its rule.
+    /// Dispatches a message to its handler.
     pub(crate) fn on_message(&mut self, from: MemberId, message: Message) {
         match message {
             Message::Canvass(canvass) => self.on_canvass(from, canvass),
@@ -304,7 +305,7 @@ impl Replica {
             Message::AskSnapshot(ask) => self.on_ask_snapshot(from, ask),
             Message::SnapshotPiece(piece) => self.on_snapshot_piece(from, piece),
             Message::SnapshotGone(gone) => self.on_snapshot_gone(from, gone.snapshot),
-            Message::Retired(_) => unreachable!("`on_envelope` takes it, from strangers too"),
+            Message::Retired(_) => unreachable!("`on_envelope` handles it, even from non-members"),
         }
     }
 
@@ -324,7 +325,8 @@ impl Replica {
         }
         if !records.is_empty() {
             if self.extents.is_trusted(&self.cx) || mutated(Mutant::JudgedLate) {
-                // A10: the extent of an old copy must not grow before a peer has judged it, for the next start is judged by it.
+                // A10: the watermark must not advance before a peer has confirmed the disk. Otherwise a stale disk
+                // could pass the check at the next start.
                 records.extend(self.learner.chosen_record(self.cx.log.chosen()));
             }
             records.extend(self.extents.heard_record(&self.cx));
@@ -333,7 +335,7 @@ impl Replica {
         self.cx.push_write(records, then);
     }
 
-    /// Messages that a mutant does not keep back until their records are durable.
+    /// Returns whether a mutant sends this message before its records are durable.
     fn leaves_early(&self, records: &[Record], envelope: &Envelope) -> bool {
         let own = envelope.to == self.cx.me();
         match &envelope.message {
@@ -346,14 +348,14 @@ impl Replica {
         }
     }
 
-    /// A3: an answer that changes nothing still waits for the writes that it may rest on.
+    /// A3: sends a response that has no records of its own, after the earlier writes that it may depend on.
     pub(crate) fn answer(&mut self, to: MemberId, message: Message) {
         let envelope = self.cx.envelope(to, message);
         self.write(Vec::new(), alloc::vec![envelope]);
     }
 }
 
-/// The members of `configuration` among `ids`. Another incarnation of a member is not counted (L3, L5).
+/// Returns the members of `configuration` among `ids`. Another incarnation of a member is not counted (L3, L5).
 pub(crate) fn members(configuration: &Configuration, ids: impl IntoIterator<Item = MemberId>) -> NodeSet {
     let known = ids.into_iter();
     let counted: NodeSet = known.filter_map(|member| index_of(configuration, member)).collect();

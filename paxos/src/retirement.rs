@@ -1,9 +1,10 @@
-//! The end of an old configuration, and of a leader or member that the new one leaves out (rules R6 and R8).
+//! Retires an old configuration, and removes the leader and members that the new one excludes (rules R6 and R8).
 //!
-//! A leader that is left out could lead safely, but will be switched off soon.
+//! An excluded leader could lead safely, but steps down because it will soon be shut down.
 //!
-//! A leader that knows only a retired configuration learns this from the answers to its heartbeats, and gives way if it lacks more than a
-//! window. The leader tells removed members when they may stop; one that missed this asks any node.
+//! A leader that knows only a retired configuration learns of that from its heartbeat responses, and steps down if it
+//! is more than one window behind. The leader notifies removed members when they may stop. A member that misses the
+//! notice learns it from any node that it contacts.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -23,21 +24,21 @@ use crate::reconfiguration::Reconfiguration;
 use crate::reign::Reign;
 use crate::replica::{Replica, members};
 
-/// How often a leader tells a node that it is not needed any more, once for each of its heartbeats. A node that misses all of them
-/// asks.
+/// For how many heartbeat rounds the leader notifies a removed member. A member that misses every notice finds out by
+/// probing its peers.
 const FAREWELLS: u32 = 8;
 
-/// A leader's knowledge of leaving members.
+/// The leader's state for removing members.
 #[derive(Clone, Hash, Debug, Default)]
 pub(crate) struct Leaving {
-    /// Members to tell that they may stop, and how many times more.
+    /// The removed members to notify, each with the number of remaining notices.
     farewells: BTreeMap<MemberId, u32>,
-    /// R8: this leader has tried to hand over because it is left out.
+    /// R8: whether this leader has already attempted a transfer because it is excluded.
     offered: bool,
 }
 
 impl Context {
-    /// R6: nothing before the newest configuration is needed any more. Returns the members that left.
+    /// R6: retires every configuration before the newest one. Returns the removed members.
     fn retire(&mut self) -> Vec<MemberId> {
         let mut left = self.configurations.member_ids();
         self.configurations.retire();
@@ -55,14 +56,14 @@ impl Context {
         left
     }
 
-    /// R8: whether this node, which leads, may not lead in the newest configuration.
+    /// R8: returns whether this node, which leads, may not lead in the newest configuration.
     fn is_left_out(&self) -> bool {
         !may_lead(self.configurations.newest(), self.me()) && !mutated(Mutant::LeftOutLeads)
     }
 }
 
 impl Reconfiguration {
-    /// Whether this node has been left out and was not told yet that it may stop.
+    /// Returns whether this node was removed from the configuration, but not yet notified that it may stop.
     pub(crate) fn is_leaving(&self, cx: &Context) -> bool {
         let me = cx.me();
         cx.is_complete()
@@ -78,7 +79,7 @@ impl Reconfiguration {
 }
 
 impl Leading {
-    /// R6: tells removed members once more that they may stop.
+    /// R6: notifies the removed members again that they may stop.
     pub(crate) fn say_farewell(&mut self, cx: &mut Context) {
         let epoch = cx.configurations.newest().epoch();
         let farewells = &mut self.leaving.farewells;
@@ -93,7 +94,8 @@ impl Leading {
 }
 
 impl Reign<'_> {
-    /// R6: whether a phase-2 quorum of the newest configuration has all slots before it on its disks, as chosen.
+    /// R6: returns whether a phase-2 quorum of the newest configuration has durably recorded all earlier slots as
+    /// chosen.
     fn is_kept(&self) -> bool {
         let (from, newest) = (self.cx.configurations.newest_from(), self.cx.configurations.newest());
         let holds = |prefix: Slot| prefix.next() >= from;
@@ -111,7 +113,7 @@ impl Reign<'_> {
         newest.is_quorum(Phase::Two, keepers) || mutated(Mutant::RetiredWhenChosen)
     }
 
-    /// R6: tells the members that have left that they may stop, and the others that the old configuration is retired.
+    /// R6: notifies the removed members that they may stop, and the others that the old configuration is retired.
     fn dismiss(&mut self, left: Vec<MemberId>) {
         let (me, epoch) = (self.cx.me(), self.cx.configurations.newest().epoch());
         self.leading.followers.forget(&left);
@@ -126,7 +128,8 @@ impl Reign<'_> {
         self.send_heartbeats();
     }
 
-    /// R8: hands over, once, if this leader is left out and another member could lead. Returns whether that is under way.
+    /// R8: makes one attempt to transfer leadership if this leader is excluded and another member could lead. Returns
+    /// whether a transfer is in progress.
     fn gives_way(&mut self) -> bool {
         if !self.cx.is_left_out() {
             return false;
@@ -147,14 +150,14 @@ impl Reign<'_> {
 }
 
 impl Replica {
-    /// R6: the leader says that everything before `oldest` is retired.
+    /// R6: handles the leader's report that every configuration before `oldest` is retired.
     pub(crate) fn note_oldest(&mut self, oldest: Epoch) {
         if self.cx.configurations.are_two() && self.cx.configurations.newest().epoch() <= oldest {
             self.cx.retire();
         }
     }
 
-    /// R6: this node is told that a configuration without it has taken over.
+    /// R6: handles the notice that a configuration without this node is in force.
     pub(crate) fn on_retired(&mut self, epoch: Epoch) {
         let newest = self.cx.configurations.newest().epoch();
         let introduced = self.cx.options.introduced.as_ref().map(Configuration::epoch);
@@ -167,12 +170,13 @@ impl Replica {
             return;
         }
         self.cx.event(Event::MayStop { epoch });
-        // Nothing more is chosen here, so no request waits for news that never come.
+        // This node will learn no more slots, so end all requests instead of letting them wait.
         self.proposals.refuse_own(&mut self.cx, Refusal::NoLeader);
         self.proposals.doubt_outstanding(&mut self.cx);
     }
 
-    /// A8, R6: a message from a node that is not a member. If its configuration is known to be retired, it is told so.
+    /// A8, R6: handles a message from a non-member, and notifies the sender if its configuration is known to be
+    /// retired.
     pub(crate) fn answer_stranger(&mut self, from: MemberId, epoch: Epoch) {
         let newest = self.cx.configurations.newest().epoch();
         let retired = !self.cx.configurations.are_two()
@@ -184,8 +188,8 @@ impl Replica {
         }
     }
 
-    /// R6: retires the old configuration when every slot of it is chosen, and a phase-2 quorum of the new one has them on its
-    /// disks as such. R8: a leader that is left out leaves this to its successor, if there is one.
+    /// R6: retires the old configuration once all its slots are chosen and a phase-2 quorum of the new one has recorded
+    /// that durably. R8: an excluded leader leaves this to its successor, if there is one.
     pub(crate) fn settle_retirement(&mut self) {
         let early = || self.cx.configurations.are_two() && mutated(Mutant::RetiredWhenChosen);
         let due = self.cx.is_complete() || early();
@@ -211,7 +215,7 @@ impl Replica {
         }
     }
 
-    /// R8: a leader that is left out, and could not hand over, leaves the others to elect.
+    /// R8: an excluded leader that could not transfer leadership steps down, so that the others hold an election.
     fn leave_if_left_out(&mut self) {
         if !self.cx.is_left_out() {
             return;

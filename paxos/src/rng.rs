@@ -1,4 +1,4 @@
-//! The core's only randomness: a seeded generator, so that the same seed gives the same node.
+//! The core's only source of randomness. It is seeded, so that a replica is deterministic.
 
 use core::time::Duration;
 
@@ -19,7 +19,7 @@ impl Rng {
         z ^ (z >> 31)
     }
 
-    /// Between nothing and `span`.
+    /// Returns a random duration below `span`.
     pub(crate) fn up_to(&mut self, span: Duration) -> Duration {
         let nanos = u64::try_from(span.as_nanos()).unwrap_or(u64::MAX).max(1);
         Duration::from_nanos(self.next() % nanos)

@@ -1,12 +1,11 @@
-//! Snapshots: a copy of a peer's state for a node that is behind every log, or has lost its own state (rules C3, L7, L10).
+//! Snapshot transfer, for a node that cannot catch up from any log or has lost its state (rules C3, L7, L10).
 //!
-//! The core chooses the peer and the pieces, and the time at which the snapshot replaces the state. The content of
-//! a piece, and its validity, are the state machine's matter. Pieces are pulled, a few at a time, so nothing piles
-//! up on either side, and after a loss the node asks again from the first missing piece on.
+//! The core chooses the peer, the pieces to request, and when the snapshot replaces the state. The state machine
+//! defines and verifies the content of the pieces. The receiver pulls a few pieces at a time, so nothing piles up on
+//! either side, and after a loss it resumes from the first missing piece.
 //!
-//! A snapshot never changes this acceptor's promises and votes: it replaces the state machine and nothing else.
-//! The replica ends with [`Output::InstallSnapshot`], and the next one starts from the new content of the disk, by the same
-//! path as after a crash.
+//! A snapshot replaces only the state, never the acceptor's promises and votes. The replica stops with
+//! [`Output::InstallSnapshot`], and the next one recovers from disk just as after a crash.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -24,19 +23,20 @@ use crate::mutant::{Mutant, mutated};
 use crate::replica::Replica;
 use crate::time::Time;
 
-/// Most pieces that are asked for and not staged yet.
+/// The maximum number of pieces that are requested but not staged yet.
 const WINDOW: u64 = 4;
 
-/// Most pieces that a peer gets for one question.
+/// The maximum number of pieces served for one request.
 const MAX_PIECES: u64 = 16;
 
-/// For how many election timeouts a node waits after its disk had no room for a snapshot: an operator has to make some.
+/// For how many election timeouts a node waits after its disk had no space for a snapshot, so that an administrator can
+/// free some.
 const ROOM_PAUSE: u32 = 60;
 
-/// A peer that leaves so many questions in a row unanswered is given up.
+/// After this many consecutive timeouts, the node gives up on a peer.
 const ATTEMPTS: u32 = 4;
 
-/// The state of this node's getting a snapshot.
+/// The state of fetching a snapshot.
 #[derive(Clone, Hash, Debug, Default)]
 pub(crate) struct Snapshots {
     transfer: Option<Transfer>,
@@ -46,30 +46,30 @@ pub(crate) struct Snapshots {
     tried: Vec<NodeId>,
 }
 
-/// A snapshot on its way to this node.
+/// An incoming snapshot transfer.
 #[derive(Clone, Hash, Debug)]
 struct Transfer {
     peer: MemberId,
-    /// Which one it is; not known before its first piece is here.
+    /// The snapshot's ID, which is unknown until its first piece arrives.
     snapshot: Option<SnapshotId>,
-    /// Pieces below this one were asked for.
+    /// The number of pieces requested.
     asked: u64,
-    /// Pieces below this one were given to the state machine.
+    /// The number of pieces passed to the state machine.
     received: u64,
-    /// Pieces that overtook others, whether they are the last, and what is in them: fewer than the window has.
+    /// The pieces that arrived out of order, each with its `last` flag and payload. The window bounds their number.
     early: BTreeMap<u64, (bool, Bytes)>,
-    /// Pieces below this one are staged.
+    /// The number of pieces staged.
     staged: u64,
-    /// How many there are, once the last is here.
+    /// The total number of pieces, known once the last has arrived.
     length: Option<u64>,
-    /// Questions in a row that were not answered.
+    /// The number of consecutive timeouts.
     attempts: u32,
-    /// When patience with the peer ends.
+    /// When the current request times out.
     due: Time,
 }
 
 impl Snapshots {
-    /// Which one is on its way, and how many of its pieces are staged.
+    /// Returns the incoming snapshot, and the number of its pieces that are staged.
     pub(crate) fn progress(&self) -> Option<(SnapshotId, u64)> {
         let transfer = self.transfer.as_ref()?;
         Some((transfer.snapshot?, transfer.staged))
@@ -90,7 +90,7 @@ impl Snapshots {
         }
     }
 
-    /// N1: pieces that this peer was asked for may have been lost.
+    /// N1: requests the missing pieces from `peer` again, because they may have been lost.
     pub(crate) fn repeat_pieces(&mut self, cx: &mut Context, peer: NodeId) {
         if let Some(transfer) = &mut self.transfer
             && transfer.peer.node == peer
@@ -101,7 +101,7 @@ impl Snapshots {
         }
     }
 
-    /// C3: asks the nearest of `peers` that was not tried for a snapshot.
+    /// C3: requests a snapshot from the nearest of `peers` that was not tried yet.
     pub(crate) fn ask_for_snapshot(&mut self, cx: &mut Context, peers: &[MemberId]) {
         let untried = |peer: &&MemberId| !self.tried.contains(&peer.node);
         let nearest =
@@ -124,14 +124,15 @@ impl Snapshots {
         self.ask_for_pieces(cx);
     }
 
-    /// Asks for what the window has room for.
+    /// Requests as many pieces as the window allows.
     fn ask_for_pieces(&mut self, cx: &mut Context) {
         let (now, patience, least) = (cx.now, cx.snapshot_patience(), cx.least_useful());
         let Some(transfer) = &mut self.transfer else {
             return;
         };
         transfer.due = now + patience * (1 << transfer.attempts.min(ATTEMPTS));
-        // Pieces may overtake each other, and only the first says of which snapshot they are.
+        // Request only the first piece until the snapshot's ID is known, because pieces may be reordered and only the
+        // first identifies the snapshot.
         let window = if transfer.snapshot.is_some() { WINDOW } else { 1 };
         let to = transfer.staged + window;
         if transfer.length.is_some() || to <= transfer.asked {
@@ -148,7 +149,7 @@ impl Snapshots {
         cx.send(peer, question);
     }
 
-    /// Gives the state machine what is here without a gap.
+    /// Passes the consecutive received pieces to the state machine.
     fn stage_pieces(&mut self, cx: &mut Context, snapshot: SnapshotId) {
         while let Some(transfer) = &mut self.transfer {
             let number = transfer.received;
@@ -169,7 +170,7 @@ impl Snapshots {
         }
     }
 
-    /// The state machine has taken a piece. The last one makes the snapshot whole, verified and durable.
+    /// Handles a staged piece. After the last one, the snapshot is complete, verified and durable, and is installed.
     pub(crate) fn on_snapshot_staged(&mut self, cx: &mut Context, snapshot: SnapshotId, number: u64) {
         let Some(transfer) = &mut self.transfer else {
             return;
@@ -191,20 +192,20 @@ impl Transfer {
         self.length == Some(self.staged)
     }
 
-    /// Whether the peer has something to send; else this node's own disk is waited for.
+    /// Returns whether the transfer waits for the peer, as opposed to this node's disk.
     fn awaits_peer(&self) -> bool {
         self.length.is_none() && self.received < self.asked
     }
 }
 
 impl Context {
-    /// Whether the state machine lacks slots that are gone from this node's own journal: it was lost, and the journal was not.
-    /// Such a node votes and learns as before, but has nothing to apply entries to, and does not stand for election.
+    /// Returns whether the state was lost but the journal was not, so that the state lacks slots which the journal has
+    /// trimmed. Such a node votes and learns as before, but cannot apply entries and does not campaign.
     pub(crate) fn lacks_state(&self) -> bool {
         self.log.applied() < self.log.trimmed()
     }
 
-    /// The oldest snapshot that is of any use to this node.
+    /// Returns the oldest snapshot that is of any use to this node.
     fn least_useful(&self) -> Slot {
         if self.lacks_state() {
             self.log.trimmed()
@@ -213,14 +214,15 @@ impl Context {
         }
     }
 
-    /// Pieces are large, and wait on a slow link behind each other and behind everything that is more urgent.
+    /// Returns the timeout for snapshot pieces. It is long, because pieces are large, and on a slow link they queue
+    /// behind each other and behind all messages of higher priority.
     fn snapshot_patience(&self) -> Duration {
         self.silence() * 2
     }
 }
 
 impl Replica {
-    /// Notices that the state was lost, and that a snapshot is no longer needed.
+    /// Schedules a snapshot if the state was lost, and aborts a transfer that is no longer needed.
     pub(crate) fn settle_snapshot(&mut self) {
         let overtaken = self.snapshots.transfer.as_ref().is_some_and(|transfer| {
             let known = transfer.snapshot.map(|snapshot| snapshot.slot);
@@ -248,8 +250,9 @@ impl Replica {
             if transfer.attempts >= ATTEMPTS {
                 return self.abandon_snapshot(Abandoned::Silent);
             }
-            // On a slow link the pieces are still on their way, and asking again would only add to them. What was lost with a connection is
-            // asked for at once (N1). So the node asks again once, before it gives up.
+            // On a slow link the pieces are still in flight, and another request would only duplicate them. Pieces lost
+            // with a connection are requested again immediately (N1). So the node repeats its request only once, just
+            // before it gives up.
             if transfer.attempts + 1 == ATTEMPTS {
                 transfer.asked = transfer.received;
             }
@@ -257,7 +260,7 @@ impl Replica {
         self.snapshots.ask_for_pieces(&mut self.cx);
     }
 
-    /// A peer is behind every log. It gets nothing from a node that is too far behind itself.
+    /// Serves a peer's request for snapshot pieces, unless this node's own state is too old or missing.
     pub(crate) fn on_ask_snapshot(&mut self, peer: MemberId, ask: message::AskSnapshot) {
         let message::AskSnapshot {
             least,
@@ -278,7 +281,7 @@ impl Replica {
         });
     }
 
-    /// A piece for a peer is read. The log above the snapshot is kept for that peer (C4).
+    /// Sends a piece that was read for a peer, and retains the log after the snapshot for that peer (C4).
     pub(crate) fn on_snapshot_read(
         &mut self,
         peer: MemberId,
@@ -308,7 +311,8 @@ impl Replica {
         let Some(transfer) = &mut self.snapshots.transfer else {
             return;
         };
-        // Of another attempt, or repeated. Which snapshot it is, only the first piece says: another may be of an earlier one.
+        // Ignore duplicates and pieces of other attempts. Only piece 0 may set the snapshot's ID, because any other
+        // piece may belong to an earlier snapshot.
         let known = transfer.snapshot.map_or(number == 0, |known| known == snapshot);
         let wanted = (transfer.received..transfer.asked).contains(&number) && transfer.length.is_none();
         if transfer.peer != from || !known || !wanted || self.cx.space.is_exhausted() {
@@ -349,8 +353,8 @@ impl Replica {
         }
     }
 
-    /// E5: the state machine refuses `snapshot` because the disk lacks the space for it. Call this before [`Input::SnapshotRefused`](crate::Input),
-    /// so that the next attempt waits as it does after a full disk.
+    /// E5: reports that the state machine rejects `snapshot` for lack of disk space. Call this before
+    /// [`Input::SnapshotRefused`](crate::Input), so that the next attempt backs off as it does after a full disk.
     pub fn postpone_snapshot(&mut self, snapshot: SnapshotId) {
         if self
             .snapshots
@@ -361,7 +365,8 @@ impl Replica {
         }
     }
 
-    /// E5: gives up a snapshot that fills the disk. Its pieces would take the room for good, and this node would never vote again.
+    /// E5: aborts a snapshot transfer that fills the disk. Otherwise its pieces would occupy the space for ever, and
+    /// this node would never vote again.
     pub(crate) fn make_room(&mut self) {
         let transfer = self.snapshots.transfer.as_ref();
         if transfer.is_some_and(|transfer| !transfer.is_complete()) {
@@ -369,7 +374,8 @@ impl Replica {
         }
     }
 
-    /// Another peer is next; after all of them, after a while, the first again.
+    /// Aborts the transfer and schedules an attempt with the next peer. After all peers have failed, it pauses and
+    /// starts over.
     fn abandon_snapshot(&mut self, reason: Abandoned) {
         let Some(transfer) = self.snapshots.transfer.take() else {
             return;
@@ -390,7 +396,7 @@ impl Replica {
         if self.cx.lacks_state() {
             self.snapshots.retry_at = Some(at);
         } else {
-            // Some peer's log may have come in reach meanwhile.
+            // Try log entries first, because a peer that still has them may have become reachable.
             self.catch_up.restart_catch_up(at);
         }
     }

@@ -1,11 +1,13 @@
-//! A full disk, and a stalled one: the restrictions of this node (rule E5, because of A3).
+//! Handles a full or stalled disk (rule E5, which follows from A3).
 //!
-//! Promises and votes need records. Without space for records an acceptor does not promise, vote or stand, and a leader
-//! gives way. Tasks without new records continue: it follows, serves its log to peers, and serves reads of its applied state.
-//! A leader whose own disk stalls gives way as well, if the others can elect another: it could lead, but everything that
-//! needs its own copy, its state machine first of all, would wait for that disk.
+//! Promises and votes need journal records. So with a full disk, a node does not promise, vote or campaign, and a
+//! leader steps down. Work that needs no new records continues: the node follows the leader, serves its log to peers,
+//! and serves reads from its applied state. A leader whose disk stalls also steps down if the others can elect another.
+//! It could still lead, but everything that needs its local copy, above all its state machine, would wait for that
+//! disk.
 //!
-//! A leader without space tells its followers, which stop waiting for it, and the clients that it refuses.
+//! A leader with a full disk notifies its followers, so that they stop waiting for it, and rejects its clients'
+//! requests.
 
 use core::time::Duration;
 
@@ -17,14 +19,14 @@ use crate::mutant::{Mutant, mutated};
 use crate::replica::Replica;
 use crate::time::Time;
 
-/// How many election timeouts a write of a leader may take.
+/// A disk counts as stalled when a write takes more than this many election timeouts.
 const STALL_TIMEOUTS: u32 = 2;
 
 /// The state of this node's own disk.
 #[derive(Clone, Hash, Debug, Default)]
 pub(crate) struct Space {
     level: DiskSpace,
-    /// A write that is not durable yet, and when it was made, or was next in turn.
+    /// The oldest write that is not durable, and when it was submitted or became the oldest.
     oldest: Option<(WriteId, Time)>,
 }
 
@@ -33,12 +35,13 @@ impl Space {
         self.level == DiskSpace::Exhausted
     }
 
-    /// A write is made.
+    /// Records a newly submitted write.
     pub(crate) fn note_write(&mut self, id: WriteId, now: Time) {
         self.oldest.get_or_insert((id, now));
     }
 
-    /// Every write up to `id` is durable. Of those after it, up to `last`, it is only known that they were made before now.
+    /// Records that the writes up to `id` are durable. The submission time of the later writes, up to `last`, is not
+    /// tracked, so their age restarts at `now`.
     pub(crate) fn note_persisted(&mut self, id: WriteId, last: WriteId, now: Time) {
         if self.oldest.is_some_and(|(oldest, _)| oldest <= id) {
             let next = WriteId(id.0 + 1);
@@ -48,36 +51,36 @@ impl Space {
 }
 
 impl Context {
-    /// Whether records can be written.
+    /// Returns whether records can be written.
     pub(crate) fn has_space(&self) -> bool {
         !self.space.is_exhausted() || mutated(Mutant::SpaceIgnored)
     }
 
-    /// Whether there is room for what is kept as a favour to peers.
+    /// Returns whether there is enough space to retain the log for peers that receive a snapshot.
     pub(crate) fn has_ample_space(&self) -> bool {
         self.space.level == DiskSpace::Ample
     }
 
-    /// How long the oldest write that is not durable has taken.
+    /// Returns how long the oldest write that is not durable has taken.
     fn write_age(&self) -> Duration {
         self.space
             .oldest
             .map_or(Duration::ZERO, |(_, since)| self.now.since(since))
     }
 
-    /// Whether this node's disk takes so long that another should lead.
+    /// Returns whether this node's disk takes so long that another should lead.
     pub(crate) fn is_stalled(&self) -> bool {
         self.write_age() > self.silence() * STALL_TIMEOUTS
     }
 }
 
 impl Replica {
-    /// The driver says how much room there is.
+    /// Handles the driver's report of the free disk space.
     pub(crate) fn on_space(&mut self, level: DiskSpace) {
         let before = self.cx.space.is_exhausted();
         self.cx.space.level = level;
         if level != DiskSpace::Ample {
-            // C4, at once: the room is needed.
+            // C4: trim immediately to free space.
             self.trimming.trim(&mut self.cx, &self.reconfiguration);
         }
         if before == self.cx.space.is_exhausted() {
@@ -97,7 +100,7 @@ impl Replica {
         }
     }
 
-    /// E5: a leader whose disk stalls gives way, if another can be elected without it.
+    /// E5: steps down if the leader's disk has stalled and another node can be elected without it.
     pub(crate) fn check_stall(&mut self) {
         if let Some(leading) = self.role.leading()
             && self.cx.is_stalled()
@@ -110,7 +113,7 @@ impl Replica {
         }
     }
 
-    /// Leads and stands no more. The followers of a leader are told not to wait for it (E3).
+    /// Stops leading or campaigning. A leader first notifies its followers, so that they do not wait for it (E3).
     pub(crate) fn hand_in(&mut self) {
         if let Some(mut reign) = self.reign() {
             reign.resign();

@@ -1,4 +1,4 @@
-//! A replica's status, for operators, metrics and tests.
+//! A replica's status, for administrators, metrics and tests.
 
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -15,95 +15,97 @@ use crate::replica::Replica;
 /// A node's role in leadership.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
 pub enum Standing {
-    /// It follows, or waits for a leader.
+    /// The node follows a leader, or waits for one.
     Follower,
-    /// It asks whether others miss the leader too.
+    /// The node runs a pre-vote.
     Canvassing,
-    /// It is in phase 1.
+    /// The node is a candidate in phase 1.
     Preparing,
-    /// It leads.
+    /// The node is the leader.
     Leading,
 }
 
-/// A moment of a replica's life.
+/// A snapshot of a replica's status.
 #[derive(Clone, Debug)]
 pub struct Status {
-    /// Its role in leadership.
+    /// The node's role.
     pub standing: Standing,
-    /// The ballot it leads under or follows.
+    /// The ballot that the node leads under or follows.
     pub leader: Option<Ballot>,
-    /// Whether the leader hears a phase-2 quorum, as far as this node knows (E3).
+    /// Whether the leader can reach a phase-2 quorum, as far as this node knows (E3).
     pub healthy: bool,
-    /// Its acceptor's promise, durable or about to be.
+    /// The promised ballot, which may not be durable yet.
     pub promised: Ballot,
-    /// Every slot up to here is known here to be chosen.
+    /// The end of this node's chosen prefix.
     pub chosen: Slot,
-    /// Some peer says that every slot up to here is chosen.
+    /// The longest chosen prefix that any peer has reported.
     pub known: Slot,
-    /// Every slot up to here is applied.
+    /// The last applied slot.
     pub applied: Slot,
-    /// The state machine holds the effects up to here durably.
+    /// The last slot whose effects are durable in the state machine.
     pub flushed: Slot,
-    /// Every slot up to here is gone from the journal.
+    /// The last slot deleted from the journal.
     pub trimmed: Slot,
-    /// The highest slot that holds anything here.
+    /// The highest slot that has an entry at this node.
     pub last: Slot,
     /// Commands that wait to be proposed or forwarded.
     pub queued: usize,
     /// Bytes of log values in memory.
     pub log_bytes: usize,
-    /// Bytes of the values that the journal holds of slots that were given to the state machine; about.
+    /// The approximate size of the journal's values for slots that were passed to the state machine.
     pub journal_bytes: u64,
-    /// The snapshot that is on its way here, and how many of its pieces are staged (C3).
+    /// The incoming snapshot, and the number of its pieces that are staged (C3).
     pub snapshot: Option<(SnapshotId, u64)>,
-    /// At a leader: what is left of its lease without a renewal; `None` without one (D3).
+    /// At the leader: the remaining time of its lease, or `None` without one (D3).
     pub lease: Option<Duration>,
-    /// How old, at most, the applied state is: it has everything that was chosen so long ago. `None`: this process cannot tell
-    /// yet (D6).
+    /// An upper bound on the age of the applied state, which contains everything that was chosen that long ago. `None`
+    /// if this process has no bound yet (D6).
     pub stale: Option<Duration>,
-    /// While the log is read everywhere: its read leases (D10).
+    /// The state of the read leases, while local reads are enabled (D10).
     pub lending: Option<LendingStatus>,
-    /// At a node that hands over: its successor (E4).
+    /// The target of a leadership transfer in progress (E4).
     pub handing_over: Option<NodeId>,
     /// The newest configuration and the one before it, if that is not retired, each with the first slot that it governs (R6).
     pub configurations: Configurations,
     /// At a leader: the newest configuration in whose slots it may propose (R3).
     pub opened: Option<Epoch>,
-    /// At a leader: how far each other member of these configurations has come.
+    /// At the leader: the progress of every other member of these configurations.
     pub members: Vec<MemberProgress>,
-    /// R6: this node was told that the configuration of that epoch does without it.
+    /// R6: the epoch that removed this node, once the node has been notified.
     pub may_stop: Option<Epoch>,
-    /// How much longer than others it waits before it stands.
+    /// How much longer than other nodes this one waits before it campaigns.
     pub reluctance: u32,
-    /// A10: whether its disk may speak for it.
+    /// A10: whether the disk is confirmed not to have lost records, so that the node may vote.
     pub trusted: bool,
-    /// E5: whether its disk is so slow that its votes do not come.
+    /// E5: whether the disk has stalled, which delays the node's votes.
     pub stalled: bool,
-    /// A10: the members whose disks it has heard of, itself included. So each of them has run.
+    /// A10: the members whose watermark this node knows, including itself. Each of them has therefore run at least
+    /// once.
     pub remembered: Vec<MemberId>,
 }
 
-/// A leader's knowledge of another member.
+/// The progress of another member, as tracked by the leader.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
 pub struct MemberProgress {
     /// The member.
     pub member: MemberId,
-    /// How long ago it was heard, or has been led.
+    /// The time since the member last responded, or since this leader started tracking it.
     pub heard: Duration,
-    /// Every slot up to here it knows to be chosen.
+    /// The member's chosen prefix.
     pub chosen: Slot,
-    /// Every slot up to here its disk holds as chosen (R6).
+    /// The chosen prefix that is recorded on the member's disk (R6).
     pub kept: Slot,
-    /// Every slot up to here its state machine holds durably.
+    /// The last slot that is durable in the member's state machine.
     pub flushed: Slot,
-    /// By how many parts in a million at least its clock runs faster than the leader's; slower, if that is negative (D8).
+    /// The proven drift in parts per million: positive if the member's clock is faster than the leader's, negative if
+    /// it is slower (D8).
     pub clock: i64,
-    /// While the log is read everywhere: why it asks the leader all the same.
+    /// Why the member must read through the leader although local reads are enabled.
     pub unlent: Option<Unlent>,
 }
 
 impl Replica {
-    /// How things are. Cheap, but not free: meant for some times a second.
+    /// Returns the current status. This allocates, so it is meant to be called a few times per second.
     #[must_use]
     pub fn status(&self) -> Status {
         let leading = self.role.leading();
@@ -147,7 +149,7 @@ impl Replica {
         }
     }
 
-    /// The newest configuration that this node knows.
+    /// Returns the newest configuration that this node knows.
     #[must_use]
     pub fn configuration(&self) -> &Configuration {
         self.cx.configurations.newest()

@@ -1,10 +1,10 @@
-//! Time as the core sees it: a number it is given, never one it asks for.
+//! The core's representation of time. The core never reads a clock; callers pass the time in.
 
 use core::fmt;
 use core::ops::{Add, Sub};
 use core::time::Duration;
 
-/// A moment on the monotonic clock of one node, in nanoseconds since an origin of that node's choosing.
+/// A point in time on one node's monotonic clock, in nanoseconds since an arbitrary origin.
 ///
 /// Times of different nodes are never compared.
 #[derive(Copy, Clone, Eq, PartialEq, Ord, PartialOrd, Default, Hash)]
@@ -13,23 +13,23 @@ pub struct Time(pub u64);
 impl Time {
     /// The clock's origin.
     pub const ZERO: Time = Time(0);
-    /// A moment that never comes.
+    /// A time later than every real one, used for timers that are not running.
     pub const NEVER: Time = Time(u64::MAX);
 
-    /// How long ago `earlier` was; zero if it is still to come.
+    /// Returns how long ago `earlier` was; zero if it is still to come.
     #[must_use]
     pub fn since(self, earlier: Time) -> Duration {
         Duration::from_nanos(self.0.saturating_sub(earlier.0))
     }
 
-    /// The last moment until then that is a whole number of `span`s behind the origin.
+    /// Rounds down to a multiple of `span` since the origin.
     #[must_use]
     pub fn multiple_of(self, span: Duration) -> Time {
         let span = u64::try_from(span.as_nanos()).unwrap_or(u64::MAX);
         Time(self.0 - self.0 % span.max(1))
     }
 
-    /// The moment that was `span` earlier, or the origin if that would be before it.
+    /// Subtracts `span`, saturating at the origin.
     #[must_use]
     pub fn before(self, span: Duration) -> Time {
         Time(

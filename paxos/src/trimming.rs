@@ -1,13 +1,13 @@
 //! Trimming: removal of old slots from the journal (rule C4).
 //!
-//! Two reasons, either is enough. Every member has a slot durably in its state, so no member will ask for it; a reserve is kept
-//! all the same. Or the log has grown past its limits in bytes or slots: members that are slow are served from the log as
-//! long as the limits allow, and one that is gone never makes the log grow, for there are snapshots (C3). In both cases,
-//! only slots go whose effects this node's own state machine holds durably.
+//! Slots are trimmed for either of two reasons. First, every member has them durably in its state, so no member will
+//! fetch them; a reserve is kept nevertheless. Second, the log has exceeded its limit in bytes or slots. Slow members
+//! are served from the log within those limits, and a member that is down cannot make the log grow further, because it
+//! can use a snapshot (C3). In both cases, a slot is trimmed only if its effects are durable in this node's own state.
 //!
-//! A peer that reads a snapshot from this node will ask for the slots above it. Were they gone by then, the whole copy would
-//! have been for nothing; so they are kept until it has caught up, beyond the limits, as long as that costs this disk less
-//! than the copy.
+//! A peer that receives a snapshot from this node will next fetch the slots after it. If those were trimmed, the
+//! transfer would be wasted. So they are retained beyond the limits until the peer has caught up, as long as they take
+//! less space than the snapshot.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
@@ -22,39 +22,40 @@ use crate::mutant::wrong;
 use crate::reconfiguration::Reconfiguration;
 use crate::time::Time;
 
-/// Most stretches that are told apart; beyond that neighbours are merged.
+/// The maximum number of segments tracked. Beyond that, neighbouring segments are merged.
 const MAX_STRETCHES: usize = 1024;
 
-/// Stretches are so many times shorter than what is trimmed at once.
+/// A segment holds about `trim_bytes` divided by this.
 const FINER: u64 = 4;
 
-/// How many times its limit in bytes a log may reach for the sake of a peer that gets a snapshot, however small that is.
+/// By what factor the log may exceed its byte limit for a peer that receives a snapshot, however small the snapshot is.
 const PATIENCE: u64 = 4;
 
-/// How many election timeouts a reader may be silent, though it reads a snapshot or has yet to install it …
+/// For how many election timeouts a peer may be idle while it reads or installs a snapshot.
 const HELD_TIMEOUTS: u32 = 32;
 
-/// … or this part of the time that it has been reading: what takes long to read takes long to install.
+/// A peer may also be idle for its reading time so far divided by this, because a snapshot that is slow to read is slow
+/// to install.
 const HELD_PART: u32 = 2;
 
-/// How many election timeouts longer the log is kept for one that has caught up: if it is held up just then, it need not begin
-/// again.
+/// For how many more election timeouts the log is retained for a peer that has caught up, so that a brief stall does
+/// not force it to start over.
 const LEVEL_TIMEOUTS: u32 = 4;
 
-/// The journal's slots that were handed to the state machine, and the peers that may need them.
+/// Tracks the size of the journal's slots that were passed to the state machine, and the peers that may need them.
 #[derive(Clone, Hash, Debug, Default)]
 pub(crate) struct Trimming {
     /// Every member has applied this prefix durably.
     everywhere: Slot,
-    /// The slots above the trimmed prefix that were handed over, in stretches, oldest first.
+    /// The dispatched slots above the trimmed prefix, in segments, oldest first.
     stretches: VecDeque<Stretch>,
-    /// Bytes of all stretches.
+    /// The total size of all segments in bytes.
     bytes: u64,
     /// Peers that read a snapshot from this node, and then the log.
     readers: Vec<Reader>,
 }
 
-/// Some slots in a row, from where the one before ends.
+/// A run of consecutive slots, which starts where the previous segment ends.
 #[derive(Clone, Hash, Debug)]
 struct Stretch {
     to: Slot,
@@ -67,15 +68,15 @@ struct Stretch {
 struct Reader {
     peer: MemberId,
     snapshot: SnapshotId,
-    /// It will ask for the slots above this one.
+    /// The peer will fetch the slots after this one.
     slot: Slot,
-    /// Bytes of the snapshot that it has read: what another copy would cost it.
+    /// The bytes of the snapshot that the peer has read, which is the cost of another snapshot.
     bytes: u64,
-    /// When it began to read.
+    /// When the peer started reading.
     since: Time,
-    /// When it has been silent for too long.
+    /// When the peer times out.
     until: Time,
-    /// It was sent all there was, and will hardly ask again.
+    /// Whether the peer was sent all chosen slots, and so is unlikely to fetch again.
     caught_up: bool,
 }
 
@@ -90,12 +91,12 @@ impl Trimming {
         trimming
     }
 
-    /// Bytes of the values that the journal holds of slots that were handed over; about.
+    /// Returns the approximate size of the journal's values for dispatched slots.
     pub(crate) fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// The next slot is handed over. Stretches have about `slots` slots or `bytes` bytes.
+    /// Adds the next dispatched slot. A segment holds about `slots` slots or `bytes` bytes.
     fn add(&mut self, slot: Slot, size: u64, slots: u64, bytes: u64) {
         self.bytes += size;
         match self.stretches.back_mut() {
@@ -130,13 +131,13 @@ impl Trimming {
         self.stretches = merged;
     }
 
-    /// How far to trim so that no more than this stays.
+    /// Returns the slot up to which to trim so that the log is within these limits.
     fn beyond(&self, max_slots: u64, max_bytes: u64) -> Slot {
         let last = self.stretches.back().map_or(Slot::ZERO, |last| last.to);
         self.before(last, max_slots, max_bytes)
     }
 
-    /// How far to trim so that no more than this stays of what lies up to `to`.
+    /// Returns the slot up to which to trim so that the part of the log up to `to` is within these limits.
     fn before(&self, to: Slot, max_slots: u64, max_bytes: u64) -> Slot {
         let by_slots = Slot(to.0.saturating_sub(max_slots));
         let mut excess = self.bytes_to(to).saturating_sub(max_bytes);
@@ -151,24 +152,24 @@ impl Trimming {
         by_slots.max(by_bytes)
     }
 
-    /// The reason to keep nothing for a reader any more, if there is one.
+    /// Returns the reason to stop retaining the log for a reader, if there is one.
     fn let_go(&self, reader: &Reader, now: Time, max_bytes: u64) -> Option<LetGo> {
         if reader.until <= now {
             return Some(LetGo::Silent);
         }
-        // A dearer log than that is no gain. Slots by themselves cost next to nothing.
+        // Retaining more bytes than this costs more than another snapshot. The number of slots hardly matters.
         let most = max_bytes.saturating_mul(PATIENCE).max(reader.bytes);
         (self.beyond(u64::MAX, most) > reader.slot).then_some(LetGo::TooMuch)
     }
 
-    /// Bytes of the slots up to `to`; of a stretch that goes on beyond, its share.
+    /// Returns the size of the slots up to `to`. A segment that extends beyond `to` counts proportionally.
     fn bytes_to(&self, to: Slot) -> u64 {
         let whole = self.stretches.iter().take_while(|stretch| stretch.to <= to);
         let (count, bytes) = whole.fold((0, 0), |(count, bytes), stretch| (count + 1, bytes + stretch.bytes));
         bytes + self.stretches.get(count).map_or(0, |stretch| stretch.share(to).1)
     }
 
-    /// Slots up to `to` are gone.
+    /// Removes the trimmed slots up to `to` from the segments.
     fn forget(&mut self, to: Slot) {
         while let Some(stretch) = self.stretches.front_mut() {
             if stretch.to > to {
@@ -183,27 +184,27 @@ impl Trimming {
         }
     }
 
-    /// An entry is handed over: from now on it is a matter of time that the journal may forget it.
+    /// Records the size of an entry that is passed to the applier, and so will eventually be trimmed.
     pub(crate) fn note_length(&mut self, cx: &Context, slot: Slot, bytes: usize) {
         let step = cx.options.trim_step.max(1);
         let most = cx.options.trim_bytes / FINER;
         self.add(slot, bytes as u64, step, most);
     }
 
-    /// C4: the leader says which prefix every member has durably applied.
+    /// C4: records the prefix that every member has durably applied, as reported by the leader.
     pub(crate) fn note_everywhere(&mut self, cx: &mut Context, reconfiguration: &Reconfiguration, slot: Slot) {
         self.everywhere = self.everywhere.max(slot);
         self.trim(cx, reconfiguration);
     }
 
-    /// C4: a peer reads so many bytes of a snapshot from this node; it will need the slots above.
+    /// C4: records that a peer has read `bytes` of a snapshot, and so will need the slots after it.
     pub(crate) fn note_reader(&mut self, cx: &Context, peer: MemberId, snapshot: SnapshotId, bytes: usize) {
         if snapshot.slot < cx.log.trimmed() || !cx.has_ample_space() {
             return;
         }
         let (now, least) = (cx.now, cx.silence() * HELD_TIMEOUTS);
         let readers = &mut self.readers;
-        // Of another snapshot it reads no more.
+        // The peer has abandoned any other snapshot.
         readers.retain(|reader| reader.peer != peer || reader.snapshot == snapshot);
         let at = readers
             .iter()
@@ -216,7 +217,8 @@ impl Trimming {
         readers[at].renew(now, least);
     }
 
-    /// C4: a peer fetches slots from `from` on: it has those below. Whether it is sent all there are.
+    /// C4: records that a peer fetches the slots from `from` on, and so has the earlier ones. `all` is whether the
+    /// response reaches the end of the chosen prefix.
     pub(crate) fn note_fetch(&mut self, cx: &Context, peer: MemberId, from: Slot, all: bool) {
         let (now, silence) = (cx.now, cx.silence());
         if let Some(reader) = self.readers.iter_mut().find(|reader| reader.peer == peer) {
@@ -230,8 +232,8 @@ impl Trimming {
         }
     }
 
-    /// C4: keeps nothing for readers that are silent, or cost more log than another copy, or if the disk
-    /// is short of room.
+    /// C4: stops retaining the log for readers that are idle or cost more than another snapshot, and for all readers if
+    /// the disk is low on space.
     fn let_readers_go(&mut self, cx: &mut Context) {
         let (now, max_bytes, ample) = (cx.now, cx.options.max_log_bytes, cx.has_ample_space());
         let mut at = 0;
@@ -253,7 +255,7 @@ impl Trimming {
         }
     }
 
-    /// C4: how far the limits want the log to be trimmed.
+    /// C4: returns the slot up to which the limits require the log to be trimmed.
     fn surplus(&mut self, cx: &mut Context) -> Slot {
         self.let_readers_go(cx);
         let surplus = self.beyond(cx.options.max_log_slots, cx.options.max_log_bytes);
@@ -261,7 +263,8 @@ impl Trimming {
         held.map_or(surplus, |held| surplus.min(held))
     }
 
-    /// C4: forgets slots that this node's state machine holds durably, if no member will ask for them or the log exceeds its limits.
+    /// C4: trims slots that are durable in this node's state, if no member will fetch them or the log exceeds its
+    /// limits.
     pub(crate) fn trim(&mut self, cx: &mut Context, reconfiguration: &Reconfiguration) {
         let spare = cx.spare();
         let mut shared = spare.min(self.everywhere);
@@ -295,14 +298,15 @@ impl Reader {
         }
     }
 
-    /// It was heard: from now on it may be silent for at least so long.
+    /// Extends the reader's timeout to at least `least` from now.
     fn renew(&mut self, now: Time, least: Duration) {
         self.until = now + least.max(now.since(self.since) / HELD_PART);
     }
 }
 
 impl Stretch {
-    /// How many of its slots are at or below `to`, which is below its end, and their share of its bytes.
+    /// Returns the number of this segment's slots up to `to`, which must be below its end, and their share of its
+    /// bytes.
     fn share(&self, to: Slot) -> (u64, u64) {
         let first = self.to.0 - self.slots;
         let slots = to.0.saturating_sub(first);
@@ -312,7 +316,7 @@ impl Stretch {
 }
 
 impl Context {
-    /// C4: what this node could do without in its journal: its state machine holds it durably.
+    /// C4: returns the prefix that this node no longer needs in its journal, because it is durable in the state.
     pub(crate) fn spare(&self) -> Slot {
         wrong!(TrimmedUnflushed => return self.log.applied());
         self.log.flushed()
@@ -340,7 +344,7 @@ mod tests {
         assert_eq!(
             trimming.beyond(u64::MAX, 1000),
             Slot(100),
-            "the oldest stretch is enough"
+            "the oldest segment is enough"
         );
         assert_eq!(trimming.beyond(u64::MAX, 999), Slot(108));
         assert_eq!(trimming.beyond(0, 0), Slot(200));
@@ -351,7 +355,7 @@ mod tests {
         let trimming = log(100);
         assert_eq!(trimming.before(Slot(150), 20, u64::MAX), Slot(130));
         assert_eq!(trimming.before(Slot(150), u64::MAX, u64::MAX), Slot::ZERO);
-        assert_eq!(trimming.before(Slot(150), u64::MAX, 200), Slot(132), "whole stretches");
+        assert_eq!(trimming.before(Slot(150), u64::MAX, 200), Slot(132), "whole segments");
         assert_eq!(trimming.before(Slot(150), 10, 200), Slot(140), "the stricter bound");
         assert_eq!(trimming.before(Slot(150), u64::MAX, 0), Slot(150), "and not beyond");
     }
@@ -360,7 +364,7 @@ mod tests {
     fn what_is_gone_is_not_counted() {
         let mut trimming = log(100);
         assert_eq!((trimming.bytes_to(Slot(10)), trimming.bytes_to(Slot(55))), (0, 450));
-        assert_eq!(trimming.bytes_to(Slot(104)), 940, "a share of the second stretch");
+        assert_eq!(trimming.bytes_to(Slot(104)), 940, "a share of the second segment");
         trimming.forget(Slot(55));
         assert_eq!(trimming.bytes(), 1450);
         trimming.forget(Slot(104));
@@ -410,9 +414,9 @@ mod tests {
         assert_eq!(why(reader(110, 0, 50), 50, u64::MAX), Some(LetGo::Silent));
         assert_eq!(why(reader(100, 0, 50), 0, 250), None, "four times the limit");
         assert_eq!(why(reader(100, 0, 50), 0, 200), Some(LetGo::TooMuch));
-        assert_eq!(why(reader(100, 1000, 50), 0, 1), None, "as much as its copy had");
+        assert_eq!(why(reader(100, 1000, 50), 0, 1), None, "as much as its snapshot had");
         assert_eq!(why(reader(100, 900, 50), 0, 1), Some(LetGo::TooMuch));
-        assert_eq!(why(reader(160, 500, 50), 0, 1), None, "it has got on");
+        assert_eq!(why(reader(160, 500, 50), 0, 1), None, "the reader has made progress");
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! The content of a slot.
 //!
-//! A batch of commands is one run of bytes from the leader's queue through sockets and journals to the applier: it is
-//! built once, checked once when it enters a node, and walked lazily where it is applied.
+//! A batch of commands stays one contiguous buffer from the leader's queue through sockets and journals to the applier.
+//! It is built once, validated once when it enters a node, and iterated lazily when it is applied.
 
 use alloc::boxed::Box;
 use core::fmt;
@@ -15,7 +15,7 @@ use crate::change::Change;
 /// The content of a chosen slot.
 #[derive(Clone, PartialEq)]
 pub enum Value {
-    /// Nothing: fills a gap that a deposed leader left (L3 iii).
+    /// A no-op, which fills a gap that a deposed leader left (L3 iii).
     Noop,
     /// Client commands, in the order in which they are applied.
     Commands(Batch),
@@ -24,7 +24,7 @@ pub enum Value {
 }
 
 impl Value {
-    /// Bytes of commands in this value, for limits; small values count as a few bytes.
+    /// Returns the size in bytes that counts towards limits. Values without commands have a small nominal size.
     #[must_use]
     pub fn size(&self) -> usize {
         match self {
@@ -61,14 +61,16 @@ impl fmt::Debug for Value {
     }
 }
 
-/// Names one command for ever: the node that took it from its client, that node's process, and a number.
+/// Identifies a command uniquely, by the node that received it from the client, that node's process, and a sequence
+/// number.
 ///
 /// The node named here answers the client when it applies the command.
 #[derive(Copy, Clone, Eq, PartialEq, Ord, PartialOrd, Hash, Debug)]
 pub struct CommandId {
     /// The node whose client sent the command.
     pub origin: NodeId,
-    /// Which process of that node: a number drawn at each start, so that no later process takes the answer for its own.
+    /// The boot ID of that node's process. It is random for each start, so that a later process does not mistake the
+    /// command for its own.
     pub boot: u64,
     /// Counts the commands of that process, from 1.
     pub sequence: u64,
@@ -93,7 +95,7 @@ impl Command {
     }
 }
 
-/// One or more commands in one run of bytes.
+/// One or more commands in one contiguous buffer.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct Batch {
     count: u32,
@@ -122,10 +124,10 @@ impl Batch {
         }
     }
 
-    /// Takes bytes that [`Batch::as_bytes`] gave elsewhere, and checks that they are whole.
+    /// Validates and wraps bytes that came from [`Batch::as_bytes`].
     ///
     /// # Errors
-    /// [`MalformedBatch`] if they do not divide into commands.
+    /// [`MalformedBatchError`] if the bytes are not a sequence of whole commands.
     pub fn from_bytes(bytes: Bytes) -> Result<Batch, MalformedBatch> {
         let mut rest: &[u8] = &bytes;
         let mut count = 0;
@@ -144,25 +146,25 @@ impl Batch {
         Ok(Batch { count, bytes })
     }
 
-    /// The whole batch as bytes.
+    /// Returns the whole batch as bytes.
     #[must_use]
     pub fn as_bytes(&self) -> &Bytes {
         &self.bytes
     }
 
-    /// How many commands it holds.
+    /// Returns how many commands it holds.
     #[must_use]
     pub fn len(&self) -> usize {
         self.count as usize
     }
 
-    /// Whether it holds no command.
+    /// Returns whether it holds no command.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.count == 0
     }
 
-    /// The commands in order; payloads share the batch's memory.
+    /// Returns the commands in order; payloads share the batch's memory.
     pub fn iter(&self) -> impl Iterator<Item = Command> + '_ {
         let mut at = 0;
         core::iter::from_fn(move || {
@@ -197,13 +199,13 @@ impl fmt::Debug for Batch {
     }
 }
 
-/// Bytes that are not a batch of commands.
+/// The error for bytes that are not a valid batch of commands.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub struct MalformedBatch;
 
 impl fmt::Display for MalformedBatch {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("the bytes do not divide into commands")
+        f.write_str("malformed batch of commands")
     }
 }
 

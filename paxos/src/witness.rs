@@ -1,8 +1,9 @@
-//! Clients far from the leader: their node hears the votes itself (rule C5).
+//! Witnesses: the node of a client far from the leader receives the votes directly (rule C5).
 //!
-//! A command of such a client travels to the leader, from there as a proposal to the members, their votes go back, and the leader announces
-//! what is chosen: four times the long way. But the proposal comes to the client's node as well, and the votes can follow it there. So the
-//! node knows after half of that way that its command is chosen.
+//! Such a client's command normally crosses the wide-area network four times: to the leader, as a proposal to the
+//! members, as votes back to the leader, and as the commit to the client's node. But that node receives the proposal
+//! anyway, and the members can send it their votes too. So it learns that its command is chosen without waiting for the
+//! leader's commit.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -17,10 +18,11 @@ use crate::message::MemberId;
 use crate::mutant::{Mutant, mutated};
 use crate::value::Value;
 
-/// It pays to tell a client's node of each vote if the way there and back takes longer than so many batches wait to fill.
+/// A node becomes a witness only if its round trip exceeds this many batch intervals. Below that, the extra messages do
+/// not pay off.
 const FAR: u32 = 4;
 
-/// The votes that a node has heard of without leading.
+/// The votes that a node has received as a witness.
 #[derive(Clone, Hash, Debug, Default)]
 pub(crate) struct Witness {
     /// For each slot above the chosen prefix the highest ballot, and its voters.
@@ -28,8 +30,9 @@ pub(crate) struct Witness {
 }
 
 impl Context {
-    /// C5: the members that hear of votes for a value besides the leader: the far ones whose clients wait for it. Under leases there are none: this
-    /// leader answers reads by itself then, and must be the first to know what is chosen (D5). So it must while read leases run (D11).
+    /// C5: returns the witnesses for a value, which are the distant members whose clients wait for it. There are none
+    /// under a leader lease, because the leader then serves reads alone and must be the first to know what is chosen
+    /// (D5). The same holds while read leases are valid (D11).
     pub(crate) fn witnesses(&self, lending: &Lending, far_origins: &[MemberId]) -> Vec<MemberId> {
         if self.lease().is_some() || (lending.lent_for(self).is_some() && !mutated(Mutant::WitnessWhileLending)) {
             return Vec::new();
@@ -37,7 +40,7 @@ impl Context {
         far_origins.to_vec()
     }
 
-    /// The far members whose clients wait for `value`.
+    /// Returns the far members whose clients wait for `value`.
     pub(crate) fn far_origins(&self, value: &Value) -> Vec<MemberId> {
         let Value::Commands(batch) = value else {
             return Vec::new();
@@ -57,9 +60,9 @@ impl Context {
 }
 
 impl Witness {
-    /// C5: a member has voted under another leader than this node. Returns whether the vote counts.
+    /// C5: records a member's vote in another leader's ballot. Returns whether the vote counts.
     pub(crate) fn hear_vote(&mut self, cx: &Context, from: MemberId, ballot: Ballot, slot: Slot) -> bool {
-        // R1: of these slots the configuration is known.
+        // R1: the configuration is known only for the slots within the window.
         let known = cx.log.chosen() < slot && slot <= cx.log.chosen().plus(cx.configurations.alpha());
         let Some(index) = index_of(cx.configurations.of(slot), from).filter(|_| known) else {
             return false;
@@ -76,15 +79,16 @@ impl Witness {
         counts
     }
 
-    /// C5: whether a phase-2 quorum was heard to vote in this slot and ballot. R6: the voters of a slot whose configuration is retired are
-    /// unknown, because this node may hear of the retirement before it has learned that slot.
+    /// C5: returns whether a phase-2 quorum's votes for this slot and ballot were received. R6: the result is false if
+    /// the slot's configuration is retired, because its voters are then unknown. This node may learn of the retirement
+    /// before it has learned the slot.
     pub(crate) fn is_witnessed(&self, cx: &Context, slot: Slot, ballot: Ballot) -> bool {
         let heard = self.votes.get(&slot).filter(|(of, _)| *of == ballot);
         let heard = heard.filter(|_| cx.configurations.reach(slot) || mutated(Mutant::RetiredCounted));
         heard.is_some_and(|(_, voters)| cx.configurations.of(slot).is_quorum(Phase::Two, *voters))
     }
 
-    /// The chosen prefix has grown.
+    /// Drops the votes for slots that are now in the chosen prefix.
     pub(crate) fn forget_witnessed(&mut self, cx: &Context) {
         if !self.votes.is_empty() {
             self.votes = self.votes.split_off(&cx.log.chosen().next());

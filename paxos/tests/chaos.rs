@@ -1,6 +1,6 @@
-//! Small and dumb: a few replicas, and a die that decides what happens next. The judge watches.
+//! A quick randomized test: a few replicas take random steps while the checker verifies the invariants.
 //!
-//! The simulator does this at length and with realistic faults; this is for finding out within a second or two that a
+//! The simulator does this at length and with realistic faults. This test finds out within a second or two that a
 //! change broke something.
 
 use std::collections::BTreeSet;
@@ -14,10 +14,10 @@ use stage::{Cluster, Node, Setup, successor};
 const RUNS: u64 = 60;
 const STEPS: usize = 2000;
 
-/// The nodes that are switched off for ever.
+/// The nodes that are permanently shut down.
 type Gone = BTreeSet<u64>;
 
-/// A die (xorshift): the same seed rolls the same.
+/// A seeded xorshift generator.
 struct Die(u64);
 
 impl Die {
@@ -29,7 +29,7 @@ impl Die {
     }
 }
 
-/// What went on in all runs: a run in which nothing happens proves nothing.
+/// Counts events over all runs, because a run in which nothing happens proves nothing.
 #[derive(Debug, Default)]
 struct Seen {
     chosen: usize,
@@ -49,7 +49,7 @@ impl Seen {
     fn count(&mut self, trace: &[String]) {
         for line in trace {
             self.elections += usize::from(line.contains(" leads under "));
-            self.stepped_down += usize::from(line.contains(" gives way: "));
+            self.stepped_down += usize::from(line.contains(" steps down: "));
             self.learned += usize::from(line.contains(" learned "));
             self.reads += usize::from(line.contains(": read at "));
             self.unknown += usize::from(line.contains(": unknown, "));
@@ -60,7 +60,7 @@ impl Seen {
     }
 }
 
-/// A message, with odds: usually delivered in order, sometimes out of order, twice, or never.
+/// Handles one message: usually it is delivered in order, and sometimes out of order, twice or never.
 fn shake_network(cluster: &mut Cluster, die: &mut Die) {
     if cluster.network.is_empty() {
         return;
@@ -85,7 +85,7 @@ fn shake_network(cluster: &mut Cluster, die: &mut Die) {
     }
 }
 
-/// An operator of `name` asks for some other configuration than the newest that the node knows.
+/// Requests a random configuration change at node `name`.
 fn reconfigure(cluster: &mut Cluster, die: &mut Die, name: u64) {
     let Some(replica) = &cluster.node(name).replica else {
         return;
@@ -101,7 +101,7 @@ fn reconfigure(cluster: &mut Cluster, die: &mut Die, name: u64) {
         0 => {
             let absent = (1..=7).find(|node| members.iter().all(|(member, ..)| member != node));
             let Some(node) = absent else { return };
-            // A name that was used before comes back with a new disk (R9).
+            // A node number that was used before gets a new incarnation (R9).
             members.push((node, newest.epoch().0 + 1, Role::Learner));
         }
         1 => members[at].2 = Role::Voter,
@@ -128,7 +128,7 @@ fn reconfigure(cluster: &mut Cluster, die: &mut Die, name: u64) {
     cluster.change(name, next, waivers);
 }
 
-/// R6: a removed member is switched off at once, and its disk is thrown away. A new member starts.
+/// Shuts down removed members immediately and discards their disks (R6), and starts new members.
 fn keep_house(cluster: &mut Cluster, gone: &mut Gone) {
     let newest = cluster.judge.newest().clone();
     for id in std::mem::take(&mut cluster.dismissed) {
@@ -189,7 +189,7 @@ fn happen(cluster: &mut Cluster, gone: &mut Gone, die: &mut Die, step: usize, se
     }
 }
 
-/// Ten milliseconds everywhere, and what was under way arrives.
+/// Advances all clocks by 10 ms, and delivers the messages in flight.
 fn beat(cluster: &mut Cluster) {
     let names: Vec<u64> = cluster.nodes.keys().copied().collect();
     for name in names {
@@ -201,7 +201,7 @@ fn beat(cluster: &mut Cluster) {
     }
 }
 
-/// Whether every node has applied the same and no client waits.
+/// Returns whether every node has applied the same and no client waits.
 fn is_quiet(cluster: &Cluster) -> bool {
     let newest = cluster.judge.newest();
     let mut statuses = cluster
@@ -220,7 +220,8 @@ fn is_quiet(cluster: &Cluster) -> bool {
     settled && first.leader.is_some() && first.healthy && statuses.all(same) && cluster.unanswered() == 0
 }
 
-/// Heals everything: after a while there must be a leader, equal logs, no client that waits, and room for more.
+/// Heals all faults. Eventually there must be a leader, equal logs and no waiting client, and a new command must
+/// succeed.
 fn heal(cluster: &mut Cluster, gone: &mut Gone) {
     cluster.cuts.clear();
     keep_house(cluster, gone);

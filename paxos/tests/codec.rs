@@ -154,7 +154,7 @@ fn log_message() -> impl Strategy<Value = Message> {
     ]
 }
 
-/// Messages about copies of the state.
+/// Generates the messages of snapshot transfer.
 fn snapshot_message() -> impl Strategy<Value = Message> {
     let snapshot = || (slot(), any::<u64>()).prop_map(|(slot, serial)| SnapshotId { slot, serial });
     let payload = prop::collection::vec(any::<u8>(), 0..64);
@@ -437,7 +437,7 @@ proptest! {
     #[test]
     fn bytes_of_any_kind_are_judged_without_a_panic(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
         let bytes = Bytes::from(bytes);
-        // Whatever is accepted was an encoding: it encodes to the same bytes.
+        // Any input that decodes must encode to the same bytes.
         if let Ok(envelope) = Envelope::decode(bytes.clone()) {
             prop_assert_eq!(envelope.encode(), bytes.clone());
         }
@@ -462,7 +462,7 @@ proptest! {
     }
 }
 
-/// Inside a value as well: a configuration must fill the bytes that are announced for it.
+/// Trailing bytes are also rejected inside a value: a configuration must fill its declared length.
 #[test]
 fn a_configuration_with_something_behind_it_is_refused() {
     let mut runner = proptest::test_runner::TestRunner::deterministic();
@@ -483,7 +483,7 @@ fn a_configuration_with_something_behind_it_is_refused() {
     assert_eq!(Logged::decode(long.freeze()), Err(CodecError::Long));
 }
 
-/// What state and journal keep of the configurations decodes to itself, and nothing else passes for it.
+/// Encoded configurations round-trip, and inconsistent or truncated ones are rejected.
 #[test]
 fn configurations_that_do_not_follow_each_other_are_refused() {
     let mut runner = proptest::test_runner::TestRunner::deterministic();
@@ -524,7 +524,7 @@ fn configurations_that_do_not_follow_each_other_are_refused() {
     }
 }
 
-/// A length that lies must not make the decoder reserve what it announces.
+/// A corrupt length must not make the decoder allocate that much.
 #[test]
 fn a_list_longer_than_its_bytes_is_refused_at_once() {
     let mut bytes = BytesMut::new();

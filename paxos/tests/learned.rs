@@ -1,7 +1,7 @@
-//! A9 at a leader: a value that was learned as chosen above a gap is proposed again, or the leader gives way.
+//! A9 at the leader: a value learned as chosen above a gap is proposed again, or the leader steps down.
 //!
-//! The values come unasked here. A peer answers only what it was asked, so it takes a restart to get an answer above a gap;
-//! the rule does not rest on that.
+//! These tests inject unsolicited values. A real peer only responds to requests, so a response above a gap needs a
+//! restart, but the rule does not depend on that.
 
 use paxos::{ClusterId, Envelope, Logged, Message, Slot, Standing, Value, message};
 use quorum::Epoch;
@@ -13,7 +13,7 @@ fn play(cluster: &mut Cluster, commands: &[&str]) {
     }
 }
 
-/// A peer of node `to` says that `value` is chosen in `slot`.
+/// Delivers a message from node `from` to node `to` that reports `value` as chosen in `slot`.
 fn tell(cluster: &mut Cluster, from: u64, to: u64, slot: Slot, value: Value) {
     let envelope = Envelope {
         cluster: ClusterId(1),

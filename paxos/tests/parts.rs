@@ -1,13 +1,13 @@
-//! The state of each part of the core is private to its file.
+//! Checks that each component of the core keeps its state private to its file.
 
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
-/// What all parts share, and two plain values.
+/// The structs that may expose their fields: the shared context, and two plain values.
 const OPEN: [&str; 3] = ["Context", "ReadLease", "Distance"];
 
-/// The structs that only the core knows, each with the types of its fields that other files may touch.
+/// Returns the crate-private structs, each with the types of its `pub(crate)` fields.
 fn structs(source: &str) -> Vec<(String, Vec<String>)> {
     let name = |text: &str| {
         text.split(['<', ' ', '(', ',', ';'])
@@ -48,7 +48,7 @@ fn a_field_that_other_files_reach_is_a_part_with_fields_of_its_own() {
     assert!(all["Replica"].len() > 10, "{all:?}");
     for (name, fields) in all.iter().filter(|(name, _)| !OPEN.contains(&name.as_str())) {
         for kind in fields {
-            // `Role` is the choice among three parts.
+            // `Role` is an enum of three components.
             assert!(
                 all.contains_key(kind) || kind == "Role",
                 "other files reach a {kind} in {name}: make it private, and offer operations"

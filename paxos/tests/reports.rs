@@ -1,4 +1,5 @@
-//! What the parts around the core report to it comes over threads of their own, in any order.
+//! The reports of the disk and the state machine come from different threads, so the core must accept them in any
+//! order.
 
 use std::time::Duration;
 
@@ -36,7 +37,7 @@ fn options() -> Options {
     }
 }
 
-/// A node that is alone, with a disk that syncs at once and a state machine that only takes entries.
+/// A single-node cluster whose disk syncs immediately and whose state machine never reports progress by itself.
 struct Alone {
     replica: Replica,
     now: Time,
@@ -79,7 +80,7 @@ fn what_is_reported_flushed_is_applied_whether_or_not_that_was_reported() {
     }
     let handed = node.handed;
     assert!(handed > Slot::ZERO && node.replica.status().applied < handed);
-    // The thread that flushes is faster than the one that has applied.
+    // The flush report overtakes the applier's report.
     node.step(Input::Flushed(handed));
     assert_eq!(node.replica.status().applied, handed);
     node.step(Input::Applied(handed));

@@ -1,10 +1,11 @@
-//! Golden scripts: the protocol, shown by real replicas.
+//! Golden tests that demonstrate the protocol with real replicas.
 //!
-//! Each file in `tests/scripts/` is a story whose name says what must happen. Lines that begin with `> ` are commands,
-//! the lines below a command are the replicas' actions, everything else (`#` and blank lines) is prose. The test plays
-//! the commands and compares. `UPDATE_SCRIPTS=1 cargo test --release -p paxos --test scripts` writes down what happens
-//! instead; read the difference before committing it. `paxos/stage/src/commands.rs` lists the commands.
+//! Each file in `tests/scripts/` is named after the behaviour that it shows. Lines that begin with `> ` are commands,
+//! the lines below a command are the replicas' actions, and `#` and blank lines are comments. The test runs the
+//! commands and compares the output. `UPDATE_SCRIPTS=1 cargo test --release -p paxos --test scripts` rewrites the files
+//! instead; review the diff before committing it. `paxos/stage/src/commands.rs` lists the commands.
 
+use std::error::Error;
 use std::fs;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::PathBuf;
@@ -14,16 +15,16 @@ use stage::Cluster;
 const NODE_PANIC: &str = "a node panicked, see above";
 
 /// Plays a command and returns its transcript.
-fn play(cluster: &mut Option<Cluster>, command: &str) -> Result<Vec<String>, String> {
+fn play(cluster: &mut Option<Cluster>, command: &str) -> Result<Vec<String>, Box<dyn Error>> {
     if let Some(setup) = command.strip_prefix("cluster ") {
         return Ok(cluster.insert(Cluster::new(setup.parse()?)).transcript());
     }
     let cluster = cluster.as_mut().ok_or("a script begins with `cluster`")?;
-    cluster.play(command).map_err(|fault| fault.to_string())?;
+    cluster.play(command)?;
     Ok(cluster.transcript())
 }
 
-/// Plays a script and returns it with what was seen this time.
+/// Runs a script, and returns its text with the actual output.
 fn replay(path: &std::path::Path) -> String {
     let script = fs::read_to_string(path).expect("a script can be read");
     let mut cluster = None;
@@ -37,11 +38,11 @@ fn replay(path: &std::path::Path) -> String {
                     .downcast_ref::<String>()
                     .is_some_and(|text| text.contains(" is violated: "));
                 Err(if is_verdict {
-                    "the judge found a violation, see above"
+                    "the checker found a violation, see above"
                 } else {
                     NODE_PANIC
                 }
-                .to_owned())
+                .into())
             });
             let output = output.unwrap_or_else(|fault| vec![format!("! line {}: {fault}", number + 1)]);
             for line in output {
@@ -54,7 +55,7 @@ fn replay(path: &std::path::Path) -> String {
     seen
 }
 
-/// Where two texts part, with what stands before.
+/// Returns the first difference between two texts, with context.
 fn difference(expected: &str, seen: &str) -> String {
     let expected: Vec<&str> = expected.lines().collect();
     let seen: Vec<&str> = seen.lines().collect();
@@ -100,12 +101,13 @@ fn replicas_do_what_the_scripts_say() {
     }
     assert!(
         faults.is_empty(),
-        "what happens differs from what is written (-: written, +: happens; UPDATE_SCRIPTS=1 rewrites):\n\n{}",
+        "the output differs from the script (-: expected, +: actual; UPDATE_SCRIPTS=1 rewrites):\n\n{}",
         faults.join("\n\n")
     );
 }
 
-/// Rules about the choice of a leader, and other bounds, cannot be broken unsafely, so no checker sees it: a script must.
+/// Breaking these rules, such as those for elections and resource limits, violates no safety invariant. No checker
+/// detects that, so a script must.
 #[cfg(feature = "mutants")]
 #[test]
 fn scripts_see_the_rules_that_no_checker_can() {

@@ -1,4 +1,4 @@
-//! Parts of an encoding that are not the protocol's own: numbers, times, bytes, lists.
+//! The encoding of generic types: numbers, durations, bytes and lists.
 
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -8,7 +8,7 @@ use bytes::{Buf, BufMut, Bytes};
 use super::CodecError;
 use super::pieces::Out;
 
-/// Something with a place in an encoding.
+/// A type that can be encoded and decoded as a field of a message.
 pub(super) trait Field: Sized {
     fn put(&self, out: &mut Out);
     fn read(input: &mut Bytes) -> Result<Self, CodecError>;
@@ -31,7 +31,7 @@ macro_rules! number {
 }
 number!(u8: put_u8 get_u8, u32: put_u32_le get_u32_le, u64: put_u64_le get_u64_le);
 
-/// Nanoseconds; 584 years at most.
+/// Encoded as nanoseconds, saturating at about 584 years.
 impl Field for Duration {
     fn put(&self, out: &mut Out) {
         u64::try_from(self.as_nanos()).unwrap_or(u64::MAX).put(out);
@@ -49,7 +49,7 @@ impl Field for bool {
         match u8::read(input)? {
             0 => Ok(false),
             1 => Ok(true),
-            tag => Err(CodecError::UnknownTag { of: "truth value", tag }),
+            tag => Err(CodecError::UnknownTag { of: "boolean", tag }),
         }
     }
 }
@@ -81,7 +81,8 @@ impl<T: Field> Field for Vec<T> {
     }
     fn read(input: &mut Bytes) -> Result<Self, CodecError> {
         let len = u32::read(input)? as usize;
-        // Every item takes a byte at least: a lying length cannot make this allocate more than the frame is long.
+        // Every item takes at least one byte. This check keeps a corrupt length from allocating more than the frame
+        // holds.
         if len > input.remaining() {
             return Err(CodecError::Short);
         }

@@ -5,7 +5,7 @@ use core::ops::{Deref, DerefMut};
 
 use bytes::{Bytes, BytesMut};
 
-/// Shorter values are copied: a piece of their own would cost more.
+/// Smaller values are copied, because a separate piece would cost more than the copy.
 const SHARED: usize = 4 << 10;
 
 /// The bytes of an encoding, in order. Large values are pieces that share their memory.
@@ -17,7 +17,7 @@ pub struct Pieces {
     pub last: Bytes,
 }
 
-/// An encoding that is being written.
+/// The output buffer of an encoding in progress.
 pub(super) struct Out {
     /// `None` if all bytes go into one piece.
     before: Option<Vec<Bytes>>,
@@ -25,7 +25,7 @@ pub(super) struct Out {
 }
 
 impl Out {
-    /// Appends what `write` puts to `bytes`.
+    /// Appends the output of `write` to `bytes`.
     pub(super) fn behind(bytes: BytesMut, write: impl FnOnce(&mut Out)) -> BytesMut {
         let mut out = Out {
             before: None,
@@ -35,12 +35,12 @@ impl Out {
         out.last
     }
 
-    /// What `write` puts, in one piece.
+    /// Returns the output of `write` in one buffer.
     pub(super) fn whole(write: impl FnOnce(&mut Out)) -> Bytes {
         Out::behind(BytesMut::new(), write).freeze()
     }
 
-    /// What `write` puts, in pieces. Its values have about this size.
+    /// Returns the output of `write` in pieces. `values` is the approximate size of the values, for preallocation.
     pub(super) fn pieces(values: usize, write: impl FnOnce(&mut Out)) -> Pieces {
         let mut out = Out {
             before: Some(Vec::new()),

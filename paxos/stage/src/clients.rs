@@ -1,4 +1,4 @@
-//! The clients and operators of each node: their requests, and the answers.
+//! The clients and administrators of each node: their requests, and the responses.
 
 use std::time::Duration;
 
@@ -12,20 +12,20 @@ use crate::step::Step;
 
 /// How long a client waits.
 const PATIENCE: Duration = Duration::from_secs(10);
-/// How long a client of an untimed cluster waits: longer than any scene.
+/// How long a client of an untimed cluster waits. It is longer than any scenario.
 const ENDLESS: Duration = Duration::from_secs(1_000_000);
 
 /// A request that waits for its answer.
 #[derive(Debug)]
 pub(crate) enum Request {
-    /// A command or a change, in words.
+    /// A command or a configuration change, with its description.
     Write(String),
     /// A read, which must see this slot.
     Read(Slot),
 }
 
 impl Cluster {
-    /// An operator of a node wants another configuration.
+    /// Requests a configuration change at a node.
     pub fn change(&mut self, name: u64, configuration: Configuration, waivers: Waivers) {
         let (id, deadline) = self.request(name, Request::Write(format!("epoch {}", configuration.epoch())));
         let input = Input::Reconfigure {
@@ -37,7 +37,7 @@ impl Cluster {
         self.step(name, input);
     }
 
-    /// A client of a node wants a command done; its payload is the text, padded with zeros to at least `bytes`.
+    /// Submits a command at a node. The payload is `text`, padded with zeros to at least `bytes`.
     pub fn propose(&mut self, name: u64, text: &str, bytes: usize) {
         let mut payload = text.as_bytes().to_vec();
         payload.resize(bytes.max(text.len()), 0);
@@ -46,14 +46,14 @@ impl Cluster {
         self.step(name, Input::Propose { id, payload, deadline });
     }
 
-    /// A client wants a command done, and the node looks at it when the client's time is over.
+    /// Submits a command whose deadline has already passed.
     pub(crate) fn propose_late(&mut self, name: u64, text: &str) {
         let (id, _) = self.request(name, Request::Write(text.to_owned()));
         let (deadline, payload) = (self.node(name).now, Bytes::copy_from_slice(text.as_bytes()));
         self.step(name, Input::Propose { id, payload, deadline });
     }
 
-    /// A client wants the next of the commands x, y, z and so on done.
+    /// Submits the next of the commands x, y, z and so on.
     pub(crate) fn propose_next(&mut self, name: u64) {
         const LETTERS: &str = "xyzuvwpqrst";
         let at = self.unnamed % LETTERS.len();
@@ -61,13 +61,13 @@ impl Cluster {
         self.propose(name, &LETTERS[at..=at], 0);
     }
 
-    /// An operator wants another node to lead.
+    /// Requests a leadership transfer at a node.
     pub(crate) fn hand_over(&mut self, name: u64, to: Option<NodeId>) {
         let id = RequestId::apart(0);
         self.step(name, Input::HandOver { id, to });
     }
 
-    /// A client of a node wants to read.
+    /// Submits a read at a node.
     pub fn read(&mut self, name: u64) {
         self.note(name, Step::Asked(None));
         let (id, deadline) = self.request(name, Request::Read(self.judge.shown()));
@@ -87,7 +87,7 @@ impl Cluster {
         (RequestId(node.last_request), node.now + patience)
     }
 
-    /// How many requests wait for an answer.
+    /// Returns how many requests wait for an answer.
     #[must_use]
     pub fn unanswered(&self) -> usize {
         self.nodes.values().map(|node| node.requests.len()).sum()
@@ -120,7 +120,7 @@ impl Cluster {
         let text = match node.requests.remove(&id.0).expect("each request is answered once") {
             Request::Read(shown) => {
                 if let Outcome::Read(slot) = &mut outcome {
-                    // A client reads the state machine, however far the replica believes it to be.
+                    // The client reads the actual state machine, regardless of what the replica believes to be applied.
                     *slot = node.machine.applied.min(*slot);
                     self.judge.on_read(command.origin, shown, *slot);
                 }

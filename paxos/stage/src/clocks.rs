@@ -1,4 +1,4 @@
-//! The clocks of the nodes, and the elections that they bring about.
+//! The nodes' clocks, and the elections that their timeouts trigger.
 
 use std::time::Duration;
 
@@ -9,15 +9,15 @@ use crate::cluster::Cluster;
 use crate::network::ends;
 use crate::step::Step;
 
-/// Longer than any election timeout: after it no node remembers having heard a leader.
+/// A duration longer than any election timeout, after which every node has lost its leader.
 const LONG: Duration = Duration::from_secs(10);
-/// Timers after which a node that should lose patience does not.
+/// The maximum number of timers to fire while waiting for a node to time out.
 const TIMERS: usize = 1000;
-/// How far clocks move at once while they all run.
+/// The step by which clocks advance when they all run together.
 const TICK: Duration = Duration::from_millis(10);
 
 impl Cluster {
-    /// The next timer of a node, if it runs and has one.
+    /// Returns the next timer of a node, if it runs and has one.
     pub(crate) fn deadline(&mut self, name: u64) -> Option<(Time, Wake)> {
         let deadline = self.node(name).replica.as_ref().map(Replica::deadline);
         deadline.filter(|(_, wake)| *wake != Wake::Never)
@@ -33,7 +33,7 @@ impl Cluster {
         node.now = node.now + span;
     }
 
-    /// Lets time pass at a node, and wakes it if it asked for that.
+    /// Advances a node's clock, and ticks the node if a timer is due.
     pub fn pass(&mut self, name: u64, span: Duration) {
         self.silence(name, span);
         if self.is_due(name) {
@@ -41,7 +41,8 @@ impl Cluster {
         }
     }
 
-    /// Lets `span` pass everywhere, at node `odd` with `rate` thousandths of it. Of the steps, only findings about clocks are kept.
+    /// Advances all clocks by `span`, that of node `odd` at `rate` thousandths of the true rate. Only the steps that
+    /// report clock drift are kept.
     pub(crate) fn run_with_rate(&mut self, span: Duration, odd: u64, rate: u32) {
         let shown = self.steps.len();
         for _ in 0..span.as_millis() / TICK.as_millis() {
@@ -63,7 +64,7 @@ impl Cluster {
         self.steps.extend(steps);
     }
 
-    /// Lets time pass at a node from timer to timer; false if none was the `last`.
+    /// Fires a node's timers one by one until `last` returns true. Returns whether it did.
     fn pass_until(&mut self, name: u64, last: impl Fn(Wake, Option<Standing>) -> bool) -> bool {
         for _ in 0..TIMERS {
             let Some((at, wake)) = self.deadline(name) else { break };
@@ -77,14 +78,14 @@ impl Cluster {
         false
     }
 
-    /// Lets time pass at a node until it does something about leadership.
+    /// Advances a node's clock until its election timer fires.
     pub(crate) fn campaign(&mut self, name: u64) {
         let done = self.pass_until(name, |wake, _| wake == Wake::Election);
         let down = self.node(name).replica.is_none();
-        assert!(done || down, "node {name} never does anything about leadership");
+        assert!(done || down, "node {name} never reaches its election timeout");
     }
 
-    /// A second passes without a leader, then the node campaigns and everything is delivered.
+    /// Lets a second pass without a leader, then makes the node campaign and delivers all messages.
     pub(crate) fn elect(&mut self, name: u64) {
         for other in self.names() {
             if self.node(other).standing() != Some(Standing::Leading) {
@@ -95,7 +96,8 @@ impl Cluster {
         self.deliver_all();
     }
 
-    /// Time passes everywhere. The node canvasses, and only the peers in `asked` hear it and answer, at once and without a step.
+    /// Advances all clocks and starts a pre-vote at the node. Only the peers in `asked` receive it. They respond
+    /// immediately, and no delivery step is recorded.
     pub(crate) fn stand(&mut self, name: u64, asked: &[u64]) {
         self.names().into_iter().for_each(|other| self.silence(other, LONG));
         let older = self.network.len();
@@ -112,8 +114,8 @@ impl Cluster {
         }
     }
 
-    /// Lets time pass at a node until it has more to do than to look for expired requests. A leader's connections end meanwhile, so
-    /// it repeats the messages without an answer (N1).
+    /// Advances a node's clock until a timer other than request expiry fires. A leader's connections also close, so it
+    /// retransmits its unanswered messages (N1).
     pub(crate) fn wait(&mut self, name: u64) {
         self.pass_until(name, |wake, _| wake != Wake::Expiry);
         if self.node(name).standing() == Some(Standing::Leading) {

@@ -1,4 +1,4 @@
-//! The nodes of a cluster, and their lives.
+//! The nodes of a cluster: starting, crashing and restarting them.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -16,20 +16,20 @@ use crate::setup::{CLUSTER, Setup};
 use crate::snapshots::Snapshots;
 use crate::step::Step;
 
-/// A replica with its surroundings.
+/// A replica with its disk, clock, state machine and clients.
 #[derive(Debug)]
 pub struct Node {
     /// The node with the incarnation of its disk.
     pub id: MemberId,
-    /// Nothing while the node is down.
+    /// The replica, or `None` while the node is down.
     pub replica: Option<Replica>,
     /// Its durable data.
     pub disk: Disk,
-    /// Its disk finishes no write.
+    /// Whether the disk is paused, and so completes no writes.
     pub holds: bool,
-    /// Its state machine applies nothing.
+    /// Whether the state machine is paused, and so applies no entries.
     pub asleep: bool,
-    /// An earlier content of its disk, for `put-back` and for [`Flaw::LoseSynced`].
+    /// An earlier copy of the disk, for `put-back` and for [`DriverMutant::LoseSynced`].
     pub(crate) copy: Option<Disk>,
     pub(crate) now: Time,
     /// Writes that are not durable yet.
@@ -38,9 +38,9 @@ pub struct Node {
     pub(crate) machine: Machine,
     /// The configurations as of the applied slot, part of the state (C3).
     pub(crate) configurations: Configurations,
-    /// It was told where reads are served (D12).
+    /// Whether local reads were ever configured at this node (D12).
     pub(crate) has_lent: bool,
-    /// The configuration that it was told of when it was added.
+    /// The node's join configuration.
     introduced: Option<Configuration>,
     pub(crate) snapshots: Snapshots,
     pub(crate) starts: u64,
@@ -49,7 +49,7 @@ pub struct Node {
 }
 
 impl Node {
-    /// Its role; nothing while it is down.
+    /// Returns the node's role, or `None` while it is down.
     #[must_use]
     pub fn standing(&self) -> Option<Standing> {
         self.replica.as_ref().map(|replica| replica.status().standing)
@@ -65,13 +65,13 @@ impl Node {
 pub struct Cluster {
     /// The nodes by their numbers, from 1.
     pub nodes: BTreeMap<u64, Node>,
-    /// Sent and not delivered yet, oldest first.
+    /// The messages in flight, oldest first.
     pub network: Vec<Envelope>,
-    /// Links that lose everything.
+    /// The links that drop all messages.
     pub cuts: BTreeSet<(u64, u64)>,
-    /// Sees every durable record, every applied entry and every answer.
+    /// The invariant checker, which sees every durable record, applied entry and response.
     pub judge: Judge,
-    /// R6: members that a node has declared unneeded.
+    /// R6: the members that some node has reported as removed.
     pub dismissed: BTreeSet<MemberId>,
     /// The steps so far, each with its node.
     pub steps: Vec<(u64, Step)>,
@@ -81,12 +81,12 @@ pub struct Cluster {
     pub(crate) delayed: Vec<Envelope>,
     /// The last message of each kind on each link, so that it can be repeated.
     pub(crate) sent: Vec<Envelope>,
-    /// How many commands the cluster has named itself.
+    /// The number of commands with generated names so far.
     pub(crate) unnamed: usize,
 }
 
 impl Cluster {
-    /// Nodes that have just started on empty disks. The judge panics at the first violation.
+    /// Starts the nodes on empty disks. The checker panics at the first violation.
     #[must_use]
     pub fn new(setup: Setup) -> Cluster {
         let size = setup.genesis.members().len() as u64;
@@ -107,7 +107,8 @@ impl Cluster {
         cluster
     }
 
-    /// A new cluster that is expected to go wrong, by this flaw or by a mutant of the core. The judge collects the violations.
+    /// Starts a cluster that is expected to violate an invariant, because of this driver mutant or a mutant of the
+    /// core. The checker collects violations instead of panicking.
     #[must_use]
     pub fn on_trial(setup: Setup, flaw: Option<Flaw>) -> Cluster {
         let mut cluster = Cluster::new(setup);
@@ -116,7 +117,7 @@ impl Cluster {
         cluster
     }
 
-    /// The node of this number, which must exist.
+    /// Returns the node of this number, which must exist.
     pub fn node(&mut self, name: u64) -> &mut Node {
         self.nodes
             .get_mut(&name)
@@ -237,7 +238,7 @@ fn member(name: u64, incarnation: u64) -> MemberId {
     }
 }
 
-/// A peer's word that it remembers no more of the first disk of this node than the disk holds (A10).
+/// Builds a peer's message that confirms the watermark of this node's first disk, so that the node may vote (A10).
 #[must_use]
 pub fn reassurance(name: u64) -> Envelope {
     Envelope {

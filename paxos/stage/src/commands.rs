@@ -1,50 +1,50 @@
-//! The language of scripts and scenes.
+//! The command language of scripts and scenarios.
 
-use std::fmt;
 use std::time::Duration;
 
 use paxos::{DiskSpace, Envelope, Input, LeaseOptions, Message, Path, Standing, Waivers};
 use quorum::{NodeId, Role};
 
 use crate::cluster::Cluster;
+use crate::error::{Fault, ParseError, PreconditionError};
 use crate::network::ends;
 use crate::setup::{number, successor};
 use crate::step::Step;
 use crate::transcript::envelopes;
 use crate::words::Words;
 
-/// All commands. In a file each stands on a line that begins with `> `.
+/// The reference of all commands. In a file, each command is on a line that begins with `> `.
 pub const COMMANDS: &str = "
 cluster SIZE SYSTEM [OPTION..]  new nodes on empty disks; SYSTEM as in `majority`, `counts 4/2`. The options:
     alpha N, log N              the window, and the most slots that a journal keeps
     page N, cache N             the most bytes of votes in a promise, and of applied entries in memory
-    untimed                     at the end, for scenes: only commands about time wake a node, clients wait for ever, journals
-                                are trimmed at once, and a node that starts needs no peer's word on its disk (A10)
-lease SPAN DRIFT                all nodes start anew with leases of that length, and clocks that are wrong by so many parts in a
+    untimed                     at the end, for scenarios: only commands about time wake a node, clients wait for ever, journals
+                                are trimmed at once, and a node that starts needs no peer to confirm its disk (A10)
+lease SPAN DRIFT                all nodes restart with leases of that length, and clocks that are wrong by so many parts in a
                                 million at most
-memory KIBIBYTES [N]            all nodes, or N, start anew; values of that size may wait to be applied, and a mebibyte more
-hand-back SPAN                  all nodes start anew; 1 leads least reluctantly, and is handed leadership after that span
+memory KIBIBYTES [N]            all nodes, or N, restart; values of that size may wait to be applied, and a mebibyte more
+hand-back SPAN                  all nodes restart; 1 leads least reluctantly, and gets the leadership after that span
 hand-back SPAN N                the same; only N leads reluctantly
-everywhere N.. SPAN|off         these nodes learn that reads are served at every node and a write may wait so long, or that they are not
+everywhere N.. SPAN|off         enables local reads at these nodes, with that coalescing delay for writes, or disables them
 
 tick N SPAN                     time passes at N, and it is woken if it asked for that
 silence N.. SPAN                clocks of these nodes move on; no node is woken
 run SPAN N RATE                 time passes everywhere, at N with RATE thousandths of it, and everything is delivered; only
                                 findings about clocks are shown
 wait N                          time passes at N until it has something to do; a leader repeats messages without an answer
-campaign N                      time passes at N alone until it does something about leadership
+campaign N                      time passes at N alone until its election timer fires
 elect N                         a second passes without a leader, then N campaigns and everything is delivered
-stand N PEER..                  time passes everywhere; N canvasses these peers, who answer at once, and stands if they are enough
+stand N PEER..                  time passes everywhere; N runs a pre-vote with these peers, and campaigns if it wins
 
-deliver                         everything that is under way, and what follows from it, until all is quiet
-deliver A->B [KIND]             the messages from A to B (of that kind) that are under way now; `*` is any node, and
+deliver                         everything that is in flight, and what follows from it, until all is quiet
+deliver A->B [KIND]             the messages from A to B (of that kind) that are in flight now; `*` is any node, and
                                 SnapshotPiece2 that piece alone
-deliver-one A->B MESSAGE        the oldest message of that kind among those whose words begin most like MESSAGE
-deliver-copy A->B MESSAGE       the same, and it stays under way
+deliver-one A->B MESSAGE        the oldest message of that kind whose description best matches MESSAGE
+deliver-copy A->B MESSAGE       the same, and it stays in flight
 drop, delay A->B [KIND]         these are lost, or held back from a plain `deliver`
 repeat A->B KIND                the last message of that kind is delivered again
 cut, heal A->B                  the link loses everything from now on, or no longer
-break A B                       their connections end, and with them what is under way; both nodes hear of it
+break A B                       their connections close, messages in flight are lost, and both nodes are notified
 measure N PEER SPAN             N finds that its round trip to PEER takes so long
 relays N                        N finds that all others pass on what it sends them for their region; 1 and 2 are in one, 3 and 4, …
 relays N FAR SPAN               the same; the round trip to nodes from FAR on takes so long
@@ -53,7 +53,7 @@ crash N / restart N             memory and unfinished writes are lost / starts f
 hold-writes N / persist N       N's disk finishes no write / finishes all that wait and goes on
 sleep N / wake N                N's state machine applies nothing / applies all that waits and goes on
 flush N..                       the state machine of N makes durable what it has applied
-space N ample|scarce|none       how much room N's disk has: scarce is enough for records
+space N ample|scarce|none       how much space N's disk has: scarce is enough for records
 lose-state N                    the state machine of N, which is down, is lost; its journal is not
 copy N / put-back N             the disk of N is copied / N, which is down, gets that copy as its disk
 wipe N                          N starts on an empty disk, in its next incarnation
@@ -61,44 +61,23 @@ join N[/LIFE]                   a node with an empty disk starts, which was told
 spoil N / forget N              the next piece that N stages does not verify / N drops the snapshots that it serves
 
 propose N [TEXT]                a client of N; TEXT*KIBIBYTES makes it large, and without TEXT it is x, then y, z and so on
-late N TEXT                     the same, but the client's time is over before N looks at it
+late N TEXT                     the same, but its deadline has passed when N receives it
 read N                          a client of N
 load N COUNT                    COUNT commands, one after the other, everything delivered, nothing shown
-hand-over N [TO]                the operator wants TO to lead instead of N, or any other
-change N SYSTEM of MEMBERS      an operator of N; `3/2` is node 3 with its second disk, `4?` a learner, `4-` an acceptor;
+hand-over N [TO]                transfers leadership from N to TO, or to the best successor
+change N SYSTEM of MEMBERS      a configuration change at N; `3/2` is node 3 with its second disk, `4?` a learner, `4-` an acceptor;
                                 `forced` at the end accepts every risk
 
-age N                           how old the state of N is at most, as it says
+age N                           the staleness bound that N reports
 show                            every node: what it does, and what its disk holds
 quietly COMMAND                 does it and shows nothing";
 
-/// Why a command was not played.
-#[derive(Debug)]
-pub enum Fault {
-    /// It is not of the language.
-    Malformed(String),
-    /// Its message is not under way, or its node is not in the state for it. A script fails, and a scene goes on.
-    Impossible(String),
-}
-
-impl From<String> for Fault {
-    fn from(why: String) -> Fault {
-        Fault::Malformed(why)
-    }
-}
-
-impl fmt::Display for Fault {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (Fault::Malformed(why) | Fault::Impossible(why)) = self;
-        f.write_str(why)
-    }
-}
-
 impl Cluster {
-    /// Plays one of the [`COMMANDS`]. The first, `cluster`, is a [`Setup`](crate::Setup).
+    /// Runs one of the [`COMMANDS`]. The first one, `cluster`, is parsed as a [`Setup`](crate::Setup) instead.
     ///
     /// # Errors
-    /// Why nothing was done.
+    /// [`Fault::Malformed`] if the command is invalid, and [`Fault::Impossible`] if it does not apply to the current
+    /// state.
     pub fn play(&mut self, command: &str) -> Result<(), Fault> {
         let words: Vec<&str> = command.split_whitespace().collect();
         match words[..] {
@@ -145,12 +124,13 @@ impl Cluster {
                 self.join(name, incarnation, Some(self.judge.newest().clone()));
             }
             [verb, name, ref rest @ ..] => self.at_node(verb, self.name(name)?, rest)?,
-            _ => return Err(unknown()),
+            _ => return Err(ParseError::UnknownCommand.into()),
         }
         Ok(())
     }
 
-    /// A command with the whole words of the message that it would deliver now; any other command as it is.
+    /// Expands a `deliver-one` or `deliver-copy` command with the full description of the message that it would deliver
+    /// now. Other commands are returned unchanged.
     #[must_use]
     pub fn spelled_out(&self, command: &str) -> String {
         if let [verb @ ("deliver-one" | "deliver-copy"), link, message @ ..] =
@@ -162,26 +142,28 @@ impl Cluster {
         command.to_owned()
     }
 
-    fn name(&self, word: &str) -> Result<u64, String> {
+    fn name(&self, word: &str) -> Result<u64, ParseError> {
         let name = word.parse().ok().filter(|name| self.nodes.contains_key(name));
-        name.ok_or_else(|| format!("{word} is no node"))
+        name.ok_or_else(|| ParseError::UnknownNode(word.to_owned()))
     }
 
-    fn named(&self, words: &[&str]) -> Result<Vec<u64>, String> {
+    fn named(&self, words: &[&str]) -> Result<Vec<u64>, ParseError> {
         words.iter().map(|word| self.name(word)).collect()
     }
 
     fn at_node(&mut self, verb: &str, name: u64, rest: &[&str]) -> Result<(), Fault> {
         let standing = self.node(name).standing();
-        let impossible = |state: &str| Err(Fault::Impossible(format!("node {name} {state}")));
+
         match (verb, rest) {
             ("crash" | "hold-writes" | "persist" | "sleep" | "wake" | "propose" | "read" | "stand" | "change", _)
                 if standing.is_none() =>
             {
-                return impossible("is down");
+                return Err(PreconditionError::NodeDown(name).into());
             }
-            ("restart", _) if standing.is_some() => return impossible("runs"),
-            ("stand", _) if standing == Some(Standing::Leading) => return impossible("leads"),
+            ("restart", _) if standing.is_some() => return Err(PreconditionError::NodeRunning(name).into()),
+            ("stand", _) if standing == Some(Standing::Leading) => {
+                return Err(PreconditionError::AlreadyLeader(name).into());
+            }
             ("tick", [long]) => self.pass(name, span(long)?),
             ("wait", []) => self.wait(name),
             ("campaign", []) => self.campaign(name),
@@ -202,7 +184,7 @@ impl Cluster {
             ("copy", []) => self.node(name).copy = Some(self.node(name).disk.clone()),
             ("put-back", []) => match self.node(name).copy.take() {
                 Some(copy) => self.node(name).disk = copy,
-                None => return impossible("has no copy"),
+                None => return Err(PreconditionError::NoDiskCopy(name).into()),
             },
             ("wipe", []) => self.wipe(name),
             ("spoil", []) => self.node(name).snapshots.spoilt = true,
@@ -225,7 +207,7 @@ impl Cluster {
                 let age = age.map_or("unknown".to_owned(), |age| format!("{age:?} at most"));
                 self.note(name, Step::Said(format!("the age of {name}'s state: {age}")));
             }
-            _ => return Err(unknown()),
+            _ => return Err(ParseError::UnknownCommand.into()),
         }
         Ok(())
     }
@@ -247,7 +229,7 @@ impl Cluster {
                 self.setup.hand_back = Some(span(long)?);
                 self.setup.reluctant = self.named(only)?.pop();
             }
-            _ => return Err(unknown()),
+            _ => return Err(ParseError::UnknownCommand.into()),
         }
         for name in anew {
             self.crash(name);
@@ -259,7 +241,12 @@ impl Cluster {
     fn pick(&self, link: &str, message: &[&str]) -> Result<usize, Fault> {
         let (from, to) = sides(link)?;
         let at = self.nearest((self.name(from)?, self.name(to)?), message);
-        at.ok_or_else(|| Fault::Impossible("no such message is under way".to_owned()))
+        at.ok_or_else(|| self.no_such_message())
+    }
+
+    fn no_such_message(&self) -> Fault {
+        let in_flight = envelopes(&self.network);
+        PreconditionError::NoSuchMessage { in_flight }.into()
     }
 
     fn on_link(&mut self, verb: &str, link: &str, kind: Option<&str>) -> Result<(), Fault> {
@@ -284,10 +271,7 @@ impl Cluster {
         }
         match verb {
             "cut" | "heal" => {}
-            _ if picked.is_empty() => {
-                let others = envelopes(&self.network);
-                return Err(Fault::Impossible(format!("no such message; under way are {others:?}")));
-            }
+            _ if picked.is_empty() => return Err(self.no_such_message()),
             "drop" => {}
             "delay" => self.delayed.extend(picked),
             _ => picked.into_iter().for_each(|envelope| self.hand(envelope)),
@@ -318,12 +302,12 @@ impl Cluster {
         self.note(name, Step::Said(format!("{chosen} more slots are chosen")));
     }
 
-    /// Asks for the configuration after the newest that the node knows.
-    fn change_to(&mut self, name: u64, wanted: &[&str], forced: bool) -> Result<(), String> {
+    /// Requests the configuration after the newest one that the node knows.
+    fn change_to(&mut self, name: u64, wanted: &[&str], forced: bool) -> Result<(), ParseError> {
         let of = wanted
             .iter()
             .position(|word| *word == "of")
-            .ok_or("SYSTEM of MEMBERS")?;
+            .ok_or(ParseError::MissingMembers)?;
         let members: Result<Vec<_>, _> = wanted[of + 1..].iter().map(|word| member(word)).collect();
         let replica = self
             .node(name)
@@ -341,22 +325,19 @@ impl Cluster {
     }
 }
 
-fn unknown() -> Fault {
-    Fault::Malformed(format!("no such command; there are:{COMMANDS}"))
+fn sides(link: &str) -> Result<(&str, &str), ParseError> {
+    link.split_once("->")
+        .ok_or_else(|| ParseError::InvalidLink(link.to_owned()))
 }
 
-fn sides(link: &str) -> Result<(&str, &str), String> {
-    link.split_once("->").ok_or_else(|| "a link is written A->B".to_owned())
-}
-
-/// One piece of a snapshot is also named by its kind and its number together.
+/// Returns whether a message is of this kind. A snapshot piece also matches its kind followed by its number.
 fn is_of_kind(message: &Message, kind: &str) -> bool {
     matches!(message, Message::SnapshotPiece(piece) if kind == format!("SnapshotPiece{}", piece.number))
         || Words::NUMBERS.message(message).split([' ', ',', ':']).next() == Some(kind)
 }
 
-/// A member as commands write it: its number, the incarnation of its disk, and its role.
-fn member(text: &str) -> Result<(u64, u64, Role), String> {
+/// Parses a member into its node number, incarnation and role.
+fn member(text: &str) -> Result<(u64, u64, Role), ParseError> {
     let role = match text.chars().last() {
         Some('?') => Role::Learner,
         Some('-') => Role::Acceptor,
@@ -367,10 +348,10 @@ fn member(text: &str) -> Result<(u64, u64, Role), String> {
     Ok((number(name)?, number(incarnation)?, role))
 }
 
-fn span(text: &str) -> Result<Duration, String> {
+fn span(text: &str) -> Result<Duration, ParseError> {
     match (text.strip_suffix("ms"), text.strip_suffix('s')) {
         (Some(milliseconds), _) => number(milliseconds).map(Duration::from_millis),
         (_, Some(seconds)) => number(seconds).map(Duration::from_secs),
-        _ => Err(format!("{text} needs a unit: ms or s")),
+        _ => Err(ParseError::MissingUnit(text.to_owned())),
     }
 }

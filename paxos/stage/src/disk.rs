@@ -38,7 +38,7 @@ impl Disk {
         }
     }
 
-    /// Forgets the entries up to `slot`.
+    /// Deletes the entries up to `slot`.
     pub(crate) fn trim(&mut self, slot: Slot) {
         self.found.trimmed = self.found.trimmed.max(slot);
         self.log = self.log.split_off(&slot.next());
@@ -53,20 +53,21 @@ impl Disk {
         });
     }
 
-    /// A7: the state is that of a snapshot now. Entries up to its slot go; the promise and the votes above stay.
+    /// A7: installs a snapshot as the state. The entries up to its slot are deleted; the promise and the later votes
+    /// stay.
     pub(crate) fn install(&mut self, state: Machine, configurations: Configurations) {
         self.trim(state.applied);
         self.found.chosen = self.found.chosen.max(state.applied);
         self.flush(state, configurations);
     }
 
-    /// The state machine is lost, and the journal is not.
+    /// Discards the state, but not the journal.
     pub(crate) fn lose_state(&mut self) {
         self.state = Machine::default();
         self.found.configurations = self.journal.clone();
     }
 
-    /// The data for a process that starts.
+    /// Returns what a starting process recovers from this disk.
     pub(crate) fn recovered(&self) -> Recovered {
         let above = self.log.range(self.state.applied.next()..);
         Recovered {

@@ -6,37 +6,38 @@ use quorum::NodeId;
 use crate::cluster::Cluster;
 use crate::step::Step;
 
-/// Ticks without a pause after which a replica is found to spin.
+/// After this many ticks without time passing, a replica is considered to be in a busy loop.
 const SPIN: usize = 50;
-/// Outputs without a pause after which a replica is found to spin.
+/// After this many consecutive outputs, a replica is considered to be in a busy loop.
 const BUSY: usize = 100_000;
 
-/// A rule that the surroundings of every replica break. Mutants of the core are in `paxos::mutant`.
+/// A deliberate bug in the driver, disk or state machine around every replica. Mutants of the core are in
+/// `paxos::mutant`.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
 pub enum Flaw {
-    /// A3: messages leave when their write is queued.
+    /// A3: messages are sent when their write is queued.
     AcknowledgeBeforeSync,
-    /// A3: the messages of the first write that is not durable leave.
+    /// A3: the messages of the first write that is not durable are sent early.
     SyncOffByOne,
-    /// A1: a start forgets the promise.
+    /// A1: a restart loses the promise.
     ForgetPromise,
-    /// A2: a start forgets the votes above the chosen prefix.
+    /// A2: a restart loses the votes above the chosen prefix.
     ForgetVotes,
     /// A2, A3: a crash loses the last durable write.
     LoseSynced,
     /// A6: an empty disk keeps the old incarnation.
     Amnesia,
-    /// C4: a flush is reported and not done.
+    /// C4: a flush is reported but not performed.
     ClaimFlushed,
-    /// C2: a flush leaves out that the last entry is applied.
+    /// C2: a flush does not record that the last entry is applied.
     ApplyTwice,
-    /// C2: a restarted state machine takes entries for applied.
+    /// C2: a restarted state machine reports entries as applied without applying them.
     SkipEntry,
     /// D1: reads are served from the local state at once.
     ReadLocally,
-    /// X2: an unknown outcome is told as a refusal.
+    /// X2: an unknown outcome is reported as a rejection.
     UnknownIsRefused,
-    /// X1: a command that is chosen again is done again.
+    /// X1: a command that is chosen again is executed again.
     RepeatApplied,
 }
 
@@ -51,7 +52,7 @@ impl Cluster {
             self.step_once(name, Input::Tick);
         }
         let wake = self.deadline(name);
-        panic!("node {name} spins: it wants to be woken again and again without time passing ({wake:?})");
+        panic!("node {name} is in a busy loop: its timer keeps firing without time passing ({wake:?})");
     }
 
     pub(crate) fn step_once(&mut self, name: u64, input: Input) {
@@ -81,7 +82,7 @@ impl Cluster {
                 return;
             }
         }
-        panic!("node {name} does not come to rest");
+        panic!("node {name} never stops producing outputs");
     }
 
     fn obey(&mut self, name: u64, output: Output) {
@@ -92,10 +93,10 @@ impl Cluster {
             }
             Output::Write(write) => self.queue(name, write),
             Output::Apply(entry) => self.node(name).to_apply.push_back(entry),
-            // Events say the same, also of hand-overs that no operator asked for.
+            // Events report the same, and also cover automatic transfers.
             Output::Answer(_, Outcome::HandedOver(_) | Outcome::Stays(_)) => {}
             Output::Answer(id, outcome) => self.answer(name, id, outcome),
-            Output::Question(_) => unreachable!("no command asks"),
+            Output::Question(_) => unreachable!("no command sends a query"),
             Output::Load { peer, from, to, .. } => {
                 self.say(name, format!("reads s{from}..{to} from its journal for {}", peer.node));
                 let log = &self.node(name).disk.log;
@@ -135,7 +136,7 @@ impl Cluster {
         self.node(name).writes.push_back(write);
     }
 
-    /// Finishes a write: records, then messages, then the news.
+    /// Completes a write: persists the records, sends the messages, and notifies the replica.
     fn complete(&mut self, name: u64, write: Write) {
         if self.has(Flaw::LoseSynced) {
             let node = self.node(name);
@@ -161,31 +162,31 @@ impl Cluster {
         if self.flaw != Some(Flaw::SkipEntry) || node.starts == 1 {
             node.machine.values.push(value.clone());
         }
-        // The judge has seen each value, so only their number can be wrong.
+        // The checker has seen each value, so only their number can be wrong.
         if node.machine.values.len() as u64 != slot.0 {
             self.judge.on_state(node.id.node, &node.machine);
         }
         if let Value::Reconfigure(change) = &value {
-            // Whether it takes effect is part of the state; both ways are good.
+            // A rejected change is a valid result too, and leaves the configurations unchanged.
             let _ = node.configurations.take(slot, change);
             let expected = self.judge.as_of(slot);
             assert_eq!(
                 node.configurations, expected,
-                "{name} judges the change in slot {slot} (R2)"
+                "node {name} disagrees about the change in slot {slot} (R2)"
             );
         }
         self.answer_done(name, slot, &value);
         self.feed(name, Input::Applied(slot));
     }
 
-    /// Holds the writes of a node's disk, or finishes those that wait and lets it go on.
+    /// Pauses a node's disk, or completes the pending writes and resumes it.
     pub fn hold_writes(&mut self, name: u64, holds: bool) {
         self.node(name).holds = holds;
         self.note(name, Step::Held(holds));
         self.drain(name);
     }
 
-    /// Stops the state machine of a node, or applies the entries that wait and lets it go on.
+    /// Pauses a node's state machine, or applies the pending entries and resumes it.
     pub fn sleep(&mut self, name: u64, asleep: bool) {
         self.node(name).asleep = asleep;
         self.note(name, Step::Asleep(asleep));

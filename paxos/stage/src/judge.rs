@@ -1,7 +1,7 @@
-//! The properties that must always hold, judged from disks, state machines and clients alone.
+//! The invariants, checked only from disks, state machines and clients.
 //!
-//! A broken rule usually violates several of them in turn. A scene names one, so that it ends with the harm and not with the first
-//! sign of it.
+//! A broken rule usually violates several invariants in turn. A scenario names one of them, so that it runs until the
+//! actual damage and does not stop at the first symptom.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +11,7 @@ use quorum::{Configuration, NodeId, Phase, QuorumSystem};
 use crate::disk::{Disk, Machine};
 use crate::words::{Words, list};
 
-/// A violated property, named as among the simulator's checkers.
+/// An invariant, named like the simulator's checker for it. Each variant describes the violation.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
 pub enum Harm {
     /// Two values are chosen in one slot.
@@ -32,11 +32,11 @@ pub enum Harm {
     Applied,
     /// An acknowledged command is not chosen.
     Acknowledged,
-    /// A refused command is chosen (X2).
+    /// A rejected command is chosen (X2).
     OneEffect,
-    /// A read misses what a client had seen before it began (D1).
+    /// A read misses a write that a client had seen before the read began (D1).
     RealTime,
-    /// A journal forgets a slot whose effects are not durable (C4).
+    /// A journal trims a slot whose effects are not durable (C4).
     Floor,
 }
 
@@ -61,7 +61,7 @@ impl Votes {
     }
 }
 
-/// The facts that no node can know.
+/// Checks the invariants with a global view that no single node has.
 #[derive(Debug)]
 pub struct Judge {
     /// Every configuration that ever took effect, with the slot that it was chosen in and the first that it governs.
@@ -73,14 +73,14 @@ pub struct Judge {
     applied: BTreeMap<Slot, (NodeId, Value)>,
     places: BTreeMap<CommandId, Slot>,
     refused: BTreeSet<CommandId>,
-    /// A command that is chosen twice is done twice. Without that flaw it does nothing the second time (X1).
+    /// Whether a command that is chosen twice is executed twice. Without that mutant, the second time is a no-op (X1).
     repeats: bool,
     /// Acknowledged commands.
     done: BTreeMap<Slot, Value>,
     /// The highest slot whose effect some client has seen.
     shown: Slot,
     words: Words,
-    /// Nothing if a violation is a panic.
+    /// The collected violations, or `None` if a violation panics.
     violations: Option<Vec<(Harm, String)>>,
 }
 
@@ -102,18 +102,18 @@ impl Judge {
         }
     }
 
-    /// Collects violations from now on, in the words of a diagram.
+    /// Collects violations from now on instead of panicking. Nodes are named by letters, as in diagrams.
     pub(crate) fn collect(&mut self, repeats: bool) {
         (self.violations, self.words, self.repeats) = (Some(Vec::new()), Words::LETTERS, repeats);
     }
 
-    /// The violations of a cluster on trial, oldest first.
+    /// Returns the collected violations, oldest first.
     #[must_use]
     pub fn violations(&self) -> &[(Harm, String)] {
         self.violations.as_deref().unwrap_or_default()
     }
 
-    /// How many slots are chosen.
+    /// Returns how many slots are chosen.
     #[must_use]
     pub fn chosen(&self) -> usize {
         self.chosen.len()
@@ -126,7 +126,7 @@ impl Judge {
         }
     }
 
-    /// A record reaches a disk; says so if it makes a slot chosen.
+    /// Checks a record that has become durable. Returns a description if it makes a slot chosen.
     pub(crate) fn on_record(&mut self, who: MemberId, disk: &Disk, record: &Record) -> Option<String> {
         let (words, promised, chosen) = (self.words, disk.found.promised, disk.found.chosen);
         let node = (words.node)(who.node);
@@ -251,7 +251,7 @@ impl Judge {
         }
     }
 
-    /// R1, R2, told naively: which changes take effect.
+    /// R1, R2: a naive second implementation of which changes take effect.
     fn follow(&mut self) {
         while let Some(value) = self.chosen.get(&self.prefix.next()) {
             self.prefix = self.prefix.next();
@@ -273,13 +273,13 @@ impl Judge {
         }
     }
 
-    /// The newest configuration that is chosen.
+    /// Returns the newest configuration that is chosen.
     #[must_use]
     pub fn newest(&self) -> &Configuration {
         &self.configurations[self.configurations.len() - 1].2
     }
 
-    /// The configurations as of a slot that is chosen.
+    /// Returns the configurations as of a slot that is chosen.
     pub(crate) fn as_of(&self, slot: Slot) -> Configurations {
         let by_then = self.configurations.iter().take_while(|(chosen, ..)| *chosen <= slot);
         let mut entries: Vec<_> = by_then.map(|(_, from, each)| (*from, each.clone())).collect();
@@ -287,7 +287,7 @@ impl Judge {
         Configurations::from_entries(entries).expect("they follow each other")
     }
 
-    /// A state machine that had applied up to `before` applies an entry.
+    /// Checks an entry applied by a state machine whose previous slot was `before`.
     pub(crate) fn on_apply(&mut self, who: NodeId, before: Slot, slot: Slot, value: &Value) {
         let words = self.words;
         let what = |value: &Value| words.value(value);
@@ -314,7 +314,7 @@ impl Judge {
         }
     }
 
-    /// The state after a slot that some node has applied.
+    /// Returns the state after a slot that some node has applied.
     pub(crate) fn state(&self, applied: Slot) -> Machine {
         let values = self
             .applied
@@ -324,7 +324,7 @@ impl Judge {
         Machine { values, applied }
     }
 
-    /// A state machine must be made of the values that were applied up to its slot.
+    /// Checks that a state machine consists of the values applied up to its slot.
     pub(crate) fn on_state(&mut self, node: NodeId, machine: &Machine) {
         let (slot, expected) = (machine.applied, self.state(machine.applied));
         if machine.values != expected.values {
@@ -343,7 +343,7 @@ impl Judge {
         }
     }
 
-    /// A client was told that its command is done.
+    /// Checks a command that was acknowledged to its client.
     pub(crate) fn on_done(&mut self, slot: Slot, value: &Value) {
         self.shown = self.shown.max(slot);
         self.done.insert(slot, value.clone());
@@ -357,7 +357,7 @@ impl Judge {
         }
     }
 
-    /// A client was told that its command was certainly not done.
+    /// Checks a command that was reported to its client as rejected.
     pub(crate) fn on_refused(&mut self, id: CommandId, text: &str) {
         self.refused.insert(id);
         if let Some(slot) = self.places.get(&id) {
@@ -366,13 +366,13 @@ impl Judge {
         }
     }
 
-    /// The oldest state that a read may see if it begins now.
+    /// Returns the oldest state that a read may see if it begins now.
     #[must_use]
     pub fn shown(&self) -> Slot {
         self.shown
     }
 
-    /// A read that had to see `shown` is served from the state after `slot`.
+    /// Checks a read that must see `shown` and is served from the state after `slot`.
     pub(crate) fn on_read(&mut self, node: NodeId, shown: Slot, slot: Slot) {
         if slot < shown {
             let detail = format!(
@@ -384,7 +384,7 @@ impl Judge {
         self.shown = self.shown.max(slot);
     }
 
-    /// A journal is told to forget what is not durable anywhere else at its node.
+    /// Checks that a journal trims only slots that are durable in its node's state.
     pub(crate) fn on_trim(&mut self, node: NodeId, trimmed: Slot, flushed: Slot) {
         if trimmed > flushed {
             let detail = format!(

@@ -1,22 +1,24 @@
-//! A few real replicas in memory. No message, clock, disk or state machine moves unless a command says so.
+//! An in-memory cluster of real replicas. Messages, clocks, disks and state machines advance only on command.
 //!
-//! One language of [`COMMANDS`] drives the [`Cluster`], which notes each [`Step`] of its nodes. Two kinds of files are written in it:
+//! The [`COMMANDS`] drive a [`Cluster`], which records each [`Step`] of its nodes. Two kinds of files use this command
+//! language:
 //!
-//! - A *script* in `paxos/tests/scripts/` shows a rule at work. Below each command stands the transcript of its steps.
-//! - A *scene* in `simulator/scenes/` shows the harm of a broken rule. The simulator finds and shrinks scenes, and draws their steps.
+//! - A *script* in `paxos/tests/scripts/` demonstrates a rule. Each command is followed by the transcript of its steps.
+//! - A *scenario* in `simulator/scenes/` shows the consequence of a broken rule. The simulator finds and shrinks
+//!   scenarios, and draws their steps.
 //!
 //! | module | content |
 //! |---|---|
-//! | `commands` | the language |
+//! | `commands` | the command language |
 //! | `setup` | the first command: members, quorum system and options |
-//! | `cluster` | the nodes and their lives |
+//! | `cluster` | starting, crashing and restarting nodes |
 //! | `driver` | feeds a replica, and performs its outputs |
-//! | `network`, `clocks`, `disk`, `snapshots`, `clients` | the surroundings of a replica |
-//! | `judge` | the properties, judged from disks, state machines and clients alone |
+//! | `network`, `clocks`, `disk`, `snapshots`, `clients` | the environment of a replica |
+//! | `checker` | the invariants, checked only from disks, state machines and clients |
 //! | `step`, `transcript` | what the nodes did: as values, and as the lines of a script |
-//! | `words` | nodes, ballots, values and messages in words, for every reader |
+//! | `notation` | descriptions of nodes, ballots, values and messages |
 //!
-//! Not here: random numbers, the key-value store, and damaged disks. The simulator has those.
+//! Random faults, the key-value store and damaged disks are left to the simulator.
 
 mod clients;
 mod clocks;
@@ -24,6 +26,7 @@ mod cluster;
 mod commands;
 mod disk;
 mod driver;
+mod error;
 mod judge;
 mod network;
 mod setup;
@@ -33,9 +36,10 @@ mod transcript;
 mod words;
 
 pub use cluster::{Cluster, Node, reassurance};
-pub use commands::{COMMANDS, Fault};
+pub use commands::COMMANDS;
 pub use disk::Disk;
 pub use driver::Flaw;
+pub use error::{Fault, ParseError, PreconditionError};
 pub use judge::{Harm, Judge};
 pub use setup::{Setup, successor};
 pub use step::Step;

@@ -1,4 +1,4 @@
-//! The messages between nodes: each stays under way until it is delivered or dropped.
+//! The network: each message stays in flight until it is delivered or dropped.
 
 use std::cmp::Reverse;
 use std::mem::discriminant;
@@ -10,7 +10,7 @@ use crate::cluster::Cluster;
 use crate::step::Step;
 use crate::words::Words;
 
-/// The numbers of the sender and the receiver.
+/// Returns the numbers of the sender and the receiver.
 pub(crate) fn ends(envelope: &Envelope) -> (u64, u64) {
     (envelope.from.node.0, envelope.to.node.0)
 }
@@ -20,12 +20,12 @@ fn bare(word: &str) -> &str {
 }
 
 impl Cluster {
-    /// Puts a message on its way; one to the node itself is there at once.
+    /// Sends a message. A message to the sending node itself is delivered immediately.
     pub(crate) fn post(&mut self, envelope: Envelope) {
         if envelope.from == envelope.to {
             return self.feed(envelope.to.node.0, Input::Receive(envelope));
         }
-        // The codec stands between nodes, as it does on a wire.
+        // Messages go through the codec, as they would on a real network.
         let envelope = Envelope::decode(envelope.encode()).expect("what is encoded decodes");
         let class = |envelope: &Envelope| (envelope.from, envelope.to, discriminant(&envelope.message));
         self.sent.retain(|old| class(old) != class(&envelope));
@@ -56,7 +56,7 @@ impl Cluster {
         }
     }
 
-    /// Delivers all that is under way, and all that follows from it.
+    /// Delivers all messages in flight, and all that they cause.
     pub(crate) fn deliver_all(&mut self) {
         for _ in 0..100_000 {
             if self.network.is_empty() {
@@ -65,11 +65,12 @@ impl Cluster {
             let envelope = self.network.remove(0);
             self.hand(envelope);
         }
-        panic!("messages never cease");
+        panic!("the network never becomes idle");
     }
 
-    /// The place of the oldest message on a link among those that begin most like `wanted`, at least with its kind. So a scene
-    /// goes on when a mutant, or a command that was taken away, has changed a ballot or a value.
+    /// Returns the index of the oldest message on a link whose description shares the longest prefix with `wanted`. At
+    /// least the kind must match. This lets a scenario continue when a mutant, or a removed command, has changed a
+    /// ballot or a value.
     pub(crate) fn nearest(&self, link: (u64, u64), wanted: &[&str]) -> Option<usize> {
         let whole = wanted.join(" ");
         let likeness = |envelope: &Envelope| {
@@ -83,7 +84,7 @@ impl Cluster {
         best.filter(|((same, _), _)| *same > 0).map(|(_, Reverse(at))| at)
     }
 
-    /// Ends the connections between two nodes, which both hear of.
+    /// Closes the connections between two nodes, and notifies both.
     pub(crate) fn break_link(&mut self, one: u64, other: u64) {
         let links = [(one, other), (other, one)];
         self.network.retain(|envelope| !links.contains(&ends(envelope)));

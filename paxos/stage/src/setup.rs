@@ -6,24 +6,26 @@ use std::time::Duration;
 use paxos::{ClusterId, LeaseOptions, MemberId, Options};
 use quorum::{Configuration, Epoch, Incarnation, Member, NodeId, Proposal, Role};
 
+use crate::error::ParseError;
+
 pub(crate) const CLUSTER: ClusterId = ClusterId(1);
 
 /// A cluster before it starts, parsed from the words after `cluster`. A change of an option reaches a node at its next start.
 #[derive(Clone, Debug)]
 pub struct Setup {
     pub(crate) genesis: Configuration,
-    /// From this the replicas draw their timeouts.
+    /// The seed of the replicas' random timeouts.
     pub seed: u64,
-    /// Time plays no part, so that a scene needs no command that is not about its harm.
+    /// Whether timeouts are disabled, so that a scenario needs only the commands that lead to its violation.
     pub(crate) untimed: bool,
     max_log_slots: u64,
     page_bytes: usize,
     cache_bytes: usize,
     pub(crate) max_backlog_bytes: usize,
     pub(crate) lease: Option<LeaseOptions>,
-    /// With this, the reluctance of a node is its number less one.
+    /// The delay of automatic leadership transfers. If set, each node's reluctance is its number minus one.
     pub(crate) hand_back: Option<Duration>,
-    /// Only this node leads reluctantly.
+    /// If set, only this node has a reluctance.
     pub(crate) reluctant: Option<u64>,
 }
 
@@ -54,9 +56,9 @@ impl Setup {
 }
 
 impl FromStr for Setup {
-    type Err = String;
+    type Err = ParseError;
 
-    fn from_str(text: &str) -> Result<Setup, String> {
+    fn from_str(text: &str) -> Result<Setup, ParseError> {
         let mut words: Vec<&str> = text.split_whitespace().collect();
         let untimed = words.pop_if(|last| *last == "untimed").is_some();
         let mut option = |name: &str, usual: u32| match words.windows(2).position(|pair| pair[0] == name) {
@@ -65,7 +67,7 @@ impl FromStr for Setup {
         };
         let (alpha, log) = (option("alpha", 16)?, option("log", 1 << 20)?);
         let (page, cache) = (option("page", 1 << 20)?, option("cache", 1 << 20)?);
-        let (size, system) = words.split_first().ok_or("write it as: cluster 3 majority")?;
+        let (size, system) = words.split_first().ok_or(ParseError::MissingSize)?;
         let members: Vec<_> = (1..=number::<u8>(size)?)
             .map(|node| (node.into(), 1, Role::Voter))
             .collect();
@@ -84,15 +86,19 @@ impl FromStr for Setup {
     }
 }
 
-pub(crate) fn number<T: FromStr>(word: &str) -> Result<T, String> {
-    word.parse().map_err(|_| format!("{word} is no number"))
+pub(crate) fn number<T: FromStr>(word: &str) -> Result<T, ParseError> {
+    word.parse().map_err(|_| ParseError::InvalidNumber(word.to_owned()))
 }
 
-/// The configuration after `newest`. Each of `members` is a node, the incarnation of its disk, and its role.
+/// Returns the configuration after `newest`. Each of `members` is a node, the incarnation of its disk, and its role.
 ///
 /// # Errors
-/// Why these members and this quorum system make no configuration.
-pub fn successor(newest: &Configuration, system: &str, members: &[(u64, u64, Role)]) -> Result<Configuration, String> {
+/// [`ParseError::QuorumSystem`] or [`ParseError::Configuration`] if the result is not a valid configuration.
+pub fn successor(
+    newest: &Configuration,
+    system: &str,
+    members: &[(u64, u64, Role)],
+) -> Result<Configuration, ParseError> {
     configuration(Epoch(newest.epoch().0 + 1), newest.alpha() as u32, system, members)
 }
 
@@ -101,7 +107,7 @@ fn configuration(
     alpha: u32,
     system: &str,
     members: &[(u64, u64, Role)],
-) -> Result<Configuration, String> {
+) -> Result<Configuration, ParseError> {
     let member = |(node, incarnation, role): &(u64, u64, Role)| Member {
         node: NodeId(*node),
         incarnation: Incarnation(*incarnation),
@@ -115,8 +121,8 @@ fn configuration(
     let proposal = Proposal {
         epoch,
         alpha,
-        system: system.parse().map_err(|fault| format!("{fault}"))?,
+        system: system.parse()?,
         members: members.iter().map(member).collect(),
     };
-    Configuration::new(proposal).map_err(|fault| fault.to_string())
+    Ok(Configuration::new(proposal)?)
 }

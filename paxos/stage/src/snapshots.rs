@@ -1,4 +1,5 @@
-//! Snapshots: three pieces that name only their slot. The receiver gets the state of that slot from the judge.
+//! Fake snapshots of three pieces that contain only their slot. The receiver gets the state of that slot from the
+//! checker.
 
 use paxos::{Input, Output, Slot, SnapshotId};
 
@@ -8,34 +9,34 @@ use crate::words;
 /// Pieces of every snapshot.
 const PIECES: u64 = 3;
 
-/// A node's dealings with snapshots.
+/// The snapshots that a node serves and receives.
 #[derive(Debug, Default)]
 pub(crate) struct Snapshots {
-    /// The last one that its process made for a peer.
+    /// The last snapshot that this process created for a peer.
     served: Option<SnapshotId>,
     made: u64,
-    /// What its process has staged, and how many pieces of it.
+    /// The snapshot that this process is staging, and the number of staged pieces.
     staged: Option<(SnapshotId, u64)>,
-    /// On its disk: a whole snapshot that was not installed yet.
+    /// The slot of a complete snapshot on disk that is not installed yet.
     complete: Option<Slot>,
-    /// The next piece that is staged does not verify.
+    /// Whether the next staged piece fails verification.
     pub(crate) spoilt: bool,
 }
 
 impl Snapshots {
-    /// The process ends.
+    /// Drops the in-memory state when the process exits.
     pub(crate) fn forget(&mut self) {
         (self.served, self.staged) = (None, None);
     }
 
-    /// What the next start finds: a whole snapshot, if it is newer than the state and not older than the journal.
+    /// Takes the complete snapshot at start-up, if it is newer than the state and not older than the journal.
     pub(crate) fn install(&mut self, applied: Slot, trimmed: Slot) -> Option<Slot> {
         self.complete.take().filter(|slot| *slot > applied && *slot >= trimmed)
     }
 }
 
 impl Cluster {
-    /// Does what a replica says about snapshots.
+    /// Performs a replica's snapshot outputs.
     pub(crate) fn obey_snapshot(&mut self, name: u64, output: Output) {
         match output {
             Output::ReadSnapshot {
@@ -95,7 +96,7 @@ impl Cluster {
                 self.step_once(name, Input::SnapshotStaged { snapshot, number });
             }
             Output::InstallSnapshot { slot } => {
-                self.say(name, format!("starts again with the snapshot of s{slot} as its state"));
+                self.say(name, format!("restarts with the snapshot of s{slot} as its state"));
                 self.stop(name);
                 self.restart(name);
             }

@@ -1,4 +1,4 @@
-//! The steps of a node, as the cluster notes them.
+//! The steps of a node, as recorded by the cluster.
 
 use paxos::{Ballot, Envelope, Event, Extent, Logged, Outcome, Record, Slot, Value, Write};
 use quorum::NodeId;
@@ -6,43 +6,43 @@ use quorum::NodeId;
 /// Something that a node did, or that happened to it.
 #[derive(Debug)]
 pub enum Step {
-    /// It sent a message without waiting for its disk.
+    /// The node sent a message without waiting for its disk.
     Sent(Envelope),
     /// A message arrived.
     Received(Envelope),
-    /// The `Accept` that arrived last has left no vote on its disk; true if the disk is held.
+    /// The last `Accept` left no vote on the node's disk. The flag is whether the disk is paused.
     Abstained(bool),
-    /// It gave a write to its disk; true if the disk is held.
+    /// The node submitted a write. The flag is whether the disk is paused.
     Wrote(Write, bool),
     /// A record became durable, on a disk that had promised this ballot.
     Kept(Record, Ballot),
-    /// Its vote completed a quorum, which no node can see: the judge's words.
+    /// The node's vote completed a quorum, which only the checker can see. Holds the checker's description.
     Chose(String),
     /// Its state machine applied an entry.
     Applied(Slot, Value),
     /// Its state machine reported that it is durable up to this slot.
     Flushed(Slot),
-    /// Its journal forgot the slots up to this one.
+    /// The node's journal trimmed the slots up to this one.
     Trimmed(Slot),
     /// Its replica reported an event.
     Reported(Event),
-    /// A client asked for this command, or for a read.
+    /// A client submitted this command, or a read if `None`.
     Asked(Option<String>),
-    /// It told a client that this command is done.
+    /// The node acknowledged this command to its client.
     Done(String),
-    /// It gave another answer about this command, or about a read.
+    /// The node gave another response for this command, or for a read if `None`.
     Answered(Option<String>, Outcome),
-    /// Its disk is held from now on, or no longer.
+    /// The node's disk was paused or resumed.
     Held(bool),
-    /// Its state machine sleeps from now on, or no longer.
+    /// The node's state machine was paused or resumed.
     Asleep(bool),
-    /// It crashed, and lost these records.
+    /// The node crashed, and lost these records.
     Crashed(Vec<Record>),
-    /// It started again, and found this promise and these entries.
+    /// The node restarted, and recovered this promise and these entries.
     Restarted(Ballot, Vec<(Slot, Logged)>),
-    /// It got an empty disk; true if with a new incarnation.
+    /// The node got an empty disk. The flag is whether it has a new incarnation.
     Wiped(bool),
-    /// It ended: its disk has the first extent, and this peer remembers the second (A10).
+    /// The node exited because its disk has the first watermark, but this peer remembers the second (A10).
     Condemned(Extent, NodeId, Extent),
     /// A whole line for the transcript.
     Said(String),

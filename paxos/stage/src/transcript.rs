@@ -1,4 +1,4 @@
-//! The steps of the nodes as the lines of a script.
+//! Formats the nodes' steps as the lines of a script.
 
 use paxos::{Envelope, Event, Extent, Logged, Outcome, Record, Refusal, ServedBy, Standing, Status, Value, Write};
 
@@ -55,7 +55,7 @@ fn line(name: u64, step: &Step) -> Option<String> {
         ),
         Step::Condemned(held, by, remembered) => {
             format!(
-                "ends: its disk has {}, and {by} remembers {}",
+                "exits: its disk has {}, and {by} remembers {}",
                 extent(held),
                 extent(remembered)
             )
@@ -93,7 +93,7 @@ fn record(record: &Record) -> Option<String> {
         Record::Learned { slot, value: v } => format!("learned s{slot} {}", value(v)),
         Record::Chosen(slot) => format!("chosen {slot}"),
         Record::Configurations(configurations) => format!("configuration {}", configurations.newest().epoch()),
-        // The extents of other disks travel with other records, and would stand in every script.
+        // The peers' watermarks are written along with other records, and would clutter every script.
         Record::Heard(_) => return None,
     })
 }
@@ -146,44 +146,44 @@ fn standing(status: &Status) -> String {
 
 fn event(event: &Event) -> String {
     match event {
-        Event::Canvassing => "asks whether others miss the leader too".to_string(),
-        Event::Preparing(ballot) => format!("stands for {ballot}"),
-        Event::Called(ballot) => format!("hears that {ballot} succeeds the leader at its wish"),
+        Event::Canvassing => "starts a pre-vote".to_string(),
+        Event::Preparing(ballot) => format!("campaigns under {ballot}"),
+        Event::Called(ballot) => format!("hears that {ballot} comes from a leadership transfer"),
         Event::Leading(ballot) => format!("leads under {ballot}"),
         Event::Following(ballot) => format!("follows {ballot}"),
-        Event::SteppedDown { from, to } => format!("gives way: {from} < {to}"),
+        Event::SteppedDown { from, to } => format!("steps down: {from} < {to}"),
         Event::Overtaken { from, slot } => {
-            format!("gives way: another value than that of {from} was chosen in s{slot}")
+            format!("steps down: another value than that of {from} was chosen in s{slot}")
         }
-        Event::HandingOver { to } => format!("hands over to {to}"),
-        Event::HandedOver { to, .. } => format!("has handed over to {to}"),
+        Event::HandingOver { to } => format!("transfers leadership to {to}"),
+        Event::HandedOver { to, .. } => format!("has transferred leadership to {to}"),
         Event::HandOverFailed { to, reason } => {
             let to = to.map_or("any member".to_string(), |to| to.to_string());
-            format!("has not handed over to {to}: {reason}")
+            format!("has not transferred leadership to {to}: {reason}")
         }
         Event::ReadsTaken { by, .. } => match by {
-            ServedBy::Itself => "needs no other node for that",
+            ServedBy::Itself => "serves the read locally",
             ServedBy::ItselfLater => "waits for the slot of its read lease",
-            ServedBy::Leader => "has no lease for that",
+            ServedBy::Leader => "has no lease for the read",
         }
         .to_string(),
         Event::PrepareWithheld { ballot, wait } => format!("does not answer {ballot} for {}ms", wait.as_millis()),
         Event::ClockBeyond { node, parts } if *parts < 0 => format!("finds the clock of {node} too slow"),
         Event::ClockBeyond { node, .. } => format!("finds the clock of {node} too fast"),
         Event::ClockWithin { node } => format!("finds the clock of {node} right again"),
-        Event::QuorumLost => "hears no phase-2 quorum".to_string(),
-        Event::QuorumRegained => "hears a phase-2 quorum again".to_string(),
+        Event::QuorumLost => "has lost its phase-2 quorum".to_string(),
+        Event::QuorumRegained => "has regained its phase-2 quorum".to_string(),
         Event::Misaddressed(from) => format!("ignores what {from:?} says: not for this node as it is now"),
         Event::Rejected { ballot, promised } => format!("is refused: {ballot} < {promised}"),
         Event::ChosenAt { slot, last, .. } => format!("sees s{slot} chosen with the vote of {last}"),
         Event::PhaseOne { .. } => "has a phase-1 quorum".to_string(),
         Event::OutOfReach { trimmed } => format!("cannot catch up: peers have trimmed up to {trimmed}"),
-        Event::SpaceExhausted => "has no room on its disk".to_string(),
-        Event::RelayBypassed { member, relay } if member == relay => format!("passes by relay {}", relay.node),
-        Event::RelayBypassed { member, relay } => format!("speaks to {} without {}", member.node, relay.node),
+        Event::SpaceExhausted => "has a full disk".to_string(),
+        Event::RelayBypassed { member, relay } if member == relay => format!("bypasses relay {}", relay.node),
+        Event::RelayBypassed { member, relay } => format!("sends directly to {} without {}", member.node, relay.node),
         Event::ReaderLetGo { peer, reason } => format!("keeps no log for {peer} any more: {reason:?}"),
-        Event::SpaceRegained => "has room on its disk again".to_string(),
-        Event::Stalled { since } => format!("gives way: its disk has not finished a write for {since:?}"),
+        Event::SpaceRegained => "has free disk space again".to_string(),
+        Event::Stalled { since } => format!("steps down: its disk has not finished a write for {since:?}"),
         Event::SnapshotBegun { peer, snapshot: id } => format!("begins a snapshot {} from {peer}", snapshot(*id)),
         Event::ChangeChosen { epoch, slot, from } => {
             format!("has epoch {epoch} chosen in s{slot}, in force from s{from}")
@@ -201,7 +201,7 @@ fn event(event: &Event) -> String {
         }
         Event::MayStop { epoch } => format!("may be switched off: epoch {epoch} does without it"),
         Event::LeftOut { epoch } => format!("leads no more: it is not to lead in epoch {epoch}"),
-        Event::SnapshotAbandoned { peer, reason } => format!("gives up the snapshot from {peer}: {reason:?}"),
+        Event::SnapshotAbandoned { peer, reason } => format!("aborts the snapshot from {peer}: {reason:?}"),
     }
 }
 

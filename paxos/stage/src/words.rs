@@ -1,9 +1,9 @@
-//! Nodes, ballots, values and messages in words: for scripts, for the diagrams of scenes, and for the explorer's paths.
+//! Describes nodes, ballots, values and messages for scripts, scenario diagrams and the explorer's paths.
 
 use paxos::{Ballot, Command, Message, Release, Slot, SnapshotId, Value, Vote, message};
 use quorum::NodeId;
 
-/// How nodes and commands are named. All other words are the same for every reader.
+/// How nodes and commands are named in descriptions.
 #[derive(Copy, Clone, Debug)]
 pub struct Words {
     /// The name of a node.
@@ -13,7 +13,7 @@ pub struct Words {
 }
 
 impl Words {
-    /// Node 2 leads under ballot 1.2. A command is the text of its payload.
+    /// Names nodes by number, so node 2 leads under ballot 1.2. A command is shown as the text of its payload.
     pub const NUMBERS: Words = Words {
         node: |node| node.to_string(),
         command: |command| {
@@ -23,7 +23,7 @@ impl Words {
         },
     };
 
-    /// Node B leads under ballot 1.B.
+    /// Names nodes by letter, so node B leads under ballot 1.B.
     pub const LETTERS: Words = Words {
         node: |node| char::from(b'A' - 1 + node.0 as u8).to_string(),
         ..Words::NUMBERS
@@ -38,7 +38,7 @@ impl Words {
         format!("{}.{}", ballot.round, (self.node)(ballot.leader))
     }
 
-    /// The value of a slot.
+    /// Returns the value of a slot.
     #[must_use]
     pub fn value(self, value: &Value) -> String {
         match value {
@@ -203,7 +203,7 @@ fn only(shown: bool, words: impl Into<String>) -> String {
     if shown { words.into() } else { String::new() }
 }
 
-/// An enumeration: x, y and z.
+/// Formats a list as `x, y and z`.
 #[must_use]
 pub fn list(words: &[String]) -> String {
     match words {
