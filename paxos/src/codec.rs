@@ -16,7 +16,7 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use quorum::{Configuration, Epoch, Incarnation, NodeId};
 
 use field::Field;
-use pieces::Out;
+use pieces::Encoder;
 pub use pieces::Pieces;
 
 use crate::ballot::{Ballot, Slot};
@@ -66,7 +66,7 @@ impl core::error::Error for CodecError {}
 macro_rules! newtype {
     ($($type:ident),*) => {$(
         impl Field for $type {
-            fn put(&self, out: &mut Out) {
+            fn put(&self, out: &mut Encoder) {
                 self.0.put(out);
             }
             fn read(input: &mut Bytes) -> Result<Self, CodecError> {
@@ -80,7 +80,7 @@ newtype!(NodeId, Incarnation, Epoch, ClusterId, Slot, Time);
 macro_rules! record {
     ($($type:ident { $($field:ident),* })*) => {$(
         impl Field for $type {
-            fn put(&self, out: &mut Out) {
+            fn put(&self, out: &mut Encoder) {
                 $(self.$field.put(out);)*
             }
             fn read(input: &mut Bytes) -> Result<Self, CodecError> {
@@ -106,7 +106,7 @@ record! {
 }
 
 impl<T: Field> Field for Result<T, Refusal> {
-    fn put(&self, out: &mut Out) {
+    fn put(&self, out: &mut Encoder) {
         self.is_ok().put(out);
         match self {
             Ok(item) => item.put(out),
@@ -123,7 +123,7 @@ impl<T: Field> Field for Result<T, Refusal> {
 }
 
 impl Field for Refusal {
-    fn put(&self, out: &mut Out) {
+    fn put(&self, out: &mut Encoder) {
         let tag: u8 = match self {
             Refusal::NoLeader => 0,
             Refusal::NoQuorum => 1,
@@ -153,8 +153,8 @@ impl Field for Refusal {
 }
 
 impl Field for Objection {
-    fn put(&self, out: &mut Out) {
-        let tagged = |out: &mut Out, tag: u8, number: u64| {
+    fn put(&self, out: &mut Encoder) {
+        let tagged = |out: &mut Encoder, tag: u8, number: u64| {
             tag.put(out);
             number.put(out);
         };
@@ -206,7 +206,7 @@ impl Field for Objection {
 }
 
 impl Field for Configuration {
-    fn put(&self, out: &mut Out) {
+    fn put(&self, out: &mut Encoder) {
         let bytes = postcard::to_allocvec(self).expect("a configuration is plain data");
         Bytes::from(bytes).put(out);
     }
@@ -223,7 +223,7 @@ impl Field for Configuration {
 }
 
 impl Field for Configurations {
-    fn put(&self, out: &mut Out) {
+    fn put(&self, out: &mut Encoder) {
         self.entries().to_vec().put(out);
     }
     fn read(input: &mut Bytes) -> Result<Self, CodecError> {
@@ -232,7 +232,7 @@ impl Field for Configurations {
 }
 
 impl Field for Value {
-    fn put(&self, out: &mut Out) {
+    fn put(&self, out: &mut Encoder) {
         match self {
             Value::Noop => out.put_u8(0),
             Value::Commands(batch) => {
@@ -256,7 +256,7 @@ impl Field for Value {
 }
 
 impl Field for Logged {
-    fn put(&self, out: &mut Out) {
+    fn put(&self, out: &mut Encoder) {
         match self {
             Logged::Voted(ballot, value) => {
                 out.put_u8(0);
@@ -282,7 +282,7 @@ impl Field for Logged {
 macro_rules! messages {
     ($($tag:literal $name:ident { $($field:ident),* })*) => {
         $(impl Field for message::$name {
-            fn put(&self, out: &mut Out) {
+            fn put(&self, out: &mut Encoder) {
                 $(self.$field.put(out);)*
             }
             fn read(input: &mut Bytes) -> Result<Self, CodecError> {
@@ -290,7 +290,7 @@ macro_rules! messages {
             }
         })*
         impl Field for Message {
-            fn put(&self, out: &mut Out) {
+            fn put(&self, out: &mut Encoder) {
                 match self {
                     $(Message::$name(message) => {
                         out.put_u8($tag);
@@ -352,7 +352,7 @@ impl Envelope {
     /// Returns the envelope as bytes.
     #[must_use]
     pub fn encode(&self) -> Bytes {
-        Out::whole(|out| self.put_for_receiver(out))
+        Encoder::contiguous(|out| self.put_for_receiver(out))
     }
 
     /// Returns the bytes of [`Envelope::encode`], without a copy of large values.
@@ -364,12 +364,12 @@ impl Envelope {
             Message::Forward(forward) => forward.commands.iter().map(Command::encoded_len).sum(),
             _ => 0,
         };
-        Out::pieces(values, |out| self.put_for_receiver(out))
+        Encoder::pieces(values, |out| self.put_for_receiver(out))
     }
 
     /// Encodes the envelope. N9: the payloads of the receiver's own commands are omitted if the relay is marked as
     /// `named`.
-    fn put_for_receiver(&self, out: &mut Out) {
+    fn put_for_receiver(&self, out: &mut Encoder) {
         let Message::Relay(relay) = &self.message else {
             return self.put(out);
         };
@@ -407,7 +407,7 @@ impl Configurations {
     /// Returns the configurations as bytes, for state and journal.
     #[must_use]
     pub fn encode(&self) -> Bytes {
-        Out::whole(|out| self.put(out))
+        Encoder::contiguous(|out| self.put(out))
     }
 
     /// Configurations from bytes.
@@ -423,7 +423,7 @@ impl Extent {
     /// Encodes the watermarks of several members for the journal.
     #[must_use]
     pub fn encode_all(extents: &[(MemberId, Extent)]) -> Bytes {
-        Out::whole(|out| extents.to_vec().put(out))
+        Encoder::contiguous(|out| extents.to_vec().put(out))
     }
 
     /// Decodes the result of [`DiskWatermark::encode_all`].
@@ -439,19 +439,19 @@ impl Logged {
     /// Returns the journal entry as bytes.
     #[must_use]
     pub fn encode(&self) -> Bytes {
-        Out::whole(|out| self.put(out))
+        Encoder::contiguous(|out| self.put(out))
     }
 
     /// Returns the bytes of [`Logged::encode`], without a copy of a large batch. They end with the batch.
     #[must_use]
     pub fn pieces(&self) -> Pieces {
-        Out::pieces(self.value().size(), |out| self.put(out))
+        Encoder::pieces(self.value().size(), |out| self.put(out))
     }
 
     /// Appends the encoded journal entry to `out`.
     pub fn encode_behind(&self, out: &mut BytesMut) {
         out.reserve(self.value().size() + 64);
-        *out = Out::behind(core::mem::take(out), |out| self.put(out));
+        *out = Encoder::append_to(core::mem::take(out), |out| self.put(out));
     }
 
     /// A journal entry from bytes.

@@ -6,18 +6,18 @@ use core::time::Duration;
 use bytes::{Buf, BufMut, Bytes};
 
 use super::CodecError;
-use super::pieces::Out;
+use super::pieces::Encoder;
 
 /// A type that can be encoded and decoded as a field of a message.
 pub(super) trait Field: Sized {
-    fn put(&self, out: &mut Out);
+    fn put(&self, out: &mut Encoder);
     fn read(input: &mut Bytes) -> Result<Self, CodecError>;
 }
 
 macro_rules! number {
     ($($type:ty: $put:ident $take:ident),*) => {$(
         impl Field for $type {
-            fn put(&self, out: &mut Out) {
+            fn put(&self, out: &mut Encoder) {
                 out.$put(*self);
             }
             fn read(input: &mut Bytes) -> Result<Self, CodecError> {
@@ -33,7 +33,7 @@ number!(u8: put_u8 get_u8, u32: put_u32_le get_u32_le, u64: put_u64_le get_u64_l
 
 /// Encoded as nanoseconds, saturating at about 584 years.
 impl Field for Duration {
-    fn put(&self, out: &mut Out) {
+    fn put(&self, out: &mut Encoder) {
         u64::try_from(self.as_nanos()).unwrap_or(u64::MAX).put(out);
     }
     fn read(input: &mut Bytes) -> Result<Self, CodecError> {
@@ -42,7 +42,7 @@ impl Field for Duration {
 }
 
 impl Field for bool {
-    fn put(&self, out: &mut Out) {
+    fn put(&self, out: &mut Encoder) {
         u8::from(*self).put(out);
     }
     fn read(input: &mut Bytes) -> Result<Self, CodecError> {
@@ -55,7 +55,7 @@ impl Field for bool {
 }
 
 impl Field for Bytes {
-    fn put(&self, out: &mut Out) {
+    fn put(&self, out: &mut Encoder) {
         u32::try_from(self.len())
             .expect("a value is limited to far less than 4 GiB")
             .put(out);
@@ -71,7 +71,7 @@ impl Field for Bytes {
 }
 
 impl<T: Field> Field for Vec<T> {
-    fn put(&self, out: &mut Out) {
+    fn put(&self, out: &mut Encoder) {
         u32::try_from(self.len())
             .expect("a list is limited to far less than 2^32 items")
             .put(out);
@@ -91,7 +91,7 @@ impl<T: Field> Field for Vec<T> {
 }
 
 impl<T: Field> Field for Option<T> {
-    fn put(&self, out: &mut Out) {
+    fn put(&self, out: &mut Encoder) {
         self.is_some().put(out);
         if let Some(item) = self {
             item.put(out);
@@ -107,7 +107,7 @@ impl<T: Field> Field for Option<T> {
 }
 
 impl<A: Field, B: Field> Field for (A, B) {
-    fn put(&self, out: &mut Out) {
+    fn put(&self, out: &mut Encoder) {
         self.0.put(out);
         self.1.put(out);
     }

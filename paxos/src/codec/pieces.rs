@@ -18,16 +18,16 @@ pub struct Pieces {
 }
 
 /// The output buffer of an encoding in progress.
-pub(super) struct Out {
+pub(super) struct Encoder {
     /// `None` if all bytes go into one piece.
     before: Option<Vec<Bytes>>,
     last: BytesMut,
 }
 
-impl Out {
+impl Encoder {
     /// Appends the output of `write` to `bytes`.
-    pub(super) fn behind(bytes: BytesMut, write: impl FnOnce(&mut Out)) -> BytesMut {
-        let mut out = Out {
+    pub(super) fn append_to(bytes: BytesMut, write: impl FnOnce(&mut Encoder)) -> BytesMut {
+        let mut out = Encoder {
             before: None,
             last: bytes,
         };
@@ -36,13 +36,13 @@ impl Out {
     }
 
     /// Returns the output of `write` in one buffer.
-    pub(super) fn whole(write: impl FnOnce(&mut Out)) -> Bytes {
-        Out::behind(BytesMut::new(), write).freeze()
+    pub(super) fn contiguous(write: impl FnOnce(&mut Encoder)) -> Bytes {
+        Encoder::append_to(BytesMut::new(), write).freeze()
     }
 
     /// Returns the output of `write` in pieces. `values` is the approximate size of the values, for preallocation.
-    pub(super) fn pieces(values: usize, write: impl FnOnce(&mut Out)) -> Pieces {
-        let mut out = Out {
+    pub(super) fn pieces(values: usize, write: impl FnOnce(&mut Encoder)) -> Pieces {
+        let mut out = Encoder {
             before: Some(Vec::new()),
             last: BytesMut::with_capacity(128 + if values < SHARED { values } else { 0 }),
         };
@@ -61,7 +61,7 @@ impl Out {
     }
 }
 
-impl Deref for Out {
+impl Deref for Encoder {
     type Target = BytesMut;
 
     fn deref(&self) -> &BytesMut {
@@ -69,7 +69,7 @@ impl Deref for Out {
     }
 }
 
-impl DerefMut for Out {
+impl DerefMut for Encoder {
     fn deref_mut(&mut self) -> &mut BytesMut {
         &mut self.last
     }
