@@ -28,7 +28,7 @@ use crate::support::operator::{certify, done};
 use crate::support::{Cluster, Member, PATIENCE, put};
 use crate::watches::script::Watcher;
 
-/// Three nodes, which have a port for the keyspace `orders` and a domain for all.
+/// Prepares three nodes, each with a port for the keyspace `orders` and a domain for all keyspaces.
 fn prepare() -> (Cluster, Vec<u16>) {
     let mut cluster = Cluster::prepare(3, "majority");
     let ports: Vec<u16> = cluster.members.iter().map(|_| crate::support::free_port()).collect();
@@ -44,10 +44,10 @@ fn name_keyspaces(member: &mut Member, port: u16) {
     member.arguments.extend(settings.map(str::to_owned));
 }
 
-/// The arguments with which a node speaks as the last released build.
+/// The arguments that limit a node to the wire versions of the last release.
 const RELEASED: [&str; 2] = ["--wire-versions", "5-9"];
 
-/// Starts the nodes, the third as one of that build, and creates `orders`.
+/// Starts the nodes, the third with the wire versions of the last release, and creates `orders`.
 async fn start_mixed(cluster: &mut Cluster) {
     cluster.members[2].arguments.extend(RELEASED.map(str::to_owned));
     cluster.members.iter_mut().for_each(|member| member.start(true));
@@ -55,7 +55,7 @@ async fn start_mixed(cluster: &mut Cluster) {
     done(cluster, &["keyspace", "create", "orders", "--home", "region-1"]).await;
 }
 
-/// Ends what [`start_mixed`] began.
+/// Restarts the third node of [`start_mixed`] with the current wire versions.
 fn upgrade_third(cluster: &mut Cluster) {
     let third = &mut cluster.members[2];
     third.stop();
@@ -77,7 +77,8 @@ async fn client(port: u16) -> Result<KvClient<Channel>, Status> {
         .map_err(|error| Status::unavailable(error.to_string()))
 }
 
-/// If the node sends the client to another, the error's message is the reason from its trailer.
+/// Writes through a port. If the node redirects the client to another node, the error's message is the `synod-reason`
+/// trailer.
 async fn put_at(port: u16, request: PutRequest) -> Result<i64, Status> {
     let with_reason = |status: Status| match status.metadata().get("synod-reason") {
         Some(reason) => Status::new(status.code(), reason.to_str().expect("text")),
@@ -92,7 +93,7 @@ async fn put_at(port: u16, request: PutRequest) -> Result<i64, Status> {
     Ok(answer.header.expect("a header").revision)
 }
 
-/// The value of a key; empty without one.
+/// Returns the value of a key, or an empty string if the key does not exist.
 async fn value(port: u16, key: &str) -> Result<String, Status> {
     let request = RangeRequest {
         key: key.to_owned().into(),
@@ -103,7 +104,8 @@ async fn value(port: u16, key: &str) -> Result<String, Status> {
     Ok(value.unwrap_or_default())
 }
 
-/// Repeats the request until there is an answer: a node may be starting, or the keyspace may have no leader or not exist here yet.
+/// Retries the request until it succeeds, because the node may be starting, or the keyspace may have no leader or not
+/// exist there yet.
 async fn soon<T>(cluster: &Cluster, mut ask: impl AsyncFnMut() -> Result<T, Status>) -> T {
     let begin = Instant::now();
     loop {
@@ -132,7 +134,7 @@ async fn a_keyspace_has_its_own_keys_home_and_end() {
     assert!(told.contains("orders is led from region-2"), "{told}");
     done(&cluster, &["keyspace", "create", "orders", "--home", "region-2"]).await;
 
-    // The first revision of each is its own.
+    // Each keyspace counts its own revisions.
     assert_eq!(put_soon(&cluster, ports[0], put("k", "order")).await, 2);
     assert_eq!(
         put_soon(&cluster, cluster.members[0].clients, put("k", "default")).await,
@@ -162,7 +164,7 @@ async fn a_keyspace_has_its_own_keys_home_and_end() {
         .expect("it has a line");
     assert!(line.contains("region-2") && line.contains("writes work"), "{told}");
 
-    // By name at the common port, as TLS and `:authority` carry it.
+    // Select the keyspace by host name at the shared port, as in TLS SNI and `:authority`.
     let named = async |name: &str| {
         let common = format!("http://127.0.0.1:{}", cluster.members[1].clients);
         let origin: Uri = format!("http://{name}.synod.example").parse().expect("a URL");
@@ -172,7 +174,9 @@ async fn a_keyspace_has_its_own_keys_home_and_end() {
     };
     assert!(named("orders").await.is_ok());
     assert_eq!(value_soon(&cluster, ports[2], "n").await, "orders");
-    let unknown = named("odrers").await.expect_err("a typing error is no other keyspace");
+    let unknown = named("odrers")
+        .await
+        .expect_err("a misspelt name must not select another keyspace");
     assert_eq!(unknown.code(), Code::NotFound, "{unknown}");
     assert!(
         unknown.message().contains("there is no keyspace \"odrers\""),
@@ -195,7 +199,7 @@ async fn a_keyspace_has_its_own_keys_home_and_end() {
     assert_eq!(shown(&cluster, "orders").await.home, "region-3");
 
     done(&cluster, &["keyspace", "delete", "orders"]).await;
-    // While the node closes the keyspace, it only says that it has stopped.
+    // While the node is closing the keyspace, its error only reports that the server has stopped.
     soon(&cluster, async || {
         let gone = put_at(ports[0], put("k", "too late")).await.expect_err("it is deleted");
         gone.message().contains("keyspace").then_some(()).ok_or(gone)
@@ -215,7 +219,7 @@ async fn clients_that_name_a_keyspace_are_told_its_name_and_leave_with_a_drain()
     cluster.members.iter_mut().for_each(|member| member.start(true));
     cluster.leader().await;
     let [named, other] = [0, 1].map(|index| format!("127.0.0.1:{}", cluster.members[index].http));
-    // That node has no domain, so the members get no URL with the name.
+    // That node has no domain, so the members get no client URL with the keyspace's name.
     let create = ["keyspace", "create", "orders", "--home", "region-2"];
     done(&cluster, &[&create[..], &["--endpoint", &other]].concat()).await;
     put_soon(&cluster, port, put("k", "v")).await;
@@ -264,12 +268,12 @@ async fn members_of_a_keyspace_follow_those_of_the_cluster() {
     done(&cluster, &["member", "promote", "n4", "--patience", "60s"]).await;
     assert_eq!(value_soon(&cluster, ports[3], "k").await, "v");
 
-    // The one that leads the keyspace leaves.
+    // Remove the keyspace's leader.
     let told = done(&cluster, &["member", "remove", "n1", "--patience", "60s"]).await;
     assert!(told.contains("node 1 (n1) may be switched off"), "{told}");
     cluster.members.remove(0).kill();
     put_soon(&cluster, ports[3], put("k", "without the first")).await;
-    // This node may learn of the change later than the one that the command asked.
+    // This node may learn of the change later than the node that the command contacted.
     soon(&cluster, async || {
         let page = cluster.members[0]
             .get("/keyspaces/orders/v1/status")

@@ -1,4 +1,4 @@
-//! Nodes that get their identity by themselves: after the loss of a disk, and as newcomers.
+//! Self-join: nodes that obtain their identity automatically, after the loss of a disk or as new members.
 
 mod availability;
 mod identities;
@@ -35,7 +35,7 @@ async fn an_empty_disk_gets_a_new_identity_but_not_again_and_again() {
     .await;
     let writers = Writers::start(&cluster, 1, 0);
 
-    // The second time it may even found, and must not.
+    // The second time, the node is allowed to bootstrap, but must not do so.
     for (life, may_found) in [(2, false), (3, true), (4, false)] {
         lose_disk(&mut cluster, may_found);
         votes_everywhere(&cluster, 3, life).await;
@@ -53,7 +53,10 @@ async fn an_empty_disk_gets_a_new_identity_but_not_again_and_again() {
         code == Some(1) && said.contains("3 new identities within a day"),
         "{said}"
     );
-    assert!(!cluster.members[2].data().exists(), "it has begun");
+    assert!(
+        !cluster.members[2].data().exists(),
+        "the node must not create a data directory"
+    );
 }
 
 fn lose_disk(cluster: &mut Cluster, may_found: bool) {
@@ -90,9 +93,11 @@ async fn a_newcomer_becomes_a_voter_once(cluster: &mut Cluster) {
     newcomer.start(false);
     votes_everywhere(cluster, 4, 5).await;
     let marker = cluster.members[3].data().join("promotion");
-    eventually(cluster, "the marker goes, which would undo a demotion", async || {
-        !marker.exists()
-    })
+    eventually(
+        cluster,
+        "the removal of the marker, which would undo a demotion",
+        async || !marker.exists(),
+    )
     .await;
     done(cluster, &["member", "list"]).await;
 }

@@ -1,4 +1,4 @@
-//! A keyspace that has lost its quorum for good is given up, and founded anew from what is left.
+//! A keyspace that has permanently lost its quorum is deleted, and bootstrapped again from the remaining data.
 
 use rustix::process::Signal;
 use tonic::Status;
@@ -7,7 +7,7 @@ use super::{prepare, put_at, put_soon, soon, value_soon};
 use crate::support::operator::{done, refused};
 use crate::support::{Cluster, put};
 
-/// Starts three nodes with the keyspace `orders`, in which each has the key `k`.
+/// Starts three nodes with the keyspace `orders`, and waits until each has the key `k`.
 async fn with_orders(options: &[&str]) -> (Cluster, Vec<u16>) {
     let (mut cluster, ports) = prepare();
     cluster.members.iter_mut().for_each(|member| member.start(true));
@@ -21,16 +21,16 @@ async fn with_orders(options: &[&str]) -> (Cluster, Vec<u16>) {
     (cluster, ports)
 }
 
-/// The command that reads the folder of `orders` on a node.
+/// Returns the `synod recover` command that reads a node's data of `orders`.
 fn recover<'a>(settings: &'a str, data: &'a str) -> Vec<&'a str> {
     let command = "recover --unsafe --keyspace orders --to orders.snap".split(' ');
     command.chain(["--settings", settings, "--from", data]).collect()
 }
 
-/// Saves what a running node has left, and does what `synod recover` then says, with the help of that node.
+/// Saves the remaining data of a running node, and runs the commands that `synod recover` prints against that node.
 async fn found_anew(cluster: &Cluster, node: usize) {
     let (settings, data) = (format!("n{node}.toml"), format!("data-{node}"));
-    // It waits for the node, which closes the folder a moment after the deletion.
+    // The command waits for the node, which closes the directory shortly after the deletion.
     let told = done(cluster, &recover(&settings, &data)).await;
     let steps: Vec<&str> = told.lines().filter_map(|line| line.strip_prefix("  synod ")).collect();
     assert_eq!(steps.len(), 3, "{told}");
@@ -46,7 +46,7 @@ async fn a_keyspace_without_its_home_holds_up_nothing_and_its_home_cannot_go_on_
     let (cluster, ports) = with_orders(&["--system", "counts 3/1", "--accept-risk", "one-disk"]).await;
     // A pause of the machine may have moved the leadership since the keyspace was created.
     done(&cluster, &["keyspace", "move", "orders", "--home", "region-1"]).await;
-    // It is cut off as the leader, and commits without any other node.
+    // Freeze node 1 while it is the leader, and can commit without any other node.
     cluster.members[0].signal(Signal::STOP);
     put_soon(&cluster, cluster.members[1].clients, put("default", "works")).await;
     let second = format!("127.0.0.1:{}", cluster.members[1].http);
@@ -62,7 +62,8 @@ async fn a_keyspace_without_its_home_holds_up_nothing_and_its_home_cannot_go_on_
     assert!(!removed.contains("may be switched off"), "{removed}");
     assert_eq!(removed.matches("is retired").count(), 1, "{removed}");
 
-    // The loss of writes with one region was accepted with its quorum system.
+    // No `--accept-risk` is needed: the risk of losing writes with one region was accepted along with the quorum
+    // system.
     let told = done(&cluster, &at_second("keyspace delete orders")).await;
     assert!(
         told.contains("WARNING: orders has no quorum without region-1"),
@@ -72,7 +73,7 @@ async fn a_keyspace_without_its_home_holds_up_nothing_and_its_home_cannot_go_on_
     assert_eq!(value_soon(&cluster, ports[2], "k").await, "v");
     assert!(put_soon(&cluster, ports[1], put("k", "anew")).await > 1_000_000_000);
 
-    // It was removed first, so it never reads of the deletion.
+    // Node 1 was removed before the deletion, so it never learns of the deletion.
     cluster.members[0].signal(Signal::CONT);
     soon(&cluster, async || match put_at(ports[0], put("k", "astray")).await {
         Err(status) if status.message().contains("removed") => Ok(()),
@@ -108,7 +109,7 @@ async fn a_keyspace_without_most_of_its_folders_is_deleted_only_with_the_risk_ac
     assert_eq!(value_soon(&cluster, ports[1], "k").await, "v");
     put_soon(&cluster, ports[1], put("k", "anew")).await;
 
-    // A member that was only away gives up the old keyspace for the new one.
+    // A member that was only down replaces the old keyspace with the new one.
     cluster.members[2].start(false);
     assert_eq!(value_soon(&cluster, ports[2], "k").await, "anew");
     assert!(!folder(&cluster, 2).exists());

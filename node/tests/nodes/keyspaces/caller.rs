@@ -1,4 +1,4 @@
-//! A client by hand, which chooses port, TLS name and host freely, and speaks each protocol.
+//! A low-level client that can use any port, TLS server name and host, with each protocol.
 
 use std::io;
 use std::path::Path;
@@ -20,10 +20,11 @@ use transport::Identity;
 
 use crate::support::{Cluster, PATIENCE};
 
-/// A range of the key `k`, as the body of a call.
+/// The gRPC body of a range request for the key `k`.
 pub(super) const RANGE: &[u8] = b"\0\0\0\0\x03\x0a\x01k";
 
-/// Arguments of `synod start` for TLS at the ports for clients. Gives node 1 a certificate for `db.example.org` and the whole domain.
+/// Returns the arguments of `synod start` for TLS on the client ports, and issues node 1 a certificate for
+/// `db.example.org` and the whole domain.
 pub(super) fn with_tls(cluster: &Cluster) -> Vec<String> {
     let certs = cluster.folder.path().join("certs");
     let authority = Authority::load(&certs, "test").expect("it was written");
@@ -42,11 +43,11 @@ pub(super) fn with_tls(cluster: &Cluster) -> Vec<String> {
         .concat()
 }
 
-/// A client that trusts the cluster's authority, and may show a certificate.
+/// Returns a TLS configuration that trusts the cluster's CA, with an optional client certificate.
 pub(crate) fn trusting(folder: &Path, shown: Option<&CertificateFiles>) -> Arc<ClientConfig> {
     let mut roots = RootCertStore::empty();
-    let authority = CertificateDer::from_pem_file(folder.join("certs/ca.pem")).expect("an authority");
-    roots.add(authority).expect("it is one");
+    let authority = CertificateDer::from_pem_file(folder.join("certs/ca.pem")).expect("a CA certificate");
+    roots.add(authority).expect("a valid CA certificate");
     #[expect(deprecated, reason = "the node uses ring, too")]
     let config = ClientConfig::builder_with_provider(rustls::crypto::ring::default_provider().into());
     let config = config
@@ -67,9 +68,9 @@ pub(crate) fn trusting(folder: &Path, shown: Option<&CertificateFiles>) -> Arc<C
 
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub(super) enum Protocol {
-    /// A call that takes the fast path.
+    /// A gRPC call that takes the fast path.
     Range,
-    /// One that goes through the libraries.
+    /// A gRPC call that goes through the libraries.
     Status,
     Json(Http),
     WebSocket,
@@ -92,23 +93,23 @@ pub(super) const PROTOCOLS: [Protocol; 7] = [
     Protocol::Page(Http::Two),
 ];
 
-/// What a client has got.
+/// The result of a request.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Outcome {
-    /// An answer of the keyspace that is at this revision.
+    /// The response of a keyspace, with its revision.
     Served(i64),
     /// The HTTP status, the gRPC code if the protocol has one, and the reason.
     Refused(u16, Option<Code>, String),
 }
 
-/// How a client calls.
+/// A client with its own choice of port, TLS server name, host and path prefix.
 #[derive(Clone)]
 pub(crate) struct Caller {
     pub(super) port: u16,
-    /// With the name for the handshake.
+    /// The TLS configuration, and the server name for the handshake.
     pub(super) tls: Option<(Arc<ClientConfig>, String)>,
     pub(super) host: String,
-    /// What stands before each path.
+    /// The prefix of every request path.
     pub(super) prefix: String,
 }
 
@@ -143,7 +144,7 @@ impl Caller {
         ))
     }
 
-    /// Asks for something that shows which keyspace answers. An error is one of the connection.
+    /// Sends a request whose response identifies the keyspace that served it. Only connection failures are errors.
     pub(super) async fn ask(&self, protocol: Protocol) -> io::Result<Outcome> {
         let asked = async {
             let (status, body) = match protocol {
@@ -192,7 +193,8 @@ impl Caller {
         Ok(Outcome::Served(header.revision))
     }
 
-    /// Status and body for a `POST` of this JSON, or for a `GET` without. A stream that never ends has no body here.
+    /// Sends a `POST` with this JSON, or a `GET` if it is empty, and returns the status and the body. The body of an
+    /// endless stream is not read.
     pub(crate) async fn fetch(&self, http: Http, path: &str, json: &str) -> io::Result<(u16, String)> {
         let is_endless = path.ends_with("/watch") || path.ends_with("/observe");
         let mut body = Vec::new();
@@ -215,7 +217,8 @@ impl Caller {
         Ok((status, String::from_utf8_lossy(&body).into_owned()))
     }
 
-    /// Opens a WebSocket with these further headers, and begins a watch: the status, and the first message or the refusal.
+    /// Opens a WebSocket with these extra headers, and starts a watch. Returns the status, and the first message or the
+    /// error.
     pub(super) async fn watch(&self, headers: &str) -> io::Result<(u16, String)> {
         let rest = format!(
             "Connection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\nSec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n{headers}\r\n"
@@ -268,7 +271,7 @@ impl Caller {
                 .ready()
                 .await?
                 .send_request(request.body(()).expect("a request"), false)?;
-            // A refusal may have ended the stream already.
+            // The server may already have rejected the request and closed the stream.
             let _ = sending.send_data(body, true);
             answer.await
         };
@@ -276,7 +279,7 @@ impl Caller {
     }
 }
 
-/// TLS may keep written bytes until it is flushed.
+/// Writes and flushes, because TLS may buffer written bytes.
 async fn deliver(stream: &mut impl Stream, bytes: &[u8]) -> io::Result<()> {
     stream.write_all(bytes).await?;
     stream.flush().await
@@ -294,7 +297,7 @@ async fn gather(mut body: h2::RecvStream) -> io::Result<Vec<u8>> {
     Ok(whole)
 }
 
-/// The first revision in JSON, or that of the metrics' own keyspace.
+/// Returns the first revision in a JSON body, or the revision of the keyspace that served a metrics page.
 pub(super) fn revision(text: &str) -> Option<i64> {
     let (_, rest) = text
         .split_once("\"revision\":")

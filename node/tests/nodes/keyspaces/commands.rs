@@ -1,4 +1,4 @@
-//! `synod keyspace` is safe to repeat, works during an outage, and names the next step when it refuses.
+//! `synod keyspace` is idempotent, works during an outage, and names the next step in its errors.
 
 use proto::etcdserverpb::MemberListRequest;
 use proto::etcdserverpb::cluster_client::ClusterClient;
@@ -17,7 +17,8 @@ fn words(command: &str) -> Vec<&str> {
 async fn commands_work_during_an_outage_and_each_refusal_names_the_next_step() {
     let (mut cluster, ports) = prepare();
     cluster.members.iter_mut().for_each(|member| member.start(true));
-    // The first node knows the build of the third only from before its restart.
+    // Wait until the first node has recorded the third's version, which is all that it knows of that node after the
+    // restart.
     soon(&cluster, async || {
         let kept = std::fs::read_to_string(cluster.members[0].data().join("peers.toml"))?;
         kept.contains("3 = ").then_some(()).ok_or(Status::unavailable(kept))
@@ -74,7 +75,7 @@ async fn commands_work_during_an_outage_and_each_refusal_names_the_next_step() {
     assert_eq!(shown(&cluster, "old").await.number, 3);
 }
 
-/// The URLs that the members of the keyspace at this port have for clients.
+/// Returns the client URLs of the members of the keyspace at this port.
 async fn urls(cluster: &Cluster, port: u16) -> Vec<String> {
     let listed = soon(cluster, async || {
         let endpoint = Channel::from_shared(format!("http://127.0.0.1:{port}")).expect("a URL");
@@ -104,7 +105,7 @@ async fn urls_and_home_of_a_keyspace_follow_the_cluster() {
     let url = format!("http://orders.other.example:{}", cluster.members[0].clients);
     assert_eq!(urls(&cluster, ports[0]).await, [&url, "https://balancer.example", &url]);
 
-    // The quorum system names the node that leaves.
+    // The quorum system names the node that is being removed.
     let told = refused(&cluster, &words("member remove n3 --accept-risk one-node-stops")).await;
     assert!(told.contains("synod quorum apply --keyspace orders --system"), "{told}");
     done(

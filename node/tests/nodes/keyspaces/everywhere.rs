@@ -1,6 +1,8 @@
-//! Keyspaces that are read at every node: an older build, readers that fail, restarts and snapshots, hand-overs, and the way back.
+//! Local reads: with an older build, failing readers, restarts, snapshots and leadership transfers, and disabling them
+//! again.
 //!
-//! The older build is simulated by this one with the older wire version; `UPGRADE_FROM` names a real one to use instead.
+//! The current build with an older wire version simulates the older build. Set `UPGRADE_FROM` to use a real binary
+//! instead.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -21,7 +23,8 @@ use crate::support::{Cluster, Member, free_port, put};
 /// The index of the node that only reads, and fails.
 const READER: usize = 2;
 
-/// Counts in one key of a keyspace, while a client at every node checks that no read is older than the last acknowledged write.
+/// A counter in one key of a keyspace. A client at every node checks that no read is older than the last acknowledged
+/// write.
 struct Counter {
     name: &'static str,
     ports: Vec<u16>,
@@ -53,7 +56,7 @@ impl Counter {
         }
     }
 
-    /// Writes through one node, and reads at once at each of these.
+    /// Increments the counter through one node, and immediately reads it at each node in `at`.
     async fn count(&mut self, cluster: &Cluster, through: usize, at: &[usize]) {
         let next = (self.acknowledged.load(Ordering::SeqCst) + 1).to_string();
         put_soon(cluster, self.ports[through], put("count", &next)).await;
@@ -66,7 +69,7 @@ impl Counter {
         }
     }
 
-    /// Waits until each node has served further reads by itself.
+    /// Waits until each node has served more reads locally.
     async fn await_local_reads(&self, cluster: &Cluster) {
         for member in &cluster.members {
             let before = self.served_alone(member).await;
@@ -92,14 +95,14 @@ impl Counter {
     }
 }
 
-/// Each keyspace gets a write, which these nodes show at once.
+/// Increments each keyspace's counter, and checks that the nodes in `at` return the new value immediately.
 async fn count(counters: &mut [Counter], cluster: &Cluster, through: usize, at: &[usize]) {
     for counter in counters {
         counter.count(cluster, through, at).await;
     }
 }
 
-/// All nodes read by themselves, and the newest.
+/// Checks that all nodes serve reads locally, and return the newest value.
 async fn all_read(counters: &mut [Counter], cluster: &Cluster) {
     for counter in counters {
         counter.await_local_reads(cluster).await;
@@ -115,7 +118,8 @@ async fn await_status(cluster: &Cluster, part: &str) {
     soon(cluster, says).await;
 }
 
-/// From older builds to this one, node by node; until the last, no keyspace can be read everywhere.
+/// Performs a rolling upgrade to the current build, and checks that local reads are rejected until the last node is
+/// upgraded.
 async fn upgrade(cluster: &mut Cluster, counters: &mut [Counter]) {
     for index in 0..cluster.members.len() {
         if index == READER {
@@ -195,7 +199,7 @@ async fn every_node_serves_fresh_reads_and_no_write_needs_a_reader() {
     upgrade(&mut cluster, counters).await;
     switch_on(&cluster).await;
 
-    // A hand-over, which also makes sure that the reader leads nothing.
+    // Transfer the leadership, which also ensures that the reader leads no keyspace.
     move_leader(&cluster, if cluster.leader().await == 0 { 2 } else { 1 }).await;
     done(&cluster, &["keyspace", "move", "orders", "--home", "region-2"]).await;
     all_read(counters, &cluster).await;
@@ -213,7 +217,7 @@ async fn every_node_serves_fresh_reads_and_no_write_needs_a_reader() {
     links.iter().for_each(|(from, to)| relay.heal(*from, *to));
     all_read(counters, &cluster).await;
 
-    // It comes back without its state, and learns from a snapshot that it reads.
+    // The reader returns without its state, and learns from a snapshot that local reads are enabled.
     cluster.members[READER].kill();
     count(counters, &cluster, 0, &[0, 1]).await;
     fill(&cluster, 0, 7).await;

@@ -1,4 +1,4 @@
-//! S2: a node whose folders are lost has forgotten its promises, and must know that.
+//! S2: a node that has lost a keyspace's directory has lost its promises, and must detect that.
 
 use status::KeyspaceStatus;
 use tonic::Status;
@@ -7,7 +7,7 @@ use super::{prepare, put_soon, soon, value, value_soon};
 use crate::support::operator::{done, synod};
 use crate::support::{Cluster, put};
 
-/// Waits until the node says so about `orders`; returns its sentence.
+/// Waits until the node reports that the directory of `orders` is missing, and returns its message.
 async fn misses_its_folder(cluster: &Cluster, index: usize) -> String {
     soon(cluster, async || {
         let page = cluster.members[index].get("/v1/keyspaces").await.unwrap_or_default();
@@ -45,7 +45,7 @@ async fn a_majority_without_its_folders_does_not_found_the_keyspace_anew() {
         checked.status.code() == Some(1) && told.contains("keyspaces/1 is missing"),
         "{told}"
     );
-    // As after an upgrade from a build without a roster.
+    // Simulate an upgrade from a build that did not keep this list of keyspaces.
     std::fs::remove_file(cluster.members[2].data().join("journal/KEYSPACES")).expect("it was there");
     for index in [1, 2] {
         cluster.members[index].start(false);
@@ -57,15 +57,15 @@ async fn a_majority_without_its_folders_does_not_found_the_keyspace_anew() {
         assert!(refused.message().contains("is missing"), "{refused}");
     }
 
-    // The volumes are mounted at last, and no node is restarted.
+    // The volumes are mounted late, without a restart of the nodes.
     for (there, away) in &places {
         std::fs::rename(away, there).expect("the node has made nothing there");
     }
     assert_eq!(value_soon(&cluster, ports[2], "k").await, "v");
 }
 
-/// S2: what it promised there is lost, so it takes part again as another member only. Other keyspaces do not mind, even if their own record is
-/// damaged.
+/// S2: the node's promises in that keyspace are lost, so it may rejoin only as a new incarnation. Other keyspaces are
+/// unaffected, even if their own record is damaged.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_whose_keyspace_lost_its_folder_votes_there_only_as_another_member() {
     let (mut cluster, ports) = prepare();
@@ -84,7 +84,7 @@ async fn a_node_whose_keyspace_lost_its_folder_votes_there_only_as_another_membe
     cluster.members[2].start(false);
     let reason = misses_its_folder(&cluster, 2).await;
     assert!(reason.contains("synod member replace 3"), "{reason}");
-    assert!(!folder.exists(), "it did not begin anew");
+    assert!(!folder.exists(), "the node must not create the keyspace again");
     let advised = reason.split_once("synod ").expect("a command").1;
     done(
         &cluster,
@@ -97,6 +97,6 @@ async fn a_node_whose_keyspace_lost_its_folder_votes_there_only_as_another_membe
     assert_eq!(
         std::fs::read(&record).expect("it is there"),
         before,
-        "its record is mended"
+        "its record is repaired"
     );
 }

@@ -1,4 +1,4 @@
-//! `synod keyspace limit`: every node keeps to it, for that keyspace and its writes only, until it is lifted.
+//! `synod keyspace limit`: every node enforces the rate limit, only for that keyspace's writes, until it is removed.
 
 use futures_util::future::join_all;
 use proto::etcdserverpb::LeaseGrantRequest;
@@ -12,7 +12,7 @@ use super::{prepare, put_at, put_soon, shown, soon, start_mixed, upgrade_third, 
 use crate::support::operator::{done, refused, synod};
 use crate::support::{Cluster, put};
 
-/// How many of twenty writes at once are refused for the limit.
+/// Sends twenty concurrent writes, and returns how many the rate limit rejects.
 async fn too_many(port: u16) -> usize {
     let answers = join_all((0..20).map(|_| put_at(port, put("k", "v")))).await;
     let is_over = |status: &Status| {

@@ -1,4 +1,4 @@
-//! Backups of keyspaces: saved at the port for operators, and restored into a running cluster.
+//! Keyspace backups: saved through the admin port, and restored into a running cluster.
 
 use std::path::Path;
 use std::process::Output;
@@ -96,14 +96,14 @@ async fn fill(member: &Member) -> i64 {
     deleted.header.expect("a header").revision
 }
 
-/// Creates a keyspace as a restore does, which then dies.
+/// Creates a keyspace as a restore command would, to simulate one that crashed right afterwards.
 async fn create_for_restore(cluster: &Cluster, name: &str) {
     let member = &cluster.members[0];
     let status = member.status().await.expect("it answers");
     let wish = KeyspaceRequest::Create {
         name: name.to_owned(),
         home: "region-1".to_owned(),
-        configuration: status.genesis.expect("it is a founder"),
+        configuration: status.genesis.expect("it is an initial member"),
         for_restore: true,
     };
     post(cluster, "/v1/keyspaces", &wish, "done").await;
@@ -143,7 +143,7 @@ async fn restore_partly(cluster: &Cluster, file: &Path, name: &str) {
     }
 }
 
-/// Every node refuses the clients of `orders`, and says why. It serves the others.
+/// Checks that every node rejects the clients of `orders` with a reason, and still serves other keyspaces.
 async fn assert_closed(cluster: &Cluster) {
     for member in &cluster.members {
         let mut client = KvClient::new(channel(member, "orders"));
@@ -241,7 +241,7 @@ async fn clients_see_nothing_of_a_restore_until_all_is_there() {
     refused(&cluster, &again.join(" "), "synod keyspace purge orders").await;
     assert_alike(&cluster).await;
 
-    // Two commands at once create the keyspace, too.
+    // Two concurrent commands also succeed if the keyspace does not exist yet.
     let raised = format!("{raised} later --home region-2");
     let raised = words(&raised);
     let (one, other) = tokio::join!(synod(&cluster, &raised), synod(&cluster, &raised));
@@ -255,7 +255,7 @@ async fn clients_see_nothing_of_a_restore_until_all_is_there() {
     content(member, "later", last).await.expect_err("it is compacted");
 }
 
-/// Switches users on, with one user.
+/// Authenticates as root, and returns all keys.
 pub(super) async fn keys_for_root(channel: Channel) -> Vec<KeyValue> {
     let (name, password) = ("root".to_owned(), "secret".to_owned());
     let login = AuthClient::new(channel.clone())
@@ -334,12 +334,12 @@ async fn an_operator_saves_all_keyspaces_and_restores_backups_of_every_origin() 
     restore("locked", "locked-again").await;
     let stranger = content(member, "locked-again", 0)
         .await
-        .expect_err("users are switched on");
+        .expect_err("authentication is enabled");
     assert!(stranger.message().contains("user name is empty"), "{stranger}");
     let keys = keys_for_root(channel(member, "locked-again")).await;
     assert_eq!(keys.last().map(|kv| &kv.key[..]), Some(&b"lasting"[..]));
 
-    // The time of a restored lease runs, and its key goes with it.
+    // A restored lease expires, which deletes its key.
     assert_eq!(restore("brief.snap", "brief").await["keys"], brief["keys"]);
     soon(&cluster, async || match content(member, "brief", 0).await?.len() {
         1 => Ok(()),

@@ -1,4 +1,4 @@
-//! Bulk writes stop above the reserve of every disk, and a cluster of full disks can still free space.
+//! Bulk writes stop before they reach any disk's reserve, and a cluster with full disks can still free space.
 
 use std::path::Path;
 use std::process::Command;
@@ -107,7 +107,8 @@ async fn a_restore_that_does_not_fit_on_another_members_disk_is_refused_and_so_a
     until(&cluster, &restore, "is restored, and serves").await;
 }
 
-/// Runs `synod` in the cluster's directory with this reserve, which must fail for lack of space; `target` must not exist then.
+/// Runs `synod` in the cluster's directory with this reserve, and checks that it fails for lack of space without
+/// creating `target`.
 fn lacks_space(cluster: &Cluster, reserve: &str, line: &str, target: &str) {
     let dir: &Path = cluster.folder.path();
     let mut command = Command::new(env!("CARGO_BIN_EXE_synod"));
@@ -167,7 +168,7 @@ async fn a_snapshot_that_does_not_fit_is_dropped_above_the_reserve() {
     cluster.members[2].stop();
     put_soon(&cluster, cluster.members[0].clients, put("k", "v")).await;
     fill(&cluster, 0, 24).await;
-    // No journal may reach back to the third node.
+    // Wait until the third node can no longer catch up from any journal.
     for index in [0, 1] {
         soon(&cluster, async || match cluster.members[index].status().await {
             Some(status) if status.trimmed > 10 => Ok(()),

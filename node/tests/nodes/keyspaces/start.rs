@@ -1,4 +1,4 @@
-//! A node that starts with many keyspaces: when it is ready, and what it does at its limit of open files.
+//! Starting a node with many keyspaces: readiness, and the limit on open files.
 
 use status::KeyspaceStatus;
 use tokio::net::TcpStream;
@@ -9,10 +9,10 @@ use crate::support::operator::{done, synod};
 use crate::support::{Cluster, free_port, put};
 
 const KEYSPACES: usize = 10;
-/// Enough for some of them.
+/// A limit that is enough for only some of the keyspaces.
 const FILES: usize = 190;
 
-/// The reasons for all keyspaces that the node does not serve, as soon as it is ready.
+/// Waits until the node is ready, and returns the reason for each keyspace that it does not serve.
 async fn unserved_when_ready(cluster: &Cluster) -> Vec<String> {
     let node = &cluster.members[0];
     soon(cluster, async || match node.get("/readyz").await {
@@ -35,7 +35,7 @@ async fn a_node_is_ready_when_each_keyspace_is_served_or_refused_and_no_limit_en
     }
     let node = &mut cluster.members[0];
     node.stop();
-    // Opening takes long then.
+    // Slow syncs make opening the keyspaces take a long time.
     let port = free_port();
     let own_port = format!("listen.keyspaces=tenant-{}=127.0.0.1:{port}", KEYSPACES - 1);
     node.arguments = ["--set", "sync_delay=100ms", "--set", &own_port]
@@ -68,7 +68,7 @@ async fn a_node_is_ready_when_each_keyspace_is_served_or_refused_and_no_limit_en
     let told = String::from_utf8_lossy(&more.stderr);
     assert!(!more.status.success() && told.contains(&limit), "{told}");
 
-    // Clients take all that is left for them. The disk and operators still have theirs.
+    // Clients use up their share of file descriptors. Storage and the admin port must still have theirs.
     let node = &cluster.members[0];
     let mut client = node.client().await.expect("it listens");
     soon(&cluster, async || client.put(put("k", "before")).await).await;

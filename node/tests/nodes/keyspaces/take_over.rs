@@ -1,4 +1,5 @@
-//! A real etcd moves into a keyspace while it runs. `./dev take-over` has foreign clients, kills at each step, and a large store.
+//! Live migration from a real etcd into a keyspace. `./dev take-over` adds third-party clients, kills at each step, and
+//! a large store.
 
 mod back;
 mod checks;
@@ -32,12 +33,12 @@ use crate::etcd_semantics::switched_on::switch_on;
 use crate::support::operator::{done, synod};
 use crate::support::{Cluster, Member, put};
 
-/// The cluster's limit of a request, and so the size of a step.
+/// The cluster's request size limit, which is also the size of a migration step.
 const LIMIT: usize = 64 << 10;
-/// Keys of one lease. Their deletion is one revision, and several steps.
+/// The number of keys with one lease. Deleting them is one revision, but takes several steps.
 const MANY: usize = 3000;
 
-/// A command that follows, or another process, until it is dropped.
+/// A child process, such as a running migration, that is killed when dropped.
 struct Following(Child);
 
 impl Following {
@@ -52,13 +53,13 @@ impl Following {
 
 impl Drop for Following {
     fn drop(&mut self) {
-        // It may have ended by itself.
+        // The process may already have exited.
         let _ = self.0.kill();
         let _ = self.0.wait();
     }
 }
 
-/// `None` if etcd is not installed.
+/// Starts the source etcd. Returns `None` if etcd is not installed.
 async fn old_etcd() -> Option<(Etcd, Channel)> {
     let Some(etcd) = Etcd::start().await.filter(|_| Path::new(ETCDCTL).exists()) else {
         eprintln!("etcd is not installed (Debian: etcd-server, etcd-client)");
@@ -78,7 +79,7 @@ async fn content(store: &Channel, revision: i64) -> Result<Vec<KeyValue>, Status
     Ok(answer.into_inner().kvs)
 }
 
-/// [`MANY`] keys with zero bytes and a lease.
+/// Writes [`KEYS_PER_LEASE`] keys that contain NUL bytes and share a lease.
 async fn fill(etcd: &Channel, prefix: &str, lease: i64) {
     let grant = LeaseGrantRequest { id: lease, ttl: 3600 };
     LeaseClient::new(etcd.clone())
@@ -122,7 +123,7 @@ async fn alarm(etcd: &Channel, action: AlarmAction, member_id: u64) {
     MaintenanceClient::new(etcd.clone()).alarm(request).await.expect("done");
 }
 
-/// Waits until the mirror has this revision, and all keys were equal.
+/// Waits until the mirror has reached this revision, and a comparison has found all keys equal.
 async fn level(cluster: &Cluster, name: &str, revision: i64) -> Mirror {
     soon(cluster, async || {
         let page = cluster.members[0].get(&format!("/keyspaces/{name}/v1/copy")).await;
@@ -138,7 +139,7 @@ async fn level(cluster: &Cluster, name: &str, revision: i64) -> Mirror {
     .await
 }
 
-/// Operators see that `orders` follows, and etcd's own client, with both addresses, does not.
+/// Checks that administrators see `orders` mirroring etcd, and that etcdctl works unaffected when given both addresses.
 async fn assert_following(cluster: &Cluster, etcd: &Etcd, port: u16) {
     let (member, source) = (&cluster.members[0], &etcd.endpoint);
     for command in ["keyspace list", "status"] {
@@ -179,7 +180,7 @@ async fn an_etcd_moves_in_under_a_writer_although_its_commands_die() {
     let switch = format!("{line} --switch");
     refused(&cluster, &switch, "no client has called").await;
 
-    // A compaction while nobody follows, and the fence of a switch that has died.
+    // Compact etcd while no migration runs, and leave the fence of a crashed switch behind.
     let first = Following::start(&cluster.members[1], &line);
     let turn = level(&cluster, "orders", 0).await.turn;
     drop(first);
@@ -247,7 +248,7 @@ async fn an_etcd_moves_in_under_a_writer_although_its_commands_die() {
     assert_handed_back(&cluster, &new, &line).await;
 }
 
-/// After `--back` the keyspace ends its streams, refuses clients, and can be saved.
+/// Checks that after `--back` the keyspace closes its streams, rejects clients, and can be saved.
 async fn assert_handed_back(cluster: &Cluster, new: &Channel, line: &str) {
     let requests = tokio_stream::pending::<LeaseKeepAliveRequest>();
     let stream = LeaseClient::new(new.clone()).lease_keep_alive(requests).await;
@@ -264,7 +265,7 @@ async fn assert_handed_back(cluster: &Cluster, new: &Channel, line: &str) {
     refused(cluster, line, "sent its clients back").await;
 }
 
-/// Each line changes nothing, and says why.
+/// Checks that each invalid command line changes nothing, and reports the reason.
 async fn assert_refusals(cluster: &Cluster, old: &Channel, url: &str, other: &str) {
     let own = cluster.members[0].endpoint();
     let closed = format!("127.0.0.1:{}", crate::support::free_port());

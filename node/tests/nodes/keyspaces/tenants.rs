@@ -1,4 +1,4 @@
-//! Keyspaces with an authority of their own for clients.
+//! Keyspaces with their own client CA.
 
 use std::fs;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use super::soon;
 use crate::support::operator::done;
 use crate::support::{Cluster, free_port};
 
-/// A node, a client of the cluster's authority, and one of the tenant's.
+/// A node, a client certified by the cluster's CA, and a client certified by the tenant's CA.
 struct Scene {
     cluster: Cluster,
     /// The port of `orders`.
@@ -75,7 +75,7 @@ async fn start() -> Scene {
     let (mut cluster, port) = (Cluster::prepare_with(1, "majority", &[], settings), free_port());
     let folder = cluster.folder.path().to_owned();
     let (certs, tenants) = (folder.join("certs"), folder.join("tenants"));
-    let tenant = Authority::create("tenant", 30).expect("an authority");
+    let tenant = Authority::create("tenant", 30).expect("a CA");
     let files = tenant.write(&folder.join("tenant"), false).expect("written");
     fs::create_dir(&tenants).expect("a folder");
     for name in ["orders.pem", "linked.pem", "lifted.pem"] {
@@ -126,7 +126,7 @@ async fn a_tenants_authority_opens_no_other_keyspace_and_its_loss_opens_none() {
     for (called, host) in [(orders, n1), (n1, orders), ("127.0.0.1", orders)] {
         assert_eq!(scene.served(common, called, host).await, NOBODY, "{called} {host}");
     }
-    // Now the node has read the folder with all keyspaces in its catalogue.
+    // Wait until the node has read the CA directory with all keyspaces in its catalogue.
     scene.shows("/metrics", "synod_tls_certificate_stale 0").await;
 
     fs::rename(file("orders.pem"), file("odrers.pem")).expect("renamed");
@@ -157,7 +157,7 @@ async fn a_tenants_authority_opens_no_other_keyspace_and_its_loss_opens_none() {
     fs::rename(file("odrers.pem"), file("orders.pem")).expect("renamed");
     scene.until("orders", THEIRS).await;
 
-    // Without the setting the lock is open, and the node says so.
+    // Without the setting, the keyspace accepts the cluster's CA again, and the node logs a warning.
     let arguments = &mut scene.cluster.members[0].arguments;
     arguments.truncate(arguments.len() - 2);
     scene.restart().await;

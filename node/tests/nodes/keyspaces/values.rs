@@ -1,4 +1,5 @@
-//! Large values, which are in files of values, crossed with all that reads, copies or frees a node's data: in `default` and in a keyspace.
+//! Large values, which are stored in value log files, with every operation that reads, copies or frees a node's data,
+//! in `default` and in another keyspace.
 
 use std::path::PathBuf;
 
@@ -13,7 +14,7 @@ use crate::support::operator::done;
 use crate::support::{Cluster, put};
 use crate::watches::script::Watcher;
 
-/// A log: its port at each node, and its folder within a data folder.
+/// A keyspace's port at each node, and its directory within a data directory.
 struct Log {
     ports: Vec<u16>,
     folder: &'static str,
@@ -24,7 +25,7 @@ impl Log {
         cluster.members[index].data().join(self.folder).join(part)
     }
 
-    /// The files of values in `journal` or `state` of a node.
+    /// Returns the value log files in a node's `journal` or `state`.
     fn files(&self, cluster: &Cluster, index: usize, part: &str) -> Vec<PathBuf> {
         let files = std::fs::read_dir(self.part(cluster, index, part)).into_iter().flatten();
         let files = files.flatten().map(|file| file.path());
@@ -59,7 +60,7 @@ async fn large_values_pass_through_an_upgrade_kills_copies_and_compactions() {
     let logs = [(clients, ""), (ports, "keyspaces/1")].map(|(ports, folder)| Log { ports, folder });
     start_mixed(&mut cluster).await;
 
-    // While one node is old, every node can go back.
+    // While one node runs the old version, no node writes value log files, so that every node can still be downgraded.
     for log in &logs {
         log.put(&cluster, "mixed").await;
         log.assert_everywhere(&cluster, &["mixed"]).await;
@@ -71,7 +72,7 @@ async fn large_values_pass_through_an_upgrade_kills_copies_and_compactions() {
         first.push(written_once(&cluster, log).await);
     }
 
-    // A member that was away gets them from its peers' files, and a kill of all loses none.
+    // A member that was down fetches the values from its peers' files, and killing all nodes loses none.
     cluster.members[2].kill();
     for log in &logs {
         log.put(&cluster, "missed").await;
@@ -91,7 +92,7 @@ async fn large_values_pass_through_an_upgrade_kills_copies_and_compactions() {
     for log in &logs {
         space_comes_back(&cluster, log).await;
     }
-    // The journals are trimmed now, so a lost state comes as a snapshot.
+    // The journals are trimmed now, so a lost state is restored from a snapshot.
     cluster.members[1].kill();
     for log in &logs {
         std::fs::remove_dir_all(log.part(&cluster, 1, "state")).expect("the folder");
@@ -130,7 +131,8 @@ async fn written_once(cluster: &Cluster, log: &Log) -> i64 {
     .await
 }
 
-/// Replaces a value until journals are trimmed, and compacts: no state keeps the files that it had.
+/// Overwrites a value until the journals are trimmed, compacts, and checks that every state has deleted its oldest
+/// file.
 async fn space_comes_back(cluster: &Cluster, log: &Log) {
     for _ in 0..40 {
         log.put(cluster, "replaced").await;

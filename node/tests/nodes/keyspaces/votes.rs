@@ -1,4 +1,5 @@
-//! Health counts votes: a node that answers and does not vote is away, on every page and for every command.
+//! Health is based on votes: a node that responds but does not vote counts as unavailable, on every page and in every
+//! command.
 
 use serde_json::Value;
 use status::Abstention;
@@ -19,7 +20,8 @@ async fn status_says(cluster: &Cluster, which: &str, parts: &[&str]) {
     .await;
 }
 
-/// Waits until the page of each of these nodes has all these parts. Alerts believe the most hopeful node.
+/// Waits until the page of each of these nodes has all these parts. Every node is checked, because alerts use the most
+/// optimistic one.
 async fn pages_say(cluster: &Cluster, nodes: &[usize], path: &str, parts: &[&str]) {
     for index in nodes {
         soon(cluster, async || {
@@ -35,7 +37,7 @@ async fn pages_say(cluster: &Cluster, nodes: &[usize], path: &str, parts: &[&str
     }
 }
 
-/// Restarts a node with the largest reserve.
+/// Restarts a node with the largest reserve, so that its disk counts as full.
 fn fill(cluster: &mut Cluster, index: usize) {
     let member = &mut cluster.members[index];
     member.stop();
@@ -139,7 +141,8 @@ async fn a_node_whose_disk_hangs_counts_as_away() {
     .await;
 }
 
-/// The verdicts of `synod disk check` about the whole folder and about `orders`, and the next step.
+/// Returns the results of `synod disk check` for the whole data directory and for `orders`, and the suggested next
+/// step.
 async fn check(cluster: &Cluster) -> (String, String, String) {
     let output = synod(cluster, &["disk", "check", "data-1", "-o", "json"]).await;
     let found: Value = serde_json::from_slice(&output.stdout).expect("a verdict");
@@ -191,7 +194,7 @@ async fn a_node_that_has_lost_a_keyspace_counts_as_away_there_until_it_is_replac
     ];
     pages_say(&cluster, &[1, 2], "/metrics", &slack).await;
 
-    // The node begins by itself, so the second command finds it at work.
+    // The node rejoins by itself, so the second command finds it already running.
     let replace: Vec<&str> = replace.split(' ').skip(1).collect();
     done(&cluster, &replace).await;
     assert_eq!(value_soon(&cluster, ports[0], "k").await, "v");

@@ -1,6 +1,6 @@
-//! Every way to name a keyspace, with every protocol and every state of the keyspace.
+//! Routing of requests to keyspaces, for every routing method, protocol and keyspace state.
 //!
-//! Each keyspace that is served has another revision, so every answer shows where it comes from.
+//! Each served keyspace has a different revision, so every response shows which keyspace it came from.
 
 use std::process::Command;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ const DEFAULT: i64 = 2;
 const ORDERS: i64 = 3;
 const USERS: i64 = 4;
 
-/// What a client is to get.
+/// The expected result of a request.
 #[derive(Copy, Clone, Debug)]
 enum Right {
     /// An answer with this revision.
@@ -30,7 +30,7 @@ enum Right {
     Refused(u16, Code, &'static str),
 }
 
-/// The states, each as a keyspace of that state. Every way and every protocol leads to the same result.
+/// One keyspace in each state, with its expected result, which is the same for every routing method and protocol.
 const STATES: [(&str, Right); 5] = [
     ("orders", Right::Served(ORDERS)),
     ("opening", Right::Refused(503, Code::Unavailable, "it is being opened")),
@@ -47,14 +47,14 @@ const STATES: [(&str, Right); 5] = [
 
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 enum Way {
-    /// The host in each request, or with TLS the name in the handshake, too.
+    /// The host of each request and, with TLS, also the server name in the handshake.
     HostName,
-    /// The name in the handshake alone.
+    /// Only the server name in the TLS handshake.
     TlsName,
     Port,
-    /// `/keyspaces/NAME` at the port for operators.
+    /// The path `/keyspaces/NAME` on the admin port.
     Path,
-    /// The host at the port for operators.
+    /// The host of a request to the admin port.
     HostOfOperators,
 }
 
@@ -64,7 +64,7 @@ const MISDIRECTED: Right = Right::Refused(421, Code::FailedPrecondition, "connec
 struct Node {
     cluster: Cluster,
     ports: [u16; STATES.len()],
-    /// Set while the ports for clients have TLS.
+    /// The TLS configuration, while the client ports use TLS.
     tls: Option<Arc<ClientConfig>>,
 }
 
@@ -103,7 +103,7 @@ impl Node {
         node.cluster.members[0].stop();
         let folders = node.cluster.members[0].data().join("keyspaces");
         std::fs::write(folders.join("1/journal/CURRENT"), "nonsense").expect("written");
-        // Nobody writes to this pipe, so the node waits for ever to read it.
+        // Nothing writes to this pipe, so the node blocks for ever while it opens the keyspace.
         let pipe = folders.join("2/journal/CURRENT");
         std::fs::remove_file(&pipe).expect("it was there");
         assert!(Command::new("mkfifo").arg(pipe).status().expect("it runs").success());
@@ -111,7 +111,7 @@ impl Node {
         node
     }
 
-    /// Starts it again, and waits until each keyspace has its state.
+    /// Restarts the node, and waits until each keyspace is in its expected state.
     async fn restart(&mut self) {
         self.cluster.members[0].kill();
         self.cluster.members[0].start(false);
@@ -146,7 +146,7 @@ impl Node {
         }
     }
 
-    /// A client at a port for clients; `called` is for the handshake, if there is one.
+    /// Returns a client for a client port. `called` is the server name for the TLS handshake, if there is one.
     fn at(&self, port: u16, called: &str, host: &str) -> Caller {
         let caller = Caller::new(port, host);
         match &self.tls {
@@ -156,7 +156,7 @@ impl Node {
     }
 }
 
-/// Whether a client has got the right thing, in the form of its protocol.
+/// Returns whether a client got the expected result, in the form of its protocol.
 fn is_right(outcome: &Outcome, protocol: Protocol, right: Right) -> bool {
     match (outcome, right) {
         (Outcome::Served(revision), Right::Served(right)) => *revision == right,
@@ -181,7 +181,8 @@ async fn expect(caller: &Caller, protocol: Protocol, right: Right) {
     );
 }
 
-/// All at once: a request to a keyspace that is being opened waits ten seconds for its refusal.
+/// Checks all combinations concurrently, because a request to a keyspace that is being opened waits ten seconds before
+/// it is rejected.
 async fn every_cell(node: &Node, ways: &[Way]) {
     let rows = ways.iter().flat_map(|way| STATES.map(|state| (*way, state)));
     join_all(rows.map(|(way, (name, right))| row(node.caller(way, name), way, name, right))).await;
@@ -191,11 +192,11 @@ async fn row(caller: Caller, way: Way, name: &str, right: Right) {
     let cells = PROTOCOLS.map(|protocol| {
         let right = match (way, protocol) {
             (Way::HostName | Way::TlsName | Way::Port, _) => right,
-            // The port for operators speaks HTTP/1.1, and has pages only.
+            // The admin port supports only HTTP/1.1, and serves no etcd API.
             (_, Protocol::Range | Protocol::Status | Protocol::Json(Http::Two) | Protocol::Page(Http::Two)) => {
                 Right::Refused(400, Code::Unavailable, "this is the port for operators")
             }
-            // Any name may lead there.
+            // The admin port accepts any host name, so an unknown one selects `default`.
             (Way::HostOfOperators, Protocol::Page(_)) if name == "unknown" => Right::Served(DEFAULT),
             (_, Protocol::Page(_)) => right,
             (Way::Path, _) if name != "orders" => right,
@@ -217,7 +218,7 @@ async fn row(caller: Caller, way: Way, name: &str, right: Right) {
     tokio::join!(join_all(cells), health);
 }
 
-/// Each path answers in a keyspace as it does in `default`.
+/// Checks that each path responds in a keyspace as it does in `default`.
 async fn every_path(node: &Node, ways: &[Way]) {
     let table = include_str!("../../../api/src/edge/gateway/paths.rs").lines();
     let calls = table.filter_map(|line| Some(line.trim().strip_prefix("(\"")?.split_once('"')?.0));
@@ -226,7 +227,7 @@ async fn every_path(node: &Node, ways: &[Way]) {
     calls.extend(["/v3beta/kv/range", "/v3alpha/kv/range"].map(str::to_owned));
     let default = node.caller(Way::HostName, "default");
     for path in &calls {
-        // Nothing is changed with a lease, a key or a revision that does not exist.
+        // These requests change nothing, because the lease, key and revision do not exist.
         let json = if path.ends_with("/compaction") {
             r#"{"revision":"99"}"#
         } else {
@@ -234,7 +235,7 @@ async fn every_path(node: &Node, ways: &[Way]) {
         };
         let (usual, _) = default.fetch(Http::One, path, json).await.expect("an answer");
         for (way, http) in ways.iter().flat_map(|way| [(*way, Http::One), (*way, Http::Two)]) {
-            // The last snapshot may not have given up its place yet.
+            // The previous snapshot request may still count towards the concurrency limit.
             let (status, body) = soon(&node.cluster, async || {
                 match node.caller(way, "orders").fetch(http, path, json).await? {
                     (429, body) => Err(Status::resource_exhausted(body)),
@@ -284,7 +285,8 @@ async fn pages_of_operators(node: &Node) {
     assert!(status == 421 && body.contains("--keyspace orders"), "{status} {body}");
 }
 
-/// A range whose `:authority` is one that no library here would send, twice: the second has it from the table of fields.
+/// Sends a range request twice, with an `:authority` that no library here would send. The second request takes it from
+/// the HPACK dynamic table.
 async fn range_with(port: u16, authority: &str, kind: &str) -> [Option<i64>; 2] {
     let frame = |kind: u8, flags: u8, stream: u8, payload: &[u8]| {
         [&[0, 0, payload.len() as u8, kind, flags, 0, 0, 0, stream][..], payload].concat()
@@ -343,7 +345,7 @@ async fn hosts_as_clients_write_them(node: &Node) {
         ("127.0.0.1:2379/keyspaces/orders", None),
         (&format!("127.0.0.1:{}", node.ports[0]), None),
     ] {
-        // The second kind leaves the fast path.
+        // The second content type bypasses the fast path.
         for kind in ["application/grpc", "application/grpc+other"] {
             assert_eq!(range_with(port, host, kind).await, [right; 2], "{host} {kind}");
         }
@@ -359,7 +361,7 @@ async fn hosts_as_clients_write_them(node: &Node) {
     }
 }
 
-/// A request that names another keyspace than its port or its handshake.
+/// Checks requests that name a different keyspace than their port or their TLS handshake.
 async fn two_names(node: &Node) {
     let (common, own) = (node.cluster.members[0].clients, node.ports[0]);
     let (orders, users, n1) = ("orders.synod.example", "users.synod.example", "n1.synod.example");
@@ -387,7 +389,8 @@ async fn two_names(node: &Node) {
     }
 }
 
-/// A browser's page is no stranger at a name of the cluster. Any other name may be a foreign site's that leads here now.
+/// Checks that a browser's origin is accepted only for the cluster's own host names. Any other name may belong to a
+/// foreign site that uses DNS rebinding.
 async fn origins(node: &Node) {
     for (host, right) in [
         ("orders.synod.example", 101),
@@ -400,7 +403,7 @@ async fn origins(node: &Node) {
     }
 }
 
-/// No keyspace gets the host name of a node, and no node that of a keyspace.
+/// Checks that a keyspace cannot take a node's host name, nor a node that of a keyspace.
 async fn namesakes(node: &Node) {
     for (command, host) in [
         (["keyspace", "create", "n1", "--home", "region-1"], "n1.synod.example"),

@@ -1,4 +1,4 @@
-//! V7: no automatic action counts on a member that cannot vote now, and `synod status` does not either.
+//! V7: neither automatic actions nor `synod status` rely on a member that cannot vote now.
 
 use std::time::Duration;
 
@@ -49,7 +49,7 @@ async fn an_empty_disk_is_not_admitted_if_the_log_would_wait_for_its_promise() {
     put_soon(&cluster, cluster.members[0].clients, put("k", "still written")).await;
     assert_eq!(status_in(&cluster.members[0], "").await.epoch, 1);
 
-    // An administrator may take that risk, and is then told that writes wait.
+    // An administrator may take that risk, and the status then reports that writes are blocked.
     cluster.members[3].kill();
     done(&cluster, &["member", "replace", "n4", "--out=n4.join.toml"]).await;
     let said = until(&cluster, &["status"], "WRITES DO NOT WORK").await;
@@ -63,7 +63,8 @@ async fn an_empty_disk_is_not_admitted_if_the_log_would_wait_for_its_promise() {
     })
     .await;
 
-    // A process that died while it created its data directory has left this. The next one goes on under the same identity.
+    // Simulate a process that crashed while it created its data directory. The next process continues under the same
+    // identity.
     let data = cluster.members[3].data();
     std::fs::create_dir_all(data.join("making")).expect("a directory");
     std::fs::rename(cluster.folder.path().join("n4.join.toml"), data.join("join.toml")).expect("it was written");
@@ -84,7 +85,7 @@ async fn nothing_counts_on_a_member_that_fetches_a_snapshot_or_has_just_died() {
     cluster.leader().await;
     move_leader(&cluster, 1).await;
 
-    // Its connections are still open when the request arrives.
+    // The killed node's connections are still open when the request arrives.
     cluster.members[2].kill();
     let (leader, request) = (&cluster.members[0], r#"{"node":"n2","seconds":600}"#);
     let answer = leader.post("/v1/absence", request).await.expect("an answer");
@@ -97,7 +98,7 @@ async fn nothing_counts_on_a_member_that_fetches_a_snapshot_or_has_just_died() {
         one.await.trimmed.min(two.await.trimmed) > gone_at + 16
     })
     .await;
-    // At this rate no snapshot ends during the test.
+    // At this bandwidth, no snapshot transfer completes during the test.
     let bandwidth = Bandwidth {
         bytes_per_second: 50_000,
         queue: 8_000,
@@ -159,7 +160,7 @@ async fn a_node_without_a_keyspace_neither_fails_its_writes_nor_blocks_maintenan
     .await;
     put_soon(&cluster, ports[4], put("k", "v")).await;
 
-    // The keyspace would take these back at once.
+    // These changes are rejected, because the keyspace would immediately revert them to follow the cluster.
     for change in [&["member", "remove", "n5"], &["member", "demote", "n5"]] {
         let said = refused(&cluster, &[&change[..], &["--keyspace=orders"]].concat()).await;
         assert!(said.contains("Make the change without --keyspace"), "{said}");
@@ -198,7 +199,7 @@ async fn a_node_without_a_keyspace_neither_fails_its_writes_nor_blocks_maintenan
     )
     .await;
 
-    // A drain renews that leave, and must not shorten it.
+    // A drain renews that maintenance permit, and must not shorten it.
     let settings = format!("--settings={}", cluster.members[1].settings().display());
     until(&cluster, &["drain", "--linger=0s", "--leave=1m", &settings], "drained").await;
     let listed: serde_json::Value = serde_json::from_str(&done(&cluster, &["absence", "--json"]).await).expect("JSON");

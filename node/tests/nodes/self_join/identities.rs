@@ -1,4 +1,4 @@
-//! A node's identity across lost disks, silent peers and processes that wake up again.
+//! A node's identity across lost disks, unresponsive peers and frozen processes that resume.
 
 use proto::etcdserverpb::RangeRequest;
 use rustix::process::Signal;
@@ -8,7 +8,7 @@ use crate::keyspaces::put_soon;
 use crate::support::operator::{done, refused, until};
 use crate::support::{Cluster, Member, free_port, put};
 
-/// Three nodes with the keyspace `orders`, of which each has heard of the others.
+/// Starts three nodes with the keyspace `orders`, and waits until all of them vote in both logs.
 async fn running_cluster() -> Cluster {
     let mut cluster = Cluster::prepare_with(3, "majority", &[], SELF_JOIN);
     cluster.members.iter_mut().for_each(|member| member.start(true));
@@ -75,7 +75,7 @@ async fn an_empty_disk_waits_for_silent_peers_and_shows_no_store() {
 async fn a_replaced_process_that_wakes_up_disconnects() {
     let mut cluster = running_cluster().await;
     cluster.members[2].signal(Signal::STOP);
-    // The same node on another machine: other ports, and an empty disk.
+    // Start the same node as if on another machine, with other ports and an empty disk.
     cluster.newcomer(4);
     let settings = std::fs::read_to_string(cluster.members[2].settings()).expect("they were written");
     let successor = &mut cluster.members[3];

@@ -1,4 +1,4 @@
-//! The way back to etcd, and the way on without it.
+//! Rolling a migration back to etcd, and completing one after etcd is lost.
 
 use std::time::Duration;
 
@@ -57,7 +57,7 @@ async fn a_keyspace_that_is_handed_back_is_frozen_at_every_node() {
     let refusal = backups.snapshot(SnapshotRequest {}).await.expect_err("it is behind");
     assert_eq!(refusal.code(), Code::FailedPrecondition, "{refusal}");
 
-    // A longer lease in another keyspace shows that the time of the first one is over.
+    // Once a longer lease in another keyspace has expired, the first lease's TTL has certainly passed.
     let default = channel(&cluster.members[0], "default");
     soon(&cluster, async || hold(&default, 8, 5).await).await;
     soon(&cluster, async || match content(&default, 0).await? {
@@ -71,7 +71,7 @@ async fn a_keyspace_that_is_handed_back_is_frozen_at_every_node() {
         "a lease has expired"
     );
 
-    // The node admits this read before it learns of the hand-back.
+    // The node admits this read before it learns of the rollback.
     let (read, ()) = tokio::join!(content(&far, 0), async {
         revision_at(&far).await.expect("a status");
         links.iter().for_each(|(from, to)| relay.heal(*from, *to));
@@ -92,7 +92,9 @@ async fn a_keyspace_that_is_handed_back_is_frozen_at_every_node() {
     done(&cluster, &words(&format!("{line} --back"))).await;
     let as_root = format!("{at_first} --user root:secret");
     let put = format!("{as_root} --command-timeout 1s put c 1");
-    run(&cluster, ETCDCTL, &put).await.expect_err("it is handed back");
+    run(&cluster, ETCDCTL, &put)
+        .await
+        .expect_err("the migration is rolled back");
     etcdctl(&cluster, &format!("{as_root} snapshot save again.db")).await;
 }
 
@@ -105,7 +107,7 @@ async fn the_copy_of_a_lost_etcd_opens_when_the_risks_are_accepted() {
     let etcd = Source::start(&cluster, "old", "http", "").await;
     let (member, old) = (&cluster.members[0], etcd.channel());
     soon(&cluster, async || write(&old, put("plain", "1")).await).await;
-    // More keys than one page has.
+    // Write more keys than fit in one page.
     fill(&old, "a", 7).await;
     fill(&old, "b", 8).await;
     switch_on(old.clone()).await;

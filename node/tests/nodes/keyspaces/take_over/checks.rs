@@ -1,9 +1,9 @@
-//! What the fence stops, and what the command finds before it fences anything.
+//! What the fence blocks, and what the command checks before it fences etcd.
 
 use super::source::{Source, etcdctl, free_address, is_installed, run};
 use super::*;
 
-/// Both the dry run and the real one refuse with this reason.
+/// Checks that both the dry run and the real migration fail with this reason.
 async fn assert_refused(cluster: &Cluster, rest: &str, reason: &str) {
     for mode in ["--dry-run", "--switch --yes"] {
         refused(cluster, &format!("take-over {rest} {mode}"), reason).await;
@@ -143,7 +143,8 @@ async fn the_dry_run_and_the_switch_refuse_the_same_before_any_fence() {
     .await;
     drop(members);
 
-    // The record of a lease begins like its grant, but with the id first. It gets another id, and its key keeps the old one.
+    // A lease's record is encoded like its grant request, but with the ID first. Change the ID in the record, so that
+    // the key refers to a lease that does not exist.
     let record = |id: i64| prost::Message::encode_to_vec(&LeaseGrantRequest { ttl: id, id: ttl });
     patched("orphan.db", &record(id), &record(id + 1));
     let orphan = restore(&cluster, &["orphan"]).await;

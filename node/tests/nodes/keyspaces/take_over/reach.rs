@@ -1,4 +1,4 @@
-//! The command reaches what etcdctl reaches with the same flags.
+//! The migration can connect to every etcd that etcdctl can, with the same flags.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep_until};
 use super::source::{Source, etcdctl, is_installed, run};
 use super::*;
 
-/// The delay of a far etcd in each direction.
+/// The network delay to a distant etcd, in each direction.
 const DELAY: Duration = Duration::from_millis(200);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,4 +1,4 @@
-//! Old etcds with flags of their own.
+//! Source etcd processes with custom flags.
 
 use std::net::TcpStream;
 use std::path::Path;
@@ -24,7 +24,7 @@ pub(super) fn is_installed() -> bool {
 
 /// One process of etcd in the cluster's directory. It runs until it is dropped.
 pub(super) struct Source {
-    /// For clients, as `host:port`.
+    /// The client address, as `host:port`.
     pub(super) address: String,
     _process: Following,
 }
@@ -34,7 +34,7 @@ pub(super) fn free_address() -> String {
 }
 
 impl Source {
-    /// A cluster of one member.
+    /// Starts a single-member cluster.
     pub(super) async fn start(cluster: &Cluster, name: &str, scheme: &str, flags: &str) -> Source {
         let (address, peer) = (free_address(), free_address());
         let line = Source::line(name, &format!("{scheme}://{address}"), &peer);
@@ -54,7 +54,7 @@ impl Source {
         )
     }
 
-    /// Returns when the process listens at `address`.
+    /// Starts etcd with these arguments, and waits until it listens at `address`.
     pub(super) async fn run(cluster: &Cluster, address: String, line: &str) -> Source {
         let mut command = Command::new(ETCD);
         command.args(line.split_whitespace()).current_dir(cluster.folder.path());
@@ -73,7 +73,7 @@ impl Source {
     }
 }
 
-/// Runs a program in the cluster's directory; the error has all that it printed.
+/// Runs a binary in the cluster's directory. An error contains all of its output.
 pub(super) async fn run(cluster: &Cluster, program: &str, line: &str) -> Result<String, Status> {
     let mut command = tokio::process::Command::new(program);
     command.args(line.split_whitespace()).current_dir(cluster.folder.path());
