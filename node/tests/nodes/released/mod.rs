@@ -1,15 +1,17 @@
-//! Every build must open the data of released builds: the data folders of a cluster, and its backup.
+//! Every build must open the data of released builds: a cluster's data directories, and its backup.
 //!
-//! | file | made by | stands for the formats |
+//! | file | written by | formats |
 //! |---|---|---|
 //! | `b2ec926.tar.xz` | build b2ec926: three nodes, of which the third was killed | journal 3, state 4, commands 1 and 2, backups 1 |
 //! | `08cf655.tar.xz` | build 08cf655, likewise | state 5, commands 3 |
 //! | `3a7ed714.tar.xz` | build 3a7ed714, likewise | the same |
-//! | `3a7ed714-keyspaces.tar.xz` | the sources of 3a7ed714, on those folders: a keyspace that was moved, and a deleted one | state 6, commands 4, no roster |
+//! | `3a7ed714-keyspaces.tar.xz` | build 3a7ed714, on those directories: a moved keyspace and a deleted one | state 6, commands 4, no roster |
+//! | `82ca8084.tar.xz` | build 82ca8084: large values, a maintenance permit, and keyspaces that are rate-limited, have local reads, were restored or were deleted | journal 4, state 7, commands 5 |
 //!
-//! The first log holds a change of the quorum system and one of a role, and its store is compacted at revision 77; the others hold leases, users,
-//! a role and a change of the quorum system. The files `*.json` are the answers of those builds; of a long value they hold the
-//! SHA-256. Never regenerate these files: a build that cannot read them cannot read users' data.
+//! The first log contains a change of the quorum system and a change of a role, and its store is compacted at revision 77.
+//! The others contain leases, users, a role and a change of the quorum system. The `*.json` files are the responses
+//! of those builds, with each long value replaced by its SHA-256. Never regenerate these files: a build that cannot
+//! read them cannot read users' data.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -17,13 +19,14 @@ use std::process::Command;
 
 use proto::etcdserverpb::auth_client::AuthClient;
 use proto::etcdserverpb::lease_client::LeaseClient;
-use proto::etcdserverpb::{AuthUserListRequest, LeaseLeasesRequest};
+use proto::etcdserverpb::{AuthUserListRequest, LeaseLeasesRequest, RangeRequest};
 use serde_json::Value;
+use status::KeyspaceStatus;
 use tonic::transport::Endpoint;
 
 use crate::backup::{facts, keys, synod};
 use crate::support::operator::done;
-use crate::support::{Cluster, free_port, put};
+use crate::support::{Cluster, Member, free_port, put};
 
 type Keys = BTreeMap<Vec<u8>, (Vec<u8>, i64, i64, i64)>;
 
@@ -52,7 +55,7 @@ fn from_base64(text: &str) -> Vec<u8> {
     bytes
 }
 
-/// The keys of a recorded answer; of a long value its SHA-256.
+/// Reads the revision and the keys of a recorded response.
 fn recorded(file: &Path) -> (i64, Keys) {
     let text = std::fs::read_to_string(file).expect("it is in the archive");
     let answer: Value = serde_json::from_str(&text).expect("JSON");
@@ -70,7 +73,7 @@ fn recorded(file: &Path) -> (i64, Keys) {
     (number(&answer["header"], "revision"), keys)
 }
 
-/// As [`recorded`] shows it.
+/// Replaces long values by their SHA-256, as in the recorded responses.
 fn shortened(mut keys: Keys) -> Keys {
     for (value, ..) in keys.values_mut().filter(|(value, ..)| value.len() > 1000) {
         let hash = ring::digest::digest(&ring::digest::SHA256, value);
@@ -83,7 +86,7 @@ fn shortened(mut keys: Keys) -> Keys {
     keys
 }
 
-/// Starts the nodes of a release on their data folders, which are in the returned folder with all other files.
+/// Starts nodes on a release's data directories, and returns the directory with the archive's other files.
 fn open(release: &str, name: &str) -> (Cluster, PathBuf) {
     open_as(release, Cluster::prepare_as(name, 3, "majority"))
 }
@@ -91,7 +94,7 @@ fn open(release: &str, name: &str) -> (Cluster, PathBuf) {
 fn open_as(release: &str, mut cluster: Cluster) -> (Cluster, PathBuf) {
     unpack(release, cluster.folder.path());
     let released = cluster.folder.path().join(release);
-    // The members' addresses in the log are old ones.
+    // The members' addresses in the log are out of date, so override them.
     let ports: Vec<(u64, u16)> = cluster
         .members
         .iter()
@@ -116,6 +119,7 @@ fn open_as(release: &str, mut cluster: Cluster) -> (Cluster, PathBuf) {
 async fn leases_and_users_of_a_release_are_there() {
     has_leases_and_users("08cf655", [0x359d_c48a_8851_fcbc, 0x6849_16c2_19cc_3fac]).await;
     has_leases_and_users("3a7ed714", [0x175b_186f_5873_0151, 0x6747_3a92_26df_bb2c]).await;
+    has_leases_and_users("82ca8084", [0x0470_f224_aa35_255e, 0x6f18_4bb6_f5f8_c2be]).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
@@ -128,8 +132,8 @@ async fn the_keyspaces_of_a_release_are_there() {
     let (mut cluster, released) = open_as("3a7ed714-keyspaces", cluster);
     cluster.leader().await;
     let (revision, all) = recorded(&released.join("orders.json"));
-    assert_eq!((revision, all.len()), (8, 4), "the archive is as it was");
-    // It waits for the keyspace's leader.
+    assert_eq!((revision, all.len()), (8, 4), "the archive is unchanged");
+    // This command waits for the keyspace's leader.
     done(&cluster, &["keyspace", "move", "orders", "--home", "r2"]).await;
     done(&cluster, &["keyspace", "undelete", "gone"]).await;
     for (member, port) in cluster.members.iter_mut().zip(ports) {
@@ -138,11 +142,59 @@ async fn the_keyspaces_of_a_release_are_there() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn keyspaces_of_a_release_keep_their_large_values_rate_limit_and_read_mode() {
+    const NAMES: [&str; 3] = ["orders", "flags", "restored"];
+    let mut cluster = Cluster::prepare_as("kept", 3, "majority");
+    let ports = [(); 3].map(|()| NAMES.map(|_| free_port()));
+    for (member, ports) in cluster.members.iter_mut().zip(ports) {
+        let listeners = NAMES
+            .iter()
+            .zip(ports)
+            .map(|(name, port)| format!("{name}=127.0.0.1:{port}"));
+        let listeners = listeners.collect::<Vec<_>>().join(",");
+        member.arguments = vec!["--set".to_owned(), format!("listen.keyspaces={listeners}")];
+    }
+    let (mut cluster, released) = open_as("82ca8084", cluster);
+    cluster.leader().await;
+    for (keyspace, name) in NAMES.into_iter().enumerate() {
+        let (_, expected) = recorded(&released.join(format!("{name}.json")));
+        assert!(!expected.is_empty(), "the archive has the keys of {name}");
+        for (index, ports) in ports.iter().enumerate() {
+            cluster.members[index].clients = ports[keyspace];
+            let member = &cluster.members[index];
+            let what = format!("node {} serves {name}", member.node);
+            cluster.until(&what, async || try_read(member).await).await;
+            assert_eq!(shortened(keys(member, 0).await), expected, "{what}");
+        }
+    }
+    let listed = done(&cluster, &["keyspace", "list", "-o", "json"]).await;
+    let listed: Vec<KeyspaceStatus> = serde_json::from_str(&listed).expect("a list of keyspaces");
+    let find = |name: &str| {
+        listed
+            .iter()
+            .find(|keyspace| keyspace.name == name)
+            .expect("it is listed")
+    };
+    assert!(find("orders").write_limit.is_some());
+    assert!(find("flags").read_everywhere);
+    assert!(find("gone").deleted.is_some());
+}
+
+/// Returns `Some` if a linearizable read succeeds.
+async fn try_read(member: &Member) -> Option<()> {
+    let request = RangeRequest {
+        key: "any".into(),
+        ..RangeRequest::default()
+    };
+    member.client().await?.range(request).await.ok().map(drop)
+}
+
 async fn has_leases_and_users(release: &str, granted: [i64; 2]) {
     let (cluster, released) = open(release, "kept");
     let leader = cluster.leader().await;
     let (revision, all) = recorded(&released.join("all.json"));
-    assert_eq!((revision, all.len()), (56, 23), "the archive is as it was");
+    assert_eq!((revision, all.len()), (56, 23), "the archive is unchanged");
     for member in &cluster.members {
         assert_eq!(shortened(keys(member, 0).await), all, "node {}", member.node);
     }
@@ -174,7 +226,7 @@ async fn the_data_folders_of_a_release_open_with_all_that_they_hold() {
     assert_eq!(
         (revision, all.len(), then.len()),
         (93, 72, 61),
-        "the archive is as it was"
+        "the archive is unchanged"
     );
     for member in &cluster.members {
         assert_eq!(shortened(keys(member, 0).await), all, "node {}", member.node);
@@ -222,7 +274,7 @@ async fn a_backup_of_a_release_is_restored() {
     let (revision, mut all) = recorded(&released.join("all.json"));
     let saved = restored["revision"].as_i64().expect("a number");
     assert!((80..=revision).contains(&saved), "{saved}");
-    // It was saved before the last writes.
+    // The backup was saved before the last writes.
     all.retain(|_, (_, _, changed, _)| *changed <= saved);
     assert_eq!(shortened(keys(&cluster.members[0], 0).await), all);
     let (_, then) = recorded(&released.join("revision-80.json"));
