@@ -60,25 +60,44 @@ pub fn admits_connection(connections: usize) -> bool {
     files.free() > reserve
 }
 
-/// Whether so many more `keyspaces` may be opened, whose states have so many `files`.
+/// A limit of the operating system that leaves no room for another keyspace.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ResourceLimitError {
+    /// Too few file descriptors are left.
+    #[error(
+        "the node may open {limit} files and has {open} open, which leaves too few for another keyspace. Raise the hard limit \
+         (LimitNOFILE of systemd, ulimit -Hn) and restart the node"
+    )]
+    OpenFiles {
+        /// The limit on open files.
+        limit: usize,
+        /// The number of open files.
+        open: usize,
+    },
+    /// Too few threads can be started.
+    #[error(
+        "the node may start {free} more threads, which is too few for another keyspace. Raise the limit \
+         (TasksMax of systemd, podPidsLimit of Kubernetes, ulimit -u)"
+    )]
+    Threads {
+        /// The number of threads that can still be started.
+        free: usize,
+    },
+}
+
+/// Checks that the process can open `keyspaces` more keyspaces, whose states consist of `files` files in total.
 ///
 /// # Errors
-/// A sentence with the limit that is too low.
-pub fn admits_keyspaces(keyspaces: usize, files: usize) -> Result<(), String> {
+/// Returns [`ResourceLimitError::OpenFiles`] or [`ResourceLimitError::Threads`] for the limit that is too low.
+pub fn admits_keyspaces(keyspaces: usize, files: usize) -> Result<(), ResourceLimitError> {
     let present = Files::counted_within(Duration::ZERO);
-    // As much again is left to clients.
+    // The reserve counts twice, so that the same number of files is left for client connections.
     if present.free() < keyspaces * KEYSPACE_FILES + files + 2 * present.reserve() {
-        return Err(format!(
-            "the node may open {} files and has {} open, which leaves too few for another keyspace. Raise the hard limit \
-             (LimitNOFILE of systemd, ulimit -Hn) and restart the node",
-            present.limit, present.open
-        ));
+        let Files { limit, open } = present;
+        return Err(ResourceLimitError::OpenFiles { limit, open });
     }
     match free_threads() {
-        Some(free) if free < keyspaces * KEYSPACE_THREADS + SPARE_THREADS => Err(format!(
-            "the node may start {free} more threads, which is too few for another keyspace. Raise the limit \
-             (TasksMax of systemd, podPidsLimit of Kubernetes, ulimit -u)"
-        )),
+        Some(free) if free < keyspaces * KEYSPACE_THREADS + SPARE_THREADS => Err(ResourceLimitError::Threads { free }),
         _ => Ok(()),
     }
 }

@@ -67,14 +67,48 @@ async fn keep(data_dir: PathBuf, mut changes: watch::Receiver<Versions>) {
     }
 }
 
-/// Checks that every member of a log speaks wire version `since`. `what` names the new entries, as in "keyspaces". A caller that
-/// knows that the log has such entries already needs no check.
+/// The reason why a new kind of log entry cannot be written yet. Another node may know more, and so may this node later.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum VersionError {
+    /// This node does not know the members yet.
+    #[error("this node is starting and does not know the members yet: try again")]
+    Starting,
+    /// Some members run a build that cannot read the entry.
+    #[error(
+        "older builds do not support {feature} and would stop: {}. Upgrade every node first; \
+         if one is permanently lost: synod member remove NODE",
+        .members.join(", ")
+    )]
+    Outdated {
+        /// The feature that needs the entry.
+        feature: String,
+        /// The name and wire version of each outdated member.
+        members: Vec<String>,
+    },
+    /// The build of some voters is unknown.
+    #[error(
+        "this node has never reached {}, and every voter needs a build that supports {feature} (wire version {since}). \
+         Start the missing nodes, or try another node; if one is permanently lost: synod member remove NODE",
+        .voters.join(", ")
+    )]
+    NeverReached {
+        /// The feature that needs the entry.
+        feature: String,
+        /// The first wire version with that feature.
+        since: u16,
+        /// The names of the voters.
+        voters: Vec<String>,
+    },
+}
+
+/// Checks that every member of a log supports wire version `since`. `feature` names the new entries for the error message, as
+/// in "keyspaces". A caller can skip the check if the log already contains such entries.
 ///
 /// # Errors
-/// A sentence that names the members and the next step. Another node may know more, and the same node later.
-pub fn check(status: &NodeStatus, since: u16, what: &str) -> Result<(), String> {
+/// Returns [`VersionError::Outdated`] if a member is too old, and another variant if this node cannot tell.
+pub fn check(status: &NodeStatus, since: u16, feature: &str) -> Result<(), VersionError> {
     if status.members.is_empty() {
-        return Err("this node is starting, and knows no members yet: ask again".to_owned());
+        return Err(VersionError::Starting);
     }
     let others = || status.members.iter().filter(|member| member.node != status.node);
     let old = others().filter_map(|member| {
@@ -84,23 +118,22 @@ pub fn check(status: &NodeStatus, since: u16, what: &str) -> Result<(), String> 
     });
     let old: Vec<String> = old.collect();
     if !old.is_empty() {
-        return Err(format!(
-            "nodes of older builds know no {what}, and would stop: {}. Upgrade every node first; \
-             if one is gone for good: synod member remove NODE",
-            old.join(", ")
-        ));
+        return Err(VersionError::Outdated {
+            feature: feature.to_owned(),
+            members: old,
+        });
     }
     // A learner without any connection so far has not started yet, and no quorum needs it.
     let is_unknown = |member: &&MemberStatus| member.spoke.is_none() && member.voter;
-    let unknown: Vec<&str> = others().filter(is_unknown).map(|member| member.name.as_str()).collect();
+    let unknown: Vec<String> = others().filter(is_unknown).map(|member| member.name.clone()).collect();
     if unknown.is_empty() {
         return Ok(());
     }
-    Err(format!(
-        "this node has never reached {}, and every voter must have a build that knows {what} (wire version {since}). \
-         Start what is missing, or ask another node; if one is gone for good: synod member remove NODE",
-        unknown.join(", ")
-    ))
+    Err(VersionError::NeverReached {
+        feature: feature.to_owned(),
+        since,
+        voters: unknown,
+    })
 }
 
 #[cfg(test)]
@@ -130,7 +163,7 @@ mod tests {
             };
             match (check(&status, 10, "imports"), refusal) {
                 (Ok(()), None) => {}
-                (Err(reason), Some(part)) if reason.contains(part) => {}
+                (Err(reason), Some(part)) if reason.to_string().contains(part) => {}
                 other => panic!("{spoke:?}, {voter}: {other:?}"),
             }
         }

@@ -13,13 +13,83 @@ pub use awaited::Awaited;
 use axum::extract::{Path, Query};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use status::NodeStatus;
+use status::{NodeStatus, Space};
 
 /// A driver that has published nothing for this time counts as stuck.
 const STUCK_AFTER: Duration = Duration::from_secs(30);
 
-/// A check of a probe: its name, and its fault if there is one.
-pub(crate) type Check = (&'static str, Result<(), String>);
+/// The name and the result of one check of a probe.
+pub(crate) type Check = (&'static str, Result<(), ProbeError>);
+
+/// The reason why a liveness or readiness check fails.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ProbeError {
+    /// The driver has not published a status for this long.
+    #[error("the driver has made no progress for {} s", .0.as_secs())]
+    DriverStuck(Duration),
+    /// The node is still reading its disk.
+    #[error("recovering from disk")]
+    Recovering,
+    /// The node has joined with an empty disk and has not applied its own admission yet.
+    #[error("this node has a new disk, and has not received the log from its peers yet")]
+    Joining,
+    /// The node is fetching a snapshot, and has received this percentage.
+    #[error("catching up: snapshot {0} %")]
+    FetchingSnapshot(u8),
+    /// The node is too far behind the leader.
+    #[error("{lag} chosen slots are not applied yet; the limit is {limit}")]
+    Lagging {
+        /// The number of chosen slots that are not applied.
+        lag: u64,
+        /// The largest lag at which the node is ready.
+        limit: u64,
+    },
+    /// The free disk space is below the reserve.
+    #[error(
+        "alarm NOSPACE: {} bytes are free on the disk, and storage.reserve_bytes is {}; this node rejects writes",
+        .0.free_bytes,
+        .0.reserve_bytes
+    )]
+    DiskFull(Space),
+    /// The node is being drained.
+    #[error("this node is about to stop: it is being drained")]
+    Draining,
+    /// The configuration with this epoch has removed the node.
+    #[error("this node was removed in epoch {0} and can be shut down")]
+    Removed(u64),
+    /// The keyspace rejects clients during a restore or a migration; the text is [`NodeStatus::why_closed`].
+    #[error("{0}")]
+    KeyspaceClosed(String),
+    /// Some keyspaces are still being opened.
+    #[error("{first} {} being opened", if *.more == 0 { "is".to_owned() } else { format!("and {more} more are") })]
+    KeyspacesOpening {
+        /// The name of the first one.
+        first: String,
+        /// The number of further ones.
+        more: usize,
+    },
+    /// The alarm `CORRUPT` is raised.
+    #[error("alarm activated: CORRUPT")]
+    Corrupt,
+    /// The node is a learner.
+    #[error("not supported for learner")]
+    Learner,
+    /// The node knows no leader.
+    #[error("etcdserver: no leader")]
+    NoLeader,
+    /// The leader has no phase 2 quorum.
+    #[error("etcdserver: no quorum")]
+    NoQuorum,
+    /// A test read failed with this gRPC status message.
+    #[error("{0}")]
+    ReadFailed(String),
+}
+
+impl From<tonic::Status> for ProbeError {
+    fn from(status: tonic::Status) -> ProbeError {
+        ProbeError::ReadFailed(status.message().to_owned())
+    }
+}
 
 /// The name in the path of a request, if there is one.
 pub type Only = Option<Path<String>>;
@@ -85,7 +155,7 @@ impl Asked {
 pub fn live_checks(status: &NodeStatus) -> Vec<Check> {
     let age = status.published.map(|at| at.elapsed());
     let turning = match age {
-        Some(age) if age > STUCK_AFTER => Err(format!("the driver has been silent for {} s", age.as_secs())),
+        Some(age) if age > STUCK_AFTER => Err(ProbeError::DriverStuck(age)),
         _ => Ok(()),
     };
     vec![("driver", turning)]
@@ -97,23 +167,18 @@ pub fn ready_checks(status: &NodeStatus, ready_lag: u64) -> Vec<Check> {
     let space = if disk.enough {
         Ok(())
     } else {
-        Err(format!(
-            "alarm NOSPACE: {} bytes are free on the disk, and storage.reserve_bytes is {}; this node takes no writes",
-            disk.free_bytes, disk.reserve_bytes
-        ))
+        Err(ProbeError::DiskFull(disk))
     };
     let staying = if status.draining {
-        Err("this node is about to stop: it is being drained".to_owned())
+        Err(ProbeError::Draining)
     } else {
         Ok(())
     };
     let member = match status.may_stop {
-        Some(epoch) => Err(format!(
-            "this node is not a member since epoch {epoch}: it may be switched off"
-        )),
+        Some(epoch) => Err(ProbeError::Removed(epoch)),
         None => Ok(()),
     };
-    let open = status.why_closed().map_or(Ok(()), Err);
+    let open = status.why_closed().map(ProbeError::KeyspaceClosed).map_or(Ok(()), Err);
     vec![
         ("recovered", recovered(status)),
         ("caught_up", caught_up(status, ready_lag).and_then(|()| joined(status))),
@@ -129,30 +194,28 @@ pub fn has_started(status: &NodeStatus, ready_lag: u64) -> bool {
     recovered(status).is_ok() && caught_up(status, ready_lag).is_ok()
 }
 
-fn recovered(status: &NodeStatus) -> Result<(), String> {
+fn recovered(status: &NodeStatus) -> Result<(), ProbeError> {
     if status.recovered {
         Ok(())
     } else {
-        Err("the disk is being read".to_owned())
+        Err(ProbeError::Recovering)
     }
 }
 
-fn joined(status: &NodeStatus) -> Result<(), String> {
+fn joined(status: &NodeStatus) -> Result<(), ProbeError> {
     if status.is_joining() {
-        Err("this node has a new disk, and has not received the log from its peers yet".to_owned())
+        Err(ProbeError::Joining)
     } else {
         Ok(())
     }
 }
 
-fn caught_up(status: &NodeStatus, ready_lag: u64) -> Result<(), String> {
+fn caught_up(status: &NodeStatus, ready_lag: u64) -> Result<(), ProbeError> {
     let lag = status.lag();
     match &status.catching_up {
-        Some(copy) => Err(format!("catching up: snapshot {} %", copy.percent)),
+        Some(snapshot) => Err(ProbeError::FetchingSnapshot(snapshot.percent)),
         None if lag <= ready_lag => Ok(()),
-        None => Err(format!(
-            "{lag} chosen slots are not applied yet; {ready_lag} are tolerated"
-        )),
+        None => Err(ProbeError::Lagging { lag, limit: ready_lag }),
     }
 }
 
@@ -175,10 +238,7 @@ mod tests {
         };
         assert!(ready_checks(&status, 95).iter().all(|(_, result)| result.is_ok()));
         let behind = ready_checks(&status, 94);
-        assert_eq!(
-            behind[1].1,
-            Err("95 chosen slots are not applied yet; 94 are tolerated".to_owned())
-        );
+        assert_eq!(behind[1].1, Err(ProbeError::Lagging { lag: 95, limit: 94 }));
         let fetching = NodeStatus {
             catching_up: Some(CatchingUp {
                 percent: 37,
@@ -186,10 +246,7 @@ mod tests {
             }),
             ..status.clone()
         };
-        assert_eq!(
-            ready_checks(&fetching, 95)[1].1,
-            Err("catching up: snapshot 37 %".to_owned())
-        );
+        assert_eq!(ready_checks(&fetching, 95)[1].1, Err(ProbeError::FetchingSnapshot(37)));
         assert!(ready_checks(&NodeStatus::default(), 10)[0].1.is_err());
         let full = NodeStatus {
             disk: status::Space {
@@ -230,14 +287,14 @@ mod tests {
                 .iter()
                 .map(|(key, value)| ((*key).to_owned(), (*value).to_owned()));
             let asked = Asked::new(only, Query(query.collect()));
-            let answer = asked.answer(vec![("good", Ok(())), ("bad", Err("broken".to_owned()))]);
+            let answer = asked.answer(vec![("good", Ok(())), ("bad", Err(ProbeError::NoLeader))]);
             let code = answer.status().as_u16();
             let text = axum::body::to_bytes(answer.into_body(), 1000)
                 .await
                 .expect("it is short");
             (code, String::from_utf8(text.to_vec()).expect("text"))
         };
-        let all = (503, "[+]good ok\n[-]bad failed: broken\n".to_owned());
+        let all = (503, "[+]good ok\n[-]bad failed: etcdserver: no leader\n".to_owned());
         assert_eq!(said(None, &[]).await, all);
         assert_eq!(said(None, &[("exclude", "nothing")]).await, all);
         assert_eq!(said(None, &[("exclude", "bad")]).await, (200, "ok\n".to_owned()));

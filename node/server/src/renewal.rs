@@ -11,10 +11,27 @@ use settings::Certificates;
 use time::OffsetDateTime;
 use tokio::sync::watch;
 use tracing::{info, warn};
-use transport::{Credentials, Transport};
+use transport::{Credentials, Transport, TransportError};
 
-/// The bytes of the three files, or the reason why one cannot be read.
-pub(super) type Content = Result<[Vec<u8>; 3], String>;
+/// The contents of the CA certificate, certificate and key files.
+pub(super) type Content = Result<[Vec<u8>; 3], ReadError>;
+
+/// A certificate file that cannot be read. The I/O error is stored as text, so that two results can be compared.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{path}: {reason}")]
+pub(super) struct ReadError {
+    path: PathBuf,
+    reason: String,
+}
+
+/// The reason why changed certificate files cannot be used.
+#[derive(Debug, thiserror::Error)]
+enum ReloadError {
+    #[error(transparent)]
+    Read(#[from] ReadError),
+    #[error(transparent)]
+    Invalid(#[from] TransportError),
+}
 
 /// Follows the files until `stop` is true. `seen` is their content from before the certificate in use was loaded.
 pub(super) async fn run(
@@ -26,12 +43,13 @@ pub(super) async fn run(
 ) {
     let paths = paths(&files);
     let renew = |content: Content| {
-        let renewed = content.and_then(|[authority, certificate, key]| {
-            let [ca, leaf, secret] = &paths;
-            let credentials = Credentials::read((ca, &authority), (leaf, &certificate), (secret, &key));
-            let credentials = credentials.map_err(|error| error.to_string())?;
-            transport.renew(credentials).map_err(|error| error.to_string())
-        });
+        let renewed = content
+            .map_err(ReloadError::Read)
+            .and_then(|[authority, certificate, key]| {
+                let [ca, leaf, secret] = &paths;
+                let credentials = Credentials::read((ca, &authority), (leaf, &certificate), (secret, &key));
+                Ok(transport.renew(credentials?)?)
+            });
         metrics.changed(renewed.is_ok());
         match renewed {
             Ok(expiry) => info!(
@@ -62,7 +80,10 @@ pub(super) async fn content(files: &Certificates) -> Content {
     let mut read = [Vec::new(), Vec::new(), Vec::new()];
     for (path, bytes) in paths(files).iter().zip(&mut read) {
         let there = tokio::fs::read(path).await;
-        *bytes = there.map_err(|error| format!("{}: {error}", path.display()))?;
+        *bytes = there.map_err(|error| ReadError {
+            path: path.clone(),
+            reason: error.to_string(),
+        })?;
     }
     Ok(read)
 }

@@ -12,12 +12,11 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::{Json, Router};
 use bytes::Bytes;
-use engine::probes::{Asked, Awaited, Only, UrlQuery, live_checks, ready_checks};
+use engine::probes::{Asked, Awaited, Only, ProbeError, UrlQuery, live_checks, ready_checks};
 use http::StatusCode;
 use proto::etcdserverpb::AlarmType;
 use serde_json::json;
 use storage::machine::Range;
-use tonic::Status;
 
 use crate::Api;
 
@@ -72,11 +71,7 @@ async fn readyz(State(api): State<Api>, only: Only, query: UrlQuery) -> Response
     checks.extend(ready_checks(&status, api.ready_lag));
     checks.extend(api.awaited.as_ref().map(Awaited::check));
     let corrupt = !api.alarms_of(AlarmType::Corrupt).is_empty();
-    let undamaged = if corrupt {
-        Err("alarm activated: CORRUPT".to_owned())
-    } else {
-        Ok(())
-    };
+    let undamaged = if corrupt { Err(ProbeError::Corrupt) } else { Ok(()) };
     checks.push((UNDAMAGED, undamaged));
     if asked.wants(SERIALIZABLE) {
         checks.push((SERIALIZABLE, api.state_answers().await));
@@ -88,35 +83,31 @@ async fn readyz(State(api): State<Api>, only: Only, query: UrlQuery) -> Response
     if status.member(status.node).is_none_or(|member| member.voter) {
         checks.push((VOTER, Ok(())));
     } else if asked.is_single() {
-        checks.push((VOTER, Err("not supported for learner".to_owned())));
+        checks.push((VOTER, Err(ProbeError::Learner)));
     }
     asked.answer(checks)
 }
 
 impl Api {
     /// Whether this node's own state answers a read.
-    async fn state_answers(&self) -> Result<(), String> {
-        let told = |status: Status| status.message().to_owned();
-        self.state_is_whole().map_err(told)?;
+    async fn state_answers(&self) -> Result<(), ProbeError> {
+        self.state_is_whole()?;
         let any = Range {
             key: Bytes::from_static(&[0]),
             keys_only: true,
             ..Range::default()
         };
         let read = self.answer(any, Some(Instant::now() + PATIENCE)).await;
-        read.map(drop).map_err(told)
+        Ok(read.map(drop)?)
     }
 
     /// Whether the cluster answers reads. If this node already knows that it does not, the answer is immediate.
-    async fn reads_succeed(&self) -> Result<(), String> {
+    async fn reads_succeed(&self) -> Result<(), ProbeError> {
         let status = self.status();
         match status.leader {
-            None => Err("etcdserver: no leader".to_owned()),
-            Some(_) if !status.healthy => Err("etcdserver: no quorum".to_owned()),
-            Some(_) => self
-                .barrier(PATIENCE)
-                .await
-                .map_err(|status| status.message().to_owned()),
+            None => Err(ProbeError::NoLeader),
+            Some(_) if !status.healthy => Err(ProbeError::NoQuorum),
+            Some(_) => Ok(self.barrier(PATIENCE).await?),
         }
     }
 }

@@ -13,6 +13,7 @@ use storage::tables::Tables;
 use tokio::sync::mpsc;
 use tracing::Span;
 
+use super::DriverError;
 use crate::leases::Keeper;
 use crate::requests::Waiters;
 
@@ -94,14 +95,9 @@ impl Applier {
         })
     }
 
-    /// Hands over the next entry.
-    ///
-    /// # Errors
-    /// A sentence, if the applier has failed.
-    pub(super) fn apply(&self, entry: Entry) -> Result<(), String> {
-        self.entries
-            .send(entry)
-            .map_err(|_| "the applier has stopped".to_owned())
+    /// Queues the next chosen entry. Fails with [`DriverError::ApplierStopped`] if the thread has exited.
+    pub(super) fn apply(&self, entry: Entry) -> Result<(), DriverError> {
+        self.entries.send(entry).map_err(|_| DriverError::ApplierStopped)
     }
 
     /// Applies all queued entries and ends the thread.

@@ -34,7 +34,7 @@ use std::time::Duration;
 use paxos::{Event, Input, Outcome, Output, Path, Question, Refusal, Replica, Slot, Time, Write};
 use quorum::NodeId;
 use status::Abstention;
-use storage::journal::Journal;
+use storage::journal::{Journal, SubmitError};
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until};
 use tracing::{debug, info, warn};
@@ -130,11 +130,21 @@ pub enum Ending {
     Install(Slot),
 }
 
-/// The result of a driver.
+/// A failure that the node cannot survive, because it can no longer make durable promises (A5).
+#[derive(Debug, thiserror::Error)]
+pub enum DriverError {
+    /// The applier thread has exited.
+    #[error("the applier has stopped")]
+    ApplierStopped,
+    /// The journal did not accept a write.
+    #[error(transparent)]
+    Journal(#[from] SubmitError),
+}
+
+/// The result of [`Driver::run`].
 pub struct Ended {
-    /// The reason for the end, or a sentence if the journal or the applier failed: the node must stop then, because it cannot make
-    /// promises any more (A5).
-    pub ending: Result<Ending, String>,
+    /// The reason why the driver exited. After an error the node must stop.
+    pub ending: Result<Ending, DriverError>,
     /// Frames that were not read yet.
     pub frames: mpsc::Receiver<Inbound>,
 }
@@ -166,7 +176,7 @@ impl Driver {
         }
     }
 
-    async fn turn(&mut self, mut stop: watch::Receiver<bool>) -> Result<Ending, String> {
+    async fn turn(&mut self, mut stop: watch::Receiver<bool>) -> Result<Ending, DriverError> {
         let is_default = self.publisher.settings.keyspace.is_none();
         let mut routine = interval(if is_default { ROUTINE } else { SELDOM });
         routine.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -265,7 +275,7 @@ impl Driver {
     }
 
     /// Executes the core's outputs until there are none left; returns the slot of a staged snapshot to install.
-    fn drain(&mut self) -> Result<Option<Slot>, String> {
+    fn drain(&mut self) -> Result<Option<Slot>, DriverError> {
         let mut install = None;
         let mut writes: Vec<Write> = Vec::new();
         while let Some(output) = self.replica.next_output() {
@@ -305,7 +315,7 @@ impl Driver {
         }
         if let Some(first) = writes.first() {
             self.step_timer.begin_write(first.id);
-            self.journal.submit(writes).map_err(|error| error.to_string())?;
+            self.journal.submit(writes)?;
         }
         Ok(install)
     }

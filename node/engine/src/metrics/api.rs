@@ -82,6 +82,9 @@ pub enum Code {
     Overloaded,
 }
 
+/// The prefix of etcd's timeout errors. etcd's API reports them as `UNAVAILABLE`, so only this fixed text identifies them.
+const ETCD_TIMEOUT: &str = "etcdserver: request timed out";
+
 impl Code {
     const ALL: [(Code, &'static str); 5] = [
         (Code::Ok, "ok"),
@@ -93,7 +96,7 @@ impl Code {
 
     fn of(status: &tonic::Status) -> Code {
         match status.code() {
-            tonic::Code::Unavailable if status.message().contains("timed out") => Code::Timeout,
+            tonic::Code::Unavailable if status.message().starts_with(ETCD_TIMEOUT) => Code::Timeout,
             tonic::Code::DeadlineExceeded => Code::Timeout,
             tonic::Code::Unavailable | tonic::Code::Internal | tonic::Code::DataLoss => Code::Unavailable,
             tonic::Code::ResourceExhausted => Code::Overloaded,

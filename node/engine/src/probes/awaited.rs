@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use super::Check;
+use super::{Check, ProbeError};
 
 /// Their names. Clones share them.
 #[derive(Clone, Default)]
@@ -31,10 +31,12 @@ impl Awaited {
     /// The check of `/readyz`.
     pub fn check(&self) -> Check {
         let names = self.names();
-        let result = match (names.first(), names.len()) {
-            (None, _) => Ok(()),
-            (Some(name), 1) => Err(format!("{name} is being opened")),
-            (Some(name), count) => Err(format!("{name} and {} more are being opened", count - 1)),
+        let result = match names.first() {
+            None => Ok(()),
+            Some(first) => Err(ProbeError::KeyspacesOpening {
+                first: first.clone(),
+                more: names.len() - 1,
+            }),
         };
         ("keyspaces", result)
     }

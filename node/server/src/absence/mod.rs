@@ -20,7 +20,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
-use engine::builds;
+use engine::builds::{self, VersionError};
 use engine::metrics::AbsenceMetrics;
 use paxos::Slot;
 use quorum::NodeId;
@@ -66,7 +66,7 @@ enum Refused {
     /// No member has that name.
     Unknown(String),
     /// A member could not read the list.
-    Unrecordable(String),
+    Unrecordable(VersionError),
     /// The same request may succeed later.
     NotNow(String),
 }

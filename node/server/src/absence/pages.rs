@@ -25,6 +25,9 @@ use crate::http::{Pages, drain, for_operators};
 /// The path of these pages.
 pub const PATH: &str = "/v1/absence";
 
+/// The standard name of [`PATH`]. The CLI keeps calling the old one, which nodes of every version serve.
+const STANDARD_PATH: &str = "/v1/maintenance";
+
 /// A node answers within this time.
 pub const ANSWERED_WITHIN: Duration = Duration::from_secs(20);
 
@@ -40,7 +43,7 @@ pub struct LeaveRequest {
     /// How long it may be away.
     pub seconds: u64,
     /// Whether it gets leave although a log needs it.
-    #[serde(default)]
+    #[serde(default, alias = "force")]
     pub anyway: bool,
     /// Whether it stops without asking again.
     #[serde(default)]
@@ -59,10 +62,13 @@ pub struct OnLeave {
 }
 
 pub(crate) fn router(absence: Arc<Absence>, pages: &Arc<Pages>) -> Router {
-    let changes = Router::new()
-        .route(PATH, post(ask))
-        .route(&format!("{PATH}/{{node}}"), delete(end));
-    let leaves = for_operators(changes, pages).route(PATH, get(list)).with_state(absence);
+    let routes = |path: &str| {
+        let changes = Router::new()
+            .route(path, post(ask))
+            .route(&format!("{path}/{{node}}"), delete(end));
+        for_operators(changes, pages).route(path, get(list))
+    };
+    let leaves = routes(STANDARD_PATH).merge(routes(PATH)).with_state(absence);
     leaves.merge(drain::intent_router(pages))
 }
 
@@ -135,7 +141,7 @@ impl IntoResponse for Refused {
         let (code, again, reason) = match self {
             Refused::Invalid(reason) => (StatusCode::BAD_REQUEST, false, reason),
             Refused::Unknown(reason) => (StatusCode::NOT_FOUND, false, reason),
-            Refused::Unrecordable(reason) => (StatusCode::NOT_IMPLEMENTED, true, reason),
+            Refused::Unrecordable(reason) => (StatusCode::NOT_IMPLEMENTED, true, reason.to_string()),
             Refused::NotNow(reason) => (StatusCode::CONFLICT, true, reason),
         };
         let answer = json!({ "outcome": "refused", "reason": reason, "again": again });

@@ -105,14 +105,14 @@ fn check_access(dir: &Path) -> Result<(), Failure> {
 /// Why the store cannot be opened. The journal of a keyspace has another remedy than that of the node.
 fn refusal(settings: &Settings, error: &StoreError) -> Failure {
     let found = match error {
-        StoreError::Condemned { why, .. } => why.clone(),
-        StoreError::Journal(OpenError::Damaged { what, .. }) => what.clone(),
-        StoreError::Journal(OpenError::Foreign { differences, .. }) => differences.clone(),
-        StoreError::Journal(OpenError::Missing { .. } | OpenError::Unfinished { .. }) => "it is missing".to_owned(),
-        _ => String::new(),
+        StoreError::Condemned { why, .. } => Some(why.as_str()),
+        StoreError::Journal(OpenError::Damaged { what, .. }) => Some(what.as_str()),
+        StoreError::Journal(OpenError::Foreign { differences, .. }) => Some(differences.as_str()),
+        StoreError::Journal(OpenError::Missing { .. } | OpenError::Unfinished { .. }) => Some("it is missing"),
+        _ => None,
     };
-    Failure(match settings.keyspace_name() {
-        Some(name) if !found.is_empty() => format!(
+    Failure(match settings.keyspace_name().zip(found) {
+        Some((name, found)) => format!(
             "the journal in {} is damaged or not this node's, so this node must not vote in {name}: {found}. {}",
             settings.data_dir.display(),
             keyspace_readmission(settings.node, name)

@@ -77,7 +77,7 @@ impl Log {
     pub(super) async fn serve(self, mut run: Run) -> Result<(), Failure> {
         loop {
             let Ended { ending, frames } = run.ended().await?;
-            let Ending::Install(slot) = ending.map_err(Failure)? else {
+            let Ending::Install(slot) = ending.map_err(|error| Failure(error.to_string()))? else {
                 return run.end(|| self.handles.present.end()).await.map(drop);
             };
             info!(%slot, "a peer's state is staged: it takes the place of this node's");

@@ -6,9 +6,10 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use axum::Json;
-use axum::extract::{Path, State};
+use axum::extract::{DefaultBodyLimit, Path, State};
 use axum::http::StatusCode;
+use axum::routing::{get, post};
+use axum::{Json, Router};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
@@ -27,7 +28,7 @@ use tracing::info;
 use transport::frames::MAX_FRAME;
 use transport::wire::COPIES_SINCE;
 
-use super::Pages;
+use super::{Pages, for_operators};
 
 /// The path, in each keyspace.
 pub const PATH: &str = "/v1/copy";
@@ -45,7 +46,7 @@ pub const PAGE: &str = "/v1/copy/page";
 pub const ADDRESS: &str = "/v1/copy/address";
 
 /// Maximum size of a request: no larger step reaches a peer.
-pub(super) const LONGEST: usize = MAX_FRAME / 3 * 4;
+const LONGEST: usize = MAX_FRAME / 3 * 4;
 
 /// What a sender must know before the first step.
 #[derive(Debug, Serialize, Deserialize)]
@@ -83,7 +84,30 @@ pub type Reached = Result<Copied, Objection>;
 
 type Refused = (StatusCode, String);
 
-pub(super) async fn terms(State(pages): State<Arc<Pages>>) -> Result<Json<Terms>, Refused> {
+/// Returns the routes under `/v1/migration`, and the same under their old names, which the CLI keeps calling because nodes of every
+/// version serve them.
+pub(super) fn router(pages: &Arc<Pages>) -> Router<Arc<Pages>> {
+    let routes = |[steps, rollback, precheck, read_page, address]: [&str; 5]| {
+        let changes = Router::new()
+            .route(steps, post(propose).layer(DefaultBodyLimit::max(LONGEST)))
+            .route(rollback, post(hand_back))
+            .route(precheck, post(check))
+            .route(read_page, post(page));
+        for_operators(changes, pages)
+            .route(steps, get(terms))
+            .route(&format!("{address}/{{name}}"), get(has_address))
+    };
+    let standard = [
+        "/v1/migration",
+        "/v1/migration/rollback",
+        "/v1/migration/check",
+        "/v1/migration/page",
+        "/v1/migration/address",
+    ];
+    routes(standard).merge(routes([PATH, BACK, CHECK, PAGE, ADDRESS]))
+}
+
+async fn terms(State(pages): State<Arc<Pages>>) -> Result<Json<Terms>, Refused> {
     check_builds(&pages)?;
     Ok(Json(Terms {
         max_request_bytes: pages.largest_request,
@@ -93,10 +117,7 @@ pub(super) async fn terms(State(pages): State<Arc<Pages>>) -> Result<Json<Terms>
     }))
 }
 
-pub(super) async fn propose(
-    State(pages): State<Arc<Pages>>,
-    Json(proposed): Json<Proposed>,
-) -> Result<Json<Reached>, Refused> {
+async fn propose(State(pages): State<Arc<Pages>>, Json(proposed): Json<Proposed>) -> Result<Json<Reached>, Refused> {
     let payload = STANDARD.decode(proposed.command).unwrap_or_default().into();
     let Ok(Command::Copy(CopyChange { source, step })) = Command::decode(&payload) else {
         let reason = "this is no step of a copy that this node knows: use the command of the node's build";
@@ -129,7 +150,7 @@ pub(super) async fn propose(
     Ok(Json(Ok(copied)))
 }
 
-pub(super) async fn has_address(State(pages): State<Arc<Pages>>, Path(name): Path<String>) -> Json<bool> {
+async fn has_address(State(pages): State<Arc<Pages>>, Path(name): Path<String>) -> Json<bool> {
     Json(
         pages
             .others
@@ -138,7 +159,7 @@ pub(super) async fn has_address(State(pages): State<Arc<Pages>>, Path(name): Pat
     )
 }
 
-pub(super) async fn check(State(pages): State<Arc<Pages>>) -> Result<Json<bool>, Refused> {
+async fn check(State(pages): State<Arc<Pages>>) -> Result<Json<bool>, Refused> {
     check_builds(&pages)?;
     let is_usable = read_current(&pages, |reader| Ok(reader.copied().is_some() || reader.is_blank()?)).await?;
     let alarms = pages.present.alarms();
@@ -150,10 +171,7 @@ pub(super) async fn check(State(pages): State<Arc<Pages>>) -> Result<Json<bool>,
     Ok(Json(is_usable))
 }
 
-pub(super) async fn page(
-    State(pages): State<Arc<Pages>>,
-    Json(first): Json<Bytes>,
-) -> Result<Json<MirrorPage>, Refused> {
+async fn page(State(pages): State<Arc<Pages>>, Json(first): Json<Bytes>) -> Result<Json<MirrorPage>, Refused> {
     let page = read_current(&pages, |reader| {
         let follows = reader
             .copied()
@@ -180,7 +198,7 @@ async fn read_current<T: Send + 'static>(
 }
 
 /// The answer is the keyspace's last revision.
-pub(super) async fn hand_back(State(pages): State<Arc<Pages>>) -> Result<Json<i64>, Refused> {
+async fn hand_back(State(pages): State<Arc<Pages>>) -> Result<Json<i64>, Refused> {
     let (copied, auth) = read_current(&pages, |reader| Ok((reader.copied(), reader.auth().revision))).await?;
     let Some(fence) = copied.and_then(|copied| copied.fence()) else {
         let reason = "it has not taken over from an etcd. Before the switch, --give-up goes back";
@@ -254,7 +272,7 @@ fn check_builds(pages: &Pages) -> Result<(), Refused> {
         COPIES_SINCE,
         "restores and take-overs into a keyspace",
     );
-    known.map_err(|reason| (StatusCode::SERVICE_UNAVAILABLE, reason))
+    known.map_err(|error| (StatusCode::SERVICE_UNAVAILABLE, error.to_string()))
 }
 
 fn of_failure(failure: Failure) -> Refused {

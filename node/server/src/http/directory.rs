@@ -51,7 +51,23 @@ impl From<Failure> for Unserved {
     }
 }
 
-/// A keyspace as it is here: open, or why it is not.
+/// The reason why a keyspace cannot be looked up on this node.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum LookupError {
+    /// The keyspace exists, but this node does not serve it.
+    #[error("this node does not serve the keyspace {name}: {reason}")]
+    Unserved {
+        /// The name of the keyspace.
+        name: String,
+        /// The reason why it is not served.
+        reason: Unserved,
+    },
+    /// This node knows no keyspace with this name.
+    #[error("there is no keyspace \"{0}\" in this cluster")]
+    NotFound(String),
+}
+
+/// The state of a keyspace on this node: open, or the reason why it is not served.
 pub type Entry = Result<Open, Unserved>;
 
 /// All keyspaces of the cluster but `default`, by name. Clones share it.
@@ -75,15 +91,18 @@ impl Directory {
         self.entries.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// The keyspace with this name, for a client or an operator.
+    /// Returns the open keyspace with this name.
     ///
     /// # Errors
-    /// A sentence: this node does not serve it.
-    pub fn open(&self, name: &str) -> Result<Open, String> {
+    /// Returns [`LookupError::Unserved`] or [`LookupError::NotFound`] if it is not open on this node.
+    pub fn open(&self, name: &str) -> Result<Open, LookupError> {
         match self.find(name) {
             Some(Ok(open)) => Ok(open),
-            Some(Err(reason)) => Err(format!("this node does not serve the keyspace {name}: {reason}")),
-            None => Err(format!("there is no keyspace \"{name}\" in this cluster")),
+            Some(Err(reason)) => Err(LookupError::Unserved {
+                name: name.to_owned(),
+                reason,
+            }),
+            None => Err(LookupError::NotFound(name.to_owned())),
         }
     }
 

@@ -28,7 +28,7 @@ pub mod reconfigure;
 mod visit;
 
 pub use console::Console;
-pub use directory::{Directory, Entry, Open, Unserved};
+pub use directory::{Directory, Entry, LookupError, Open, Unserved};
 pub use keyspaces::Catalogue;
 pub use namesakes::is_called;
 pub use others::Others;
@@ -39,7 +39,7 @@ use std::time::Duration;
 
 use api::ETCD_VERSION;
 use api::listen::{self, Guest, Port, Refusal, Speaks};
-use axum::extract::{DefaultBodyLimit, Query, State};
+use axum::extract::{Query, State};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, get, post};
@@ -170,13 +170,6 @@ fn router(pages: Arc<Pages>) -> Router {
 pub fn of_a_log(pages: Arc<Pages>) -> Router {
     let changes = Router::new()
         .route("/v1/reconfigure", post(reconfigure::reconfigure))
-        .route(
-            copy::PATH,
-            post(copy::propose).layer(DefaultBodyLimit::max(copy::LONGEST)),
-        )
-        .route(copy::BACK, post(copy::hand_back))
-        .route(copy::CHECK, post(copy::check))
-        .route(copy::PAGE, post(copy::page))
         .route_service(BACKUP, pages.backup.clone())
         .route_layer(middleware::from_fn_with_state(pages.clone(), operators::admit));
     Router::new()
@@ -189,8 +182,7 @@ pub fn of_a_log(pages: Arc<Pages>) -> Router {
         .route("/metrics", get(metrics))
         .route("/health", get(health))
         .route("/v1/status", get(status))
-        .route(copy::PATH, get(copy::terms))
-        .route(&format!("{}/{{name}}", copy::ADDRESS), get(copy::has_address))
+        .merge(copy::router(&pages))
         .with_state(pages.clone())
         .merge(pages.checks.clone())
 }

@@ -38,13 +38,16 @@ pub(super) struct Other {
     pub(super) is_member: bool,
 }
 
+/// The host name of a new keyspace belongs to a node.
+#[derive(Debug, thiserror::Error)]
+#[error("{0} is the host name of a node, and selects the keyspace default: choose another name")]
+pub(super) struct HostNameError(String);
+
 impl Others {
     /// Checks that the host name of a new keyspace is no node's: clients of `default` would land in it.
-    pub(super) fn check_new_name(&self, name: &str) -> Result<(), String> {
+    pub(super) fn check_new_name(&self, name: &str) -> Result<(), HostNameError> {
         match self.names.domain().map(|domain| format!("{name}.{domain}")) {
-            Some(host) if self.names.is_node(&host) => Err(format!(
-                "{host} is the host name of a node, and means the keyspace default: choose another name"
-            )),
+            Some(host) if self.names.is_node(&host) => Err(HostNameError(host)),
             _ => Ok(()),
         }
     }

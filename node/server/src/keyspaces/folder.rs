@@ -116,7 +116,9 @@ fn write_down(settings: &Settings, roster: &mut Roster, record: Record) -> Resul
 
 /// An empty folder, in the place of what an earlier member of this node has left there.
 fn make(settings: &Settings, record: &Record, dir: &Path, member: MemberId) -> Result<(), Failure> {
-    let own = settings.of_keyspace(record).map_err(Failure)?;
+    let own = settings
+        .of_keyspace(record)
+        .map_err(|error| Failure(error.to_string()))?;
     if Store::found(dir) == Content::Something {
         warn!(keyspace = record.name(), dir = %dir.display(), "this node is another member now: what it had as the one before is removed");
         std::fs::remove_dir_all(dir).map_err(during(format!("cannot remove {}", dir.display())))?;

@@ -4,11 +4,11 @@ use std::slice;
 use std::time::Duration;
 
 use engine::drain::leave_to_another;
-use engine::requests::Requests;
+use engine::requests::{Failure, Requests};
 use paxos::{MemberId, Waivers};
-use quorum::{Configuration, Member, NodeId, Voters};
+use quorum::{Configuration, Faults, Member, NodeId, Voters};
 use status::{NodeStatus, Role};
-use storage::machine::{Command, Keyspace, KeyspaceChange};
+use storage::machine::{Command, Keyspace, KeyspaceChange, KvError};
 use tokio::time::{MissedTickBehavior, interval};
 use tracing::{info, warn};
 
@@ -28,6 +28,30 @@ pub(super) struct Follower {
     /// This node as a member of `default`.
     pub(super) disk: MemberId,
     pub(super) patience: Duration,
+}
+
+/// The reason why the next membership change of a keyspace cannot be made now.
+#[derive(Debug, thiserror::Error)]
+enum MemberSyncError {
+    #[error(
+        "the quorum system {system} does not fit the members of the cluster: {faults}. Choose another, such as majority: \
+         synod quorum apply --keyspace {keyspace} --system majority"
+    )]
+    SystemMismatch {
+        keyspace: String,
+        system: String,
+        faults: Faults,
+    },
+    #[error("{0}")]
+    InvalidConfiguration(Faults),
+    #[error("this node is no longer the leader")]
+    NotLeader,
+    #[error("after the change, {0}")]
+    NoQuorum(#[from] MissingQuorum),
+    #[error(transparent)]
+    Request(#[from] Failure),
+    #[error(transparent)]
+    Rejected(#[from] KvError),
 }
 
 impl Follower {
@@ -57,17 +81,17 @@ impl Follower {
             }
             match self.step(&own, &cluster).await {
                 Ok(done) => settled = epochs.filter(|_| done),
-                Err(reason) if reason == told => {}
+                Err(reason) if reason.to_string() == told => {}
                 Err(reason) => {
                     warn!(%reason, "the members of a keyspace do not follow those of the cluster yet");
-                    told = reason;
+                    told = reason.to_string();
                 }
             }
         }
     }
 
     /// Makes the next change; whether there is none left.
-    async fn step(&self, own: &NodeStatus, cluster: &NodeStatus) -> Result<bool, String> {
+    async fn step(&self, own: &NodeStatus, cluster: &NodeStatus) -> Result<bool, MemberSyncError> {
         let newest = |status: &NodeStatus| Configuration::new(status.newest()?.configuration.clone()).ok();
         let lacks_this = |members: Configuration| members.index_of(self.disk.node, self.disk.incarnation).is_none();
         if cluster.may_stop.is_some() || newest(cluster).is_some_and(lacks_this) {
@@ -88,35 +112,41 @@ impl Follower {
         if own.is_changing() {
             return Ok(false);
         }
-        let wanted = row.following(&present, &cluster).map_err(|faults| {
-            format!(
-                "the quorum system {} does not fit them: {faults}. Choose another, such as majority: synod quorum apply --keyspace {} --system majority",
-                present.spec(),
-                row.name
-            )
-        })?;
+        let wanted = row
+            .following(&present, &cluster)
+            .map_err(|faults| MemberSyncError::SystemMismatch {
+                keyspace: row.name.clone(),
+                system: present.spec().to_string(),
+                faults,
+            })?;
         if wanted.is_same(&present) {
             warn_of_learners(&row.name, &present, &cluster);
             return Ok(true);
         }
-        let next = present.towards(&wanted).map_err(|faults| faults.to_string())?;
+        let next = present
+            .towards(&wanted)
+            .map_err(MemberSyncError::InvalidConfiguration)?;
         let (epoch, members) = (next.epoch(), next.members().len());
         self.check_quorums(&row.name, &present, &next).await?;
         // S4: behind the look at the present configuration.
         let (waivers, cluster) = (Waivers::taken_by(&cluster), cluster.epoch());
         self.propose(&self.requests, KeyspaceChange::Follow { cluster }).await?;
-        let changed = self.requests.reconfigure(next, waivers, self.patience).await;
-        changed.map_err(|failure| failure.to_string())?;
+        self.requests.reconfigure(next, waivers, self.patience).await?;
         info!(%epoch, members, %cluster, "the members of a keyspace follow those of the cluster");
         Ok(false)
     }
 
     /// V7: checks that the members that vote now hold the quorums of `next`. A new disk starts in the keyspace only after the change, so it counts
     /// if it votes in `default` already.
-    async fn check_quorums(&self, name: &str, present: &Configuration, next: &Configuration) -> Result<(), String> {
+    async fn check_quorums(
+        &self,
+        name: &str,
+        present: &Configuration,
+        next: &Configuration,
+    ) -> Result<(), MemberSyncError> {
         let members: Vec<NodeId> = present.members().iter().map(|member| member.node).collect();
         let voting = self.requests.ask_who_votes(&members, self.patience).await;
-        let voting = voting.ok_or("this node does not lead any more")?;
+        let voting = voting.ok_or(MemberSyncError::NotLeader)?;
         let cluster = self.default.requests.status();
         let is_known = |member: &Member| present.index_of(member.node, member.incarnation).is_some();
         let voters = Voters::new(slice::from_ref(next), |node| match next.member(node) {
@@ -128,13 +158,12 @@ impl Follower {
                         .is_some_and(|member| member.started == Some(true))
             }
         });
-        MissingQuorum::check(name, &voters).map_err(|missing| format!("after the change, {missing}"))
+        Ok(MissingQuorum::check(name, &voters)?)
     }
 
-    async fn propose(&self, log: &Requests, change: KeyspaceChange) -> Result<(), String> {
-        let answer = log.propose(Command::Keyspace(change).encode(), self.patience).await;
-        let applied = answer.map_err(|failure| failure.to_string())?;
-        applied.result.map(drop).map_err(|error| error.to_string())
+    async fn propose(&self, log: &Requests, change: KeyspaceChange) -> Result<(), MemberSyncError> {
+        let applied = log.propose(Command::Keyspace(change).encode(), self.patience).await?;
+        Ok(applied.result.map(drop)?)
     }
 }
 

@@ -143,14 +143,21 @@ impl Roster {
     }
 }
 
-fn read(data_dir: &Path) -> Result<Option<Begun>, String> {
+/// The reason why an existing roster file cannot be used.
+#[derive(Debug, thiserror::Error)]
+enum RosterError {
+    #[error("{0} is damaged")]
+    Damaged(PathBuf),
+    #[error("{0} cannot be read: {1}")]
+    Unreadable(PathBuf, io::Error),
+}
+
+fn read(data_dir: &Path) -> Result<Option<Begun>, RosterError> {
     let path = data_dir.join(FOLDER).join(FILE);
     match std::fs::read_to_string(&path) {
-        Ok(text) => decode(&text)
-            .map(Some)
-            .ok_or_else(|| format!("{} is damaged", path.display())),
+        Ok(text) => decode(&text).map(Some).ok_or(RosterError::Damaged(path)),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(format!("{} cannot be read: {error}", path.display())),
+        Err(error) => Err(RosterError::Unreadable(path, error)),
     }
 }
 

@@ -148,14 +148,19 @@ struct Serving {
 }
 
 fn open(shared: &SharedParts, record: &Record) -> Result<Serving, Failure> {
-    let settings = Arc::new(shared.settings.of_keyspace(record).map_err(Failure)?);
+    let settings = Arc::new(
+        shared
+            .settings
+            .of_keyspace(record)
+            .map_err(|error| Failure(error.to_string()))?,
+    );
     let me = settings.member().map(MemberId::of);
     let me = me.ok_or_else(|| Failure("this node is not among its members".to_owned()))?;
     if Store::found(&settings.data_dir) != Content::Something {
         return Err(Failure(folder::missing(&settings.data_dir, me.node, record.name())));
     }
     let opening = OPENED_AT_ONCE - shared.openings.available_permits();
-    admits_keyspaces(opening, entries(&settings.data_dir.join("state"))).map_err(Failure)?;
+    admits_keyspaces(opening, entries(&settings.data_dir.join("state"))).map_err(|error| Failure(error.to_string()))?;
     let (shut, shutting) = watch::channel(false);
     let (stop, stopping) = watch::channel(false);
     let node = NodeParts {

@@ -86,9 +86,14 @@ pub(super) struct Scene {
     pages: Vec<Page>,
 }
 
+/// This node knows no configuration yet.
+#[derive(Debug, thiserror::Error)]
+#[error("this node has not read its disk yet, or belongs to no cluster")]
+pub(super) struct NoClusterError;
+
 impl Scene {
-    /// The error is a sentence: this node knows no cluster yet.
-    pub(super) async fn look(pages: &Arc<Pages>) -> Result<Scene, String> {
+    /// Collects the status of this node and of all reachable peers.
+    pub(super) async fn look(pages: &Arc<Pages>) -> Result<Scene, NoClusterError> {
         let own = pages.requests.status();
         let endpoint = pages.listen.http.to_string();
         let others = pages.console.peers.ask(&own, endpoint.clone()).await;
@@ -100,8 +105,7 @@ impl Scene {
         }];
         told.extend(others.iter().cloned());
         let statuses = told.iter().map(|page| (page.endpoint.clone(), page.status.clone()));
-        let live = Live::of(statuses.collect(), Vec::new())
-            .map_err(|_| "this node has not read its disk yet, or belongs to no cluster".to_owned())?;
+        let live = Live::of(statuses.collect(), Vec::new()).map_err(|_| NoClusterError)?;
         Ok(Scene { live, pages: told })
     }
 

@@ -9,7 +9,7 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use quorum::planner::{Losses, Outage, Wish, outage, plan};
+use quorum::planner::{Impossible, Losses, Outage, Wish, outage, plan};
 use quorum::{NodeId, SystemSpec};
 use serde::{Deserialize, Serialize};
 
@@ -136,7 +136,7 @@ fn answered(scene: &Scene, question: &WhatIf) -> Comparison {
                     }
                 }
             }
-            Err(reason) => no_plan = Some(reason),
+            Err(reason) => no_plan = Some(reason.to_string()),
         }
     }
     Comparison { systems: rows, no_plan }
@@ -149,6 +149,17 @@ struct Layout {
     leader: Option<NodeId>,
     /// Two regions without a measured distance.
     unknown: Option<(String, String)>,
+}
+
+/// The reason why the planner has no recommendation.
+#[derive(Debug, thiserror::Error)]
+enum PlanError {
+    #[error("no reachable node has measured the round-trip time between {0} and {1}")]
+    UnknownRoundTrip(String, String),
+    #[error("planning for more than {PLANNED} voters takes too long here: run `synod quorum plan`")]
+    TooManyVoters,
+    #[error("{0}")]
+    Impossible(Impossible),
 }
 
 impl Layout {
@@ -198,19 +209,15 @@ impl Layout {
     }
 
     /// The best systems and leaders for the cluster.
-    fn plan(&self) -> Result<Vec<(SystemSpec, NodeId)>, String> {
+    fn plan(&self) -> Result<Vec<(SystemSpec, NodeId)>, PlanError> {
         if let Some((from, to)) = &self.unknown {
-            return Err(format!(
-                "no reachable node has measured the distance between {from} and {to}"
-            ));
+            return Err(PlanError::UnknownRoundTrip(from.clone(), to.clone()));
         }
         let voters = self.least.members.iter().filter(|member| member.role.votes());
         if voters.count() > PLANNED {
-            return Err(format!(
-                "with more than {PLANNED} voters this takes long: ask `synod quorum plan`"
-            ));
+            return Err(PlanError::TooManyVoters);
         }
-        let planned = plan(&self.least).map_err(|reason| reason.to_string())?;
+        let planned = plan(&self.least).map_err(PlanError::Impossible)?;
         let choices = planned.choices.into_iter();
         Ok(choices.map(|choice| (choice.system, choice.leader)).collect())
     }
@@ -304,7 +311,8 @@ mod tests {
         assert!(
             ground()
                 .plan()
-                .expect_err("too little is known")
+                .expect_err("a round-trip time is unknown")
+                .to_string()
                 .contains("between eu and ap")
         );
     }

@@ -29,12 +29,12 @@ use tracing::info;
 
 pub use refused::without_quorum;
 
-use engine::builds;
+use engine::builds::{self, VersionError};
 use engine::present::Present;
 use engine::requests::{Failure, Requests};
 use settings::keyspace::DEFAULT;
 
-use super::{Directory, Pages, Unserved, operators};
+use super::{Directory, LookupError, Pages, Unserved, operators};
 use refused::Refused;
 
 /// What these pages show and change.
@@ -193,14 +193,17 @@ impl Desk {
     }
 
     /// The log of a keyspace on this node.
-    fn log_of(&self, row: &Keyspace) -> Result<Requests, String> {
+    fn log_of(&self, row: &Keyspace) -> Result<Requests, LookupError> {
         let reason = match self.catalogue.directory.find(&row.name) {
             Some(Ok(open)) if open.requests.status().cluster_id == row.id => return Ok(open.requests),
             Some(Err(reason)) => reason,
             // An earlier keyspace of this name may still be open.
             Some(Ok(_)) | None => Unserved::Opening,
         };
-        Err(format!("this node does not serve the keyspace {}: {reason}", row.name))
+        Err(LookupError::Unserved {
+            name: row.name.clone(),
+            reason,
+        })
     }
 
     /// The log of `default` on this node, or of a keyspace that is not deleted.
@@ -217,7 +220,7 @@ impl Desk {
     }
 
     /// [`builds::check`] for the members of a log, and for those of the cluster, which become members of every keyspace.
-    fn check_all_builds(&self, log: &Requests, since: u16, what: &str) -> Result<(), String> {
+    fn check_all_builds(&self, log: &Requests, since: u16, what: &str) -> Result<(), VersionError> {
         let statuses = [log.status(), self.pages.requests.status()];
         statuses
             .iter()

@@ -10,6 +10,8 @@ use settings::keyspace::DEFAULT;
 use storage::machine::KvError;
 use tracing::info;
 
+use crate::http::LookupError;
+
 /// A refusal.
 pub(super) struct Refused {
     /// Whether the same wish may be granted a little later, or by another node.
@@ -69,7 +71,7 @@ impl Refused {
     }
 
     /// This node does not serve the keyspace.
-    pub(super) fn unserved(name: &str, reason: &str) -> Refused {
+    pub(super) fn unserved(name: &str, reason: &LookupError) -> Refused {
         Refused::for_now(format!(
             "{reason}. Ask another node (--endpoint). If none can do it: {}",
             without_quorum(name)

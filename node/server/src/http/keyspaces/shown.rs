@@ -35,7 +35,7 @@ impl Desk {
             Err(reason) => KeyspaceStatus {
                 home: row.home.clone(),
                 quorum_system: newest.iter().map(|newest| newest.spec().to_string()).collect(),
-                unserved: Some(reason),
+                unserved: Some(reason.to_string()),
                 ..KeyspaceStatus::default()
             },
         };
