@@ -1,7 +1,8 @@
-//! The open files and threads that the system allows this process.
+//! The operating system's limits on open files and threads for this process.
 //!
-//! A database that cannot open a file or start a thread ends the node, with all its keyspaces. So the parts whose number has no bound ask
-//! here first, and leave a reserve for the disks and the peers: a keyspace is not opened, and a connection waits.
+//! If a database cannot open a file or start a thread, the whole node exits, with all its keyspaces. Keyspaces and
+//! client connections are unbounded in number, so they are checked here first and must leave a reserve for storage and
+//! peers. At the limit a keyspace is not opened, and a connection waits.
 
 use std::fs;
 use std::path::Path;
@@ -12,27 +13,29 @@ use std::time::{Duration, Instant};
 use base::failure::Failure;
 use rustix::process::{Resource, getrlimit, getuid};
 
-/// Keyspaces that are opened at the same time: each needs many files and threads meanwhile.
+/// The maximum number of keyspaces that are opened concurrently. Opening one temporarily needs many files and threads.
 pub const OPENED_AT_ONCE: usize = 4;
-/// Open files of a keyspace, without the sorted files of its state.
+/// The number of files that a keyspace keeps open, excluding the SST files of its state.
 const KEYSPACE_FILES: usize = 16;
-/// Threads of a keyspace, with those that RocksDB starts while it opens one.
+/// The number of threads per keyspace, including those that RocksDB starts while opening it.
 const KEYSPACE_THREADS: usize = 32;
-/// With fewer free threads no node starts, and RocksDB would abort the process without a message.
+/// The minimum number of free threads for a node to start. With fewer, RocksDB would abort the process without a
+/// message.
 const START_THREADS: usize = 24;
-/// Threads that come and go: readers, logins, snapshots, compactions.
+/// The reserve for short-lived threads: readers, logins, snapshots and compactions.
 const SPARE_THREADS: usize = 96;
-/// Connections that a port may take from the reserve, so that operators reach a node whose clients have all others.
+/// The number of connections that each port may take from the reserve, so that administrators can reach a node whose
+/// clients have used up all other file descriptors.
 const FEW: usize = 8;
-/// How long a count of the open files is used: counting takes long in a process with many.
+/// How long the count of open files is cached, because counting is slow in a process with many files.
 const FRESH: Duration = Duration::from_secs(1);
 
-/// The connections of all ports.
+/// The number of open connections over all ports.
 static CONNECTIONS: AtomicUsize = AtomicUsize::new(0);
-/// The other open files, and the time of their count.
+/// The number of open files that are not connections, and when they were counted.
 static OTHERS: Mutex<Option<(usize, Instant)>> = Mutex::new(None);
 
-/// A connection, which counts as an open file until this is dropped.
+/// A guard that counts a connection as an open file until it is dropped.
 pub struct OpenFile(());
 
 impl OpenFile {
@@ -49,7 +52,7 @@ impl Drop for OpenFile {
     }
 }
 
-/// Whether a port that has so many `connections` may accept another.
+/// Returns whether a port that already has `connections` open connections may accept another one.
 pub fn admits_connection(connections: usize) -> bool {
     let files = Files::counted_within(FRESH);
     let reserve = if connections < FEW {
@@ -102,10 +105,10 @@ pub fn admits_keyspaces(keyspaces: usize, files: usize) -> Result<(), ResourceLi
     }
 }
 
-/// Whether the node may start the threads of its first log.
+/// Checks that the node can start the threads of its first log.
 ///
 /// # Errors
-/// The limit is too low.
+/// Returns [`Failure`] if the thread limit is too low.
 pub fn admits_start() -> Result<(), Failure> {
     match free_threads() {
         Some(free) if free < START_THREADS => Err(Failure(format!(
@@ -142,13 +145,13 @@ impl Files {
         self.limit.saturating_sub(self.open)
     }
 
-    /// For the files that flushes, compactions, snapshots and backups open.
+    /// Returns the number of file descriptors reserved for flushes, compactions, snapshots and backups.
     fn reserve(&self) -> usize {
         (self.limit / 12).min(1024)
     }
 }
 
-/// The number of entries of a folder; 0 if it cannot be read.
+/// Returns the number of entries in a directory, or 0 if it cannot be read.
 pub fn entries(folder: &Path) -> usize {
     fs::read_dir(folder).map_or(0, Iterator::count)
 }
@@ -157,7 +160,8 @@ fn limit_of(resource: Resource) -> Option<usize> {
     getrlimit(resource).current.and_then(|limit| limit.try_into().ok())
 }
 
-/// By the lowest limit, if there is one. That of the user counts other processes too, which are not seen from here.
+/// Returns how many more threads the lowest limit allows, or `None` without a limit. The per-user limit also counts
+/// other processes, which are not visible here.
 fn free_threads() -> Option<usize> {
     let of_user = limit_of(Resource::Nproc).filter(|_| !getuid().is_root());
     let of_user = of_user.map(|limit| limit.saturating_sub(entries(Path::new("/proc/self/task"))));
@@ -166,14 +170,14 @@ fn free_threads() -> Option<usize> {
     of_user.into_iter().chain(of_groups).min()
 }
 
-/// The tasks that the control `groups` of a process and their parents still allow, in either version of control groups.
+/// Returns how many more tasks the process's cgroups and their parents allow. Supports cgroups v1 and v2.
 fn free_in_groups(root: &Path, groups: &str) -> Option<usize> {
     let folder = |line: &str| {
         let (controller, path) = line.split_once(':')?.1.split_once(":/")?;
         matches!(controller, "" | "pids").then(|| root.join(controller).join(path))
     };
     let free = |group: &Path| {
-        // A group without a limit has the word "max".
+        // In a cgroup without a limit, `pids.max` contains the word "max", which does not parse.
         let number = |file| fs::read_to_string(group.join(file)).ok()?.trim().parse::<usize>().ok();
         Some(number("pids.max")?.saturating_sub(number("pids.current")?))
     };

@@ -1,7 +1,8 @@
-//! The builds of a node's peers, by their wire versions.
+//! Tracks the wire versions of a node's peers.
 //!
-//! A member stops at an entry of the log that its build cannot read. So an entry of a new kind is refused until every member is
-//! known to read it ([`check`]). A member that is away is judged by its last connection, also after a restart of this node ([`Builds`]).
+//! A member stops when it meets a log entry that its build cannot read. So a new kind of entry is rejected until every
+//! member is known to support it ([`check`]). For a member that is down, the version of its last connection counts,
+//! even across restarts of this node ([`PeerVersions`]).
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -14,17 +15,18 @@ use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tracing::warn;
 
-/// The file in the data folder.
+/// The name of the file in the data directory that stores the versions.
 const KEPT: &str = "peers.toml";
 
 type Versions = BTreeMap<NodeId, u16>;
 
-/// The wire version of the last connection to each peer. Clones share them.
+/// The wire version of the last connection to each peer. Clones share the same data.
 #[derive(Clone)]
 pub struct Builds(Arc<watch::Sender<Versions>>);
 
 impl Builds {
-    /// Those that this data folder remembers. Changes are written there. Must be called within the runtime.
+    /// Loads the versions stored in `data_dir`, and starts a task that persists every change. Must be called within the
+    /// tokio runtime.
     #[must_use]
     pub fn kept_in(data_dir: &Path) -> Builds {
         let (versions, changes) = watch::channel(read(data_dir).unwrap_or_default());
@@ -32,7 +34,8 @@ impl Builds {
         Builds(Arc::new(versions))
     }
 
-    /// The last version of a peer. `heard` is the one since this process started, which is remembered from now on.
+    /// Returns the last known wire version of `peer`. `heard` is the version seen since this process started; it
+    /// replaces the stored one.
     #[must_use]
     pub fn last(&self, peer: NodeId, heard: Option<u16>) -> Option<u16> {
         let kept = self.0.borrow().get(&peer).copied();
@@ -43,7 +46,8 @@ impl Builds {
     }
 }
 
-/// Nothing if the file is missing or damaged: the next connections tell the same.
+/// Reads the stored versions. Returns `None` if the file is missing or damaged, because new connections provide the
+/// same information.
 fn read(data_dir: &Path) -> Option<Versions> {
     let text = std::fs::read_to_string(data_dir.join(KEPT)).ok()?;
     let written: BTreeMap<String, u16> = toml::from_str(&text).ok()?;
@@ -57,12 +61,12 @@ fn write(data_dir: &Path, versions: &Versions) -> std::io::Result<()> {
     keep_text(data_dir, KEPT, &(head.to_owned() + &lines.collect::<String>()))
 }
 
-/// Writes each change down, until there can be no more.
+/// Persists every change until the sender is dropped.
 async fn keep(data_dir: PathBuf, mut changes: watch::Receiver<Versions>) {
     while changes.changed().await.is_ok() {
         let (data_dir, versions) = (data_dir.clone(), changes.borrow_and_update().clone());
         if let Ok(Err(error)) = spawn_blocking(move || write(&data_dir, &versions)).await {
-            warn!(%error, file = KEPT, "the wire versions of the peers are not written down");
+            warn!(%error, file = KEPT, "failed to persist peer wire versions");
         }
     }
 }
@@ -113,7 +117,7 @@ pub fn check(status: &NodeStatus, since: u16, feature: &str) -> Result<(), Versi
     let others = || status.members.iter().filter(|member| member.node != status.node);
     let old = others().filter_map(|member| {
         let version = member.spoke.filter(|version| *version < since)?;
-        let away = if member.connected { "" } else { " and is away" };
+        let away = if member.connected { "" } else { " and is down" };
         Some(format!("{} speaks wire version {version}{away}", member.name))
     });
     let old: Vec<String> = old.collect();
@@ -123,7 +127,7 @@ pub fn check(status: &NodeStatus, since: u16, feature: &str) -> Result<(), Versi
             members: old,
         });
     }
-    // A learner without any connection so far has not started yet, and no quorum needs it.
+    // A learner that has never connected has not started yet, and no quorum needs it.
     let is_unknown = |member: &&MemberStatus| member.spoke.is_none() && member.voter;
     let unknown: Vec<String> = others().filter(is_unknown).map(|member| member.name.clone()).collect();
     if unknown.is_empty() {
@@ -144,8 +148,8 @@ mod tests {
     fn a_member_that_is_away_is_judged_by_its_last_connection() {
         for (spoke, voter, refusal) in [
             (Some(10), true, None),
-            (Some(9), true, Some("n2 speaks wire version 9 and is away")),
-            (Some(9), false, Some("n2 speaks wire version 9 and is away")),
+            (Some(9), true, Some("n2 speaks wire version 9 and is down")),
+            (Some(9), false, Some("n2 speaks wire version 9 and is down")),
             (None, true, Some("has never reached n2")),
             (None, false, None),
         ] {

@@ -1,7 +1,8 @@
-//! The disk space of all members of a log, for bulk writes through it: restores, migrations, new keyspaces.
+//! Checks the disk space of all members before bulk writes through the log: restores, migrations and new keyspaces.
 //!
-//! Every member writes what is chosen, and one that reaches its reserve stops in all keyspaces. So the node that proposes checks the headroom
-//! that each member has announced. That figure is a few seconds old, so the node subtracts what it has proposed lately.
+//! Every member writes every chosen entry, and a member that reaches its disk reserve stops in all keyspaces. So the
+//! proposing node checks the headroom that each member has announced. That figure is a few seconds old, so the node
+//! also subtracts its own recent bulk writes.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -14,19 +15,20 @@ use status::{Abstention, NodeStatus, members_that, short_of_votes};
 /// Disk space that an idle keyspace takes at each member.
 pub const KEYSPACE_BYTES: u64 = 13 << 20;
 
-/// The journal holds each byte of a bulk write, and so does the state.
+/// The number of times that each byte of a bulk write is stored: once in the journal and once in the state.
 const COPIES: u64 = 2;
 
-/// Flushes and compactions need up to half the size of the store for a moment, and this at most.
+/// The upper bound on the temporary space for flushes and compactions, which otherwise need up to half the size of the
+/// store.
 const MAX_COMPACTION_BYTES: u64 = 256 << 20;
 
-/// For how long at least a write may be missing from the announced headroom.
+/// The minimum time for which a write is assumed to be missing from the announced headroom.
 const ANNOUNCEMENT_DELAY: Duration = Duration::from_secs(4);
 
 /// The recent bulk writes of this process, in all keyspaces.
 static RECENT: Mutex<RecentWrites> = Mutex::new(RecentWrites::NONE);
 
-/// What a log can still take.
+/// The remaining disk space and the quota of a log.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Capacity {
     /// The name of the member with the least headroom, and that headroom.
@@ -35,7 +37,7 @@ pub struct Capacity {
     pub quota_bytes: u64,
 }
 
-/// Why a bulk write is refused.
+/// The reason why a bulk write is rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CapacityError {
     /// A member would reach its reserve.
@@ -43,11 +45,11 @@ pub enum CapacityError {
         "{member} has {available} of disk space above its reserve (storage.reserve_bytes), and {needed} are needed: enlarge that disk, or free space"
     )]
     Space {
-        /// Its name.
+        /// The name of the member.
         member: String,
-        /// Its headroom.
+        /// The member's free space above its reserve.
         available: Size,
-        /// What the write takes.
+        /// The space that the write needs.
         needed: Size,
     },
     /// The store would exceed its quota.
@@ -55,16 +57,17 @@ pub enum CapacityError {
     Quota {
         /// The size of the store after the write.
         needed: Size,
-        /// Its limit.
+        /// The quota of the store.
         quota: Size,
     },
-    /// Space is short, and earlier writes may not show in it yet.
-    #[error("disk space is short: waiting until the members have measured it again")]
+    /// Space is low, and the announced headroom may not reflect recent writes yet.
+    #[error("disk space is low: waiting until the members have measured it again")]
     Unmeasured,
 }
 
 impl Capacity {
-    /// The capacity of the log with this status. A member whose disk is full writes nothing, unless the quorum needs it.
+    /// Computes the capacity from a log's status. A member with a full disk is ignored unless the quorum needs it,
+    /// because it writes nothing.
     #[must_use]
     pub fn of(status: &NodeStatus) -> Capacity {
         let uses_full_disks = needs_full_disks(status, Phase::Two);
@@ -77,10 +80,10 @@ impl Capacity {
         }
     }
 
-    /// Checks a write that takes `disk_bytes` on every disk, and after which the store has `store_bytes`.
+    /// Checks that a write fits. It takes `disk_bytes` on every disk, and grows the store to `store_bytes`.
     ///
     /// # Errors
-    /// What is lacking.
+    /// Returns [`CapacityError::Space`] or [`CapacityError::Quota`] if it does not fit.
     pub fn check(&self, disk_bytes: u64, store_bytes: u64) -> Result<(), CapacityError> {
         if let Some((member, available)) = self.tightest.as_ref().filter(|(_, headroom)| *headroom < disk_bytes) {
             return Err(CapacityError::Space {
@@ -97,7 +100,7 @@ impl Capacity {
     }
 }
 
-/// The bytes of the present period of [`ANNOUNCEMENT_DELAY`], and of the one before.
+/// The bytes admitted in the current period of [`ANNOUNCEMENT_DELAY`] and in the previous one.
 struct RecentWrites {
     begun: Option<Instant>,
     bytes: [u64; 2],
@@ -126,20 +129,22 @@ impl RecentWrites {
     }
 }
 
-/// Admits the next `bytes` of a bulk write to the log with this status.
+/// Checks that the next `bytes` of a bulk write fit into the log with this status, and records them.
 ///
 /// # Errors
-/// What is lacking. After [`CapacityError::Unmeasured`], the same write may be admitted within seconds.
+/// Returns [`CapacityError::Space`] or [`CapacityError::Quota`] if they do not fit. After
+/// [`CapacityError::Unmeasured`], the same write may succeed within seconds.
 pub fn admit_bulk_write(status: &NodeStatus, bytes: u64) -> Result<(), CapacityError> {
     // The numbers stay valid after a panic.
     let mut recent = RECENT.lock().unwrap_or_else(PoisonError::into_inner);
     recent.admit(status, bytes, Instant::now())
 }
 
-/// Checks that the members with space for a new keyspace hold its quorums; `status` is that of `default`. The others join when they have space.
+/// Checks that the members with space for a new keyspace form its quorums. The other members join when they have space.
+/// `status` is the status of `default`.
 ///
 /// # Errors
-/// A member that lacks the space.
+/// Returns [`CapacityError::Space`] for a member that lacks the space.
 pub fn admit_keyspace(status: &NodeStatus, configuration: &Configuration) -> Result<(), CapacityError> {
     let lack = |member: &Member| {
         let headroom = status.member(member.node.0)?.headroom_bytes?;
@@ -156,7 +161,7 @@ pub fn admit_keyspace(status: &NodeStatus, configuration: &Configuration) -> Res
     configuration.members().iter().find_map(lack).map_or(Ok(()), Err)
 }
 
-/// Whether the log has a quorum of this phase only with members whose disks are full.
+/// Returns whether the log can form a quorum of `phase` only by including members whose disks are full.
 #[must_use]
 pub fn needs_full_disks(status: &NodeStatus, phase: Phase) -> bool {
     if status.disk.enough && !status.abstaining.values().any(|reason| *reason == Abstention::DiskFull) {

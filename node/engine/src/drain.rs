@@ -1,8 +1,8 @@
-//! The drain of a node: before it stops, its clients move to other nodes.
+//! Draining: before a node stops, its clients move to other nodes.
 //!
-//! If a node just stops, requests from balancers fail until they notice. With a drain they notice first: the node fails
-//! `/readyz`, hands leadership over (E4), continues to serve clients for a while, then accepts no more clients and finishes
-//! their requests. It votes until it is stopped, and only a restart ends a drain.
+//! If a node just stops, requests from load balancers fail until the balancers notice. A drain lets them notice first:
+//! the node fails `/readyz`, transfers leadership (E4) and keeps serving clients for a while. Then it accepts no new
+//! clients and finishes the open requests. The node keeps voting until it is stopped, and only a restart ends a drain.
 
 use std::time::Duration;
 
@@ -14,16 +14,16 @@ use tracing::{info, warn};
 
 use crate::requests::Requests;
 
-/// Interval in which a drained node checks whether it leads again: the others may have elected it.
+/// How often a drained node checks whether the others have elected it leader again.
 const AGAIN: Duration = Duration::from_secs(1);
 
-/// Maximum time for another node to take over.
+/// The timeout for a leadership transfer.
 pub const HAND_OVER: Duration = Duration::from_secs(2);
 
-/// How to drain.
+/// The timeouts of a drain.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub struct Timeouts {
-    /// Time to continue serving while balancers notice that this node is not ready.
+    /// How long to keep serving while load balancers notice that this node is not ready.
     pub linger: Duration,
     /// Maximum time for the whole drain, including `linger`.
     pub timeout: Duration,
@@ -32,15 +32,15 @@ pub struct Timeouts {
 /// The progress of a drain.
 #[derive(Copy, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Drained {
-    /// Whether no client is left.
+    /// Whether all clients have disconnected.
     pub done: bool,
-    /// Whether this node still leads, because no other could take over.
+    /// Whether this node is still the leader, because the leadership transfer failed.
     pub leads: bool,
-    /// Requests without an answer yet.
+    /// The number of requests that are still in flight.
     pub waiting: usize,
 }
 
-/// Drains this node. Cheap to clone.
+/// The handle that drains this node. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Drain {
     begun: watch::Sender<bool>,
@@ -48,19 +48,19 @@ pub struct Drain {
     empty: watch::Receiver<bool>,
 }
 
-/// The drain's effects on the other parts of the node.
+/// The channels between a drain and the other parts of the node.
 #[derive(Debug)]
 pub struct Signs {
-    /// Turns true when a drain begins.
+    /// Becomes true when a drain begins.
     pub begun: watch::Receiver<bool>,
-    /// Turns true when the node must serve no more clients.
+    /// Becomes true when the node must stop serving clients.
     pub shut: watch::Receiver<bool>,
-    /// Notified when the last client is gone.
+    /// Set to true by the client port when the last client has disconnected.
     pub empty: watch::Sender<bool>,
 }
 
 impl Drain {
-    /// A node that is not drained.
+    /// Creates the handle and its signals for a node that is not being drained.
     #[must_use]
     pub fn new() -> (Drain, Signs) {
         let (begun, beginning) = watch::channel(false);
@@ -74,32 +74,32 @@ impl Drain {
         (Drain { begun, shut, empty }, signs)
     }
 
-    /// Stops serving clients, for a drain or without one.
+    /// Signals the client ports to stop serving, with or without a drain.
     pub fn shut(&self) {
         self.shut.send_replace(true);
     }
 
-    /// Drains the node, and resolves when its clients are gone or the time is over; unfinished requests then continue. A
-    /// second call waits for the same drain.
+    /// Drains the node. Resolves when all clients have disconnected or the timeout expires; unfinished requests then
+    /// continue. A second call waits for the same drain.
     pub async fn run(&self, requests: &Requests, timeouts: Timeouts) -> Drained {
         let now = Instant::now();
         let (linger, end) = (now + timeouts.linger, now + timeouts.timeout);
         if !self.begun.send_replace(true) {
-            info!(linger = ?timeouts.linger, timeout = ?timeouts.timeout, "draining: this node sends its clients elsewhere");
+            info!(linger = ?timeouts.linger, timeout = ?timeouts.timeout, "drain started");
             tokio::spawn(keep_from_leading(requests.clone()));
         }
         leave_to_another(requests).await;
         sleep(linger.saturating_duration_since(Instant::now())).await;
-        // It may have been a candidate when the drain began, and have become the leader since.
+        // The node may have been a candidate when the drain began, and have become the leader since.
         leave_to_another(requests).await;
         self.shut();
         let mut empty = self.empty.clone();
         let done = matches!(timeout_at(end, empty.wait_for(|empty| *empty)).await, Ok(Ok(_)));
         let waiting = requests.waiting();
         if done {
-            info!("drained: no client is left");
+            info!("drain complete, all clients disconnected");
         } else {
-            warn!(waiting, "the time to drain is over, and clients are left");
+            warn!(waiting, "drain timed out with clients still connected");
         }
         Drained {
             done,
@@ -109,22 +109,22 @@ impl Drain {
     }
 }
 
-/// E4: a leader hands over before it stops, if another node can lead: its clients see a pause of about two round trips.
+/// E4: transfers leadership if this node leads and another node can. Clients see a pause of about two round trips.
 pub async fn leave_to_another(requests: &Requests) {
     if requests.status().role != Role::Leader {
         return;
     }
     match requests.hand_over(None, HAND_OVER).await {
-        Ok(to) => info!(%to, "another node leads"),
-        Err(stayed) => info!(reason = %stayed, "this node is about to stop, and no other node has taken over"),
+        Ok(to) => info!(%to, "leadership transferred before shutdown"),
+        Err(stayed) => info!(reason = %stayed, "leadership transfer before shutdown failed"),
     }
 }
 
-/// Hands leadership over whenever a drained node has it again. Ends with the runtime.
+/// Transfers leadership whenever a drained node is elected again. Runs until the runtime shuts down.
 pub async fn keep_from_leading(requests: Requests) {
     let mut rounds = interval(AGAIN);
     rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    // The drain itself does the first hand-over.
+    // Skip the immediate tick: the drain itself does the first transfer.
     rounds.tick().await;
     loop {
         rounds.tick().await;

@@ -1,11 +1,12 @@
-//! The reaction of a node to damage in its state or its journal, whichever thread detects it.
+//! How a node reacts to damage in its state or journal, whichever thread detects it.
 //!
-//! Peers have the same state. So a damaged state is *condemned*: the node ends with an error, and at its next start sets the state aside and
-//! fetches a peer's snapshot, while its journal keeps its promises and votes. The reaction is the same for damage found by the scrub, a client's
-//! read or the applier: without the mark, the node would restart and fail at the same block for ever.
+//! Peers have the same state, so a damaged state is *condemned*, that is, marked as unusable. The node exits with an
+//! error. At the next start it moves the state aside and fetches a snapshot from a peer, while its journal keeps its
+//! promises and votes. This applies whether the scrub, a client's read or the applier found the damage. Without the
+//! mark, the node would restart and fail at the same block forever.
 //!
-//! No peer has a copy of the journal, which holds the node's own promises. A damaged journal is condemned for good, because a later
-//! start might not read the damaged place and accept it (A6).
+//! The journal holds the node's own promises, so no peer can replace it. A damaged journal is condemned permanently,
+//! because a later start might not read the damaged block and accept the journal (A6).
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -17,19 +18,19 @@ use storage::tables::TablesError;
 use tokio::sync::mpsc;
 use tracing::{error, warn};
 
-/// Handles damage of the state: knows its folder, whether there are peers, and how to end the node. Cheap to clone.
+/// Handles errors of the state: marks it if it is damaged, and stops the node. Cheap to clone.
 #[derive(Clone)]
 pub struct StateGuard {
     dir: PathBuf,
-    /// Whether it is the state of another keyspace than `default`, which the node reopens by itself.
+    /// Whether the state belongs to a keyspace other than `default`, which the node reopens automatically.
     is_keyspace: bool,
     has_peers: Arc<dyn Fn() -> bool + Send + Sync>,
     failed: mpsc::Sender<String>,
 }
 
 impl StateGuard {
-    /// For the state in the data folder `dir`. A message to `failed` ends the node. `has_peers` is called only on damage,
-    /// because members change.
+    /// Creates a handler for the state in the data directory `dir`. A message to `failed` stops the node. `has_peers`
+    /// is called only when damage is found, because the membership can change.
     #[must_use]
     pub fn new(
         dir: &Path,
@@ -44,22 +45,22 @@ impl StateGuard {
         }
     }
 
-    /// For the state of this keyspace; `None` is `default`.
+    /// Sets the keyspace that the state belongs to; `None` means `default`.
     #[must_use]
     pub fn of_keyspace(self, name: Option<&str>) -> StateGuard {
         let is_keyspace = name.is_some();
         StateGuard { is_keyspace, ..self }
     }
 
-    /// The operation `what` on the state failed with `error`: the node ends with the reason and the next steps.
+    /// Reports that the operation `what` failed with `error`. The node exits with the reason and the next steps.
     pub fn met(&self, what: &str, error: &TablesError) {
         let sentence = self.judge(what, error);
-        error!(reason = sentence, "the state cannot be used any more");
-        // Full means that another failure is being reported already.
+        error!(reason = sentence, "fatal state error");
+        // A full channel means that another failure is already being reported.
         let _ = self.failed.try_send(sentence);
     }
 
-    /// Condemns the state if it is damaged, and returns a sentence with the reason for the end.
+    /// Condemns the state if it is damaged, and returns the error message with which the node exits.
     #[must_use]
     pub fn judge(&self, what: &str, error: &TablesError) -> String {
         let dir = self.dir.display();
@@ -69,7 +70,7 @@ impl StateGuard {
         if !(self.has_peers)() {
             return format!(
                 "{what}: the state in {dir} is damaged, and there is no peer to fetch it from: {damage}. `synod disk check \
-                 {dir}` lists all that is wrong; restore a backup as docs/restore.md describes"
+                 {dir}` lists all damage; restore a backup as docs/restore.md describes"
             );
         }
         let restart = if self.is_keyspace {
@@ -90,18 +91,18 @@ impl StateGuard {
     }
 }
 
-/// Handles damage of the journal: knows its folder, and how to end the node. Cheap to clone.
+/// Handles errors of the journal: marks it if it is damaged, and stops the node. Cheap to clone.
 #[derive(Clone)]
 pub struct JournalGuard {
     node: NodeId,
-    /// Its keyspace, unless that is `default`.
+    /// The journal's keyspace; `None` for `default`.
     keyspace: Option<String>,
     dir: PathBuf,
     failed: mpsc::Sender<String>,
 }
 
 impl JournalGuard {
-    /// For the journal of `node` in the data folder `dir`. A message to `failed` ends the node.
+    /// Creates a handler for the journal of `node` in the data directory `dir`. A message to `failed` stops the node.
     #[must_use]
     pub fn new(node: NodeId, dir: &Path, failed: mpsc::Sender<String>) -> JournalGuard {
         JournalGuard {
@@ -112,19 +113,20 @@ impl JournalGuard {
         }
     }
 
-    /// For the journal of this keyspace; `None` is `default`.
+    /// Sets the keyspace that the journal belongs to; `None` means `default`.
     #[must_use]
     pub fn of_keyspace(self, name: Option<&str>) -> JournalGuard {
         let keyspace = name.map(str::to_owned);
         JournalGuard { keyspace, ..self }
     }
 
-    /// The next step, if it differs from that for the journal of `default`.
+    /// Returns the recovery instructions for a keyspace other than `default`.
     fn keyspace_remedy(&self) -> Option<String> {
         self.keyspace.as_ref().map(|name| keyspace_readmission(self.node, name))
     }
 
-    /// The operation `what` found the journal damaged, as described in `damage`: no start opens it any more, and the node ends.
+    /// Reports that the operation `what` found `damage` in the journal. The node exits, and no later start opens the
+    /// journal.
     pub fn damaged(&self, what: &str, damage: &str) {
         let dir = self.dir.display();
         let kept = match Store::condemn_journal(&self.dir, damage) {
@@ -132,14 +134,15 @@ impl JournalGuard {
             Err(error) => format!(" (this could not be recorded for the next start: {error})"),
         };
         let remedy = self.keyspace_remedy().unwrap_or_else(|| {
-            "Leave it stopped and keep the folder; docs/node-down.md, \"A node that must not vote\", tells how it comes back".to_owned()
+            "Leave it stopped and keep the folder; docs/node-down.md, \"A node that must not vote\", explains how to rejoin it".to_owned()
         });
         self.end(format!(
             "{what}: the journal in {dir} is damaged, so this node must not vote any more: {damage}{kept}. {remedy}"
         ));
     }
 
-    /// A10: a peer has recorded a larger extent of the journal: no start opens it any more, and the node ends.
+    /// A10: reports that a peer remembers a higher watermark than this journal has. The node exits, and no later start
+    /// opens the journal.
     pub fn outdated(&self, peer: NodeId, remembered: Extent, held: Extent) {
         let dir = self.dir.display();
         let found = format!(
@@ -148,46 +151,46 @@ impl JournalGuard {
             held.promised, held.chosen, remembered.promised, remembered.chosen
         );
         if let Err(error) = Store::condemn_journal(&self.dir, &found) {
-            // The next start gives the same error.
-            warn!(%error, "this could not be recorded for the next start");
+            // The next start will detect the same problem again.
+            warn!(%error, "failed to mark the journal as outdated");
         }
         self.end(format!(
-            "the journal in {dir} is not this node's last: {found}. It has forgotten later promises and votes, so this node must not vote any \
+            "the journal in {dir} is outdated: {found}. It has forgotten later promises and votes, so this node must not vote any \
              more. {}",
             self.keyspace_remedy().unwrap_or_else(|| readmission(self.node))
         ));
     }
 
-    /// The operation `what` cannot read the journal, which may still be whole: the node ends.
+    /// Reports that the operation `what` cannot read the journal, which may still be intact. The node exits.
     pub fn unreadable(&self, what: &str, reason: &str) {
         self.end(format!(
-            "{what}: the journal in {} cannot be read: {reason}. The journal may be whole: `synod disk check` reads all of it",
+            "{what}: the journal in {} cannot be read: {reason}. The journal may be intact: `synod disk check` reads all of it",
             self.dir.display()
         ));
     }
 
     fn end(&self, sentence: String) {
-        error!(reason = sentence, "the journal cannot be used any more");
-        // Full means that another failure is being reported already.
+        error!(reason = sentence, "fatal journal error");
+        // A full channel means that another failure is already being reported.
         let _ = self.failed.try_send(sentence);
     }
 }
 
-/// The commands that bring back a node whose disk must not be used any more.
+/// Returns the instructions for rejoining a node whose disk must no longer be used.
 pub fn readmission(node: NodeId) -> String {
     format!(
-        "Ask a running node for a join document, and start this node with it on an empty folder:\n  \
-         synod member replace {node} --endpoint HOST:PORT --out join.toml\n  \
+        "Get a join document from a running node, and start this node with it on an empty folder:\n  \
+         synod member replace {node} --endpoints HOST:PORT --out join.toml\n  \
          synod start --settings FILE --join join.toml"
     )
 }
 
-/// The command that brings back a node whose journal of one keyspace must not be used any more.
+/// Returns the instructions for rejoining one keyspace whose journal must no longer be used.
 #[must_use]
 pub fn keyspace_readmission(node: NodeId, name: &str) -> String {
     format!(
         "Only the keyspace {name} is affected, and the node may keep running: `synod member replace {node} --keyspace {name}` \
-         brings it back there"
+         rejoins it to that keyspace"
     )
 }
 
@@ -199,7 +202,7 @@ mod tests {
         let dir = tempfile::tempdir().expect("a folder");
         let (failed, mut failures) = mpsc::channel(1);
         StateGuard::new(dir.path(), move || has_peers, failed).met("a client's read", error);
-        let sentence = failures.try_recv().expect("the node ends");
+        let sentence = failures.try_recv().expect("the failure is reported");
         (sentence, dir.path().join("state.condemned").exists())
     }
 

@@ -1,24 +1,24 @@
 //! # `engine`: the threads and tasks that run one log
 //!
-//! The crates below decide (`paxos`) and store (`storage`); this one gives them time, peers and clients. It opens no port and no
-//! folder: `server` puts its parts together.
+//! The lower crates implement consensus (`paxos`) and storage (`storage`). This crate connects them to time, peers and
+//! clients. It opens no port and no directory: `server` assembles its parts.
 //!
-//! | module | job |
+//! | module | purpose |
 //! |---|---|
-//! | [`driver`] | feeds the core, carries out its effects, applies what is chosen; begin here |
-//! | [`requests`] | proposals and read barriers of clients, on their way to the core and back |
-//! | [`shares`] | turns of busy keyspaces beside quiet ones, and limits of writes |
-//! | [`leases`] | renewal and expiry of clients' leases |
-//! | [`snapshots`] | sends and receives whole states |
-//! | [`present`] | the state, which a snapshot may replace |
-//! | [`guard`], [`scrub`] | answer damage on the disk, and look for it |
-//! | [`drain`] | takes leadership and clients away before a stop |
-//! | [`builds`] | what the builds of all members can read |
-//! | [`probes`] | whether the node is alive and ready |
-//! | [`allowance`] | open files, shared among keyspaces and clients |
-//! | [`capacity`] | the disk space of all members, for bulk writes through the log |
-//! | [`slow_requests`] | warns of slow requests, and says where their time went |
-//! | [`metrics`] | all counters and gauges but the transport's |
+//! | [`driver`] | feeds the core, executes its outputs, applies chosen entries; start reading here |
+//! | [`requests`] | passes client proposals and read barriers to the core, and returns the responses |
+//! | [`throttle`] | throttles busy keyspaces in favour of quiet ones, and enforces write rate limits |
+//! | [`leases`] | renews and expires client leases |
+//! | [`snapshots`] | sends and receives snapshots of the state |
+//! | [`current_state`] | gives access to the state, which a snapshot may replace |
+//! | [`guard`], [`scrub`] | handle disk corruption, and search for it |
+//! | [`drain`] | moves leadership and clients away before a shutdown |
+//! | [`peer_versions`] | checks that all members support a feature |
+//! | [`probes`] | liveness and readiness checks |
+//! | [`resource_limits`] | shares open files and threads between keyspaces and clients |
+//! | [`capacity`] | checks the disk space of all members before bulk writes |
+//! | [`slow_requests`] | logs slow requests with a breakdown of their time |
+//! | [`metrics`] | all metrics except those of the transport |
 
 pub mod allowance;
 pub mod builds;
@@ -36,7 +36,7 @@ pub mod shares;
 pub mod slow_requests;
 pub mod snapshots;
 
-// A node cannot be built with the feature `mutants` of the core, even if cargo unifies features.
+// Fail the build if the core has the feature `mutants`, which cargo's feature unification could enable by accident.
 const _: () = assert!(
     !paxos::MUTABLE,
     "the feature `mutants` of `paxos` is for tests: build the node without it"

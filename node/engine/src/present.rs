@@ -1,7 +1,7 @@
-//! Access to the present state.
+//! Access to the current state of a log.
 //!
-//! A node that installs a peer's snapshot closes its state before it opens the new one (C3), while readers and maintenance
-//! threads continue. So they get the state here for each read, and release it afterwards.
+//! A node that installs a snapshot closes its state before it opens the new one (C3), while readers and background
+//! threads keep running. So they borrow the state here for each read, and release it afterwards.
 
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::time::Duration;
@@ -11,7 +11,7 @@ use storage::machine::auth::Auth;
 use storage::machine::{Alarms, Copied, Keyspaces, Leaves, Reader, Revision, Stretch, Wanted};
 use storage::tables::{RocksTables, TablesError};
 
-/// The interval at which waiting requests check for the next state.
+/// How often a waiting reader checks whether the next state is open.
 const NAP: Duration = Duration::from_millis(2);
 
 /// The handle to the state of one log.
@@ -24,42 +24,42 @@ pub struct Present {
 struct Now {
     /// `None` while the state is being replaced.
     reader: Option<Reader<RocksTables>>,
-    /// The number of states so far, including this one.
+    /// The number of states opened so far, including the current one.
     count: u64,
-    /// There will be no other state.
+    /// Whether the node is stopping, so that no further state will be opened.
     ended: bool,
-    /// The last values of the previous state.
+    /// This field and the next three hold the last values of the previous state.
     revision: i64,
     applied: Slot,
     auth: Arc<Auth>,
     alarms: Arc<Alarms>,
-    /// The applied slot before the replacement, or the one being applied then.
+    /// The highest slot that clients may have seen applied before the current state was opened.
     had: Slot,
 }
 
-/// Why there is no state to read.
+/// The reason why no state can be read.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
 pub enum Absent {
-    /// The next one is not open yet, and the caller does not wait for it.
+    /// The next state is not open yet, and the caller no longer waits for it.
     Unwanted,
-    /// There will be none: the node stops.
+    /// The node is stopping, so there will be no next state.
     Ended,
 }
 
 impl Present {
-    /// Sets a newly opened state. Its journal has `chosen` as the chosen prefix.
+    /// Sets a newly opened state. `chosen` is the chosen prefix of its journal.
     pub fn begin(&self, reader: Reader<RocksTables>, chosen: Slot) {
         let mut now = self.write();
         now.had = match now.count {
             0 => chosen,
-            // No read here has seen chosen slots that were not applied.
+            // Reads on this node have seen only applied slots, so the chosen prefix does not matter.
             _ => now.had.max(now.applied),
         };
         now.reader = Some(reader);
         now.count += 1;
     }
 
-    /// Announces that the state will be closed; long reads are interrupted, and continue with the next state.
+    /// Withdraws the state so that it can be closed. Long reads are interrupted, and continue on the next state.
     pub fn leave(&self) {
         let mut now = self.write();
         let Some(reader) = now.reader.take() else { return };
@@ -71,16 +71,18 @@ impl Present {
         reader.interrupt();
     }
 
-    /// Announces that the state will be closed, and that no other comes.
+    /// Withdraws the state permanently.
     pub fn end(&self) {
         self.write().ended = true;
         self.leave();
     }
 
-    /// The state, to be held for one read only. Waits for the next one while `wanted` returns true, so only a thread that may block may wait.
+    /// Returns a reader of the state, which must be held for one read only. While the state is being replaced, this
+    /// blocks for as long as `wanted` returns true.
     ///
     /// # Errors
-    /// [`Absent`].
+    /// Returns [`NoStateError::Cancelled`] if `wanted` returns false, and [`NoStateError::Stopped`] if the node is
+    /// stopping.
     pub fn reader(&self, wanted: Wanted<'_>) -> Result<Reader<RocksTables>, Absent> {
         loop {
             let now = self.read();
@@ -98,19 +100,19 @@ impl Present {
         }
     }
 
-    /// Whether one state is being replaced by another, or the node stops.
+    /// Returns whether no state is open, because it is being replaced or the node is stopping.
     #[must_use]
     pub fn is_away(&self) -> bool {
         self.read().reader.is_none()
     }
 
-    /// How many states there were, this one included.
+    /// Returns the number of states opened so far, including the current one.
     #[must_use]
     pub fn count(&self) -> u64 {
         self.read().count
     }
 
-    /// The store's revision; it never goes back.
+    /// Returns the store's revision, which never decreases.
     #[must_use]
     pub fn revision(&self) -> Revision {
         let now = self.read();
@@ -118,13 +120,13 @@ impl Present {
         Revision(revision)
     }
 
-    /// Every slot up to here is applied.
+    /// Returns the last applied slot.
     #[must_use]
     pub fn applied(&self) -> Slot {
         self.read().applied()
     }
 
-    /// Users and roles.
+    /// Returns the users and roles.
     #[must_use]
     pub fn auth(&self) -> Arc<Auth> {
         let now = self.read();
@@ -144,35 +146,34 @@ impl Present {
         }
     }
 
-    /// The progress of the copy; `None` if this state is none, or there is no state.
+    /// Returns the progress of a restore or migration into this state; `None` if there never was one, or no state is
+    /// open.
     #[must_use]
     pub fn copied(&self) -> Option<Arc<Copied>> {
         self.read().reader.as_ref().and_then(Reader::copied)
     }
 
-    /// The list of keyspaces; `None` while there is no state.
+    /// Returns the keyspace catalogue, or `None` while no state is open.
     #[must_use]
     pub fn keyspaces(&self) -> Option<Arc<Keyspaces>> {
         self.read().reader.as_ref().map(Reader::keyspaces)
     }
 
-    /// The list of leaves; `None` while there is no state.
+    /// Returns the maintenance permits, or `None` while no state is open.
     #[must_use]
     pub fn leaves(&self) -> Option<Arc<Leaves>> {
         self.read().reader.as_ref().map(Reader::leaves)
     }
 
-    /// Whether the state includes everything that was read before, and every slot up to `required`.
+    /// Returns whether the state includes everything that clients have read here before, and every slot up to
+    /// `required`.
     #[must_use]
     pub fn is_whole(&self, required: Slot) -> bool {
         let now = self.read();
         now.applied() >= now.had.max(required)
     }
 
-    /// [`Reader::examine`]; nothing while there is no state.
-    ///
-    /// # Errors
-    /// [`TablesError`].
+    /// Calls [`Reader::examine`]. Returns `None` while no state is open.
     pub fn examine(&self, from: &[u8], max_bytes: u64) -> Result<Option<Stretch>, TablesError> {
         let Ok(reader) = self.reader(&|| false) else {
             return Ok(None);
@@ -183,10 +184,7 @@ impl Present {
         }
     }
 
-    /// [`Reader::sound`]; all is well while there is no state.
-    ///
-    /// # Errors
-    /// [`TablesError`].
+    /// Calls [`Reader::sound`]. Succeeds while no state is open.
     pub fn sound(&self) -> Result<(), TablesError> {
         self.reader(&|| false).map_or(Ok(()), |reader| reader.sound())
     }

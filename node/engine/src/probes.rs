@@ -1,7 +1,8 @@
-//! The checks and answers of `/livez` and `/readyz`, at the port for operators and at the port for clients.
+//! The checks and responses of `/livez` and `/readyz`, on the admin port and on the client port.
 //!
-//! * `/livez`: the driver runs. It never depends on peers, because a restart does not repair a network.
-//! * `/readyz`: this node has read its disk, is nearly up to date, and has opened its keyspaces ([`Awaited`]). The port for clients adds etcd's checks, which need a quorum.
+//! * `/livez`: the driver is running. Liveness never depends on peers, because a restart does not repair a network.
+//! * `/readyz`: this node has recovered from disk, is nearly up to date, and has opened its keyspaces
+//!   ([`StartingKeyspaces`]). The client port adds etcd's checks, which need a quorum.
 //!
 //! As in etcd, `?verbose` lists every check, `?exclude=NAME` skips one, and `/livez/NAME` or `/readyz/NAME` runs only one.
 
@@ -91,13 +92,13 @@ impl From<tonic::Status> for ProbeError {
     }
 }
 
-/// The name in the path of a request, if there is one.
+/// The name of a single check from the request path, if there is one.
 pub type Only = Option<Path<String>>;
 
-/// The query of the URL.
+/// The query parameters of the request.
 pub type UrlQuery = Query<Vec<(String, String)>>;
 
-/// The checks that a request selects.
+/// The checks that a probe request selects.
 pub struct Asked {
     only: Option<String>,
     query: Vec<(String, String)>,
@@ -110,12 +111,12 @@ impl Asked {
         Asked { only, query }
     }
 
-    /// Whether the path names a check.
+    /// Returns whether the path names a single check.
     pub fn is_single(&self) -> bool {
         self.only.is_some()
     }
 
-    /// Whether this check is selected.
+    /// Returns whether this check is selected.
     pub fn wants(&self, check: &str) -> bool {
         match &self.only {
             Some(only) => only == check,
@@ -123,15 +124,11 @@ impl Asked {
         }
     }
 
-    /// The answer for these results.
+    /// Builds the HTTP response from the results of the checks.
     pub fn answer(&self, mut checks: Vec<Check>) -> Response {
         checks.retain(|(name, _)| self.wants(name));
         if checks.is_empty() && self.only.is_some() {
-            return (
-                StatusCode::NOT_FOUND,
-                "there is no such check: ask with ?verbose for all\n",
-            )
-                .into_response();
+            return (StatusCode::NOT_FOUND, "no such check; ?verbose lists all checks\n").into_response();
         }
         let mut text = String::new();
         for (name, result) in &checks {
@@ -151,7 +148,7 @@ impl Asked {
     }
 }
 
-/// The checks of `/livez`.
+/// Runs the liveness checks.
 pub fn live_checks(status: &NodeStatus) -> Vec<Check> {
     let age = status.published.map(|at| at.elapsed());
     let turning = match age {
@@ -161,7 +158,7 @@ pub fn live_checks(status: &NodeStatus) -> Vec<Check> {
     vec![("driver", turning)]
 }
 
-/// The checks of readiness, in addition to those of liveness.
+/// Runs the checks that readiness adds to those of liveness.
 pub fn ready_checks(status: &NodeStatus, ready_lag: u64) -> Vec<Check> {
     let disk = status.disk;
     let space = if disk.enough {
@@ -189,7 +186,8 @@ pub fn ready_checks(status: &NodeStatus, ready_lag: u64) -> Vec<Check> {
     ]
 }
 
-/// Whether a log has read its disk and is nearly up to date: the checks of readiness that a start passes by itself.
+/// Returns whether a log has recovered from disk and is nearly up to date. These are the readiness checks that a
+/// starting node passes without intervention.
 pub fn has_started(status: &NodeStatus, ready_lag: u64) -> bool {
     recovered(status).is_ok() && caught_up(status, ready_lag).is_ok()
 }

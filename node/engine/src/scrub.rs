@@ -1,15 +1,17 @@
-//! The scrub: continuously reads all data on the disk, slowly, to find damage while other nodes still have the data.
+//! The scrub: slowly and continuously reads all data on disk, to find damage while other nodes still have the data.
 //!
-//! One thread reads the journal's entries and then the state's rows, past the caches, at a low rate, and pauses
-//! between two passes. Every checksum is verified. The kind of damage decides the reaction of the node:
+//! One thread reads the journal's entries and then the state's rows, bypassing the caches, at a low rate and with a
+//! pause between passes. Every checksum is verified. The node's reaction depends on the kind of damage:
 //!
-//! * **The journal** is damaged: the node stops, and no start opens it again. Promises may be lost, so it must not vote (A6), and a start might
-//!   not read the damaged place. This includes slots that all members have applied, although they will not be read again: RocksDB's next
-//!   compaction would fail at the same block, and stop all writes. It is better to stop now, with an explanation.
-//! * **The state** is damaged: it is condemned, and the node stops. At the next start it sets the state aside and fetches a peer's
-//!   snapshot; promises and votes are in the journal, so it continues to vote. A node without peers keeps its state.
-//! * **A row has invalid content but a correct checksum**: it is only logged and counted. All nodes would have the same row, and if all
-//!   of them condemned their states, no node could serve a snapshot.
+//! * **The journal is damaged**: the node stops, and no later start opens the journal. Promises may be lost, so the
+//!   node must not vote (A6), and a start might not read the damaged block. This also applies to slots that all members
+//!   have applied and nobody will read again: RocksDB's next compaction would fail at the same block and stop all
+//!   writes. It is better to stop now, with an explanation.
+//! * **The state is damaged**: it is marked as unusable, and the node stops. At the next start the node moves the state
+//!   aside and fetches a snapshot. Promises and votes are in the journal, so the node continues to vote. A node without
+//!   peers keeps its state.
+//! * **A row has invalid content but a correct checksum**: this is only logged and counted. All nodes would have the
+//!   same row, and if all of them discarded their states, no node could serve a snapshot.
 
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -28,16 +30,16 @@ use crate::guard::{JournalGuard, StateGuard};
 use crate::metrics::ScrubMetrics;
 use crate::present::Present;
 
-/// Bytes read in one step; then the thread waits until the rate allows more.
+/// The number of bytes read in one step, after which the thread waits for the rate limit.
 const PIECE: u64 = 256 << 10;
 
-/// Pause after a start, when the node has more urgent reads.
+/// The delay before the first pass, because a starting node has more urgent reads.
 const WARM_UP: Duration = Duration::from_secs(60);
 
-/// Interval of checks for the next state, while the state is being replaced.
+/// How often the scrub checks for the next state while the state is being replaced.
 const AWAY: Duration = Duration::from_millis(100);
 
-/// The scrub's input, and the receivers of its results.
+/// Everything that the scrub reads from and reports to.
 pub struct Parts {
     /// The journal.
     pub journal: Arc<Journal>,
@@ -47,7 +49,7 @@ pub struct Parts {
     pub journal_guard: JournalGuard,
     /// Handles a damaged state.
     pub guard: StateGuard,
-    /// The speed and the pauses.
+    /// The rate limit and the pause between passes.
     pub settings: ScrubSettings,
     /// The counters.
     pub metrics: ScrubMetrics,
@@ -55,12 +57,12 @@ pub struct Parts {
     pub progress: Arc<ScrubProgress>,
 }
 
-/// Written by the scrub, read by the node's status.
+/// The scrub's progress, shared between its thread and the status publisher.
 #[derive(Default)]
 pub struct ScrubProgress(Mutex<ScrubStatus>);
 
 impl ScrubProgress {
-    /// The present progress.
+    /// Returns the current progress.
     #[must_use]
     pub fn now(&self) -> ScrubStatus {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
@@ -71,14 +73,14 @@ impl ScrubProgress {
     }
 }
 
-/// The scrub's thread, if there is one. Dropping it ends it at the next piece.
+/// The handle of the scrub thread, if the scrub is enabled. Dropping it stops the thread after the current step.
 pub struct Scrub {
     _worker: Option<Worker>,
 }
 
-/// Why a pass ended early.
+/// The reason why a pass ended early.
 enum Cut {
-    /// The node stops.
+    /// The node is stopping.
     Stopped,
     /// The journal is damaged.
     Journal(String),
@@ -89,10 +91,7 @@ enum Cut {
 }
 
 impl Scrub {
-    /// Starts the scrub, unless it is turned off.
-    ///
-    /// # Errors
-    /// The system's error if there can be no thread.
+    /// Starts the scrub thread, unless the scrub is disabled.
     pub fn start(parts: Parts) -> std::io::Result<Scrub> {
         let worker = match parts.settings.rate_limit {
             None => None,
@@ -123,7 +122,7 @@ impl ScrubThread<'_> {
                     info!(
                         bytes,
                         seconds = begun.elapsed().as_secs(),
-                        "the whole disk was read and has no damage"
+                        "scrub pass complete, no damage found"
                     );
                 }
                 Err(Cut::Stopped) => return,
@@ -153,7 +152,7 @@ impl ScrubThread<'_> {
         self.wait(turn - now)
     }
 
-    /// Every chosen slot: later ones are still in memory.
+    /// Verifies the journal up to the applied slot. Later slots are still in memory.
     fn pass_journal(&self) -> Result<u64, Cut> {
         let journal = &self.parts.journal;
         let trimmed = || journal.trimmed().map_err(|error| Cut::Unreadable(error.to_string()));
@@ -166,10 +165,10 @@ impl ScrubThread<'_> {
                     let bytes = values.iter().map(|value| value.size() as u64).sum::<u64>();
                     next = Slot(next.0 + values.len() as u64);
                     sum += bytes;
-                    // Empty slots count a little, too.
+                    // Count at least one byte per slot, so that empty slots are rate-limited too.
                     self.spend("journal", bytes.max(values.len() as u64))?;
                 }
-                // It may have been trimmed meanwhile.
+                // The slot may have been trimmed in the meantime.
                 Err(LoadError::Missing { slot }) => match trimmed()?.next() {
                     begin if begin > next => next = begin,
                     _ => return Err(Cut::Journal(format!("slot {slot} is missing from the journal"))),
@@ -186,7 +185,7 @@ impl ScrubThread<'_> {
         let (mut from, mut sum, mut count) = (Vec::new(), 0, 0);
         loop {
             if std::mem::replace(&mut count, state.count()) != count {
-                // A new state is read from its beginning.
+                // The state was replaced, so start again from its first row.
                 from.clear();
             }
             let Some(stretch) = state.examine(&from, PIECE).map_err(Cut::State)? else {
@@ -194,10 +193,7 @@ impl ScrubThread<'_> {
                 continue;
             };
             if let Some(fault) = stretch.fault {
-                error!(
-                    fault,
-                    "the state has rows that the state machine does not write; they stay"
-                );
+                error!(fault, "scrub found invalid rows in the state, leaving them in place");
                 self.fault("state");
             }
             sum += stretch.bytes;
@@ -224,7 +220,7 @@ impl ScrubThread<'_> {
     }
 
     fn give_up(&self, cut: Cut) {
-        let who = "the scrub has read the disk";
+        let who = "scrub";
         match cut {
             Cut::Stopped => {}
             Cut::Journal(what) => {
@@ -276,7 +272,7 @@ mod tests {
             failed: Box::new(|error| panic!("{error}")),
         };
         let mut settings = StoreSettings::default();
-        // So small that most entries are in sorted files.
+        // A small memtable puts most entries into SST files.
         settings.journal.memtable_bytes = 64 << 10;
         let mut store = Store::open(dir, &identity, settings, hooks, &Registry::new()).expect("a fresh store");
         for slot in 1..=SLOTS {
@@ -329,7 +325,7 @@ mod tests {
         (parts, failures)
     }
 
-    /// A scrub that runs on request.
+    /// Runs `scrub` with a scrub thread's state, without starting a thread.
     fn scrubbing<R>(parts: Parts, scrub: impl FnOnce(ScrubThread<'_>) -> R) -> R {
         let (_stop, stopped) = sync_channel(1);
         scrub(ScrubThread {
@@ -338,12 +334,13 @@ mod tests {
         })
     }
 
-    /// The findings of a pass.
+    /// Runs a pass that must fail, and returns its error.
     fn cut(work: &ScrubThread<'_>) -> Cut {
-        work.pass().map_or_else(|cut| cut, |_| panic!("the disk is not whole"))
+        work.pass()
+            .map_or_else(|cut| cut, |_| panic!("the pass missed the damage"))
     }
 
-    /// Damages the middle of every sorted file of a folder, while the store has it open.
+    /// Corrupts the middle of every SST file in a directory, while the store has it open.
     fn rot(dir: &Path) {
         use std::os::unix::fs::FileExt;
         let mut spoilt = 0;
@@ -365,7 +362,7 @@ mod tests {
         let (parts, mut failures) = node(dir.path(), true);
         scrubbing(parts, |work| {
             let Ok(bytes) = work.pass() else {
-                panic!("the disk is whole")
+                panic!("the pass found damage on an intact disk")
             };
             assert!(bytes > 2 * SLOTS * 1600, "journal and state were read: {bytes}");
             work.completed();
@@ -382,7 +379,7 @@ mod tests {
         scrubbing(parts, |work| {
             rot(&dir.path().join("state"));
             work.give_up(cut(&work));
-            let said = failures.try_recv().expect("it says so");
+            let said = failures.try_recv().expect("the failure is reported");
             assert!(
                 said.contains("the state in") && said.contains("fetches a peer's"),
                 "{said}"
@@ -390,7 +387,7 @@ mod tests {
             assert!(dir.path().join("state.condemned").exists());
             rot(&dir.path().join("journal"));
             work.give_up(cut(&work));
-            let said = failures.try_recv().expect("it says so");
+            let said = failures.try_recv().expect("the failure is reported");
             assert!(said.contains("must not vote any more"), "{said}");
             let kept = std::fs::read_to_string(dir.path().join("journal.condemned")).expect("the next start knows");
             assert!(said.contains(&kept), "{kept}");
@@ -406,7 +403,12 @@ mod tests {
             rot(&dir.path().join("state"));
             work.give_up(cut(&work));
         });
-        assert!(failures.try_recv().expect("it says so").contains("no peer"));
+        assert!(
+            failures
+                .try_recv()
+                .expect("the failure is reported")
+                .contains("no peer")
+        );
         assert!(!dir.path().join("state.condemned").exists());
     }
 

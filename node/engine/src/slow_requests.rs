@@ -1,7 +1,7 @@
-//! The warning about a slow request, which says where its time went.
+//! Logs a warning about a slow request, with a breakdown of its time.
 //!
-//! A request measures its own stages. Commits, fsyncs and applies serve whole batches, so the driver notes the slow ones for the log, and the
-//! warning has the longest of each kind that ended during the request.
+//! A request measures its own stages. Commits, fsyncs and applies serve whole batches, so the driver records the slow
+//! ones per log, and the warning shows the longest of each kind that finished during the request.
 
 use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -15,40 +15,40 @@ use tracing::warn;
 
 use crate::requests::Requests;
 
-/// At most one warning in this time, for each keyspace.
+/// The minimum time between two warnings of one keyspace.
 const WARNING_INTERVAL: Duration = Duration::from_secs(5);
 
-/// A step of the log is noted from this part of the threshold on.
+/// A step is recorded if it takes at least the threshold divided by this number.
 const NOTED_FRACTION: u32 = 10;
 
 /// The number of slow steps that are kept.
 const MAX_STEPS: usize = 256;
 
-/// The number of unfinished writes, and of unapplied slots, whose start is kept.
+/// The maximum number of unfinished writes, and of unapplied slots, whose start times are kept.
 const MAX_PENDING: usize = 4096;
 
-/// Work of the log that requests wait for.
+/// A step of the log that requests wait for.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 enum Step {
-    /// From the proposal of a slot to the vote of this node, which completed its quorum.
+    /// From proposing a slot until the vote that completed its quorum, which came from the given node.
     Quorum(NodeId),
-    /// From a write to the journal to its fsync.
+    /// From submitting a write to the journal until its fsync.
     Fsync,
-    /// From the choice of a slot to its application.
+    /// From choosing a slot until it is applied.
     Apply,
 }
 
-/// The slow requests of one log.
+/// Records the slow steps of one log, and rate-limits its warnings.
 pub struct SlowRequests {
     keyspace: String,
-    /// Zero turns the warning off.
+    /// The duration from which a request is slow. Zero disables the warning.
     threshold: Duration,
     state: Mutex<State>,
 }
 
 #[derive(Default)]
 struct State {
-    /// Each with its end and its duration, the oldest first.
+    /// The slow steps with their end times and durations, oldest first.
     steps: VecDeque<(Step, Instant, Duration)>,
     warned: Option<Instant>,
     /// Slow requests since the last warning.
@@ -56,7 +56,7 @@ struct State {
 }
 
 impl SlowRequests {
-    /// For the log with these settings.
+    /// Creates the recorder for the log with these settings.
     #[must_use]
     pub fn new(settings: &Settings) -> SlowRequests {
         SlowRequests {
@@ -67,11 +67,11 @@ impl SlowRequests {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        // It stays valid after a panic.
+        // The state stays valid after a panic.
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A slot was chosen `took` after its proposal, with the vote of `last`.
+    /// Records that a slot was chosen `took` after its proposal, by the vote of `last`.
     pub(crate) fn note_quorum(&self, took: Duration, last: NodeId) {
         self.note(Step::Quorum(last), took);
     }
@@ -89,7 +89,7 @@ impl SlowRequests {
 }
 
 impl State {
-    /// The number of suppressed warnings, if the next one is due.
+    /// Returns the number of suppressed warnings if another warning may be logged now, and `None` otherwise.
     fn admit_warning(&mut self, now: Instant) -> Option<u64> {
         if self.warned.is_some_and(|warned| now < warned + WARNING_INTERVAL) {
             self.suppressed += 1;
@@ -99,7 +99,7 @@ impl State {
         Some(std::mem::take(&mut self.suppressed))
     }
 
-    /// The longest step of a kind that has ended since then.
+    /// Returns the longest step of a kind that finished at or after `since`.
     fn longest(&self, since: Instant, is_kind: impl Fn(Step) -> bool) -> Option<(Step, Duration)> {
         let steps = self
             .steps
@@ -119,21 +119,21 @@ pub struct StepTimer {
 }
 
 impl StepTimer {
-    /// The writes from `first` on go to the journal.
+    /// Records that the writes starting at `first` were submitted to the journal.
     pub(crate) fn begin_write(&mut self, first: WriteId) {
         if self.writes.len() < MAX_PENDING {
             self.writes.push_back((first, Instant::now()));
         }
     }
 
-    /// A slot goes to the applier.
+    /// Records that a slot was passed to the applier.
     pub(crate) fn begin_apply(&mut self, slot: Slot) {
         if self.slots.len() < MAX_PENDING {
             self.slots.push_back((slot, Instant::now()));
         }
     }
 
-    /// Notes the step that `input` ends, if any.
+    /// Records the step that `input` completes, if any.
     pub(crate) fn observe(&mut self, input: &Input, slow: &SlowRequests) {
         let ended = match input {
             Input::Persisted(write) => finish(&mut self.writes, *write).map(|took| (Step::Fsync, took)),
@@ -146,7 +146,7 @@ impl StepTimer {
     }
 }
 
-/// Removes all up to `last`; returns the age of the oldest of them.
+/// Removes all entries up to `last`, and returns the age of the oldest one.
 fn finish<T: Ord + Copy>(pending: &mut VecDeque<(T, Instant)>, last: T) -> Option<Duration> {
     let done = pending.partition_point(|(id, _)| *id <= last);
     pending.drain(..done).next().map(|(_, begun)| begun.elapsed())
@@ -155,7 +155,7 @@ fn finish<T: Ord + Copy>(pending: &mut VecDeque<(T, Instant)>, last: T) -> Optio
 /// The stages of a request, in their order.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub enum Stage {
-    /// It waits for its keyspace's limit of writes, or for its turn.
+    /// The request waits for the write rate limit or for throttling.
     Queue,
     /// A write is committed and applied, or the state is confirmed for a linearizable read.
     Consensus,
@@ -163,7 +163,7 @@ pub enum Stage {
     Read,
 }
 
-/// Measures one request. Dropping it logs the warning if the request was slow, also if its client has given up.
+/// Measures one request. Dropping it logs a warning if the request was slow, even if its client has disconnected.
 pub struct RequestTimer<'r> {
     slow: Option<&'r SlowRequests>,
     requests: &'r Requests,
@@ -175,7 +175,7 @@ pub struct RequestTimer<'r> {
 }
 
 impl<'r> RequestTimer<'r> {
-    /// Begins in [`Stage::Queue`], for a request of so many `bytes` to the log of `requests`.
+    /// Starts timing a request of `bytes` bytes in [`RequestStage::Queue`].
     #[must_use]
     pub fn start(
         slow: Option<&'r SlowRequests>,
@@ -204,7 +204,7 @@ impl<'r> RequestTimer<'r> {
 
     fn warn(&self, slow: &SlowRequests, now: Instant) {
         let status = self.requests.status();
-        // An administrator has allowed writes to wait for that long.
+        // With local reads, an administrator has allowed writes to be delayed by `write_within`.
         if now - self.begun < slow.threshold + Duration::from_millis(status.reads.write_within_ms) {
             return;
         }

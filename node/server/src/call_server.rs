@@ -1,4 +1,4 @@
-//! Answers the [calls](crate::calls) of other nodes.
+//! Serves the [calls](crate::calls) of other nodes.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use crate::self_join::Sponsor;
 /// Maximum number of calls that are answered at the same time. Further ones wait in the transport's queue.
 const MAX_CONCURRENT_CALLS: usize = 32;
 
-/// Ends with the transport. Without a `sponsor` this node admits no empty disks.
+/// Serves calls until the transport shuts down. Without a join handler, this node admits no nodes with empty disks.
 pub(crate) async fn run(mut calls: mpsc::Receiver<Call>, logs: Logs, sponsor: Option<Arc<Sponsor>>) {
     let permits = Arc::new(Semaphore::new(MAX_CONCURRENT_CALLS));
     while let Ok(permit) = permits.clone().acquire_owned().await
@@ -27,30 +27,33 @@ pub(crate) async fn run(mut calls: mpsc::Receiver<Call>, logs: Logs, sponsor: Op
                 match (question, &sponsor) {
                     (Ok(Question::HasRun), _) => has_run(&logs.default.status(), from.node),
                     (Ok(Question::Admit(applicant)), Some(sponsor)) => sponsor.admit(from, applicant).await,
-                    (Ok(Question::Admit(_)), None) => Answer::Later("its self_join.role is not set".to_owned()),
+                    (Ok(Question::Admit(_)), None) => {
+                        Answer::Later("self_join.role is not set on that node".to_owned())
+                    }
                     (Ok(Question::Voters(names)), _) => Answer::Voters(logs.voters_of_served(names).await),
                     (Ok(Question::IsSuperseded(incarnation)), _) => {
                         Answer::IsSuperseded(is_superseded(&logs.default.status(), from.node, incarnation))
                     }
-                    (Err(error), _) => Answer::Later(format!("it does not understand the question: {error}")),
+                    (Err(error), _) => Answer::Later(format!("that node cannot decode the request: {error}")),
                 }
             };
             let answer = tokio::select! {
                 biased;
-                // An applicant may be asking another node by now, whose change must be the last.
+                // Cancel the work: the joining node may already be calling another peer, whose membership change must
+                // be the last one.
                 () = call.answer.closed() => return,
                 answer = answering => answer,
             };
-            let _ = (call.answer).send(serde_json::to_vec(&answer).expect("an answer is plain data"));
+            let _ = (call.answer).send(serde_json::to_vec(&answer).expect("a response always serializes"));
             drop(permit);
         });
     }
 }
 
-/// Whether an initial member is known to have run, or is no member under its first identity any more.
+/// Responds whether an initial member is known to have run, or no longer has its first identity.
 fn has_run(status: &NodeStatus, node: NodeId) -> Answer {
     if status.members.is_empty() || status.is_joining() {
-        return Answer::Later("it is starting, and does not know the members yet".to_owned());
+        return Answer::Later("that node is starting and does not know the members yet".to_owned());
     }
     let mut initial_members = status.genesis.iter().flat_map(|genesis| &genesis.members);
     let initial = initial_members.find(|member| member.node == node);

@@ -1,7 +1,9 @@
-//! Calls between nodes outside of any log: the questions, their answers, and the side that asks. [`call_server`](crate::call_server) answers.
+//! Request-response calls between nodes, outside any log: the messages and the client side.
+//! [`call_server`](crate::call_server) is the server side.
 //!
-//! A call needs only a certificate of the cluster, and has a connection of its own. So a node can ask before it has an identity, after it has
-//! lost it, and about a keyspace that it does not serve. Questions and answers are JSON, which nodes of different builds exchange.
+//! A call needs only a certificate from the cluster's CA, and uses a connection of its own. So a node can make calls
+//! before it has an identity, after it has lost it, and about a keyspace that it does not serve. Requests and responses
+//! are JSON, and are exchanged between different builds.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -13,38 +15,39 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 use transport::{Credentials, PeerAddress, Transport, TransportError, call};
 
-/// Timeout for an answer; longer than any node works on one.
+/// The timeout for a response. It is longer than any node works on a request.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(45);
 
-/// The question of a call.
+/// The request of a call.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Question {
-    /// From an initial member with an empty disk: whether it has run before.
+    /// Has the caller run before? Sent by an initial member with an empty disk.
     HasRun,
-    /// For a new identity. All but number, name and region counts only if the node is no member yet.
+    /// Requests a new identity. Fields other than the number, name and region are used only if the node is not a member
+    /// yet.
     Admit(Member),
-    /// From a node that does not serve these keyspaces: who can vote in each.
+    /// Who can vote in these keyspaces? Sent by a node that does not serve them.
     Voters(Vec<String>),
-    /// From a node that runs under this incarnation: whether a later one has started.
+    /// Has a later incarnation than this one started? Sent by a running node.
     IsSuperseded(u64),
 }
 
-/// The answer of a call.
+/// The response to a call.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Answer {
-    /// Whether the node knows that the caller has run.
+    /// Whether the responder knows that the caller has run.
     HasRun(bool),
     /// The caller has a new identity.
     Admitted(Box<Admission>),
-    /// For those of the keyspaces that the node serves, and whose leader has answered it.
+    /// The voters of those keyspaces that the responder serves, and whose leaders have responded.
     Voters(BTreeMap<String, KeyspaceVoters>),
-    /// Whether the node knows a later incarnation of the caller that has started.
+    /// Whether the responder knows that a later incarnation of the caller has started.
     IsSuperseded(bool),
-    /// Why there is no answer now; this node or another may have one later.
+    /// The request cannot be served now, for this reason. This node or another may serve it later.
     Later(String),
-    /// Why the caller is not admitted; an administrator must act.
+    /// The caller is not admitted, for this reason. An administrator must act.
     Never(String),
 }
 
@@ -55,7 +58,8 @@ pub(crate) struct Admission {
     pub(crate) genesis: Proposal,
     /// The configuration that has made the caller a member.
     pub(crate) introduced: Proposal,
-    /// Whether the caller is new in the cluster, so that no administrator can have demoted it. Older builds do not tell.
+    /// Whether the caller is new to the cluster, so that no administrator can have demoted it. Older builds omit this
+    /// field.
     #[serde(default)]
     pub(crate) is_new: Option<bool>,
 }
@@ -63,32 +67,32 @@ pub(crate) struct Admission {
 /// Who can vote in a keyspace.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct KeyspaceVoters {
-    /// Its configurations that are not retired.
+    /// The keyspace's configurations that are not retired.
     pub(crate) configurations: Vec<Proposal>,
-    /// The nodes whose votes its leader would get.
+    /// The nodes whose votes the keyspace's leader would get.
     pub(crate) voting: BTreeSet<NodeId>,
 }
 
-/// Why a call has no answer.
+/// The reason why a call got no response.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum CallError {
     #[error("the certificates of this node cannot be used: {0}")]
     Credentials(#[from] TransportError),
     #[error("{0}")]
     Connection(String),
-    #[error("it has not answered in time")]
+    #[error("the call timed out")]
     Timeout,
-    #[error("its answer is invalid: {0}")]
+    #[error("invalid response: {0}")]
     Invalid(#[from] serde_json::Error),
 }
 
-/// Calls other nodes.
+/// The client for calls to other nodes.
 #[derive(Clone)]
 pub(crate) struct Caller {
     me: NodeId,
     certificates: Certificates,
     transport: Transport,
-    /// Addresses that replace those of the members.
+    /// Addresses to dial instead of those in the configuration.
     dial: BTreeMap<NodeId, String>,
 }
 
@@ -102,7 +106,7 @@ impl Caller {
         }
     }
 
-    /// The addresses of these members, without this node.
+    /// Returns the addresses of `members`, excluding this node.
     pub(crate) fn peers<'m>(&self, members: impl IntoIterator<Item = &'m Member>) -> Vec<PeerAddress> {
         let others = members.into_iter().filter(|member| member.node != self.me);
         let address = |member: &Member| PeerAddress {
@@ -112,7 +116,7 @@ impl Caller {
         others.map(address).collect()
     }
 
-    /// The files are read for each call, because they may have been renewed.
+    /// Loads the certificates. They are read for each call, because they may have been renewed.
     fn credentials(&self) -> Result<Credentials, TransportError> {
         let files = &self.certificates;
         Credentials::load(&files.authority, &files.certificate, &files.key)
@@ -125,7 +129,7 @@ impl Caller {
         Ok(serde_json::from_slice(&answer.map_err(CallError::Connection)?)?)
     }
 
-    /// Asks all these peers at once. The nearest usually answers first.
+    /// Calls all `peers` concurrently. The nearest usually responds first.
     pub(crate) fn ask_all(
         &self,
         peers: &[PeerAddress],

@@ -1,4 +1,4 @@
-//! The ports for clients and operators, and their services.
+//! The client port and the admin port, and the services behind them.
 
 use std::sync::Arc;
 
@@ -21,11 +21,11 @@ use crate::http::{self, Catalogue, Console, Open, Others, Pages};
 use crate::keyspaces::Lookup;
 use crate::{call_server, self_join};
 
-/// The ports of a node, bound before it sends any message.
+/// The listening sockets of a node. They are bound before the node sends any message.
 pub(super) struct Ports {
     clients: TcpListener,
     http: TcpListener,
-    /// Those of other keyspaces, by name.
+    /// The dedicated ports of other keyspaces, by keyspace name.
     keyspaces: Vec<(String, TcpListener)>,
     client_tls: Option<Tls>,
     http_tls: Option<Tls>,
@@ -50,7 +50,7 @@ pub(super) fn bind(settings: &Settings) -> Result<Ports, Failure> {
     })
 }
 
-/// The common parts for all logs.
+/// The node-wide parts from which the client API and the admin routes of each log are built.
 #[derive(Clone)]
 pub(super) struct Edges {
     pub(super) drain: Drain,
@@ -61,7 +61,7 @@ pub(super) struct Edges {
 }
 
 impl Edges {
-    /// Serves clients and pages; resolves when both have ended.
+    /// Starts serving the client port and the admin port. The returned future resolves when both have stopped.
     pub(super) fn open(
         self,
         settings: &Settings,
@@ -125,7 +125,7 @@ impl Edges {
         let clients = tokio::spawn(async move {
             api::serve(api, clients, shut).await;
             for port in keyspaces {
-                // A panic has been reported.
+                // A panic has already been reported.
                 let _ = port.await;
             }
             empty.send_replace(true);
@@ -134,15 +134,15 @@ impl Edges {
         let pages = tokio::spawn(http::serve(pages, catalogue, leaves, operators, stopping.clone()));
         async move {
             if let Err(panic) = clients.await {
-                error!(%panic, "the client API ended");
+                error!(%panic, "client API task panicked");
             }
             if let Err(panic) = pages.await {
-                error!(%panic, "the HTTP pages ended");
+                error!(%panic, "admin HTTP task panicked");
             }
         }
     }
 
-    /// Has the ports use renewed files until `stopping` turns true.
+    /// Reloads the TLS certificates of the ports when their files change, until `stopping` becomes true.
     fn follow_certificates(
         &self,
         settings: &Settings,
@@ -174,7 +174,7 @@ impl Edges {
         }
     }
 
-    /// Serves clients of a further keyspace until they are to go, and its operators until `stop` is true.
+    /// Builds the services of a keyspace other than `default`. Its background task runs until `stop` becomes true.
     pub(super) fn open_keyspace(
         &self,
         settings: &Settings,
@@ -197,7 +197,8 @@ impl Edges {
         }
     }
 
-    /// The services of a log. Its pages are also about the `others`, if there are any.
+    /// Builds the client API and the admin state of a log. `others` is given for `default`, whose routes also cover the
+    /// other keyspaces.
     fn offer(
         &self,
         settings: &Settings,

@@ -1,11 +1,12 @@
-//! A running node: the start and stop of its parts.
+//! A running node: starts and stops all its parts.
 //!
-//! Start: open the disk and recover, bind every port, then let the group run; the node promises nothing before all steps that can fail have
-//! succeeded. Stop: leadership moves to another node, present clients get their answers and no new ones are accepted, then the group ends, and
-//! then the disk closes. A failure of the journal or the state machine ends the node at once with an error (A5).
+//! At the start, the node opens its disk, recovers, binds every port, and then runs the group. It promises nothing
+//! until every step that can fail has succeeded. At shutdown, it transfers leadership, finishes the requests of current
+//! clients without accepting new ones, stops the group, and closes the disk. A failure of the journal or the state
+//! machine makes the node exit at once with an error (A5).
 //!
-//! This module has the parts that exist once for each node. Each log has a [`Group`], which also installs
-//! peers' snapshots (C3); a [`Keeper`] runs the other keyspaces than `default`.
+//! This module has the parts that exist once per node. Each log has a [`Group`], which also installs snapshots (C3). A
+//! [`KeyspaceSupervisor`] runs the keyspaces other than `default`.
 
 pub mod absence;
 mod call_server;
@@ -45,18 +46,18 @@ use edges::Edges;
 
 pub use base::failure::Failure;
 
-/// Timeout of a stopping node for its clients, after the hand-over, and for the tasks of its runtime.
+/// How long a stopping node waits for its clients after the leadership transfer, and then for the tasks of its runtime.
 const GOODBYE: Duration = Duration::from_secs(2);
 
-/// Time for clients to read the error that the node stops.
+/// How long clients get to read the error that the node is stopping.
 const FAREWELL: Duration = Duration::from_millis(500);
 
-/// Options of a start that are not settings.
+/// The options of `synod start` that are not settings.
 #[derive(Copy, Clone, Debug, Default)]
 pub struct Start {
-    /// The node may create its data folder as a founding member.
+    /// Whether the node may create its data directory as an initial member.
     pub bootstrap: bool,
-    /// The node stops when its standard input ends.
+    /// Whether the node stops when its standard input is closed.
     pub exit_with_stdin: bool,
     /// For tests: wire versions to use instead of this build's.
     pub speaks: Option<Versions>,
@@ -76,13 +77,13 @@ pub fn run(mut settings: Settings, start: Start) -> Result<(), Failure> {
         .build()
         .map_err(during("cannot start the runtime"))?;
     let ended = runtime.block_on(serve(Arc::new(settings), Start { bootstrap, ..start }, wish));
-    // Threads that a failed disk may block are not awaited (A5).
+    // After a failure, do not wait for threads, because a failed disk may block them (A5).
     runtime.shutdown_timeout(if ended.is_ok() { GOODBYE } else { Duration::ZERO });
     ended
 }
 
-/// Threads for the network: half as many as processors. The journal, the applier and readers have their own threads, and with
-/// fewer workers, fewer are woken without work.
+/// Returns the number of tokio workers: half the number of CPUs. The journal, the applier and readers have their own
+/// threads, and fewer workers mean fewer idle wake-ups.
 fn workers() -> usize {
     std::thread::available_parallelism().map_or(1, |processors| processors.get().div_ceil(2))
 }
@@ -90,7 +91,7 @@ fn workers() -> usize {
 /// Serves until a signal to stop, or until a part fails.
 async fn serve(settings: Arc<Settings>, start: Start, wish: stop::StopSignal) -> Result<(), Failure> {
     for aid in options::test_aids(&settings) {
-        warn!("a test aid is set, which no real cluster should have: {aid}");
+        warn!("test-only setting is enabled, do not use it in production: {aid}");
     }
     let clock = Clock::wrong(settings.clock_rate_ppm);
     let me = options::me(&settings)?;
@@ -124,7 +125,7 @@ async fn serve(settings: Arc<Settings>, start: Start, wish: stop::StopSignal) ->
     };
     let mut group = Group::begin(node.clone(), settings.clone(), me, &registry, found)?;
     let roster = roster.expect("the store was opened");
-    wish.is_heard();
+    wish.enable_graceful_shutdown();
     let renewals = RenewalMetrics::new(&registry);
     tokio::spawn(renewal::run(
         settings.certificates.clone(),
@@ -170,8 +171,9 @@ async fn serve(settings: Arc<Settings>, start: Start, wish: stop::StopSignal) ->
 
     let left = async {
         let reason = wish.wished().await;
-        info!(reason, "stopping");
-        // All other parts still run: requests in flight are answered, through the next leader if this node led.
+        info!(reason, "stopping node");
+        // All other parts are still running, so requests in flight complete, through the next leader if this node was
+        // the leader.
         let timeouts = Timeouts {
             linger: Duration::ZERO,
             timeout: HAND_OVER + GOODBYE,
@@ -184,13 +186,13 @@ async fn serve(settings: Arc<Settings>, start: Start, wish: stop::StopSignal) ->
     };
     stop.send_replace(true);
     drain.shut();
-    // Remaining requests get the error that the node stops; clients that do not read it are disconnected.
+    // Remaining requests fail with the error that the node is stopping. Clients that do not read it are disconnected.
     requests.close();
     halt.send_replace(true);
     if ended.is_ok() {
         // A failed node does not close its connections cleanly (A5).
         let _ = tokio::time::timeout(FAREWELL, edges).await;
-        // Each has its own timeout.
+        // Each keyspace has its own timeout for closing.
         let _ = others.await;
     }
     group.end(ended.is_err()).await;
@@ -198,7 +200,7 @@ async fn serve(settings: Arc<Settings>, start: Start, wish: stop::StopSignal) ->
     ended
 }
 
-/// Runs the other keyspaces than `default`.
+/// Creates the supervisor of the keyspaces other than `default`.
 fn keeper(
     settings: &Arc<Settings>,
     me: MemberId,

@@ -4,17 +4,17 @@ use base::failure::Failure;
 use paxos::MemberId;
 use settings::Settings;
 
-/// A registry with the metrics of the process: memory, CPU time, open files.
+/// Returns a registry with the process metrics: memory, CPU time and open files.
 pub(super) fn registry() -> prometheus::Registry {
     let registry = prometheus::Registry::new();
     let process = prometheus::process_collector::ProcessCollector::for_self();
     registry
         .register(Box::new(process))
-        .expect("an empty registry takes it");
+        .expect("an empty registry has no conflicting metric");
     registry
 }
 
-/// This node with the incarnation of its disk.
+/// Returns this node's number and the incarnation of its disk.
 pub(super) fn me(settings: &Settings) -> Result<MemberId, Failure> {
     let member = settings.member().ok_or_else(|| {
         Failure(format!(
@@ -25,7 +25,7 @@ pub(super) fn me(settings: &Settings) -> Result<MemberId, Failure> {
     Ok(MemberId::of(member))
 }
 
-/// Warnings about settings for tests.
+/// Returns a description of each test-only setting that is enabled.
 pub(super) fn test_aids(settings: &Settings) -> Vec<String> {
     let mut set = Vec::new();
     if !settings.sync_delay.is_zero() {
@@ -37,7 +37,7 @@ pub(super) fn test_aids(settings: &Settings) -> Vec<String> {
     if settings.clock_rate_ppm != 0 {
         let rate = settings.clock_rate_ppm;
         set.push(format!(
-            "clock_rate_ppm = {rate}: the clock is wrong by that many parts in a million"
+            "clock_rate_ppm = {rate}: the clock is wrong by that many parts per million"
         ));
     }
     set

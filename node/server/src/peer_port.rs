@@ -1,4 +1,4 @@
-//! Binds the port for peers.
+//! Binds the peer port.
 
 use base::failure::{Failure, during};
 use prometheus::Registry;
@@ -8,7 +8,7 @@ use transport::{Credentials, Identity, Transport, TransportSettings};
 use crate::group::Switch;
 use crate::group::options::draw;
 
-/// `adjust` changes the options that follow from the settings.
+/// Binds the transport. `adjust` can override the options that are derived from the settings.
 pub(crate) async fn bind(
     settings: &Settings,
     inbound: Switch,
@@ -16,8 +16,8 @@ pub(crate) async fn bind(
     adjust: impl FnOnce(&mut TransportSettings),
 ) -> Result<Transport, Failure> {
     let files = &settings.certificates;
-    let credentials =
-        Credentials::load(&files.authority, &files.certificate, &files.key).map_err(during("the certificates"))?;
+    let credentials = Credentials::load(&files.authority, &files.certificate, &files.key)
+        .map_err(during("cannot load the certificates"))?;
     let newcomer = settings
         .self_join
         .as_ref()
@@ -26,7 +26,7 @@ pub(crate) async fn bind(
         .member()
         .or(newcomer)
         .map_or("", |member| member.region.as_str());
-    let identity = Identity::new(&settings.cluster, settings.node, region).map_err(during("this node's identity"))?;
+    let identity = Identity::new(&settings.cluster, settings.node, region).map_err(during("invalid node identity"))?;
     let mut options = TransportSettings::new(
         settings.listen.peers,
         identity,
@@ -40,5 +40,5 @@ pub(crate) async fn bind(
     adjust(&mut options);
     Transport::bind(options, inbound, registry)
         .await
-        .map_err(during("cannot talk to peers"))
+        .map_err(during("cannot start the peer transport"))
 }

@@ -1,7 +1,8 @@
-//! Loads this node's renewed certificate for peers.
+//! Reloads this node's peer certificate when its files change.
 //!
-//! If the new files do not fit together or belong to another node, the old certificate stays in use, and the log
-//! and a metric report the fault. Existing connections stay; every new one, dialled or accepted, uses the new certificate.
+//! If the new files do not match each other or belong to another node, the old certificate stays in use, and the log
+//! and a metric report the problem. Existing connections stay open. Every new connection, outgoing or incoming, uses
+//! the new certificate.
 
 use std::path::PathBuf;
 
@@ -33,7 +34,7 @@ enum ReloadError {
     Invalid(#[from] TransportError),
 }
 
-/// Follows the files until `stop` is true. `seen` is their content from before the certificate in use was loaded.
+/// Watches the files until `stop` becomes true. `seen` is their content from before the current certificate was loaded.
 pub(super) async fn run(
     files: Certificates,
     seen: Content,
@@ -54,11 +55,11 @@ pub(super) async fn run(
         match renewed {
             Ok(expiry) => info!(
                 expires = %day(expiry.node),
-                "the certificate was renewed: new connections use the new one"
+                "peer certificate reloaded, new connections will use it"
             ),
             Err(reason) => warn!(
                 %reason,
-                "the certificate's files have changed and cannot be used: the old certificate stays in use"
+                "failed to reload peer certificate, the old certificate stays in use"
             ),
         }
     };
@@ -69,13 +70,13 @@ fn paths(files: &Certificates) -> [PathBuf; 3] {
     [&files.authority, &files.certificate, &files.key].map(PathBuf::clone)
 }
 
-/// Formats a time in seconds since 1970.
+/// Formats a Unix time as a date.
 fn day(seconds: i64) -> String {
     let time = OffsetDateTime::from_unix_timestamp(seconds);
     time.map_or_else(|_| seconds.to_string(), |time| time.date().to_string())
 }
 
-/// What the files contain now.
+/// Reads the current contents of the files.
 pub(super) async fn content(files: &Certificates) -> Content {
     let mut read = [Vec::new(), Vec::new(), Vec::new()];
     for (path, bytes) in paths(files).iter().zip(&mut read) {

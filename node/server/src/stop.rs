@@ -8,14 +8,14 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 use tracing::info;
 
-/// The reason to stop, once there is one.
+/// Delivers the reason for stopping, once there is one.
 pub(super) struct StopSignal {
     reason: watch::Receiver<Option<&'static str>>,
     is_heard: Arc<AtomicBool>,
 }
 
-/// Listens on a separate thread, so that no signal is missed while the node starts. A start may wait long for its disk, and has promised
-/// nothing: a signal ends the process then.
+/// Listens for signals on a separate thread, so that none is missed while the node starts. A starting node may wait
+/// long for its disk and has promised nothing, so a signal at that stage exits the process at once.
 pub(super) fn listen(with_stdin: bool) -> std::io::Result<StopSignal> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let (said, reason) = watch::channel(None);
@@ -24,7 +24,7 @@ pub(super) fn listen(with_stdin: bool) -> std::io::Result<StopSignal> {
     let work = move || {
         let reason = runtime.block_on(requested(with_stdin));
         if !heard.load(Ordering::SeqCst) {
-            info!(reason, "stopping during the start");
+            info!(reason, "stopping during startup");
             signal_hook::low_level::exit(0);
         }
         said.send_replace(Some(reason));
@@ -34,8 +34,8 @@ pub(super) fn listen(with_stdin: bool) -> std::io::Result<StopSignal> {
 }
 
 impl StopSignal {
-    /// From now on the node stops in order.
-    pub(super) fn is_heard(&self) {
+    /// Makes later signals trigger a graceful shutdown instead of an immediate exit.
+    pub(super) fn enable_graceful_shutdown(&self) {
         self.is_heard.store(true, Ordering::SeqCst);
     }
 
@@ -43,7 +43,7 @@ impl StopSignal {
     pub(super) async fn wished(mut self) -> &'static str {
         match self.reason.wait_for(Option::is_some).await.map(|reason| *reason) {
             Ok(Some(reason)) => reason,
-            // Without a listener a signal ends the process.
+            // Without a listener, a signal terminates the process.
             _ => std::future::pending().await,
         }
     }
@@ -53,7 +53,7 @@ async fn requested(with_stdin: bool) -> &'static str {
     tokio::select! {
         () = signalled(SignalKind::terminate()) => "SIGTERM",
         () = signalled(SignalKind::interrupt()) => "SIGINT",
-        () = parent_gone(), if with_stdin => "standard input ended",
+        () = parent_gone(), if with_stdin => "standard input closed",
     }
 }
 
@@ -62,7 +62,7 @@ async fn signalled(kind: SignalKind) {
         Ok(mut signals) => {
             signals.recv().await;
         }
-        // Without a handler the signal ends the process.
+        // Without a handler, the signal terminates the process.
         Err(_) => std::future::pending().await,
     }
 }

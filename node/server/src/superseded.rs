@@ -1,4 +1,4 @@
-//! A process whose node runs elsewhere under a later identity disconnects from its peers.
+//! Disconnects a process from its peers if its node runs elsewhere under a later identity.
 //!
 //! This happens when a frozen machine wakes after its node was replaced. Peers keep one connection for each node, so the two processes would
 //! displace each other for as long as both run. The old one does not exit, because its supervisor would start it again and again.
@@ -17,10 +17,12 @@ use transport::Transport;
 
 use crate::calls::{Answer, Caller, Question};
 
-/// A node without a leader asks after this time, and again at this interval. One that is told that it is no member asks at once.
+/// A node without a leader checks after this time, and again at this interval. A node that learns of its removal checks
+/// at once.
 const CHECK_INTERVAL: Duration = Duration::from_secs(3);
 
-/// `default` is the log with the cluster's members, and `me` this node there. Ends when it has disconnected.
+/// Checks repeatedly whether this process is superseded, and returns after disconnecting it. `default` is the log with
+/// the cluster's members, and `me` is this node's identity in it.
 pub(crate) async fn disconnect_when_superseded(
     default: Requests,
     me: MemberId,
@@ -30,7 +32,7 @@ pub(crate) async fn disconnect_when_superseded(
 ) {
     let is_dismissed = |status: &NodeStatus| status.may_stop.is_some();
     loop {
-        // A process that the leader talks to is the member.
+        // While the leader talks to this process, it is the current member.
         default
             .status_with(|status| status.leader.is_none() || is_dismissed(status))
             .await;
@@ -46,11 +48,12 @@ pub(crate) async fn disconnect_when_superseded(
                 error!(
                     incarnation = %me.incarnation,
                     reported_by = %peer.node,
-                    "this node runs elsewhere under a later identity, and this process is no member any more: it disconnects from its peers \
+                    "process superseded: this node runs elsewhere under a later identity, so this process is no member any more: it disconnects from its peers \
                      and clients. Stop it, and do not use its data directory again"
                 );
                 transport.shutdown().await;
-                // Its log may not have been told of the dismissal, and would go on reporting that it is ready.
+                // Drain the node, because its log may not have learned of the removal and would keep reporting that it
+                // is ready.
                 let at_once = Timeouts {
                     linger: Duration::ZERO,
                     timeout: CHECK_INTERVAL,

@@ -1,7 +1,8 @@
-//! Members that answer and do not vote.
+//! Members that are connected but do not vote.
 //!
-//! A connection shows that a process runs, not that it votes. Each node decides this for itself ([`Abstention::own`]) and tells its peers in the
-//! roll call of the driver. Every judgement of health counts [`NodeStatus::votes`].
+//! A connection shows that a process is running, not that it votes. Each node determines this for itself
+//! ([`Abstention::own`]) and sends it to its peers in the driver's vote status reports. Every health check uses
+//! [`NodeStatus::votes`].
 
 use std::fmt;
 
@@ -10,29 +11,29 @@ use serde::{Deserialize, Serialize};
 
 use super::{NodeStatus, Space};
 
-/// An acceptor votes only in slots within so many windows of its chosen prefix (`WINDOWS_AHEAD` in `paxos`).
+/// An acceptor votes only in slots within this many windows of its chosen prefix (`WINDOWS_AHEAD` in `paxos`).
 pub const VOTING_WINDOWS: u64 = 2;
 
-/// Why a connected member counts in no quorum of a log.
+/// The reason why a connected member does not count towards any quorum of a log.
 #[derive(Copy, Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Abstention {
     /// Less than `storage.reserve_bytes` is free (E5).
     DiskFull,
-    /// A write has not finished for some election timeouts (E5).
+    /// A disk write has not finished for several election timeouts (E5).
     DiskHangs,
-    /// No peer has confirmed yet that its disk is no old copy (A10).
+    /// No peer has confirmed yet that the member's disk is not an old copy (A10).
     Untrusted,
-    /// The keyspace does not run there: it is being opened, has failed, or its folder is lost or condemned.
+    /// The keyspace is not running on the member: it is being opened, has failed, or its directory is lost or damaged.
     Unserved,
-    /// The process is an earlier incarnation than the member (A8).
+    /// The running process is an earlier incarnation than the one in the configuration (A8).
     Replaced,
-    /// It does not answer the leader's heartbeats.
+    /// The member does not answer the leader's heartbeats.
     Silent,
-    /// It is too far behind to vote in new slots, or needs a snapshot to get there (C3).
+    /// The member is too far behind to vote in new slots, or needs a snapshot to catch up (C3).
     CatchingUp,
-    /// It has lost its state, and waits for a snapshot (C3). It votes only until the entries that it cannot apply fill its memory (E6), and
-    /// it can neither lead nor serve as a copy of the data.
+    /// The member has lost its state and waits for a snapshot (C3). It votes only until the entries that it cannot
+    /// apply fill its memory (E6), and it can neither lead nor serve as a replica of the data.
     NoState,
     /// A reason that only a newer build knows.
     #[serde(other)]
@@ -40,7 +41,7 @@ pub enum Abstention {
 }
 
 impl Abstention {
-    /// The reason of the node that has this core and this disk; `None` if it votes.
+    /// Returns the reason why a node with this core status and disk does not vote, or `None` if it votes.
     #[must_use]
     pub fn own(core: &paxos::Status, disk: Space) -> Option<Abstention> {
         let lacks_state = core.applied < core.trimmed;
@@ -56,19 +57,20 @@ impl Abstention {
         reasons.into_iter().find_map(|(holds, reason)| holds.then_some(reason))
     }
 
-    /// Whether the member's own process takes part in the log, and only withholds its votes.
+    /// Returns whether the member's current process takes part in the log and only withholds its votes.
     #[must_use]
     pub fn takes_part(self) -> bool {
         !matches!(self, Abstention::Unserved | Abstention::Replaced | Abstention::Silent)
     }
 
-    /// Whether a commit that needs this member has to wait already. Otherwise it is only unsafe to rely on the member.
+    /// Returns whether a commit that needs this member is already blocked. If not, it is merely unsafe to rely on the
+    /// member.
     #[must_use]
     pub fn blocks_commits(self) -> bool {
         self != Abstention::NoState
     }
 
-    /// A few words for a summary, which the names of the members follow.
+    /// Returns a heading for a summary line, to be followed by the names of the members.
     #[must_use]
     pub fn heading(self) -> &'static str {
         match self {
@@ -84,13 +86,13 @@ impl Abstention {
         }
     }
 
-    /// The operator's next step.
+    /// Returns the administrator's next step.
     #[must_use]
     pub fn remedy(self) -> &'static str {
         match self {
             Abstention::DiskFull => "Free space there",
             Abstention::DiskHangs => "Repair its disk",
-            Abstention::Untrusted => "It votes once it hears from another member",
+            Abstention::Untrusted => "It votes once another member has confirmed its disk",
             Abstention::Unserved => "`synod keyspace list` at that node says why",
             Abstention::Replaced => "Stop it, and start it on an empty disk with its new join document",
             Abstention::CatchingUp | Abstention::NoState => "Wait; `synod status` shows its progress",
@@ -110,13 +112,13 @@ impl fmt::Display for Abstention {
             Abstention::Silent => "it does not answer the leader",
             Abstention::CatchingUp => "it is catching up",
             Abstention::NoState => "it waits for a snapshot",
-            Abstention::Other => "a newer build knows why",
+            Abstention::Other => "the reason is unknown to this build",
         })
     }
 }
 
 impl NodeStatus {
-    /// Why a change has to wait for this member, and what to do about it.
+    /// Returns why a change has to wait for this member, and what to do about it.
     #[must_use]
     pub fn awaiting(&self, node: u64) -> String {
         let Some(member) = self.member(node) else {
@@ -126,7 +128,7 @@ impl NodeStatus {
         match self.abstention(node) {
             Some(reason) => format!("{name} does not vote: {reason}. {}", reason.remedy()),
             None if member.on_leave => {
-                format!("{name} is on leave. Wait until it is back, or: synod absence end {name}")
+                format!("{name} is in maintenance. Wait until it is back, or: synod maintenance end {name}")
             }
             None if member.connected => format!("{name} is catching up; `synod member list` shows how far it is"),
             None if member.started == Some(false) => {
@@ -138,7 +140,7 @@ impl NodeStatus {
         }
     }
 
-    /// Why this member does not vote, although it is connected.
+    /// Returns the reason why this member does not vote although it is connected.
     #[must_use]
     pub fn abstention(&self, node: u64) -> Option<Abstention> {
         // Older builds report only their own disk.
@@ -146,28 +148,28 @@ impl NodeStatus {
         self.abstaining.get(&node).copied().or(full)
     }
 
-    /// Whether this member is connected and would vote, if its role lets it.
+    /// Returns whether this member is connected and would vote if its role allows it.
     #[must_use]
     pub fn votes(&self, node: u64) -> bool {
         let connected = node == self.node || self.member(node).is_some_and(|member| member.connected);
         connected && self.abstention(node).is_none()
     }
 
-    /// Whether there is a leader that gets the votes for a commit, as far as this node knows.
+    /// Returns whether there is a leader that gets enough votes to commit, as far as this node knows.
     #[must_use]
     pub fn commits(&self) -> bool {
         self.leader.is_some() && self.healthy && !self.short_of_votes
     }
 }
 
-/// The members of `configuration` that count.
+/// Returns the members of `configuration` for which `counts` returns true.
 pub fn members_that(configuration: &Configuration, counts: impl Fn(&Member) -> bool) -> NodeSet {
     let members = configuration.members().iter().zip(0_u8..);
     let counted = members.filter(|(member, _)| counts(member));
     counted.map(|(_, index)| index).collect()
 }
 
-/// Whether the members that answer hold a quorum of the phase only together with some that abstain.
+/// Returns whether the responding members form a quorum of `phase` only by including members that abstain.
 pub fn short_of_votes(
     configuration: &Configuration,
     phase: Phase,

@@ -1,76 +1,78 @@
-//! A row of `/v1/keyspaces`.
+//! One entry of `/v1/keyspaces`.
 
 use serde::{Deserialize, Serialize};
 
 use super::{NodeStatus, TakeOver};
 
-/// A keyspace as a node sees it.
+/// The status of a keyspace, as one node sees it.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct KeyspaceStatus {
-    /// Its name.
+    /// The name of the keyspace.
     pub name: String,
-    /// Names its folder in `keyspaces` of each data folder; 0 for `default`, which has the data folder itself.
+    /// The number that names the keyspace's directory under `keyspaces/` in each data directory. It is 0 for `default`,
+    /// which uses the data directory itself.
     pub number: u64,
-    /// The region where it is at home; empty if it is led from anywhere.
+    /// The home region; empty if the keyspace has none.
     pub home: String,
-    /// The region of the leader that this node knows.
+    /// The region of the leader, if this node knows one.
     pub led_from: Option<String>,
-    /// The leader.
+    /// The number of the leader, if this node knows one.
     pub leader: Option<u64>,
-    /// Whether that leader hears no phase 2 quorum.
+    /// Whether that leader cannot commit, because it has no phase 2 quorum.
     #[serde(default)]
     pub leader_lacks_quorum: bool,
-    /// Its revision here.
+    /// The keyspace's revision on this node.
     pub revision: i64,
-    /// The quorum system in force.
+    /// The current quorum system, as text.
     pub quorum_system: String,
-    /// Whether every node serves its linearizable reads by itself.
+    /// Whether local reads are enabled, so that every node serves linearizable reads itself.
     #[serde(default)]
     pub read_everywhere: bool,
-    /// Its limit of writes a second.
+    /// The write rate limit in writes per second, if any.
     #[serde(default)]
     pub write_limit: Option<u32>,
-    /// When it was deleted, in seconds since 1970.
+    /// The Unix time in seconds at which the keyspace was deleted, if it is deleted.
     pub deleted: Option<u64>,
-    /// Why this node does not serve it.
+    /// The reason why this node does not serve the keyspace, if it does not.
     pub unserved: Option<String>,
-    /// Whether it refuses clients, because a restore or a take-over has not ended.
+    /// Whether the keyspace rejects clients because a restore or a migration has not finished.
     #[serde(default)]
     pub restoring: bool,
-    /// While it follows a live etcd.
+    /// The progress of a migration from a live etcd, while one is running.
     #[serde(default)]
     pub take_over: Option<TakeOver>,
-    /// Whether it has sent its clients back to etcd.
+    /// Whether the keyspace's migration was rolled back, which sends its clients back to etcd.
     #[serde(default)]
     pub handed_back: bool,
-    /// Why the snapshot that this node needs of it does not advance.
+    /// The reason why a snapshot transfer that this node needs for the keyspace is not advancing.
     #[serde(default)]
     pub snapshot_trouble: Option<String>,
-    /// The epoch of its newest configuration, as far as the log of `default` knows.
+    /// The epoch of the keyspace's newest configuration, according to the catalogue in `default`.
     #[serde(default)]
     pub epoch: u64,
-    /// How its members are to change until they are those of the cluster; nothing if they are.
+    /// A description of the membership changes that are pending until the keyspace has the cluster's members; `None` if
+    /// there are none.
     #[serde(default)]
     pub following: Option<String>,
-    /// Whether they cannot, until an operator does what `following` says.
+    /// Whether those changes are blocked until an administrator does what `following` says.
     #[serde(default)]
     pub blocked: bool,
-    /// The members that it may have to wait for: learners that must catch up, and voters with a new disk.
+    /// The members that those changes may have to wait for: learners that must catch up, and voters with a new disk.
     #[serde(default)]
     pub awaited: Vec<u64>,
-    /// Its members that have left the cluster, by name.
+    /// The names of the keyspace's members that have left the cluster.
     #[serde(default)]
     pub leaving: Vec<String>,
 }
 
 impl KeyspaceStatus {
-    /// Whether this node knows a leader that can commit.
+    /// Returns whether this node knows a leader that can commit.
     #[must_use]
     pub fn is_led(&self) -> bool {
         self.leader.is_some() && !self.leader_lacks_quorum
     }
 
-    /// What the status of its log says.
+    /// Fills in the fields that follow from the status of the keyspace's log.
     #[must_use]
     pub fn of(status: &NodeStatus) -> KeyspaceStatus {
         let leader = status.leader.and_then(|leader| status.member(leader));
@@ -81,7 +83,7 @@ impl KeyspaceStatus {
             leader_lacks_quorum: status.leader.is_some() && !status.commits(),
             revision: status.revision,
             snapshot_trouble: status.snapshot_trouble.clone(),
-            // A node that fetches its state does not know yet.
+            // A node that is fetching a snapshot does not know yet whether a restore has finished.
             restoring: status.restoring && status.catching_up.is_none(),
             take_over: status.take_over.clone(),
             handed_back: status.handed_back,

@@ -1,6 +1,7 @@
 //! A node's status, for `/v1/status` and `synod status`.
 //!
-//! The driver publishes it, and all other parts read it. The names of the JSON fields are an API: a field never changes its meaning.
+//! The driver publishes the status, and all other parts of the node read it. The names of the JSON fields are an API: a
+//! field never changes its meaning. `docs/reference/http-api.md` lists all fields.
 
 mod abstention;
 mod keyspace;
@@ -20,10 +21,11 @@ pub use reads::{Asking, ReadsStatus};
 pub use summary::{Quantiles, Summary};
 pub use take_over::TakeOver;
 
-/// The alarm under which clients add nothing: a store has reached `storage.quota_bytes`, or an operator has raised it.
+/// The alarm that blocks writes that add data. It is raised when a store reaches `storage.quota_bytes`, or by an
+/// administrator.
 pub const NO_SPACE: &str = "NOSPACE";
 
-/// The alarm under which clients write nothing: members hold different data.
+/// The alarm that blocks all writes, because members hold different data.
 pub const CORRUPT: &str = "CORRUPT";
 
 /// A node's view of itself and its cluster at one moment.
@@ -31,7 +33,7 @@ pub const CORRUPT: &str = "CORRUPT";
 pub struct NodeStatus {
     /// The cluster's name.
     pub cluster: String,
-    /// The cluster's number, as in every etcd response header.
+    /// The cluster's ID, as in every etcd response header.
     pub cluster_id: u64,
     /// This node's number.
     pub node: u64,
@@ -41,114 +43,116 @@ pub struct NodeStatus {
     pub region: String,
     /// This node's zone.
     pub zone: String,
-    /// The version of the program.
+    /// The version of the binary.
     pub version: String,
-    /// The node's role in the present ballot.
+    /// This node's role in the current ballot.
     pub role: Role,
-    /// The setting `reluctance`: 0 is preferred as the leader.
+    /// This node's reluctance to lead, an inverse leader priority: nodes with 0 are preferred.
     #[serde(default)]
     pub reluctance: u32,
-    /// The leader that this node knows.
+    /// The number of the leader, if this node knows one.
     pub leader: Option<u64>,
-    /// The ballot this node has promised, `round.leader`.
+    /// The leader's ballot, or without a leader the ballot that this node has promised, as `round.leader`.
     pub ballot: String,
     /// The round of that ballot.
     pub ballot_round: u64,
     /// Whether the leader has a phase 2 quorum, according to its last heartbeat. False without a leader.
     pub healthy: bool,
-    /// The members that are connected and do not vote, by number, this node included.
+    /// The members that are connected but do not vote, including this node, by number and with the reason.
     #[serde(default)]
     pub abstaining: BTreeMap<u64, Abstention>,
-    /// Whether a commit would need the votes of some of them, or the log is `stalled`. The leader may be `healthy` all the same, because they
-    /// answer its heartbeats.
+    /// Whether a commit would need votes from abstaining members, or the log is `stalled`. The leader may still be
+    /// `healthy`, because those members answer its heartbeats.
     #[serde(default)]
     pub short_of_votes: bool,
-    /// Whether the leader commits nothing although it may hear a phase 2 quorum: it waits for the promises of a new configuration (R3), or its
-    /// proposals have got too few votes for several election timeouts.
+    /// Whether the leader commits nothing although it may reach a phase 2 quorum. Either it waits for the promises of a
+    /// new configuration (R3), or its proposals have had too few votes for several election timeouts.
     #[serde(default)]
     pub stalled: bool,
-    /// Every slot up to here is chosen, and this node has it.
+    /// The commit index: every slot up to this one is chosen, and this node has it.
     pub chosen: u64,
     /// The highest slot that this node knows to be chosen; above `chosen` while it catches up.
     pub known_chosen: u64,
-    /// Applied to the state machine up to here.
+    /// The last slot applied to the state machine.
     pub applied: u64,
-    /// Durable in the state machine up to here.
+    /// The last slot whose effects are durable in the state machine.
     pub flushed: u64,
-    /// Removed from the journal up to here.
+    /// The last slot removed from the journal.
     pub trimmed: u64,
     /// The store's revision.
     pub revision: i64,
     /// The oldest revision that can be read; 0 if the store was never compacted.
     #[serde(default)]
     pub compacted: i64,
-    /// This node has removed old versions up to the compaction at this revision; 0 if the store was never compacted.
+    /// The compacted revision up to which this node has garbage-collected old versions; 0 if the store was never
+    /// compacted.
     #[serde(default)]
     pub swept: i64,
-    /// A hash of everything that was applied up to `digest_slot`: equal on all nodes for equal slots.
+    /// A hash of everything applied up to `digest_slot`. It is equal on all nodes for the same slot.
     #[serde(default)]
     pub digest: String,
     /// The applied slot that `digest` belongs to.
     #[serde(default)]
     pub digest_slot: u64,
-    /// Bytes of the store on disk.
+    /// The size of the store on disk, in bytes.
     pub store_bytes: u64,
-    /// The approximate part of them that can still be read.
+    /// The approximate part of `store_bytes` that is live data.
     #[serde(default)]
     pub store_live_bytes: u64,
-    /// Maximum size of the store, above which clients cannot add data; 0: none.
+    /// The size of the store above which clients cannot add data; 0 if there is no quota.
     #[serde(default)]
     pub store_quota_bytes: u64,
-    /// The number of the configuration in force.
+    /// The epoch of the current configuration.
     pub epoch: u64,
-    /// The quorum system in force, as text.
+    /// The current quorum system, as text.
     pub quorum_system: String,
     /// The configurations that are not retired, oldest first: one, or two during a change.
     #[serde(default)]
     pub configurations: Vec<ConfigurationStatus>,
-    /// The first configuration of the log.
+    /// The initial configuration of the log.
     #[serde(default)]
     pub genesis: Option<Proposal>,
-    /// The epoch of the configuration that has removed this node, which may be switched off now.
+    /// If this node was removed and can be shut down, the epoch of the configuration that removed it.
     #[serde(default)]
     pub may_stop: Option<u64>,
-    /// Whether the node has read its disk and participates.
+    /// Whether the node has recovered from disk and takes part in the log.
     pub recovered: bool,
     /// Seconds since the process started.
     pub uptime_seconds: u64,
-    /// The members of the configuration in force, this node included.
+    /// The members of the newest configuration, including this node.
     pub members: Vec<MemberStatus>,
-    /// The snapshot that this node is fetching, because it is behind every peer's journal or lost its state.
+    /// The snapshot that this node is fetching, because its peers have trimmed the entries that it needs or it has lost
+    /// its state.
     #[serde(default)]
     pub catching_up: Option<CatchingUp>,
-    /// Why the snapshot that this node needs does not advance.
+    /// The reason why a snapshot transfer that this node needs is not advancing.
     #[serde(default)]
     pub snapshot_trouble: Option<String>,
-    /// Whether clients are refused, because a backup is being restored into this keyspace, or it follows a live etcd.
+    /// Whether the keyspace rejects clients, because a restore or a migration into it has not finished.
     #[serde(default)]
     pub restoring: bool,
-    /// While it follows a live etcd.
+    /// The progress of a migration from a live etcd, while one is running.
     #[serde(default)]
     pub take_over: Option<TakeOver>,
-    /// Whether `synod take-over --back` has sent its clients back to etcd.
+    /// Whether the keyspace's migration was rolled back, which sends its clients back to etcd.
     #[serde(default)]
     pub handed_back: bool,
-    /// At a leader: the remaining time of its lease for reads, in milliseconds.
+    /// At the leader: the remaining time of its leader lease, in milliseconds.
     #[serde(default)]
     pub lease_ms: Option<u64>,
-    /// The maximum age of this node's state in milliseconds; `None` if it is unknown.
+    /// An upper bound on the staleness of this node's state, in milliseconds; `None` if it is unknown.
     #[serde(default)]
     pub stale_ms: Option<u64>,
-    /// Where linearizable reads are served.
+    /// How linearizable reads are served.
     #[serde(default)]
     pub reads: ReadsStatus,
-    /// The limit of writes a second.
+    /// The write rate limit in writes per second, if any.
     #[serde(default)]
     pub write_limit: Option<u32>,
-    /// The node to which this one is handing leadership over.
+    /// The node to which this node is transferring leadership.
     #[serde(default)]
     pub handing_over: Option<u64>,
-    /// The node is being drained.
+    /// Whether the node is being drained.
     #[serde(default)]
     pub draining: bool,
     /// The scrub's progress and faults.
@@ -156,47 +160,48 @@ pub struct NodeStatus {
     pub scrub: ScrubStatus,
     /// The lengths of the queues.
     pub queues: Queues,
-    /// The room on the disk. Nodes of older versions do not report it.
+    /// The disk usage. Older versions do not report it.
     #[serde(default)]
     pub disk: Space,
-    /// The alarms that are raised for the whole log, by etcd's names: [`NO_SPACE`], [`CORRUPT`]. The one about this node's disk is `disk.enough`.
+    /// The alarms raised for the whole log, by etcd's names: [`NO_SPACE`], [`CORRUPT`]. For this node's own disk, see
+    /// `disk.enough`.
     #[serde(default)]
     pub alarms: Vec<String>,
     /// The home region of this node's keyspace; empty if it has none.
     #[serde(default)]
     pub home: String,
-    /// Whether the disk has passed the check of its extent (A10).
+    /// Whether the disk has passed the watermark check (A10).
     #[serde(skip)]
     pub trusted: bool,
-    /// A member that joined with an empty disk has a state to show only once it has applied this slot, in which it was admitted. It is
-    /// `u64::MAX` until the node knows that slot, and 0 for an initial member.
+    /// The slot in which this node was admitted. A member that joined with an empty disk can serve reads only once it
+    /// has applied this slot. The value is `u64::MAX` until the node knows the slot, and 0 for an initial member.
     #[serde(skip)]
     pub admitted_in: u64,
     /// At a leader with proposals in flight: since when `chosen` has not advanced.
     #[serde(skip)]
     pub waiting_since: Option<Instant>,
-    /// The time when the driver published this; `None` before the first time.
+    /// When the driver published this status; `None` before the first publication.
     #[serde(skip)]
     pub published: Option<Instant>,
 }
 
-/// A node's role in the present ballot.
+/// A node's role in the current ballot.
 #[derive(Copy, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Role {
-    /// Leads.
+    /// The node is the leader.
     Leader,
-    /// Tries to lead.
+    /// The node is campaigning: in pre-vote or in phase 1.
     Candidate,
-    /// Follows a leader.
+    /// The node follows a leader.
     Follower,
-    /// Reads its disk, or knows no leader and is no candidate.
+    /// The node is recovering from disk, or knows no leader and is not a candidate.
     #[default]
     Starting,
 }
 
 impl Role {
-    /// The name in JSON.
+    /// Returns the name used in JSON.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -211,49 +216,52 @@ impl Role {
 /// A member as this node sees it.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct MemberStatus {
-    /// Its number.
+    /// The member's number.
     pub node: u64,
-    /// Its name.
+    /// The member's name.
     pub name: String,
-    /// Its region.
+    /// The member's region.
     pub region: String,
-    /// Its zone.
+    /// The member's zone.
     pub zone: String,
-    /// Its address for peers, `host:port`.
+    /// The member's peer address, as `host:port`.
     pub peer_address: String,
-    /// Its URL for clients; empty if not configured.
+    /// The member's client URL; empty if none is configured.
     pub client_url: String,
-    /// The incarnation of its disk.
+    /// The incarnation of the member's disk.
     #[serde(default)]
     pub incarnation: u64,
-    /// Whether it votes.
+    /// Whether the member has a vote, as opposed to being a learner.
     pub voter: bool,
-    /// Whether this node has a connection to it; true for the node itself.
+    /// Whether this node has a connection to the member; true for the node itself.
     pub connected: bool,
-    /// Whether this node has ever heard of a process of this incarnation. Nodes of older versions do not report it.
+    /// Whether this node knows that a process of this incarnation has ever run. Older versions do not report it.
     #[serde(default)]
     pub started: Option<bool>,
-    /// Whether it has leave of absence, and so may stop at any moment.
+    /// Whether the member has a maintenance permit, and so may stop at any moment.
     #[serde(default)]
     pub on_leave: bool,
-    /// Smoothed round trip in milliseconds, if measured.
+    /// The smoothed round-trip time to the member in milliseconds, if it was measured.
     pub round_trip_ms: Option<f64>,
     /// Only at the leader: the member's chosen prefix.
     #[serde(default)]
     pub chosen: Option<u64>,
-    /// Only at the leader: the chosen prefix on the member's disk.
+    /// Only at the leader: the chosen prefix that is durable on the member's disk.
     #[serde(default)]
     pub kept: Option<u64>,
-    /// Only at the leader: by how many parts in a million at least the member's clock runs faster than the leader's; slower if negative.
+    /// Only at the leader: a lower bound on the member's clock drift relative to the leader, in parts per million. It
+    /// is positive if the member's clock is faster.
     #[serde(default)]
     pub clock_difference_ppm: Option<i64>,
-    /// The bytes that bulk writes may still take on its disk, above its reserve; `None` if it is not connected, or does not tell.
+    /// The free bytes above the member's disk reserve that bulk writes may use; `None` if it is not connected or does
+    /// not report them.
     #[serde(default)]
     pub headroom_bytes: Option<u64>,
-    /// The wire version of the connection to it, if there is one: during an upgrade it shows which members support only the old one.
+    /// The wire version of the current connection to the member, if any. During an upgrade it shows which members are
+    /// still on the old version.
     #[serde(default)]
     pub wire_version: Option<u16>,
-    /// The wire version of the last connection, even if that was before this process started.
+    /// The wire version of the last connection to the member, even if that was before this process started.
     #[serde(default)]
     pub spoke: Option<u16>,
 }
@@ -261,35 +269,35 @@ pub struct MemberStatus {
 /// A configuration and the first slot that it governs.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ConfigurationStatus {
-    /// The first slot that it governs; not in force yet if `chosen` is more than one slot below.
+    /// The first slot that the configuration governs. It is not in effect yet if `chosen` is more than one slot below.
     pub from_slot: u64,
-    /// Members and quorum system.
+    /// The members and the quorum system.
     pub configuration: Proposal,
 }
 
-/// A node's report about the snapshot that it is fetching.
+/// The progress of the snapshot that a node is fetching.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct CatchingUp {
-    /// The sender.
+    /// The number of the node that sends the snapshot.
     pub from: u64,
-    /// The applied slot of the state that is being fetched.
+    /// The applied slot of the snapshot.
     pub slot: u64,
-    /// Bytes of received and verified rows.
+    /// The bytes of rows received and verified so far.
     pub bytes: u64,
-    /// The approximate total.
+    /// The approximate total size in bytes.
     pub estimated_bytes: u64,
     /// The progress in percent: up to 99, and 100 when everything is verified and durable.
     pub percent: u8,
-    /// Average rate since the beginning, in bytes a second.
+    /// The average transfer rate in bytes per second.
     pub bytes_per_second: u64,
 }
 
-/// A node's report about its scrub.
+/// The progress and findings of a node's scrub.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct ScrubStatus {
-    /// Passes over journal and state that were completed since the process started.
+    /// The number of passes over journal and state completed since the process started.
     pub passes: u64,
-    /// When the last one ended, in seconds since 1970; 0 if there was none.
+    /// The Unix time in seconds at which the last pass ended; 0 if there was none.
     pub last_pass_unix_seconds: u64,
     /// Bytes read since the process started.
     pub bytes: u64,
@@ -300,7 +308,7 @@ pub struct ScrubStatus {
 /// The lengths of the node's queues.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Queues {
-    /// Client requests without an answer yet.
+    /// The client requests that have no response yet.
     pub waiting_requests: u64,
     /// Commands that wait in the core to be proposed or forwarded.
     pub queued_commands: u64,
@@ -310,21 +318,21 @@ pub struct Queues {
     pub unwritten_bytes: u64,
 }
 
-/// The room on the disk of a node's data folder.
+/// The usage of the file system that holds a node's data directory.
 #[derive(Copy, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Space {
-    /// Bytes that the node may still write.
+    /// The bytes that the node can still write.
     pub free_bytes: u64,
-    /// Bytes that the disk has in all.
+    /// The size of the file system in bytes.
     pub total_bytes: u64,
     /// Bytes that must be free for the node to accept writes.
     pub reserve_bytes: u64,
-    /// Whether that much is free; false is the alarm `NOSPACE`.
+    /// Whether the reserve is free. False corresponds to the alarm `NOSPACE`.
     pub enough: bool,
 }
 
 impl Default for Space {
-    /// The value for unknown, without an alarm.
+    /// Returns the value for unknown disk usage, which raises no alarm.
     fn default() -> Space {
         Space {
             free_bytes: 0,
@@ -336,13 +344,13 @@ impl Default for Space {
 }
 
 impl NodeStatus {
-    /// The newest configuration, which may not be in force yet.
+    /// Returns the newest configuration, which may not be in effect yet.
     #[must_use]
     pub fn newest(&self) -> Option<&ConfigurationStatus> {
         self.configurations.last()
     }
 
-    /// The configurations that are not retired, checked.
+    /// Returns the configurations that are not retired, validated.
     #[must_use]
     pub fn governing(&self) -> Vec<Configuration> {
         let proposals = self.configurations.iter().map(|known| known.configuration.clone());
@@ -351,19 +359,20 @@ impl NodeStatus {
             .collect()
     }
 
-    /// Whether this member has leave of absence.
+    /// Returns whether this member has a maintenance permit.
     #[must_use]
     pub fn is_on_leave(&self, node: u64) -> bool {
         self.member(node).is_some_and(|member| member.on_leave)
     }
 
-    /// Whether a change of configuration is in progress: chosen, with the previous one not retired yet.
+    /// Returns whether a configuration change is in progress: it is chosen, and the previous configuration is not
+    /// retired yet.
     #[must_use]
     pub fn is_changing(&self) -> bool {
         self.configurations.len() > 1
     }
 
-    /// This node among the members.
+    /// Returns the member with this number.
     #[must_use]
     pub fn member(&self, node: u64) -> Option<&MemberStatus> {
         self.members.iter().find(|member| member.node == node)
@@ -375,7 +384,7 @@ impl NodeStatus {
         self.applied < self.admitted_in
     }
 
-    /// At a leader: the number of chosen slots that a member lacks; `None` if it would not vote.
+    /// At the leader: returns the number of chosen slots that a member lacks, or `None` if it would not vote.
     #[must_use]
     pub fn ahead_of(&self, node: u64) -> Option<u64> {
         if node == self.node {
@@ -385,19 +394,20 @@ impl NodeStatus {
         Some(self.chosen.saturating_sub(member.chosen?))
     }
 
-    /// Chosen slots that this node has not applied yet, as far as it knows.
+    /// Returns the number of chosen slots that this node has not applied yet, as far as it knows.
     #[must_use]
     pub fn lag(&self) -> u64 {
         self.known_chosen.max(self.chosen).saturating_sub(self.applied)
     }
 
-    /// Whether there is a leader that hears a quorum, as far as this node knows. A leader that is cut off keeps its title.
+    /// Returns whether there is a leader with a quorum, as far as this node knows. `leader` alone is not enough,
+    /// because a partitioned leader does not step down.
     #[must_use]
     pub fn is_led(&self) -> bool {
         self.leader.is_some() && self.healthy
     }
 
-    /// Whether this node follows or is the leader and lacks no more than a window, so that its state is the present one.
+    /// Returns whether this node's state is up to date: it is a member, knows a leader, and lags by at most one window.
     #[must_use]
     pub fn is_current(&self) -> bool {
         let window = self.newest().map_or(0, |newest| newest.configuration.alpha.into());
@@ -410,7 +420,7 @@ impl NodeStatus {
         self.alarms.iter().any(|raised| raised == alarm)
     }
 
-    /// Why this keyspace refuses clients, if it does.
+    /// Returns the reason why this keyspace rejects clients, if it does.
     #[must_use]
     pub fn why_closed(&self) -> Option<String> {
         self.restoring.then(|| match &self.take_over {
@@ -419,7 +429,8 @@ impl NodeStatus {
         })
     }
 
-    /// The problems that keep the cluster, or this node, from serving writes, in etcd's style; none if it is healthy.
+    /// Returns the problems that keep the cluster or this node from serving writes, in etcd's style; empty if there are
+    /// none.
     #[must_use]
     pub fn errors(&self) -> Vec<String> {
         let mut errors = match (self.leader, self.commits()) {
@@ -429,7 +440,7 @@ impl NodeStatus {
         };
         errors.extend(self.why_closed());
         if !self.disk.enough {
-            // etcd's format of an alarm, with the space at its end.
+            // This is etcd's format for an alarm, including the trailing space.
             errors.push(format!("memberID:{} alarm:NOSPACE ", self.node));
         }
         errors

@@ -1,4 +1,4 @@
-//! Where the linearizable reads of a log are served, and why some nodes ask the leader.
+//! How the linearizable reads of a log are served, and why some nodes still go through the leader.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -10,42 +10,43 @@ use serde::{Deserialize, Serialize};
 
 use super::NodeStatus;
 
-/// Where the linearizable reads of a log are served. Nodes of older versions do not report it.
+/// How the linearizable reads of a log are served. Older versions do not report it.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct ReadsStatus {
-    /// Whether every node serves them by itself.
+    /// Whether local reads are enabled, so that every node serves linearizable reads itself.
     pub everywhere: bool,
-    /// For how long a write may wait then, so that several show together.
+    /// How long a write may be delayed with local reads, so that several writes become visible together.
     pub write_within_ms: u64,
-    /// The setting `reads.farthest`.
+    /// The setting `reads.max_round_trip`.
     pub farthest_ms: Option<u64>,
     /// Whether `reads.lease` is set.
     pub leases: bool,
-    /// At a leader: the length of the read leases that it lends; a write shows up to so long after it was proposed.
+    /// At the leader: the duration of the read leases that it grants. A write may become visible up to this long after
+    /// it was proposed.
     pub lent_ms: Option<u64>,
-    /// At another node: for how long it may still serve reads without a new read lease.
+    /// At another node: the remaining time of its read lease.
     pub borrowed_ms: Option<u64>,
-    /// At a leader: the members that ask it all the same, by number.
+    /// At the leader: the members that have no read lease and read through the leader, by number and with the reason.
     pub asking: BTreeMap<u64, Asking>,
 }
 
-/// Why a node asks the leader, although its keyspace is read everywhere.
+/// The reason why a node reads through the leader although local reads are enabled.
 #[derive(Copy, Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Asking {
-    /// The leader holds no lease.
+    /// The leader holds no leader lease.
     NoLease,
-    /// The leader or the members change.
+    /// A leader change or a membership change is in progress.
     Changing,
-    /// It does not answer the leader.
+    /// The node does not respond to the leader.
     Silent,
-    /// Its build knows no read leases.
+    /// The node's build does not support read leases.
     Build,
-    /// Its clock is wrong.
+    /// The node's clock drifts too much.
     Clock,
-    /// It is farther than `reads.farthest`.
+    /// The node is farther from the leader than `reads.max_round_trip`.
     Distance,
-    /// It lacks many slots.
+    /// The node is too far behind.
     Behind,
     /// A reason that only a newer build knows.
     #[serde(other)]
@@ -73,7 +74,7 @@ impl fmt::Display for Asking {
             Asking::Silent => "silent",
             Asking::Build => "older build",
             Asking::Clock => "wrong clock",
-            Asking::Distance => "too far, see reads.farthest",
+            Asking::Distance => "too far, see reads.max_round_trip",
             Asking::Behind => "behind",
             Asking::Other => "for a reason that this build does not know",
         })
@@ -81,7 +82,7 @@ impl fmt::Display for Asking {
 }
 
 impl ReadsStatus {
-    /// For the planner, at this rate of writes; with the present `write_within`, unless another is given.
+    /// Returns the planner's model of local reads at this write rate. `write_within` defaults to the current value.
     #[must_use]
     pub fn planned(&self, writes_per_second: f64, write_within: Option<Duration>) -> Everywhere {
         let write_within = write_within.unwrap_or(Duration::from_millis(self.write_within_ms));
@@ -91,7 +92,7 @@ impl ReadsStatus {
 }
 
 impl NodeStatus {
-    /// How reads are served, if the log is read everywhere. Only the leader knows more than that.
+    /// Returns a description of how reads are served, if local reads are enabled. Only the leader knows the details.
     #[must_use]
     pub fn reads_everywhere(&self) -> Option<String> {
         let reads = Some(&self.reads).filter(|reads| reads.everywhere)?;

@@ -1,24 +1,25 @@
-//! Figures of the last minute.
+//! Request statistics of the last minute.
 
 use serde::{Deserialize, Serialize};
 
-/// The four figures in dashboards, `/v1/status` and the load generator, and the writes of all clients.
+/// The request statistics that dashboards, `/v1/status` and the load generator have in common, plus the write rate of
+/// the whole log.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Summary {
     /// Successful requests per second.
     pub throughput_rps: f64,
-    /// From proposal to application at this node; null without proposals.
+    /// The time from proposing a write until this node has applied it; null if there were no proposals.
     pub consensus_latency_ms: Option<Quantiles>,
-    /// Refused proposals as a share of all, 0 to 1.
+    /// The fraction of proposals that were rejected, from 0 to 1.
     pub proposal_rejection_rate: f64,
-    /// Requests without a failure of the service, in percent; 100 without requests.
+    /// The percentage of requests without a service failure; 100 if there were no requests.
     pub availability_pct: f64,
-    /// Revisions per second: successful writes of all clients of the log, whichever node they asked.
+    /// Revisions per second: the successful writes of all clients of the log, on any node.
     #[serde(default)]
     pub writes_per_second: f64,
 }
 
-/// Quantiles in milliseconds, as upper bounds of histogram buckets.
+/// Latency quantiles in milliseconds, interpolated within histogram buckets.
 #[derive(Copy, Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Quantiles {
     /// The median.

@@ -1,43 +1,43 @@
-//! A keyspace that follows a live etcd, until `synod take-over --switch` opens it.
+//! The status of a migration: a keyspace replicates a live etcd until `synod migrate` switches over to it.
 
 use std::fmt;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use serde::{Deserialize, Serialize};
 
-/// Seconds without a step after which the command counts as stopped.
+/// The number of seconds without a step after which the migration command counts as stopped.
 const SILENCE: u64 = 60;
 
-/// How far a take-over is. Times are in seconds since 1970, by the clock of the command's machine.
+/// The progress of a migration. Times are Unix times in seconds, by the clock of the machine that runs the command.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TakeOver {
-    /// The address of the old etcd.
+    /// The address of the source etcd.
     pub source: String,
-    /// Whether the keyspace opens for a rehearsal, while the old etcd goes on.
+    /// Whether this is a trial, in which the keyspace opens while the source etcd keeps serving.
     pub trial: bool,
-    /// Whether it was given up.
+    /// Whether the migration was aborted.
     pub abandoned: bool,
-    /// Whether all keys were copied once.
+    /// Whether the initial copy of all keys is complete.
     pub copied: bool,
-    /// The number of keys in the copy.
+    /// The number of keys copied.
     pub keys: u64,
-    /// The revisions that the copy lacked at the command's last step.
+    /// The number of revisions by which the keyspace lagged at the command's last step.
     pub behind: u64,
     /// The time of that step.
     pub seen: u64,
-    /// The end of the last comparison of all keys, if they were equal and nothing was missed since.
+    /// When the last comparison of all keys ended, if they were equal and no change was missed since.
     pub equal: Option<u64>,
 }
 
 impl TakeOver {
-    /// The present time.
+    /// Returns the current Unix time in seconds.
     #[must_use]
     pub fn now() -> u64 {
         let since = SystemTime::now().duration_since(UNIX_EPOCH);
         since.map_or(0, |since| since.as_secs())
     }
 
-    /// How long ago a time was, as in "2 min".
+    /// Formats the age of a Unix time, as in "2 min".
     #[must_use]
     pub fn age(time: u64) -> String {
         match TakeOver::now().saturating_sub(time) {
@@ -54,19 +54,19 @@ impl fmt::Display for TakeOver {
         if self.abandoned {
             return write!(
                 f,
-                "the take-over of {source} is given up; repeat --give-up to delete the copy"
+                "the migration from {source} was aborted; repeat --abort to delete the copied data"
             );
         }
         write!(f, "follows {source}{}: ", if self.trial { " for a trial" } else { "" })?;
         if TakeOver::now().saturating_sub(self.seen) > SILENCE {
             return write!(
                 f,
-                "no step for {}, is `synod take-over` running?",
+                "no step for {}, is `synod migrate` running?",
                 TakeOver::age(self.seen)
             );
         }
         match self.behind {
-            0 => write!(f, "in step, ")?,
+            0 => write!(f, "in sync, ")?,
             behind => write!(f, "{behind} revisions behind, ")?,
         }
         match self.equal {

@@ -9,14 +9,14 @@ import { join } from "node:path";
 import { setTimeout as pause } from "node:timers/promises";
 
 /** How long anything may take before the test gives up on it. */
-export const PATIENCE = 120_000;
+export const TIMEOUT = 120_000;
 
 export async function until(what, condition) {
-  for (const end = Date.now() + PATIENCE; Date.now() < end; await pause(200)) {
+  for (const end = Date.now() + TIMEOUT; Date.now() < end; await pause(200)) {
     const result = await Promise.resolve().then(condition).catch(() => false);
     if (result) return result;
   }
-  throw new Error(`${what}: not within ${PATIENCE / 1000} s`);
+  throw new Error(`${what}: not within ${TIMEOUT / 1000} s`);
 }
 
 /** Calls etcd's API as clients do. */
@@ -59,10 +59,10 @@ export class Demo {
     return `http://127.0.0.1:${this.nodes[index].http}/console/`;
   }
 
-  /** Creates a keyspace that is at home in this region. */
+  /** Creates a keyspace with this home region. */
   create(keyspace, home) {
     const line = ["keyspace", "create", keyspace, "--home", home, "--endpoint", `127.0.0.1:${this.nodes[0].http}`];
-    execFileSync(process.env.SYNOD, line, { timeout: PATIENCE });
+    execFileSync(process.env.SYNOD, line, { timeout: TIMEOUT });
   }
 
   /** Kills one node, as a machine that fails. */
@@ -96,7 +96,7 @@ async function freePorts() {
   throw new Error("no block of ports is free");
 }
 
-/** A single node that requires this token from operators, and has a port for the keyspace `orders`. It borrows a certificate of the demo. */
+/** A single node that requires this token from administrators, and has a port for the keyspace `orders`. It borrows a certificate of the demo. */
 export async function guarded(demo, token) {
   const [peers, clients, http, orders] = await freePorts();
   const folder = await mkdtemp(join(demo.folder, "guarded-"));
@@ -132,7 +132,7 @@ address = "127.0.0.1:${peers}"
     page: `http://127.0.0.1:${http}/console/`,
     createOrders() {
       const line = ["keyspace", "create", "orders", "--home", "us-east-1", "--endpoint", `127.0.0.1:${http}`, "--token-file", join(folder, "token")];
-      execFileSync(process.env.SYNOD, line, { timeout: PATIENCE });
+      execFileSync(process.env.SYNOD, line, { timeout: TIMEOUT });
     },
     /** Starts it again, with the largest reserve; whether that fills its disk. */
     async fill() {

@@ -1,4 +1,4 @@
-// The console in a real browser, from what it shows of a cluster that is well to a node that is alone.
+// The console in a real browser, from a healthy cluster to an isolated node.
 
 import assert from "node:assert/strict";
 import { existsSync } from "node:fs";
@@ -6,28 +6,28 @@ import { createRequire } from "node:module";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
 
-import { Demo, PATIENCE, call, guarded, put, until } from "./cluster.mjs";
+import { Demo, TIMEOUT, call, guarded, put, until } from "./cluster.mjs";
 
 const { chromium } = createRequire(process.env.BROWSER_MODULES)("playwright-core");
 const WINDOW = { width: 1240, height: 860 };
 
 let demo;
 let browser;
-/** Forbidden acts of pages: requests to other servers, errors, and running text of users. */
-const offences = [];
+/** Violations by pages: requests to other servers, errors, and execution of user-supplied text. */
+const violations = [];
 
-/** A page in its own window, watched for forbidden acts. */
+/** Opens a page in its own window, and records its violations. */
 async function open(address, options = {}) {
   const context = await browser.newContext({ viewport: WINDOW, colorScheme: "light", ...options });
-  context.setDefaultTimeout(PATIENCE);
-  // To try changes of the page without building the program: its files from the source.
+  context.setDefaultTimeout(TIMEOUT);
+  // To try changes of the page without a build, serve its files from the source directory.
   if (process.env.PAGE) await context.route(/\/console\/[a-z]+\.(js|css|svg)$/, (route) => route.fulfill({ path: join(process.env.PAGE, new URL(route.request().url()).pathname.split("/").at(-1)) }));
   const page = await context.newPage();
   const origin = new URL(address).origin;
-  page.on("request", (request) => request.url().startsWith(`${origin}/`) || offences.push(`asks ${request.url()}`));
-  page.on("pageerror", (error) => offences.push(`fails: ${error.stack}`));
-  page.on("dialog", (dialog) => offences.push(`opens a dialog: ${dialog.message()}`));
-  page.on("console", (message) => /Content Security Policy/.test(message.text()) && offences.push(message.text()));
+  page.on("request", (request) => request.url().startsWith(`${origin}/`) || violations.push(`asks ${request.url()}`));
+  page.on("pageerror", (error) => violations.push(`fails: ${error.stack}`));
+  page.on("dialog", (dialog) => violations.push(`opens a dialog: ${dialog.message()}`));
+  page.on("console", (message) => /Content Security Policy/.test(message.text()) && violations.push(message.text()));
   await page.goto(address);
   return page;
 }
@@ -35,10 +35,10 @@ async function open(address, options = {}) {
 const says = (page, text) => page.getByText(text).first().waitFor();
 const region = (page, name) => page.getByRole("button", { name: new RegExp(`^Region ${name},`) });
 
-/** Keeps a picture for the documentation, if one is wanted. */
+/** Saves a screenshot for the documentation, if PICTURES is set. */
 async function picture(page, name, options = {}) {
   if (!process.env.PICTURES) return;
-  // Bars have grown, and nothing blinks.
+  // Wait until the animations have finished.
   await page.waitForTimeout(1000);
   await page.screenshot({ path: join(process.env.PICTURES, `${name}.png`), animations: "disabled", caret: "hide", ...options });
 }
@@ -57,10 +57,10 @@ after(async () => {
 
 test("it shows the state of the cluster, its leader, and the parts of a write's latency", async () => {
   const page = await open(demo.page(0));
-  await says(page, "All is well.");
-  await says(page, "Any 2 nodes, or any 1 region, may still be lost.");
+  await says(page, "The cluster is healthy.");
+  await says(page, "Any 2 nodes, or any 1 region, can still fail.");
   await says(page, /us-east-1-1 leads. The last commit waited for eu-west-1-[12]/);
-  // The others' distances are known too, from their own pages.
+  // The round-trip times between the other nodes come from their own status.
   await page.locator(".trip").nth(2).waitFor();
   await page.waitForFunction(() => [...document.querySelectorAll(".trip")].every((trip) => /^\d+(\.\d)? ms$/.test(trip.textContent)));
   assert.equal(await page.locator(".node").count(), 5);
@@ -81,12 +81,12 @@ test("a region that is clicked away shows what stops, and the keyboard brings it
   await region(page, "eu-west-1").focus();
   await page.keyboard.press("Enter");
   await says(page, /^Without us-east-1-2$/);
-  await page.getByRole("button", { name: "Bring everything back" }).click();
+  await page.getByRole("button", { name: "Reset simulation" }).click();
   await page.locator(".outage").waitFor({ state: "detached" });
   await page.context().close();
 });
 
-test("other quorum systems stand beside the present one, with the command that would change it", async () => {
+test("other quorum systems are compared with the current one, with the command that would change it", async () => {
   const page = await open(demo.page(0), { colorScheme: "dark" });
   await page.getByLabel("Compare with").fill("counts 4/2");
   await page.keyboard.press("Enter");
@@ -106,7 +106,7 @@ test("other quorum systems stand beside the present one, with the command that w
   await page.context().close();
 });
 
-test("keys stay text whatever is in them, and their versions stand side by side", async () => {
+test("keys stay text whatever is in them, and their versions are shown side by side", async () => {
   const { clients } = demo.nodes[0];
   const hostile = "shop/<img src=x onerror=alert(1)>";
   await put(clients, hostile, "<script>alert(2)</script>");
@@ -114,7 +114,7 @@ test("keys stay text whatever is in them, and their versions stand side by side"
   await put(clients, "shop/currency", "EUR");
   await put(clients, Buffer.from([0x73, 0x68, 0x6f, 0x70, 0x2f, 0xff, 0x00]), "");
   const page = await open(demo.page(0), { colorScheme: "dark" });
-  await page.getByLabel("Keys that begin with").fill("shop/");
+  await page.getByLabel("Key prefix").fill("shop/");
   await page.keyboard.press("Enter");
   await says(page, "4 keys");
   await page.getByRole("button", { name: hostile }).click();
@@ -132,9 +132,9 @@ test("keys stay text whatever is in them, and their versions stand side by side"
   await page.context().close();
 });
 
-test("a phone shows all of it without moving sideways", async () => {
+test("a phone shows all of it without horizontal scrolling", async () => {
   const page = await open(demo.page(0), { viewport: { width: 360, height: 740 } });
-  await says(page, "All is well.");
+  await says(page, "The cluster is healthy.");
   await page.locator(".waits").waitFor();
   await page.getByRole("button", { name: "Find the best" }).click();
   await page.locator(".systems tbody tr", { hasText: "any@ap-northeast-1" }).waitFor();
@@ -152,11 +152,11 @@ test("a node that requires a token or a login shows no key before it has them", 
     await put(node.clients, "secret", "x");
     const page = await open(node.page);
     await page.getByRole("button", { name: "Show", exact: true }).click();
-    await page.getByLabel("Operators' token").fill("another-word-than-that");
+    await page.getByLabel("Admin token").fill("another-word-than-that");
     await page.keyboard.press("Enter");
-    await says(page, "The node does not know that token.");
+    await says(page, "Invalid admin token.");
     assert.equal(await page.locator(".keys li").count(), 0);
-    await page.getByLabel("Operators' token").fill(token);
+    await page.getByLabel("Admin token").fill(token);
     await page.keyboard.press("Enter");
     await page.getByRole("button", { name: "secret" }).waitFor();
 
@@ -197,7 +197,7 @@ test("each keyspace shows its own keys to its own users, and a full disk is name
 
     const keys = () => page.locator(".keys code").allTextContents();
     await choice.selectOption("orders");
-    await page.getByLabel("Operators' token").fill(token);
+    await page.getByLabel("Admin token").fill(token);
     await page.keyboard.press("Enter");
     await page.getByLabel("User").fill("root");
     await page.getByLabel("Password").fill("pass");
@@ -226,7 +226,7 @@ test("each keyspace shows its own keys to its own users, and a full disk is name
 
 test("keyspaces are listed with their leaders, once there are others than default", async () => {
   const page = await open(demo.page(0));
-  await says(page, "All is well.");
+  await says(page, "The cluster is healthy.");
   assert.equal(await page.locator("#keyspaces").isVisible(), false);
   demo.create("orders", "eu-west-1");
   const row = page.locator("#keyspaces tbody tr", { hasText: "orders" });
@@ -243,21 +243,21 @@ test("keyspaces are listed with their leaders, once there are others than defaul
 
 test("dead nodes are named, and a node that is alone says so", async () => {
   const page = await open(demo.page(0));
-  await says(page, "All is well.");
+  await says(page, "The cluster is healthy.");
   demo.kill(4);
   await says(page, "Writes work without ap-northeast-1.");
-  await page.getByRole("button", { name: /^ap-northeast-1, does not answer/ }).waitFor();
+  await page.getByRole("button", { name: /^ap-northeast-1, does not respond/ }).waitFor();
   await picture(page, "down");
   demo.kill(2);
   demo.kill(3);
   await says(page, "Writes have stopped.");
   demo.kill(1);
-  await says(page, "This node is cut off.");
+  await says(page, "This node is isolated.");
   demo.kill(0);
-  await says(page, "This node does not answer.");
+  await says(page, "This node does not respond.");
   await page.context().close();
 });
 
 test("no page has called another server, failed, or run a user's text as a program", () => {
-  assert.deepEqual(offences, []);
+  assert.deepEqual(violations, []);
 });

@@ -1,6 +1,6 @@
-//! The applier: a thread that applies chosen entries and answers their clients.
+//! The applier: a thread that applies chosen entries to the state machine and responds to their clients.
 //!
-//! Entries that arrive while one batch is applied are applied together in the next: one atomic write for all of them.
+//! Entries that arrive while one batch is being applied form the next batch, which is one atomic write.
 
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
@@ -17,7 +17,7 @@ use super::DriverError;
 use crate::leases::Keeper;
 use crate::requests::Waiters;
 
-/// Maximum number of entries in one write: bounds how long the first of them waits for the last.
+/// The maximum number of entries in one write. It bounds how long the first entry waits for the last.
 const MAX_ENTRIES: usize = 64;
 
 /// The driver's handle to the applier.
@@ -26,7 +26,7 @@ pub struct Applier {
     thread: JoinHandle<()>,
 }
 
-/// Why the applier stopped by itself.
+/// The reason why the applier thread exited on its own.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Stopped {
     /// The state machine failed.
@@ -36,13 +36,13 @@ pub enum Stopped {
 }
 
 impl Stopped {
-    /// The error of a superseded process.
+    /// The error message for [`ApplierError::Superseded`].
     pub const SUPERSEDED: &str = "a client's write took no effect, because the cluster has seen a later process of this node: \
                                   another node runs under its name, or the clock was set back while its disk was \
                                   replaced. Make sure that no other node runs under its name, and start it again";
 }
 
-/// The parts of the applier's thread.
+/// The state of the applier thread.
 struct ApplierThread<T: Tables> {
     machine: Machine<T>,
     mark: Option<AppliedMark>,
@@ -56,10 +56,8 @@ struct ApplierThread<T: Tables> {
 }
 
 impl Applier {
-    /// Starts the thread. `failed` is called once if the state machine cannot or must not be written any more; the node must stop then.
-    ///
-    /// # Errors
-    /// If the thread cannot be started.
+    /// Starts the thread. `failed` is called once if the state machine can no longer be written, or must not be; the
+    /// node must then stop.
     pub fn start<T: Tables>(
         (machine, mark): (Machine<T>, Option<AppliedMark>),
         me: MemberId,
@@ -100,10 +98,10 @@ impl Applier {
         self.entries.send(entry).map_err(|_| DriverError::ApplierStopped)
     }
 
-    /// Applies all queued entries and ends the thread.
+    /// Applies all queued entries and joins the thread.
     pub fn finish(self) {
         drop(self.entries);
-        // A panic of the applier has ended the process already.
+        // A panic in the applier has already aborted the process.
         let _ = self.thread.join();
     }
 }
@@ -117,7 +115,7 @@ impl<T: Tables> ApplierThread<T> {
             let Some(last) = batch.last().map(|entry| entry.slot) else {
                 continue;
             };
-            // A disk that refuses this also fails the journal; until then the mark is a lower bound.
+            // A disk that fails this write also fails the journal. Until then the mark is still a valid lower bound.
             let _ = self.mark.as_mut().map(|mark| mark.raise(last));
             let (node, boot, waiters) = (self.me.node, self.boot, &self.waiters);
             let mut late = Vec::new();
@@ -135,7 +133,8 @@ impl<T: Tables> ApplierThread<T> {
                 (self.failed)(Stopped::Failed(error));
                 return;
             }
-            // X1: if this process is the newest of its node, the command waited until too many later ones were applied.
+            // X1: a late command has two possible causes. Either a newer process of this node exists, or the command
+            // waited until too many later ones were applied.
             if !late.is_empty() && self.machine.newest_process(node) != boot {
                 (self.failed)(Stopped::Superseded);
                 return;
@@ -167,7 +166,8 @@ mod tests {
 
     const BOOT: u64 = 5;
 
-    /// What becomes of this process's first command, which a client waits for, if the log has these commands (process, number) before it.
+    /// Returns the outcome of this process's first command, with a client waiting, after the log has applied the
+    /// `earlier` commands (process, sequence number).
     async fn first_after(earlier: impl Iterator<Item = (u64, u64)>) -> (Result<Applied, Failure>, Option<Stopped>) {
         let (requests, mut inbox) = requests::open(Clock::start(), 8, NodeStatus::default());
         let payload = Command::Put(Put::default()).encode();
@@ -193,7 +193,7 @@ mod tests {
             inbox.waiters.clone(),
             Arc::new(Keeper::new(Clock::start(), 0, std::iter::empty(), metrics)),
             core,
-            move |why| failed.send(why).expect("the test listens"),
+            move |why| failed.send(why).expect("the test holds the receiver"),
         )
         .expect("a thread");
         for (slot, (boot, sequence)) in (1..).zip(earlier.chain([(BOOT, 1)])) {

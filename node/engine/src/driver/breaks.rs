@@ -1,16 +1,16 @@
-//! Losses that the transport reports, for the core (N1).
+//! Detects message losses that the transport reports, so that the core can retransmit (N1).
 
 use std::collections::BTreeMap;
 
 use quorum::NodeId;
 use transport::Transport;
 
-/// The number of losses between this node and each peer that the core knows.
+/// For each peer, the transport's loss count that was last reported to the core.
 #[derive(Default)]
 pub struct Breaks(BTreeMap<NodeId, u64>);
 
 impl Breaks {
-    /// The `peers` with new losses since the last call.
+    /// Returns those `peers` whose loss count has changed since the last call.
     pub(super) fn news(&mut self, transport: &Transport, peers: impl Iterator<Item = NodeId>) -> Vec<NodeId> {
         peers
             .filter(|peer| {

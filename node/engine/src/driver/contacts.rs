@@ -1,4 +1,5 @@
-//! The peers of the transport: the members of all configurations that are not retired, over all logs; and what each says of its votes.
+//! Keeps the transport's peer list up to date, and tracks which peers vote. The peers are the members of all
+//! non-retired configurations of all logs.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -15,17 +16,18 @@ use crate::shares::Shares;
 /// The peers of each log, in the order in which the logs started.
 type Logs = Vec<(ClusterId, Vec<PeerAddress>)>;
 
-/// The peers of all logs of a node. Clones share them.
+/// The peers of all logs of a node. Clones share the same data.
 #[derive(Clone, Default)]
 pub struct Neighbours {
     logs: Arc<Mutex<Logs>>,
     rolls: RollCall,
-    /// What the logs leave each other of the processors.
+    /// Divides the CPU between the logs.
     pub shares: Shares,
 }
 
 impl Neighbours {
-    /// Gives the transport these peers and those of the other logs. Must be called within the runtime.
+    /// Sets the peers of `log`, and passes the peers of all logs to the transport. Must be called within the tokio
+    /// runtime.
     fn tell(&self, log: ClusterId, peers: &[PeerAddress], transport: &Transport) {
         let mut logs = self.logs.lock().unwrap_or_else(PoisonError::into_inner);
         match logs.iter_mut().find(|(known, _)| *known == log) {
@@ -35,7 +37,7 @@ impl Neighbours {
         self.set_peers(&all(&logs), transport);
     }
 
-    /// A log has ended. Must be called within the runtime.
+    /// Removes a log that has stopped. Must be called within the tokio runtime.
     pub fn forget(&self, log: ClusterId, transport: &Transport) {
         let mut logs = self.logs.lock().unwrap_or_else(PoisonError::into_inner);
         logs.retain(|(known, _)| *known != log);
@@ -49,7 +51,7 @@ impl Neighbours {
     }
 }
 
-/// Each node once, with its address from the log that started first.
+/// Returns each peer once, with its address from the log that started first.
 fn all(logs: &[(ClusterId, Vec<PeerAddress>)]) -> Vec<PeerAddress> {
     let mut all: Vec<PeerAddress> = Vec::new();
     for peer in logs.iter().flat_map(|(_, peers)| peers) {
@@ -65,16 +67,16 @@ pub struct Contacts {
     log: ClusterId,
     /// This node as a member of that log.
     me: MemberId,
-    /// Where to dial nodes instead of at their members' addresses.
+    /// Addresses to dial instead of those in the configuration.
     dial: BTreeMap<NodeId, String>,
     known: Vec<PeerAddress>,
     neighbours: Neighbours,
-    /// Notified when a peer's part in this log changes.
+    /// Notified when a peer's vote status in this log changes.
     pub(super) news: Arc<Notify>,
 }
 
 impl Contacts {
-    /// Creates it without peers. `dial` has addresses that replace those of the members.
+    /// Creates an empty peer set. The addresses in `dial` override those in the configuration.
     #[must_use]
     pub fn new(log: ClusterId, me: MemberId, dial: BTreeMap<NodeId, String>, neighbours: Neighbours) -> Contacts {
         Contacts {
@@ -87,7 +89,7 @@ impl Contacts {
         }
     }
 
-    /// The address at which a member is dialled.
+    /// Returns the address at which `member` is dialled.
     #[must_use]
     pub fn address(&self, member: &Member) -> String {
         self.dial.get(&member.node).unwrap_or(&member.address).clone()
@@ -97,7 +99,7 @@ impl Contacts {
     pub fn follow(&mut self, replica: &Replica, transport: &Transport) {
         let mut peers: Vec<PeerAddress> = Vec::new();
         for member in replica.contacts() {
-            // The first description is the newest; an earlier incarnation of the node has the same address.
+            // The first entry for a node is the newest; an earlier incarnation of the node has the same address.
             if peers.iter().all(|peer| peer.node != member.node) {
                 let address = self.address(&member);
                 peers.push(PeerAddress {
@@ -112,7 +114,7 @@ impl Contacts {
         }
     }
 
-    /// Tells the peers whether this node votes, and whether it leads a stalled log.
+    /// Reports to the peers whether this node votes, and whether it leads a stalled log.
     pub(super) fn attend(&self, abstention: Option<Abstention>, stalled: bool, transport: &Transport) {
         let attendance = Attendance {
             incarnation: self.me.incarnation,
@@ -122,18 +124,18 @@ impl Contacts {
         self.neighbours.rolls.attend(self.log, Some(attendance), transport);
     }
 
-    /// Tells the peers how many bytes bulk writes may still take on this node's disk.
+    /// Reports to the peers how many bytes bulk writes may still use on this node's disk.
     pub(super) fn announce_headroom(&self, bytes: u64, transport: &Transport) {
         self.neighbours.rolls.announce_headroom(bytes, transport);
     }
 
-    /// The disk headroom of a peer, if it is connected and tells it.
+    /// Returns the disk headroom of a peer, if it is connected and reports one.
     pub(super) fn headroom(&self, peer: NodeId, transport: &Transport) -> Option<u64> {
         let told = self.neighbours.rolls.headroom(peer);
         told.filter(|_| transport.is_connected(peer))
     }
 
-    /// A peer has sent its roll.
+    /// Stores the vote report of a peer.
     pub(super) fn on_roll(&self, from: NodeId, roll: Roll) {
         self.neighbours.rolls.receive(from, roll);
     }
@@ -142,7 +144,8 @@ impl Contacts {
         &self.neighbours.shares
     }
 
-    /// Why a member does not vote, by its own word; `own` is that of this node. `None` also if it is not connected, or does not tell.
+    /// Returns the reason that a member reports for not voting; `own` is this node's reason. Returns `None` if the
+    /// member votes, is not connected, or sends no reports.
     pub(super) fn abstention(
         &self,
         member: &Member,
@@ -165,13 +168,13 @@ impl Contacts {
         }
     }
 
-    /// Whether the last roll of this leader said that the log is stalled.
+    /// Returns whether the last vote report of `leader` marked the log as stalled.
     pub(super) fn reports_stall(&self, leader: NodeId) -> bool {
         let attendance = self.neighbours.rolls.of(leader, self.log).flatten();
         attendance.is_some_and(|attendance| attendance.stalled)
     }
 
-    /// Whether the last roll of a member's node had this incarnation.
+    /// Returns whether the last vote report from the member's node carried the member's incarnation.
     pub(super) fn has_attended(&self, member: &Member) -> bool {
         let attendance = self.neighbours.rolls.of(member.node, self.log).flatten();
         attendance.is_some_and(|attendance| attendance.incarnation == member.incarnation)

@@ -1,16 +1,16 @@
-//! The way from the journal to the core: the journal stays open while one core ends and the next begins.
+//! The channel from the journal to the core. The journal stays open while one core is replaced by the next.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
 use paxos::Input;
 use tokio::sync::mpsc;
 
-/// Sends to the present core. Clones send to the same one.
+/// A sender to the current core. All clones send to the same core.
 #[derive(Clone, Default)]
 pub struct CoreSender(Arc<Mutex<Option<mpsc::Sender<Input>>>>);
 
 impl CoreSender {
-    /// Switches to this core. The previous one must have ended.
+    /// Switches to a new core. The previous core must have stopped.
     pub fn connect(&self, core: mpsc::Sender<Input>) {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(core);
     }
@@ -19,7 +19,7 @@ impl CoreSender {
     pub fn send(&self, input: Input) {
         let core = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(core) = &*core {
-            // If the channel is closed, the core has ended.
+            // A closed channel means that the core has stopped.
             let _ = core.blocking_send(input);
         }
     }

@@ -6,12 +6,12 @@ use bytes::Bytes;
 use paxos::{CodecError, Envelope};
 use quorum::NodeId;
 
-/// Why a frame is not a message of the peer it came from.
+/// The reason why a frame is not a valid message from the peer that sent it.
 #[derive(Debug)]
 pub(super) enum Garbage {
-    /// Its bytes are no valid message.
+    /// The bytes do not decode to a message.
     Codec(CodecError),
-    /// The envelope names another sender than the certificate.
+    /// The sender in the envelope differs from the node in the connection's certificate.
     Impostor(NodeId),
 }
 
@@ -24,7 +24,7 @@ impl fmt::Display for Garbage {
     }
 }
 
-/// Decodes a frame from the peer with the certificate of the connection.
+/// Decodes a frame, and checks that its sender is `from`, the node in the connection's certificate.
 pub(super) fn decode(from: NodeId, frame: Bytes) -> Result<Envelope, Garbage> {
     let envelope = Envelope::decode(frame).map_err(Garbage::Codec)?;
     if envelope.from.node == from {

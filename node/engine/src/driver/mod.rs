@@ -1,21 +1,21 @@
 //! # The driver: input and output of the core
 //!
-//! One task owns the [`Replica`]. It passes every event to the core (frames from peers, requests of clients, progress
-//! of the journal and the applier, time) and executes the core's outputs in their order. It makes no decisions: an
-//! `if` about ballots belongs in `paxos`.
+//! One task owns the [`Replica`]. It passes every event to the core (frames from peers, client requests, progress of
+//! the journal and the applier, time) and executes the core's outputs in order. The driver makes no protocol decisions:
+//! an `if` about ballots belongs in `paxos`.
 //!
 //! ```text
 //! peers ─▶ frames ─┐                        ┌─▶ Write ─▶ journal thread ─▶ releases messages, Persisted
 //! client requests ─┼─▶ step … step ─ drain ─┼─▶ Send  ─▶ transport
 //! journal, applier ┘                        ├─▶ Apply ─▶ applier thread ─▶ answers clients, Applied
 //! snapshots' threads                        ├─▶ ReadSnapshot, StageSnapshot ─▶ snapshots' threads ─▶ SnapshotRead, SnapshotStaged
-//!                                           └─▶ Answer, Load, Trim, InstallSnapshot (another run begins), Condemn (the node ends), Event
+//!                                           └─▶ Answer, Load, Trim, InstallSnapshot (another run begins), Condemn (the node exits), Event
 //! ```
 //!
-//! All available inputs are stepped before any output is drained: commands, acknowledgements and reads that arrived
-//! together are sent together, so batches grow with the load.
+//! The driver steps all available inputs before it drains any output. So commands, acknowledgements and reads that
+//! arrived together are sent together, and batches grow with the load.
 //!
-//! Not here: fsync and applying, which block and so have their own threads; retries; anything about the protocol.
+//! Syncing and applying block, so they run on their own threads. Retries and all protocol logic are in `paxos`.
 
 mod applier;
 mod breaks;
@@ -63,15 +63,16 @@ use crate::shares::Share;
 use crate::slow_requests::{SlowRequests, StepTimer};
 use crate::snapshots::Snapshots;
 
-/// Maximum number of inputs before the outputs are drained: bounds the delay of outputs.
+/// The maximum number of inputs per channel that are stepped before the outputs are drained. It bounds the delay of
+/// outputs.
 const MAX_STEPS: usize = 2048;
 
-/// Interval in which round trips and losses are passed on, and the status is published without a change.
+/// How often the driver passes round-trip times and losses to the core, and republishes the status.
 const ROUTINE: Duration = Duration::from_millis(250);
-/// Interval of round trips, losses and status for further keyspaces, of which there may be many.
+/// The same interval for keyspaces other than `default`. It is longer because there may be many of them.
 const SELDOM: Duration = Duration::from_secs(2);
 
-/// The parts of a driver.
+/// The task that runs the core of one log, and everything that it needs.
 pub struct Driver {
     /// The core.
     pub replica: Replica,
@@ -83,50 +84,51 @@ pub struct Driver {
     pub applier: Applier,
     /// Sends messages to peers.
     pub outbound: Outbound,
-    /// The transport behind the sender, for its round trips.
+    /// The transport, which provides round-trip times and connection states.
     pub transport: Transport,
-    /// The losses that the core knows.
+    /// The transport's loss counts that were last reported to the core.
     pub breaks: Breaks,
-    /// The peers of the transport.
+    /// The peers of this log.
     pub contacts: Contacts,
-    /// Frames of peers; the next driver takes over this channel.
+    /// Frames from peers. The next driver inherits this channel.
     pub frames: mpsc::Receiver<Inbound>,
-    /// Progress of the journal, the applier and other helpers.
+    /// Progress reports from the journal, the applier and other helper threads.
     pub news: mpsc::Receiver<Input>,
-    /// The other end of `news`.
+    /// The sending side of `internal_inputs`.
     pub core: mpsc::Sender<Input>,
-    /// Requests of clients.
+    /// Client requests.
     pub requests: mpsc::Receiver<Input>,
-    /// Admits them.
+    /// Throttles and rate-limits client requests.
     pub share: Share,
-    /// Clients that wait for answers.
+    /// The client requests that wait for a response.
     pub waiters: Arc<Waiters>,
-    /// Answers for the leases of clients.
+    /// Answers queries about client leases.
     pub leases: Arc<Keeper>,
-    /// Answers for the members.
+    /// Answers queries about which members can vote.
     pub vote_checks: VoteChecks,
     /// Publishes the node's status.
     pub publisher: Publisher,
-    /// Counts what the core reports.
+    /// Counts the core's events.
     pub metrics: Arc<ConsensusMetrics>,
-    /// Hears of slow commits, fsyncs and applies.
+    /// Records slow commits, fsyncs and applies.
     pub slow_requests: Arc<SlowRequests>,
-    /// Measures the latter two.
+    /// Measures the duration of fsyncs and applies.
     pub step_timer: StepTimer,
     /// The node's clock.
     pub clock: Clock,
     /// Publishes [`Replica::clock_difference`].
     pub clock_difference: watch::Sender<Option<i64>>,
-    /// Serves and fetches snapshots. Dropped after `news`, because its threads end when `news` is closed.
+    /// Serves and fetches snapshots. Must be dropped after `internal_inputs`, because its threads exit only when that
+    /// channel is closed.
     pub snapshots: Snapshots,
 }
 
-/// Why a driver ended.
+/// The reason why a driver exited without an error.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
 pub enum Ending {
-    /// The node stops it.
+    /// The node told the driver to stop.
     Stopped,
-    /// A peer's snapshot at this slot is staged, and replaces this node's state when the state is opened again.
+    /// A peer's snapshot at this slot is staged. It replaces this node's state when the state is reopened.
     Install(Slot),
 }
 
@@ -145,19 +147,19 @@ pub enum DriverError {
 pub struct Ended {
     /// The reason why the driver exited. After an error the node must stop.
     pub ending: Result<Ending, DriverError>,
-    /// Frames that were not read yet.
+    /// The channel with the frames that were not read yet, for the next driver.
     pub frames: mpsc::Receiver<Inbound>,
 }
 
 impl Driver {
-    /// Runs until `stop` is true, or until it cannot continue.
+    /// Runs until `stop` becomes true, a snapshot must be installed, or an error occurs.
     pub async fn run(mut self, stop: watch::Receiver<bool>) -> Ended {
         let ending = self.turn(stop).await;
         let frames = tokio::task::block_in_place(|| self.end());
         Ended { ending, frames }
     }
 
-    /// Ends the threads that use the state.
+    /// Stops the threads that use the state.
     fn end(mut self) -> mpsc::Receiver<Inbound> {
         self.turn_away();
         drop(self.news);
@@ -166,7 +168,7 @@ impl Driver {
         self.frames
     }
 
-    /// Commands that the core never saw are certainly not done.
+    /// Rejects the commands that are still queued. The core never saw them, so they were certainly not executed.
     fn turn_away(&mut self) {
         self.requests.close();
         while let Ok(request) = self.requests.try_recv() {
@@ -210,7 +212,7 @@ impl Driver {
                 () = self.contacts.news.notified() => self.publish(),
                 () = sleep_until(wake) => {}
             }
-            // Tasks that are ready run first, so that their inputs are in the same batch.
+            // Let ready tasks run first, so that their inputs join this batch.
             tokio::task::yield_now().await;
             gather(&mut self.news, &mut news);
             gather(&mut self.frames, &mut frames);
@@ -246,7 +248,7 @@ impl Driver {
         }
     }
 
-    /// When to wake without an event.
+    /// Returns when the driver must wake up even if no input arrives.
     fn wake(&self) -> Instant {
         let (at, _) = self.replica.deadline();
         let at = self.vote_checks.deadline().map_or(at, |deadline| deadline.min(at));
@@ -268,13 +270,14 @@ impl Driver {
                 Ok(envelope) => self.replica.step(now, Input::Receive(envelope)),
                 Err(garbage) => {
                     self.metrics.garbage();
-                    warn!(peer = %inbound.from, reason = %garbage, "a peer sent a frame that is not a message");
+                    warn!(peer = %inbound.from, reason = %garbage, "dropped invalid frame from peer");
                 }
             }
         }
     }
 
-    /// Executes the core's outputs until there are none left; returns the slot of a staged snapshot to install.
+    /// Executes the core's outputs until none are left. Returns the slot of a staged snapshot, if one is ready to
+    /// install.
     fn drain(&mut self) -> Result<Option<Slot>, DriverError> {
         let mut install = None;
         let mut writes: Vec<Write> = Vec::new();
@@ -320,7 +323,7 @@ impl Driver {
         Ok(install)
     }
 
-    /// K2: answers questions that only the leader's node can answer.
+    /// K2: answers a query that only the leader's node can answer.
     fn answer(&mut self, question: &Question) {
         let inquirer = question.inquirer;
         if let Some(answer) = self.leases.answer(question) {
@@ -330,13 +333,13 @@ impl Driver {
         }
     }
 
-    /// V3: answers the questions about members for which this leader has heard enough.
+    /// V3: answers those vote checks for which this leader has enough information.
     fn answer_vote_checks(&mut self, now: Time) {
         // The core measures a member's silence up to its last step.
         self.replica.step(now, Input::Tick);
         let (core, published) = (self.replica.status(), self.publisher.status.borrow().clone());
         let is_connected = |node: NodeId| node.0 == published.node || self.transport.is_connected(node);
-        // Silence is judged by the checks themselves, because the published status may be seconds old.
+        // The vote checks detect silent members themselves, because the published status may be seconds old.
         let objects = |node: NodeId| {
             published
                 .abstention(node.0)
@@ -354,18 +357,18 @@ impl Driver {
         }
     }
 
-    /// Reads old slots for a peer on another thread.
+    /// Reads old slots from the journal for a peer, on a blocking thread.
     fn load(&self, peer: paxos::MemberId, from: Slot, to: Slot, max_bytes: usize) {
         let (journal, guard, core) = (self.journal.clone(), self.journal_guard.clone(), self.core.clone());
         tokio::task::spawn_blocking(move || {
             if let Some(values) = old::load(&journal, &guard, from, to, max_bytes) {
-                // If the channel is closed, the node stops.
+                // A closed channel means that the node is stopping.
                 let _ = core.blocking_send(Input::Loaded { peer, from, values });
             }
         });
     }
 
-    /// Regularly passes on the transport's measurements, and publishes the status.
+    /// Passes the transport's measurements to the core and publishes the status. Called periodically.
     fn routine(&mut self) {
         let now = self.clock.now();
         let nodes: Vec<_> = self
@@ -407,8 +410,9 @@ impl Driver {
         let difference = self.replica.clock_difference();
         self.clock_difference
             .send_if_modified(|known| std::mem::replace(known, difference).is_some() != difference.is_some());
-        // Until all are upgraded, a node can go back to a build that knows no files of values.
-        if !self.journal.allows_value_files() && builds::check(&status, VALUE_FILES_SINCE, "files of values").is_ok() {
+        // Value logs stay disabled until all members are upgraded, so that a node can still be rolled back to a build
+        // without them.
+        if !self.journal.allows_value_files() && builds::check(&status, VALUE_FILES_SINCE, "value logs").is_ok() {
             self.journal.allow_value_files();
         }
     }
@@ -423,88 +427,87 @@ impl Driver {
         }
         match &event {
             Event::ChosenAt { .. } | Event::ReadsTaken { .. } | Event::PhaseOne { .. } | Event::Called(_) => return,
-            Event::Misaddressed(from) => debug!(from = %from.node, "a message was not for this node's present life"),
-            Event::Canvassing => info!("asking the others whether they miss the leader too"),
-            Event::Preparing(ballot) => info!(%ballot, "phase 1 begins"),
-            Event::Leading(ballot) => info!(%ballot, "this node leads"),
-            Event::Following(ballot) => info!(%ballot, "following"),
+            Event::Misaddressed(from) => {
+                debug!(from = %from.node, "dropped message addressed to another incarnation or cluster")
+            }
+            Event::Canvassing => info!("leader timed out, starting pre-vote"),
+            Event::Preparing(ballot) => info!(%ballot, "starting election (phase 1)"),
+            Event::Leading(ballot) => info!(%ballot, "became leader"),
+            Event::Following(ballot) => info!(%ballot, "following leader"),
             Event::SteppedDown { from, to } => info!(%from, %to, "stepping down for a higher ballot"),
             Event::Overtaken { from, slot } => {
-                info!(%from, %slot, "stepping down: a higher ballot has chosen another value than this leader's");
+                info!(%from, %slot, "stepping down: a higher ballot chose a different value for this slot");
             }
-            Event::HandingOver { to } => info!(%to, "handing leadership over"),
-            Event::HandedOver { to, took } => info!(%to, ?took, "another node leads, as requested"),
+            Event::HandingOver { to } => info!(%to, "leadership transfer started"),
+            Event::HandedOver { to, took } => info!(%to, ?took, "leadership transfer complete"),
             Event::HandOverFailed { to, reason } => match to {
-                Some(to) => warn!(%to, %reason, "leadership was not handed over"),
-                None => warn!(%reason, "leadership was not handed over"),
+                Some(to) => warn!(%to, %reason, "leadership transfer failed"),
+                None => warn!(%reason, "leadership transfer failed"),
             },
             Event::PrepareWithheld { ballot, wait } => {
-                debug!(%ballot, ?wait, "a candidate has to wait: a lease is granted, or may have been before this node started");
+                debug!(%ballot, ?wait, "delaying promise to candidate until the leader lease has expired");
             }
             Event::RelayBypassed { member, relay } => {
-                debug!(member = %member.node, relay = %relay.node, "sending directly to a member, because its relay may not forward");
+                debug!(member = %member.node, relay = %relay.node, "bypassing unreliable relay, sending directly to member");
             }
             Event::Rejected { ballot, promised } => {
-                info!(%ballot, %promised, "an acceptor has promised a higher ballot")
+                info!(%ballot, %promised, "ballot rejected: an acceptor has promised a higher one")
             }
             Event::ClockBeyond { node, parts } => {
-                warn!(%node, %parts, "that node's clock is faster than this one's by at least this many parts in a \
-                                      million (slower, if negative), more than reads.clock_drift_ppm allows: the two \
-                                      nodes use no leases for reads");
+                warn!(%node, drift_ppm = %parts, "clock drift exceeds reads.clock_drift_ppm, read leases disabled for this peer (its clock is faster if drift_ppm is positive)");
             }
-            Event::ClockWithin { node } => info!(%node, "that node's clock is within reads.clock_drift_ppm again"),
+            Event::ClockWithin { node } => info!(%node, "peer clock drift is within reads.clock_drift_ppm again"),
             Event::QuorumLost => {
-                warn!("the leader hears no phase-2 quorum: nothing can be chosen, proposals are refused");
+                warn!("leader lost its phase 2 quorum, rejecting proposals");
             }
-            Event::QuorumRegained => info!("the leader hears a phase-2 quorum again"),
+            Event::QuorumRegained => info!("leader regained its phase 2 quorum"),
             Event::OutOfReach { trimmed } => {
-                info!(%trimmed, "every peer that answers has trimmed the slots that this node misses: it asks for a copy of a peer's state");
+                info!(%trimmed, "peers have trimmed the missing log entries, requesting a snapshot");
             }
             Event::ReaderLetGo { peer, reason } => {
-                info!(%peer, ?reason, "the log above a copy of the state is no longer kept for the peer that fetched it");
+                info!(%peer, ?reason, "stopped retaining log entries for a peer that fetched a snapshot");
             }
             Event::SpaceExhausted => {
-                warn!("the disk is full: this node takes no writes, does not vote and does not lead until it has room");
+                warn!("disk full: this node does not accept writes, vote or lead until space is freed");
             }
-            Event::SpaceRegained => info!("the disk has room again"),
+            Event::SpaceRegained => info!("disk space available again, resuming voting"),
             Event::Stalled { since } => {
-                warn!(
-                    ?since,
-                    "stepping down: this node's own disk has not finished a write for that long"
-                );
+                warn!(?since, "stepping down: disk write stalled");
             }
             Event::SnapshotBegun { peer, snapshot } => {
-                info!(%peer, slot = %snapshot.slot, "fetching a copy of a peer's state");
+                info!(%peer, slot = %snapshot.slot, "snapshot transfer started, fetching a copy of the peer's state");
                 self.snapshots.begin(*peer);
             }
             Event::SnapshotAbandoned { peer, reason } => {
-                warn!(%peer, ?reason, "the copy of a peer's state failed; the node tries again if it still needs one");
+                warn!(%peer, ?reason, "snapshot transfer failed, will retry if a snapshot is still needed");
                 self.snapshots.abandon(*peer, *reason, self.replica.status().applied);
             }
             Event::ChangeChosen { epoch, slot, from } => {
                 self.contacts.follow(&self.replica, &self.transport);
-                info!(%epoch, %slot, %from, "a change of configuration is chosen, and in force from a later slot on");
+                info!(%epoch, %slot, %from, "configuration change committed, takes effect at a later slot");
             }
             Event::ChangeVoid { slot, objection } => {
-                warn!(%slot, %objection, "a change of configuration is chosen, but has no effect");
+                warn!(%slot, %objection, "configuration change committed but invalid, ignoring it");
             }
             Event::ConfigurationOpened { epoch } => {
-                info!(%epoch, "the new configuration has promised this leader's ballot")
+                info!(%epoch, "phase 1 complete in the new configuration")
             }
-            Event::InForce { epoch } => info!(%epoch, "the configuration is in force"),
+            Event::InForce { epoch } => info!(%epoch, "new configuration is in effect"),
             Event::ConfigurationRetired { epoch, left } => {
-                info!(%epoch, ?left, "the previous configuration is retired: nodes that are no longer members may be switched off");
+                info!(%epoch, ?left, "previous configuration retired, removed nodes can be shut down");
             }
-            Event::MayStop { epoch } => warn!(%epoch, "this node is no member any more and may be switched off"),
+            Event::MayStop { epoch } => {
+                warn!(%epoch, "this node was removed from the configuration and can be shut down")
+            }
             Event::LeftOut { epoch } => {
-                info!(%epoch, "stepping down: this node may not lead in the configuration in force")
+                info!(%epoch, "stepping down: the current configuration does not allow this node to lead")
             }
         }
         self.publish();
     }
 }
 
-/// Adds all other available inputs, up to the maximum of one step.
+/// Moves all immediately available inputs to `to`, until it holds [`MAX_STEPS`].
 fn gather<T>(from: &mut mpsc::Receiver<T>, to: &mut Vec<T>) {
     while to.len() < MAX_STEPS
         && let Ok(next) = from.try_recv()

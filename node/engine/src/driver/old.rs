@@ -1,7 +1,7 @@
-//! Old slots, which are not in the core's memory any more and are read from the journal for a peer that is behind.
+//! Reads slots that are no longer in the core's memory from the journal, for a peer that is behind.
 //!
-//! The core requests only slots that are chosen in the journal and not trimmed. So a missing slot was trimmed since, or the
-//! journal is damaged, which has the same consequences as damage found by the scrub (A6).
+//! The core requests only slots that are chosen and not trimmed. So a missing slot was either trimmed in the meantime,
+//! or the journal is damaged. Damage has the same consequences here as when the scrub finds it (A6).
 
 use paxos::{Slot, Value};
 use storage::journal::{Journal, LoadError};
@@ -9,10 +9,10 @@ use tracing::debug;
 
 use crate::guard::JournalGuard;
 
-/// The operation in the guard's message.
-const WHAT: &str = "read for a peer that is behind";
+/// The name of the operation in error messages.
+const WHAT: &str = "reading log entries for a lagging peer";
 
-/// Values of consecutive slots from `from` on; `None` if there are none.
+/// Returns the values of consecutive slots starting at `from`, or `None` if they cannot be read.
 pub(super) fn load(
     journal: &Journal,
     guard: &JournalGuard,
@@ -23,7 +23,7 @@ pub(super) fn load(
     match journal.load(from, to, max_bytes) {
         Ok(values) => return Some(values),
         Err(LoadError::Missing { slot }) => match journal.trimmed() {
-            Ok(trimmed) if slot <= trimmed => debug!(%slot, %trimmed, "a peer asks for slots that were just trimmed"),
+            Ok(trimmed) if slot <= trimmed => debug!(%slot, %trimmed, "peer requested slots that were just trimmed"),
             Ok(_) => guard.damaged(WHAT, &format!("slot {slot} is missing from the journal")),
             Err(error) => guard.unreadable(WHAT, &error.to_string()),
         },

@@ -14,7 +14,7 @@ pub struct Outbound {
 }
 
 impl Outbound {
-    /// Sends over `transport`.
+    /// Creates a sender that uses `transport`.
     #[must_use]
     pub fn new(transport: Transport) -> Outbound {
         Outbound { transport }
@@ -28,7 +28,7 @@ impl Outbound {
             Urgency::Bulk => Class::Bulk,
         };
         let to = envelope.to.node;
-        // An older build would only report an unknown message.
+        // Skip a peer whose build does not know this message: it would only log an error.
         let since = envelope.message.since();
         if since > VERSIONS.oldest && self.transport.wire_version(to).is_some_and(|version| version < since) {
             return;
@@ -37,7 +37,7 @@ impl Outbound {
         self.transport.send(to, class, Frame { before, last });
     }
 
-    /// Releases messages whose writes are durable; those to the node itself go back to the core.
+    /// Sends messages that were held back until their writes were durable. Messages to this node itself go to the core.
     pub fn release(&self, me: MemberId, envelopes: Vec<Envelope>, core: &CoreSender) {
         for envelope in envelopes {
             if envelope.to == me {

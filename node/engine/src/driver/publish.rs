@@ -24,42 +24,44 @@ use crate::requests::Waiters;
 use crate::scrub::ScrubProgress;
 use crate::snapshots::Progress;
 
-/// A member that has not answered its leader for so many election timeouts does not vote, whatever it says.
+/// The number of election timeouts without a response after which the leader counts a member as not voting, whatever
+/// the member reports.
 const SILENT_TIMEOUTS: u32 = 3;
 
-/// A log whose proposals have not been chosen for so many election timeouts is stalled.
+/// The number of election timeouts without a chosen proposal after which a log counts as stalled.
 const STALLED_TIMEOUTS: u32 = 3;
 
 /// Publishes [`NodeStatus`].
 pub struct Publisher {
-    /// The constant part.
+    /// The fields of the status that never change.
     pub fixed: NodeStatus,
-    /// The receiver of the status.
+    /// The channel on which the status is published.
     pub status: watch::Sender<Arc<NodeStatus>>,
     /// The node's clock.
     pub clock: Clock,
-    /// The state that is applied.
+    /// Reads the applied state.
     pub reader: Reader<RocksTables>,
-    /// Clients that wait for answers.
+    /// The client requests that wait for a response.
     pub waiters: Arc<Waiters>,
     /// Progress of fetching a peer's snapshot.
     pub progress: Arc<Progress>,
     /// Progress and faults of the scrub.
     pub scrub: Arc<ScrubProgress>,
-    /// The room on the disk.
+    /// The disk usage.
     pub space: watch::Receiver<Space>,
-    /// Whether the node is drained.
+    /// Whether the node is being drained.
     pub draining: watch::Receiver<bool>,
-    /// The nodes on leave.
+    /// The nodes in maintenance.
     pub on_leave: watch::Receiver<BTreeSet<NodeId>>,
-    /// The builds of the peers.
+    /// The wire versions of the peers.
     pub builds: Builds,
-    /// Knows the first home region of the log.
+    /// The settings of the log, which include its initial home region.
     pub settings: Arc<Settings>,
 }
 
 impl Publisher {
-    /// Publishes the present status of core and transport; `unwritten` bytes wait for the journal.
+    /// Publishes the current status of the core and the transport. `unwritten` is the number of bytes queued for the
+    /// journal.
     pub fn publish(&self, replica: &Replica, transport: &Transport, contacts: &Contacts, unwritten: usize) {
         let status = replica.status();
         let configuration = replica.configuration();
@@ -149,7 +151,7 @@ impl Publisher {
         self.status.send_replace(Arc::new(published));
     }
 
-    /// Whether this node leads, and cannot commit.
+    /// Returns whether this node leads but cannot commit.
     fn is_stalled(&self, status: &paxos::Status, waiting_since: Option<Instant>) -> bool {
         let next = status.configurations.of(status.chosen.next()).epoch();
         let awaits_promises = status.opened.is_some_and(|opened| opened < next);
@@ -159,7 +161,8 @@ impl Publisher {
         awaits_promises || waiting_since.is_some_and(|since| since.elapsed() > limit)
     }
 
-    /// The slot of the oldest known change that is not older than the one that admitted this node; see [`NodeStatus::admitted_in`].
+    /// Returns the slot of the change that admitted this node, or of the oldest known later change; see
+    /// [`NodeStatus::admitted_in`].
     fn admitted_in(&self, status: &paxos::Status) -> u64 {
         let Some(introduced) = &self.settings.introduced else {
             return 0;
@@ -171,7 +174,8 @@ impl Publisher {
         })
     }
 
-    /// Whether a copy has begun, opened or been handed back since the last status, by which nodes serve or refuse its clients.
+    /// Returns whether an import has started, finished or been rolled back since the status was last published. Clients
+    /// are served or rejected based on that status, so it must be republished at once.
     pub(super) fn misleads_clients(&self) -> bool {
         let (Some(copied), told) = (self.reader.copied(), self.status.borrow()) else {
             return false;
@@ -205,7 +209,7 @@ impl Publisher {
         }
     }
 
-    /// The bytes that bulk writes may still take on this node's disk, if its space is known.
+    /// Returns the bytes that bulk writes may still use on this node's disk, if the disk size is known.
     fn headroom(&self) -> Option<u64> {
         let disk = *self.space.borrow();
         (disk.total_bytes > 0).then(|| base::space::headroom(disk.free_bytes, disk.reserve_bytes))
@@ -215,7 +219,7 @@ impl Publisher {
         member.node.0 == self.fixed.node || transport.is_connected(member.node)
     }
 
-    /// The members of the newest configuration.
+    /// Returns the status of each member of the newest configuration.
     fn members(&self, status: &paxos::Status, transport: &Transport, contacts: &Contacts) -> Vec<MemberStatus> {
         let configuration = status.configurations.newest();
         let members = configuration.members().iter().zip(0_u8..);
@@ -250,7 +254,8 @@ impl Publisher {
         members.collect()
     }
 
-    /// The connected members that do not vote; `own` is this node's reason. A node counts as the newest member that it is.
+    /// Returns the connected members that do not vote; `own` is this node's reason. For a node in several
+    /// configurations, its newest incarnation counts.
     fn abstaining(
         &self,
         status: &paxos::Status,
@@ -278,7 +283,8 @@ impl Publisher {
             .collect()
     }
 
-    /// Whether the next slot, or the first of a pending configuration, would need the votes of members that abstain.
+    /// Returns whether the next slot, or the first slot of a pending configuration, needs votes from members that
+    /// abstain.
     fn is_short_of_votes(
         &self,
         status: &paxos::Status,
@@ -298,20 +304,20 @@ impl Publisher {
     }
 }
 
-/// At a leader with proposals in flight: the time of the first status with the present chosen prefix.
+/// At a leader with proposals in flight, returns since when the chosen prefix has not advanced.
 fn waiting_since(status: &paxos::Status, previous: &NodeStatus) -> Option<Instant> {
     let is_waiting = status.standing == Standing::Leading && status.last > status.chosen;
     let unchanged = previous.waiting_since.filter(|_| previous.chosen == status.chosen.0);
     is_waiting.then(|| unchanged.unwrap_or_else(Instant::now))
 }
 
-/// At a leader: its knowledge of a member.
+/// Returns the leader's view of a member's progress, or `None` at other nodes.
 fn progress_of<'s>(status: &'s paxos::Status, member: &Member) -> Option<&'s MemberProgress> {
     let id = MemberId::of(member);
     status.members.iter().find(|progress| progress.member == id)
 }
 
-/// As etcd calls them, each once.
+/// Returns etcd's names of the raised alarms, each once.
 fn names(alarms: &Alarms) -> Vec<String> {
     let known = [(Alarm::NoSpace, NO_SPACE), (Alarm::Corrupt, CORRUPT)];
     let raised = known.into_iter().filter(|(alarm, _)| alarms.has(*alarm));
@@ -322,7 +328,7 @@ fn millis(span: Duration) -> u64 {
     u64::try_from(span.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// The progress of a mirror that is not open.
+/// Returns the progress of a migration that has not been switched over yet.
 fn take_over(copied: &Copied) -> Option<TakeOver> {
     let mirror = copied.mirror.as_ref().filter(|_| !copied.open)?;
     Some(TakeOver {

@@ -1,17 +1,20 @@
-//! The roll call: each node tells its peers in which logs it takes part, and whether it votes there.
+//! Vote status reports: each node tells its peers which logs it takes part in, and whether it votes in each.
 //!
-//! The core does not need this, for it waits for the votes that come. Operators do: a node with a full disk answers every heartbeat, and one that
-//! has lost a keyspace keeps its connections. A roll is sent when it changes, and again each second. It decides nothing about safety.
+//! The core does not need these reports, because it just waits for the votes that arrive. Health checks do: a node with
+//! a full disk still answers every heartbeat, and a node that has lost a keyspace keeps its connections. A report is
+//! sent when it changes, and repeated every second. Safety does not depend on it.
 //!
 //! ```text
-//! roll  = cluster u64 | "ROLLCALL" | entry …
-//! entry = log u64 | incarnation u64 | abstention u8
+//! report = cluster u64 | "ROLLCALL" | entry …
+//! entry  = log u64 | incarnation u64 | abstention u8
 //! ```
 //!
-//! A leader whose log is stalled sets the highest bit of the last byte. A build that does not know a number takes it for an abstention.
-//! The entry of log 0, which does not exist, has the node's disk headroom in MiB in place of an incarnation. Older builds ignore it.
+//! A leader whose log is stalled sets the highest bit of the last byte. A build treats an unknown abstention number as
+//! a generic abstention. Log 0 does not exist: its entry carries the node's disk headroom in MiB in the incarnation
+//! field, and older builds ignore it.
 //!
-//! It begins like a message for the log of `default`, whose driver reads it. The mark stands where a message has the number of its sender.
+//! A report starts like a message for the log of `default`, so that log's driver receives it. The marker is at the
+//! position where a message has its sender's number.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -24,19 +27,19 @@ use status::Abstention;
 use tokio::sync::Notify;
 use transport::{Class, Transport};
 
-/// The first wire version with rolls.
+/// The first wire version with vote status reports.
 pub const ROLLS_SINCE: u16 = 10;
 
 const MARK: &[u8; 8] = b"ROLLCALL";
 const ENTRY_BYTES: usize = 17;
 
-/// The entry with the node's disk headroom.
+/// The log ID of the entry that carries the node's disk headroom.
 const HEADROOM_ENTRY: ClusterId = ClusterId(0);
 
-/// Interval in which an unchanged roll is repeated: frames may be lost, and peers restart.
+/// How often an unchanged report is resent, because frames may be lost and peers may restart.
 const AGAIN: Duration = Duration::from_secs(1);
 
-/// The abstentions that a node reports of itself, by their number on the wire.
+/// The abstentions that a node reports about itself, indexed by their number on the wire.
 const REASONS: [Option<Abstention>; 6] = [
     None,
     Some(Abstention::DiskFull),
@@ -49,16 +52,16 @@ const REASONS: [Option<Abstention>; 6] = [
 /// The bit for [`Attendance::stalled`].
 const STALLED_BIT: u8 = 0x80;
 
-/// A node's part in one log.
+/// A node's vote status in one log.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub(super) struct Attendance {
     pub(super) incarnation: Incarnation,
     pub(super) abstention: Option<Abstention>,
-    /// Whether the node leads the log, and cannot commit.
+    /// Whether the node leads the log but cannot commit.
     pub(super) stalled: bool,
 }
 
-/// The logs in which a node takes part.
+/// A node's vote status in every log that it takes part in.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Roll(BTreeMap<ClusterId, Attendance>);
 
@@ -78,7 +81,7 @@ impl Roll {
         frame.freeze()
     }
 
-    /// `None` if the frame is no roll.
+    /// Decodes a report. Returns `None` if the frame is something else.
     pub(super) fn decode(frame: &[u8]) -> Option<Roll> {
         let entries = frame.get(size_of::<ClusterId>()..)?.strip_prefix(MARK)?;
         let (entries, []) = entries.as_chunks::<ENTRY_BYTES>() else {
@@ -103,19 +106,19 @@ impl Roll {
     }
 }
 
-/// This node's roll, and the last one of each peer. Clones share them.
+/// This node's vote report and the latest report of each peer. Clones share the same data.
 #[derive(Clone, Default)]
 pub(super) struct RollCall(Arc<Mutex<Rolls>>);
 
 #[derive(Default)]
 struct Rolls {
-    /// The log that started first, which is that of `default`.
+    /// The ID of the log that started first, which is always `default`.
     cluster: Option<ClusterId>,
     own: Roll,
-    /// The peers, and when each got the present roll.
+    /// The peers, and when the current report was last sent to each.
     sent: BTreeMap<NodeId, Option<Instant>>,
     received: BTreeMap<NodeId, Roll>,
-    /// Wakes the driver of a log when a peer's part in it changes.
+    /// Wakes the driver of a log when a peer's vote status in that log changes.
     news: BTreeMap<ClusterId, Arc<Notify>>,
 }
 
@@ -124,27 +127,27 @@ impl RollCall {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A log begins. The result is notified when a peer's part in it changes.
+    /// Registers a log. The returned handle is notified when a peer's vote status in that log changes.
     pub(super) fn begin(&self, log: ClusterId) -> Arc<Notify> {
         let mut rolls = self.rolls();
         rolls.cluster.get_or_insert(log);
         rolls.news.entry(log).or_default().clone()
     }
 
-    /// A log has ended.
+    /// Removes a log that has stopped.
     pub(super) fn end(&self, log: ClusterId, transport: &Transport) {
         self.rolls().news.remove(&log);
         self.attend(log, None, transport);
     }
 
-    /// Sets the nodes that get this node's roll.
+    /// Sets the peers that receive this node's report.
     pub(super) fn set_peers(&self, peers: impl Iterator<Item = NodeId>) {
         self.rolls().sent = peers.map(|peer| (peer, None)).collect();
     }
 
-    /// Notes this node's part in a log, and sends the roll to the peers to which it is due.
+    /// Records this node's vote status in a log, and sends the report to each peer for which it is due.
     pub(super) fn attend(&self, log: ClusterId, attendance: Option<Attendance>, transport: &Transport) {
-        // Held while it sends, so that rolls leave in their order.
+        // The lock is held while sending, so that reports are sent in order.
         let mut rolls = self.rolls();
         let Rolls { cluster, own, sent, .. } = &mut *rolls;
         let before = match attendance {
@@ -163,7 +166,7 @@ impl RollCall {
         }
     }
 
-    /// Tells the peers how many bytes bulk writes may still take on this node's disk.
+    /// Reports to the peers how many bytes bulk writes may still use on this node's disk.
     pub(super) fn announce_headroom(&self, bytes: u64, transport: &Transport) {
         let entry = Attendance {
             incarnation: Incarnation(bytes >> 20),
@@ -173,12 +176,12 @@ impl RollCall {
         self.attend(HEADROOM_ENTRY, Some(entry), transport);
     }
 
-    /// The disk headroom of a peer by its last roll, in bytes.
+    /// Returns the disk headroom from a peer's latest report, in bytes.
     pub(super) fn headroom(&self, peer: NodeId) -> Option<u64> {
         Some(self.of(peer, HEADROOM_ENTRY)??.incarnation.0.saturating_mul(1 << 20))
     }
 
-    /// A peer has sent its roll.
+    /// Stores a peer's report, and wakes the drivers of the logs whose entries changed.
     pub(super) fn receive(&self, from: NodeId, roll: Roll) {
         let mut rolls = self.rolls();
         let before = rolls.received.get(&from);
@@ -190,13 +193,14 @@ impl RollCall {
         rolls.received.insert(from, roll);
     }
 
-    /// A peer's part in a log by its last roll, or `Some(None)` if it has none. `None` if it has sent no roll.
+    /// Returns a peer's vote status in a log. The result is `Some(None)` if the peer does not take part in the log, and
+    /// `None` if it has sent no report.
     pub(super) fn of(&self, peer: NodeId, log: ClusterId) -> Option<Option<Attendance>> {
         Some(self.rolls().received.get(&peer)?.0.get(&log).copied())
     }
 }
 
-/// Whether the peer is connected, and its build sends and reads rolls.
+/// Returns whether the peer is connected and its build supports vote status reports.
 pub(super) fn reads_rolls(transport: &Transport, peer: NodeId) -> bool {
     let version = transport.wire_version(peer);
     version.is_some_and(|version| version >= ROLLS_SINCE)

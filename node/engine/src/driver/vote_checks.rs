@@ -1,8 +1,9 @@
-//! A leader's answers to the question "which of these members can vote now?" (V3, R5).
+//! Vote checks: the leader's answer to the query "which of these members can vote now?" (V3, R5).
 //!
-//! A connection outlives its process by seconds, a new leader counts every member as heard, and a published status may be old. So the leader
-//! holds the question until each member has answered it since the question arrived, and has caught up with the slots that were chosen by then.
-//! That also judges members of builds that do not report that they are catching up.
+//! The leader's usual information is not enough: a connection outlives its process by seconds, a new leader assumes
+//! that every member is alive, and a published status may be old. So the leader holds the query until each member has
+//! responded since the query arrived, and has caught up with the slots chosen by then. This also works for members
+//! whose builds do not report that they are catching up.
 
 use std::time::Duration;
 
@@ -13,16 +14,16 @@ use status::VOTING_WINDOWS;
 
 use crate::requests::members_asked_about;
 
-/// How long the leader waits for a member. Nodes that ask wait at least twice as long.
+/// How long the leader waits for a member. The requesting node waits at least twice as long.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Interval at which waiting questions are checked.
+/// How often pending queries are checked.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// Maximum number of waiting questions. Further ones get no answer, and their nodes repeat them.
+/// The maximum number of pending queries. Further ones are dropped, and their senders retry.
 const MAX_WAITING: usize = 256;
 
-/// The questions that wait for members.
+/// The queries that wait for responses from members.
 #[derive(Default)]
 pub struct VoteChecks {
     waiting: Vec<VoteCheck>,
@@ -33,7 +34,7 @@ struct VoteCheck {
     inquirer: Inquirer,
     ballot: Ballot,
     arrived: Time,
-    /// The leader's chosen prefix when the question arrived.
+    /// The leader's chosen prefix when the query arrived.
     chosen: Slot,
     members: Vec<NodeId>,
 }
@@ -42,23 +43,24 @@ struct VoteCheck {
 pub(super) struct LeaderView<'a> {
     pub(super) now: Time,
     pub(super) core: &'a paxos::Status,
-    /// Whether a node is connected, and reports no reason why it would not vote.
+    /// Returns whether a node is connected and reports no reason for not voting.
     pub(super) is_willing: &'a dyn Fn(NodeId) -> bool,
-    /// After the timeout, a member that was heard this recently counts, because heartbeats may be rarer than the timeout.
+    /// After the timeout, a member counts if it responded within this time, because the heartbeat interval may be
+    /// longer than the timeout.
     pub(super) heartbeat_gap: Duration,
 }
 
-/// The state of one member.
+/// Whether a member can vote.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 enum MemberState {
-    /// It votes, and lacks so many slots.
+    /// The member votes, and is this many slots behind.
     Voting(u64),
     Unavailable,
     Undecided,
 }
 
 impl VoteChecks {
-    /// Takes a question if it is about members; `chosen` is the leader's chosen prefix.
+    /// Queues the query if it is a vote check. `chosen` returns the leader's chosen prefix.
     pub(super) fn accept(&mut self, question: &Question, chosen: impl FnOnce() -> Slot) {
         if let Some(members) = members_asked_about(&question.text)
             && self.waiting.len() < MAX_WAITING
@@ -74,13 +76,13 @@ impl VoteChecks {
         }
     }
 
-    /// When to call [`VoteChecks::poll`]; `None` while no question waits.
+    /// Returns when to call [`VoteChecks::poll`], or `None` if no query is pending.
     pub(super) fn deadline(&self) -> Option<Time> {
         self.next_poll
     }
 
-    /// Removes the questions that can be answered now, and returns the answers. Those of an earlier ballot are dropped: their nodes ask the
-    /// next leader.
+    /// Removes the queries that can be answered now, and returns the answers. Queries from an earlier ballot are
+    /// dropped; their senders retry at the next leader.
     pub(super) fn poll(&mut self, view: &LeaderView<'_>) -> Vec<(Inquirer, Bytes)> {
         let leading = view.core.leader.filter(|_| view.core.standing == Standing::Leading);
         self.waiting.retain(|check| Some(check.ballot) == leading);
@@ -127,13 +129,13 @@ impl VoteCheck {
     }
 }
 
-/// What a leader has seen of a member that claims to vote.
+/// What the leader has observed of a member that claims to vote.
 struct Evidence {
-    /// The age of the question.
+    /// The age of the query.
     waited: Duration,
-    /// How long ago the member last answered.
+    /// The time since the member last responded.
     heard: Duration,
-    /// How many of the slots that were chosen before the question it lacks.
+    /// How many of the slots chosen before the query the member still lacks.
     behind: u64,
 }
 
@@ -162,11 +164,11 @@ mod tests {
         let millis = Duration::from_millis;
         for (waited, heard, behind, heartbeat_gap, expected) in [
             (30, 10, 8, 500, Voting(8)),
-            // It died just before the question.
+            // The member died just before the query.
             (30, 40, 0, 500, Undecided),
             (1000, 1010, 0, 500, Unavailable),
             (1000, 1010, 0, 5000, Voting(0)),
-            // It answers heartbeats, and is behind.
+            // The member answers heartbeats, but is behind.
             (30, 10, 9, 500, Undecided),
             (1000, 10, 16, 500, Voting(16)),
             (1000, 10, 17, 500, Unavailable),

@@ -1,4 +1,4 @@
-//! Sends the lease questions of a node's clients to the leader, in batches.
+//! Sends the lease requests of this node's clients to the leader, in batches.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -24,16 +24,16 @@ const AT_ONCE: usize = 64;
 /// Minimum time between two messages, so that keep-alives are batched.
 const SPACING: Duration = Duration::from_millis(2);
 
-/// Pause before a question that the leader could not answer yet is repeated.
+/// The delay before retrying a query that the leader could not answer yet.
 const LATER: Duration = Duration::from_millis(50);
 
-/// A keep-alive and its client.
+/// A keep-alive request and the channel for its response.
 struct KeepAlive {
     lease: i64,
     tell: oneshot::Sender<Result<Option<i64>, Failure>>,
 }
 
-/// Sends this node's questions. Cheap to clone.
+/// Forwards keep-alives and TTL queries to the leader. Cheap to clone.
 #[derive(Clone)]
 pub struct LeaseClient {
     requests: Requests,
@@ -43,7 +43,7 @@ pub struct LeaseClient {
 }
 
 impl LeaseClient {
-    /// Starts it; keep-alives are answered or fail within `patience`. Needs the runtime.
+    /// Starts the batching task. Keep-alives succeed or fail within `timeout`. Must be called within the tokio runtime.
     #[must_use]
     pub fn open(requests: Requests, patience: Duration, metrics: LeaseMetrics) -> LeaseClient {
         let (sender, waiting) = mpsc::channel(WAITING);
@@ -56,10 +56,10 @@ impl LeaseClient {
         }
     }
 
-    /// Keeps a lease alive; returns its full time in seconds, or nothing if there is no such lease.
+    /// Renews a lease. Returns its TTL in seconds, or `None` if the lease does not exist.
     ///
     /// # Errors
-    /// [`Failure`]: the lease may or may not be renewed.
+    /// After any [`RequestError`], the lease may or may not have been renewed.
     pub async fn keep_alive(&self, lease: i64) -> Result<Option<i64>, Failure> {
         let (tell, told) = oneshot::channel();
         let answer = match self.waiting.try_send(KeepAlive { lease, tell }) {
@@ -71,10 +71,7 @@ impl LeaseClient {
         answer
     }
 
-    /// The full and the remaining time of a lease in seconds; `None` if the lease does not exist.
-    ///
-    /// # Errors
-    /// [`Failure`].
+    /// Returns the granted and the remaining TTL of a lease in seconds, or `None` if the lease does not exist.
     pub async fn left(&self, lease: i64, deadline: Duration) -> Result<Option<(i64, i64)>, Failure> {
         let end = Instant::now() + deadline.min(self.patience);
         loop {
@@ -89,7 +86,7 @@ impl LeaseClient {
     }
 }
 
-/// The time until `end`.
+/// Returns the time until `end`, or a timeout error if it has passed.
 fn remaining(end: Instant) -> Result<Duration, Failure> {
     match end.saturating_duration_since(Instant::now()) {
         Duration::ZERO => Err(Failure::Unknown(Doubt::TimedOut)),
@@ -97,7 +94,7 @@ fn remaining(end: Instant) -> Result<Duration, Failure> {
     }
 }
 
-/// Sends all waiting keep-alives to the leader together.
+/// Collects the waiting keep-alives into batches and sends them to the leader.
 async fn carry(requests: Requests, mut waiting: mpsc::Receiver<KeepAlive>, patience: Duration) {
     let room = Arc::new(Semaphore::new(AT_ONCE));
     let mut batch = Vec::new();
@@ -114,7 +111,8 @@ async fn carry(requests: Requests, mut waiting: mpsc::Receiver<KeepAlive>, patie
     }
 }
 
-/// Repeats the question until each of these keep-alives is answered, or their time is over. Two keep-alives for one lease get two answers.
+/// Retries until every keep-alive in the batch is answered or the timeout expires. Several keep-alives for one lease
+/// each get a response.
 async fn renew(requests: Requests, batch: Vec<KeepAlive>, patience: Duration) {
     let end = Instant::now() + patience;
     let mut clients: HashMap<i64, Vec<oneshot::Sender<_>>> = HashMap::with_capacity(batch.len());

@@ -1,4 +1,4 @@
-//! Proposes the leader's term, and the ends of expired leases.
+//! The leader's task that proposes its lease term, and revokes expired leases.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,16 +15,16 @@ use tracing::{info, warn};
 use super::Keeper;
 use crate::requests::Requests;
 
-/// Maximum number of leases in one command: each deletes its keys, and clients wait meanwhile.
+/// The maximum number of leases in one command. Each lease deletes its keys, and clients wait meanwhile.
 const BATCH: usize = 200;
 
-/// Maximum number of commands in flight. Further expired leases wait, and still exist.
+/// The maximum number of commands in flight. Further expired leases wait, and continue to exist.
 const AT_ONCE: usize = 4;
 
-/// Pause after the state machine has refused to end leases.
+/// The delay before retrying after the state machine has rejected an expiry.
 const REFUSED: Duration = Duration::from_secs(5);
 
-/// Runs until `stop` turns true.
+/// Runs until `stop` becomes true.
 pub async fn run(keeper: Arc<Keeper>, requests: Requests, patience: Duration, mut stop: watch::Receiver<bool>) {
     let mut ends = FuturesUnordered::new();
     let mut beginning = FuturesUnordered::new();
@@ -41,8 +41,8 @@ pub async fn run(keeper: Arc<Keeper>, requests: Requests, patience: Duration, mu
         {
             beginning.push(begin(term, requests.clone(), patience));
         }
-        // Without a quorum no keep-alive can be confirmed either, so no lease may end (K1). A keyspace that was handed back to etcd must
-        // stay equal to its backup.
+        // Without a quorum no keep-alive can be confirmed either, so no lease may expire (K1). A keyspace whose
+        // migration was rolled back must stay equal to its backup.
         if !status.healthy || status.handed_back {
             continue;
         }
@@ -54,7 +54,7 @@ pub async fn run(keeper: Arc<Keeper>, requests: Requests, patience: Duration, mu
     }
 }
 
-/// The ballot under which this node leads.
+/// Returns this node's ballot if it is the leader.
 fn leads(status: &NodeStatus) -> Option<Ballot> {
     let leader = status.leader.filter(|_| status.role == Role::Leader)?;
     Some(Ballot {
@@ -70,16 +70,16 @@ fn term(ballot: Ballot) -> LeaseTerm {
     }
 }
 
-/// K3: proposes this node's term.
+/// K3: proposes this leader's lease term.
 async fn begin(ballot: Ballot, requests: Requests, patience: Duration) {
     let command = Command::LeaseTerm(term(ballot));
     match requests.propose(command.encode(), patience).await {
-        Ok(_) => info!(%ballot, "this node keeps the time of the clients' leases"),
-        Err(failure) => warn!(%ballot, %failure, "this node does not keep the time of leases yet; it will try again"),
+        Ok(_) => info!(%ballot, "leader started tracking lease expiry"),
+        Err(failure) => warn!(%ballot, %failure, "failed to start tracking lease expiry, will retry"),
     }
 }
 
-/// K4: proposes the end of expired leases.
+/// K4: proposes to revoke expired leases.
 async fn end(by: Ballot, leases: Vec<(i64, Slot)>, keeper: Arc<Keeper>, requests: Requests, patience: Duration) {
     let command = Command::LeaseExpire(LeaseExpire {
         term: term(by),
@@ -90,13 +90,13 @@ async fn end(by: Ballot, leases: Vec<(i64, Slot)>, keeper: Arc<Keeper>, requests
             result: Ok(Reply::LeaseExpire { ended }),
             ..
         }) => keeper.expired(ended),
-        // A deleted keyspace refuses it until it is served again.
+        // A deleted keyspace rejects the command until it is undeleted.
         Ok(_) => {
             sleep(REFUSED).await;
             keeper.again(&leases);
         }
         Err(failure) => {
-            warn!(leases = leases.len(), %failure, "some expired leases still exist; their end is proposed again");
+            warn!(leases = leases.len(), %failure, "failed to revoke expired leases, will retry");
             keeper.again(&leases);
         }
     }

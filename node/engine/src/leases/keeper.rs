@@ -1,4 +1,4 @@
-//! All leases, and the time of each while this node leads.
+//! The table of all leases, with their deadlines while this node leads.
 
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
@@ -14,29 +14,29 @@ use super::question::{LeaseQuestion, encode_left, encode_renewals, span};
 use crate::metrics::LeaseMetrics;
 use crate::requests::Requests;
 
-/// Interval of checks for expired leases.
+/// How often the leader checks for expired leases.
 const ROUND: Duration = Duration::from_millis(200);
-/// Interval of checks while there is no lease.
+/// How often it checks while no lease exists.
 const IDLE: Duration = Duration::from_secs(1);
 
-/// The lessor is called more often than that: a longer gap means that the process was paused.
+/// The lessor is always called more often than this, so a longer gap means that the process was paused.
 const PAUSE: Duration = Duration::from_millis(1500);
 
-/// The lessor, shared by several threads: the applier reports changes from the log, the driver gets answers for the leader, and
-/// [`expire`](super::expire) gets expired leases.
+/// The lessor, shared between threads. The applier reports changes from the log, the driver answers queries at the
+/// leader, and [`expire`](super::expire) collects the expired leases.
 pub struct Keeper {
     clock: Clock,
     drift_ppm: u32,
     lessor: Mutex<Lessor>,
     metrics: LeaseMetrics,
-    /// The node's status, which says whether the keyspace is handed back.
+    /// Provides the node's status, which shows whether the keyspace's migration was rolled back.
     node: OnceLock<Requests>,
-    /// Tells of a lease where there was none.
+    /// Notified when the first lease is granted.
     first: Notify,
 }
 
 impl Keeper {
-    /// Starts with the leases in the state. The rates of clocks may be wrong by `drift_ppm` parts in a million.
+    /// Creates the table from the leases in the state. Clock rates may be off by up to `drift_ppm` parts per million.
     pub fn new(clock: Clock, drift_ppm: u32, leases: impl Iterator<Item = Lease>, metrics: LeaseMetrics) -> Keeper {
         let keeper = Keeper {
             clock,
@@ -50,12 +50,12 @@ impl Keeper {
         keeper
     }
 
-    /// Sets the source of that status.
+    /// Sets the handle from which the node's status is read.
     pub fn speak_for(&self, node: Requests) {
         let _ = self.node.set(node);
     }
 
-    /// Starts again with the leases of another state. This node does not lead.
+    /// Resets the table to the leases of a new state. This node is not the leader afterwards.
     pub fn begin(&self, leases: impl Iterator<Item = Lease>) {
         let mut lessor = self.lessor();
         *lessor = Lessor::new(self.drift_ppm, PAUSE);
@@ -66,7 +66,8 @@ impl Keeper {
         self.metrics.leases(lessor.len());
     }
 
-    /// The changes of leases in the applied slots. Must be reported before the core learns that the slots are applied (K2).
+    /// Applies the lease changes of newly applied slots. Must be called before the core learns that the slots are
+    /// applied (K2).
     pub fn tell(&self, news: &[LeaseNews]) {
         if news.is_empty() {
             return;
@@ -86,7 +87,7 @@ impl Keeper {
         }
     }
 
-    /// Resolves when leases should be checked again: seldom while there is none.
+    /// Waits until the next check for expired leases is due. The wait is longer while no lease exists.
     pub(super) async fn rest(&self) {
         if self.lessor().is_empty() {
             tokio::select! {
@@ -98,12 +99,12 @@ impl Keeper {
         }
     }
 
-    /// The answer to a question that the core has confirmed; `None` if it is not about leases, and for a renewal after the
-    /// keyspace was handed back to etcd.
+    /// Answers a query for which the core has confirmed leadership. Returns `None` if the query is not about leases, or
+    /// is a renewal after a migration rollback.
     pub fn answer(&self, question: &paxos::Question) -> Option<Bytes> {
         let (ballot, arrived) = (question.ballot, question.arrived);
         match LeaseQuestion::decode(&question.text)? {
-            // The lease runs in etcd now, and the node that asks may not know that yet.
+            // The lease is back in etcd now, and the requesting node may not know that yet.
             LeaseQuestion::Renew(_) if self.node.get().is_some_and(|node| node.status().handed_back) => None,
             LeaseQuestion::Renew(leases) => {
                 let mut lessor = self.lessor();
@@ -115,17 +116,17 @@ impl Keeper {
         }
     }
 
-    /// The ids of all leases, from the one that ends first.
+    /// Returns the IDs of all leases, ordered by expiry.
     pub fn names(&self) -> Vec<i64> {
         self.lessor().names().collect()
     }
 
-    /// Whether this lease exists.
+    /// Returns whether this lease exists.
     pub fn knows(&self, id: i64) -> bool {
         self.lessor().knows(id)
     }
 
-    /// Sets the ballot under which this node leads; returns the term to propose, if there is one.
+    /// Sets the ballot under which this node leads. Returns the lease term that must be proposed, if any.
     pub(super) fn lead(&self, ballot: Option<Ballot>) -> Option<Ballot> {
         let mut lessor = self.lessor();
         lessor.lead(self.clock.now(), ballot);
@@ -145,7 +146,7 @@ impl Keeper {
     }
 
     fn lessor(&self) -> MutexGuard<'_, Lessor> {
-        // A panic ends the process; until then the lessor is still consistent.
+        // A panic aborts the process, and until then the lessor is still consistent.
         self.lessor.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -1,14 +1,15 @@
-//! The leases of clients. (The core handles a leader's leases for reads.)
+//! Client leases, as in etcd's Lease API. The leader's read leases are a different mechanism, in the core.
 //!
 //! ```text
-//! api ── grant, revoke ─────────────▶ the log ─▶ applier ── what became of leases ──▶ Keeper
-//!  │                                     ▲                                              │  ▲
-//!  │                                     └── ends of leases, terms ◀── expiry ◀─────────┘  │
-//!  └── keep-alives, time left ─▶ LeaseClient ─▶ core ─▶ the leader's core ─▶ its Keeper ───┘
+//! api ── grant, revoke ─────────────▶ the log ─▶ applier ── lease changes ──────▶ LeaseTable
+//!  │                                     ▲                                            │  ▲
+//!  │                                     └── expirations, terms ◀── expiry ◀──────────┘  │
+//!  └── keep-alives, TTL queries ─▶ LeaseClient ─▶ core ─▶ the leader's core ─────────────┘
 //! ```
 //!
-//! Every node has a [`Keeper`] with all leases, and only the leader's knows the remaining time of each (`paxos::Lessor`, K1 to
-//! K5), so keep-alives go there. A node sends them in batches, so that many leases cost the leader little.
+//! Every node has a [`LeaseTable`] with all leases, but only the leader's table knows the remaining time of each
+//! (`paxos::Lessor`, K1 to K5). So keep-alives go to the leader. A node sends them in batches, so that many leases cost
+//! the leader little.
 
 mod client;
 mod expiry;
@@ -25,30 +26,32 @@ use std::time::Duration;
 use status::{MemberStatus, NodeStatus};
 use tokio::sync::watch;
 
-/// The client API's access to leases. Cheap to clone.
+/// The client API's handle to leases. Cheap to clone.
 #[derive(Clone)]
 pub struct Leases {
-    /// All leases.
+    /// The table of all leases.
     pub keeper: Arc<Keeper>,
-    /// Asks the leader.
+    /// Forwards keep-alives and TTL queries to the leader.
     pub client: LeaseClient,
-    /// The shortest lease that is granted, in seconds: a change of leader takes its time.
+    /// The minimum TTL of a lease in seconds, long enough to survive a leader change.
     pub shortest: i64,
-    /// Turns true when clients' streams must end.
+    /// Becomes true when client streams must close.
     pub stopping: watch::Receiver<bool>,
 }
 
-/// The first wire version of builds that know leases.
+/// The first wire version that supports leases.
 const SINCE: u16 = 6;
 
-/// The shortest lease that is granted, in seconds: etcd's rule, so that a change of leader leaves time for a keep-alive.
+/// Returns the minimum TTL of a lease in seconds. This is etcd's rule, which leaves time for a keep-alive after a
+/// leader change.
 #[must_use]
 pub fn shortest(election_timeout: Duration) -> i64 {
     let millis = (election_timeout * 3 / 2).as_millis();
     i64::try_from(millis.div_ceil(1000)).unwrap_or(i64::MAX)
 }
 
-/// A member whose build would stop at the first lease in the log: none is granted until it is upgraded.
+/// Returns a member whose build would stop at the first lease in the log. No lease is granted until that member is
+/// upgraded.
 #[must_use]
 pub fn too_old(status: &NodeStatus) -> Option<&MemberStatus> {
     let old = |member: &&MemberStatus| member.spoke.is_some_and(|version| version < SINCE);

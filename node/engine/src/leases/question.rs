@@ -1,26 +1,26 @@
-//! The encoding of questions to the leader's keeper: a letter, then numbers of eight bytes, little-endian.
+//! The encoding of lease queries to the leader: a tag letter, followed by little-endian 64-bit numbers.
 //!
-//! Nodes of different builds exchange these: a letter keeps its meaning, and an unknown question is not answered. The letter `m` is for
-//! questions about members (`requests::readiness`).
+//! Nodes of different builds exchange these queries, so a tag never changes its meaning, and an unknown query gets no
+//! response. The tag `m` is used for vote checks (`requests::readiness`).
 
 use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use paxos::{Left, Renewal};
 
-/// A question to the leader.
+/// A lease query to the leader.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum LeaseQuestion {
-    /// Keep-alives of these leases; answered with a list of [`Renewal`]s in their order.
+    /// Renews these leases. The response is a list of [`Renewal`]s in the same order.
     Renew(Vec<i64>),
-    /// The remaining time of a lease; answered with a [`Left`].
+    /// Requests the remaining time of a lease. The response is a [`Left`].
     Left(i64),
 }
 
 const RENEW: u8 = b'k';
 const LEFT: u8 = b't';
 
-/// In place of a time, which is never negative.
+/// Sentinel values in place of a TTL, which is never negative.
 const UNKNOWN: i64 = -1;
 const LATER: i64 = -2;
 

@@ -1,4 +1,4 @@
-//! Leaves of absence.
+//! Metrics for maintenance permits.
 
 use std::time::Duration;
 
@@ -7,32 +7,32 @@ use storage::machine::{LeaveKind, Leaves};
 
 use super::{gauge, gauges};
 
-/// The leaves of the cluster, and the nodes that wait for one here.
+/// The cluster's maintenance permits, and how long nodes have waited for one at this node.
 pub struct AbsenceMetrics {
     leaves: IntGaugeVec,
     wait: IntGauge,
 }
 
 impl AbsenceMetrics {
-    /// Registers them.
+    /// Registers the metrics.
     #[must_use]
     pub fn new(registry: &Registry) -> AbsenceMetrics {
         AbsenceMetrics {
             leaves: gauges(
                 registry,
                 "synod_leaves",
-                "Nodes on leave of absence: granted, taken by a node that stops, or forced without regard to the quorums.",
+                "Maintenance permits by kind: granted, taken (the node is stopping), or forced (without a quorum check).",
                 &["kind"],
             ),
             wait: gauge(
                 registry,
                 "synod_leave_wait_seconds",
-                "How long a node has been asking this one for leave in vain; 0 if none is.",
+                "How long this node has been rejecting a node's requests for a maintenance permit; 0 if none is waiting.",
             ),
         }
     }
 
-    /// Sets them from the list, and from the longest wait.
+    /// Updates the gauges from the current permits and the longest wait.
     pub fn update(&self, leaves: &Leaves, wait: Duration) {
         for kind in LeaveKind::ALL {
             let count = leaves.nodes.values().filter(|leave| leave.kind == kind).count();

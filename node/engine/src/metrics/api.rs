@@ -1,4 +1,4 @@
-//! Requests of clients and their proposals.
+//! Metrics for client requests and their proposals.
 
 mod reads;
 mod streams;
@@ -16,14 +16,14 @@ use reads::ReadMetrics;
 pub use streams::OpenStream;
 use streams::StreamMetrics;
 
-/// A client's request.
+/// The kind of a client request.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub enum Operation {
     /// A read.
     Range,
-    /// One key set.
+    /// A write of one key.
     Put,
-    /// Keys deleted.
+    /// A deletion of a key range.
     Delete,
     /// A transaction.
     Txn,
@@ -44,9 +44,9 @@ impl Operation {
 /// The consistency of a request.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub enum Consistency {
-    /// Linearizable: includes everything acknowledged before.
+    /// Linearizable: the read sees every write that was acknowledged before it.
     Linearizable,
-    /// Serializable: this node's own state.
+    /// Serializable: the read is served from this node's own state.
     Stale,
 }
 
@@ -56,7 +56,7 @@ impl Consistency {
         (Consistency::Stale, "stale"),
     ];
 
-    /// The consistency of a read.
+    /// Returns the consistency of a read with this `serializable` flag.
     #[must_use]
     pub fn of(serializable: bool) -> Consistency {
         if serializable {
@@ -67,16 +67,16 @@ impl Consistency {
     }
 }
 
-/// The result of a request. The last three count as failures of the service.
+/// The result of a request. The last three variants count as service failures.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub enum Code {
-    /// Done.
+    /// The request succeeded.
     Ok,
-    /// A faulty request, which can never succeed.
+    /// The request is invalid and can never succeed.
     Invalid,
-    /// No leader, no quorum, stopping, or the alarm CORRUPT.
+    /// There is no leader or no quorum, the node is stopping, or the alarm CORRUPT is raised.
     Unavailable,
-    /// No answer in time.
+    /// The request timed out.
     Timeout,
     /// A queue was full.
     Overloaded,
@@ -130,19 +130,19 @@ fn rejection(refusal: Refusal) -> &'static str {
     }
 }
 
-/// The metrics of the client edge. Cheap to clone.
+/// The metrics of the client API. Cheap to clone.
 #[derive(Clone)]
 pub struct ApiMetrics {
     inner: Arc<Inner>,
 }
 
 struct Inner {
-    /// By operation, then code.
+    /// Indexed by operation, then by result code.
     requests: [[IntCounter; 5]; 5],
-    /// By operation, then consistency.
+    /// Indexed by operation, then by consistency.
     durations: [[Histogram; 2]; 5],
     inflight: IntGauge,
-    /// By operation; first where this node led, then where it forwarded.
+    /// Indexed by operation, then by path: 0 if this node was the leader, 1 if it forwarded the proposal.
     consensus: [[Histogram; 2]; 5],
     committed: IntCounter,
     rejected: IntCounter,
@@ -161,42 +161,38 @@ impl ApiMetrics {
         let requests = counters(
             registry,
             "synod_client_requests_total",
-            "Requests of clients by kind and by how they ended.",
+            "Client requests by operation and result.",
             &["op", "code"],
         );
         let durations = geo_histograms(
             registry,
             "synod_client_request_duration_seconds",
-            "Time from a client's request to its answer, at the server.",
+            "Latency of client requests, measured at the server.",
             &["op", "consistency"],
         );
-        let inflight = gauge(
-            registry,
-            "synod_client_inflight_requests",
-            "Requests of clients being served.",
-        );
+        let inflight = gauge(registry, "synod_client_inflight_requests", "Client requests in flight.");
         let consensus = geo_histograms(
             registry,
             "synod_consensus_duration_seconds",
-            "Time from a proposal to its application at the node whose client made it.",
+            "Time from proposing a write until it is applied on the node that received it.",
             &["path", "op"],
         );
         let proposals = counters(
             registry,
             "synod_proposals_total",
-            "Proposals of this node's clients by outcome; abandoned: the client went away first.",
+            "Proposals of this node's clients by outcome; abandoned means that the client disconnected first.",
             &["outcome"],
         );
         let rejections = counters(
             registry,
             "synod_proposal_rejections_total",
-            "Proposals that were certainly not done, by reason.",
+            "Proposals that were rejected without being executed, by reason.",
             &["reason"],
         );
         let logins = counters(
             registry,
             "synod_logins_refused_total",
-            "Logins refused: the name or the password is wrong, or too many wait.",
+            "Rejected logins by reason: wrong name or password, or too many logins waiting.",
             &["reason"],
         );
         for reason in REJECTIONS {
@@ -244,12 +240,13 @@ impl ApiMetrics {
         &self.inner.streams
     }
 
-    /// Counts a refused login: the name or password was wrong, or too many wait.
+    /// Counts a rejected login. `busy` means that too many logins were waiting; otherwise the name or password was
+    /// wrong.
     pub fn login_refused(&self, busy: bool) {
         self.inner.logins[usize::from(busy)].inc();
     }
 
-    /// Counts and times one request. If the client disconnects, the request is only removed from those in flight.
+    /// Counts and times one request. If the client disconnects, the request only leaves the in-flight gauge.
     pub async fn request<T>(
         &self,
         operation: Operation,
@@ -297,7 +294,7 @@ impl ApiMetrics {
         result
     }
 
-    /// The data for the figures of the last minute.
+    /// Returns the current counter values, from which the summary of the last minute is computed.
     pub(super) fn totals(&self) -> Totals {
         let inner = &*self.inner;
         let sum = |code: Code| {
@@ -321,14 +318,14 @@ impl ApiMetrics {
 }
 
 fn consensus_pair(consensus: &HistogramVec, operation: Operation, op: &str) -> [Histogram; 2] {
-    // Reads are no proposals.
+    // Reads are not proposed.
     if operation == Operation::Range {
         return [unregistered(), unregistered()];
     }
     ["leader", "forwarded"].map(|path| consensus.with_label_values(&[path, op]))
 }
 
-/// A histogram for impossible combinations; it is not exported.
+/// Returns a histogram that is not exported, for label combinations that cannot occur.
 fn unregistered() -> Histogram {
     let options = prometheus::HistogramOpts::new("synod_unused", "Never observed.");
     Histogram::with_opts(options.buckets(super::GEO_BUCKETS.to_vec())).expect("name and buckets are valid constants")
@@ -351,7 +348,7 @@ fn cumulative<'a>(histograms: impl Iterator<Item = &'a Histogram>) -> Vec<u64> {
     counts
 }
 
-/// Counters at one moment.
+/// The values of the request counters at one point in time.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Totals {
     pub(super) ok: u64,
@@ -359,7 +356,7 @@ pub(super) struct Totals {
     pub(super) proposals: u64,
     pub(super) rejected: u64,
     pub(super) consensus: Vec<u64>,
-    /// The store's; 0 while it is not known.
+    /// The store's revision; 0 while it is unknown.
     pub(super) revision: i64,
 }
 
@@ -378,7 +375,7 @@ impl Drop for Inflight<'_> {
     }
 }
 
-/// Counts a proposal whose client went away before it was answered.
+/// Counts a proposal as abandoned if its client disconnects before the response.
 struct Abandoned<'a> {
     counter: &'a IntCounter,
     armed: bool,

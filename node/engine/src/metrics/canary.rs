@@ -1,4 +1,4 @@
-//! Test writes of a node.
+//! Metrics for the canary, a periodic no-op write.
 
 use std::time::Instant;
 
@@ -23,12 +23,12 @@ impl CanaryMetrics {
         let probes = counters(
             registry,
             "synod_probe_requests_total",
-            "Writes that change nothing, made by the node itself to see whether writes succeed.",
+            "Canary writes by result: no-op writes with which the node checks that writes succeed.",
             &["result"],
         );
         let options = prometheus::HistogramOpts::new(
             "synod_probe_duration_seconds",
-            "Time from such a write to its application at this node, if it succeeded.",
+            "Latency of successful canary writes, until applied on this node.",
         );
         let duration = Histogram::with_opts(options.buckets(GEO_BUCKETS.to_vec()));
         CanaryMetrics {
@@ -38,10 +38,7 @@ impl CanaryMetrics {
         }
     }
 
-    /// Counts and times one write. One that is dropped before its end counts as nothing.
-    ///
-    /// # Errors
-    /// The content of the write.
+    /// Counts and times one canary write, and passes its error on. A write that is cancelled is not counted.
     pub async fn probe(&self, write: impl Future<Output = Result<Applied, Failure>>) -> Result<(), Failure> {
         let begin = Instant::now();
         let written = write.await;

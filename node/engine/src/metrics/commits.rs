@@ -1,4 +1,4 @@
-//! The quorum of the last commit.
+//! Records which quorum chose the last commit.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -8,13 +8,13 @@ use quorum::{NodeId, NodeSet};
 use serde::{Deserialize, Serialize};
 use status::{NodeStatus, Role};
 
-/// The last commit of this node as a leader, from the core's event.
+/// The last commit of this node as the leader, as the core reported it.
 #[derive(Copy, Clone, Debug)]
 pub(super) struct Commit {
     pub(super) slot: Slot,
     pub(super) took: Duration,
     pub(super) last: NodeId,
-    /// By place in the slot's configuration.
+    /// The voters, as indexes into the members of the slot's configuration.
     pub(super) voters: NodeSet,
 }
 
@@ -22,16 +22,16 @@ pub(super) struct Commit {
 #[derive(Clone, Debug, Default)]
 pub struct Commits(Arc<Mutex<Option<Commit>>>);
 
-/// A commit, and the quorum that it used.
+/// The last commit and the quorum that chose it: the field `last_commit` of `/v1/status`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct LastCommit {
-    /// Its slot.
+    /// The slot that was committed.
     pub slot: u64,
-    /// The time from its proposal to the commit, including disks.
+    /// The time from the proposal to the commit in milliseconds, including disk writes.
     pub took_ms: f64,
     /// The node whose vote completed the quorum.
     pub last: u64,
-    /// The voters until then.
+    /// The nodes that had voted when the quorum was complete.
     pub voters: Vec<u64>,
 }
 
@@ -40,7 +40,7 @@ impl Commits {
         *self.kept() = Some(commit);
     }
 
-    /// The last commit; `None` if this node does not lead.
+    /// Returns the last commit, or `None` if this node is not the leader.
     #[must_use]
     pub fn last(&self, status: &NodeStatus) -> Option<LastCommit> {
         let commit = self.kept().filter(|_| status.role == Role::Leader)?;
@@ -64,7 +64,7 @@ impl Commits {
     }
 
     fn kept(&self) -> MutexGuard<'_, Option<Commit>> {
-        // It is replaced as a whole.
+        // Poisoning is harmless, because the value is only ever replaced as a whole.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -1,4 +1,4 @@
-//! The core's events, counted.
+//! Metrics for the events of the consensus core.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -29,7 +29,7 @@ pub struct ConsensusMetrics {
 struct Ballots {
     /// The ballot of the last leader that this node has followed.
     last: Ballot,
-    /// The last ballot that began with a hand-over.
+    /// The last ballot that was started by a leadership transfer.
     called: Ballot,
 }
 
@@ -46,7 +46,7 @@ impl ConsensusMetrics {
         let changes = counters(
             registry,
             "synod_leader_changes_total",
-            "New leaders that this node has seen, by cause.",
+            "Leader changes seen by this node, by cause.",
             &["cause"],
         );
         let wait = prometheus::Opts::new(
@@ -56,10 +56,11 @@ impl ConsensusMetrics {
         let events = counters(
             registry,
             "synod_consensus_events_total",
-            "Events of the core: canvasses, candidacies, step-downs, lost quorums, misaddressed messages.",
+            "Consensus events by kind, such as pre-votes (canvass), campaigns (candidacy), step-downs, lost quorums and misaddressed messages.",
             &["event"],
         );
-        // A series that begins at 1 shows no increase, and the first lost quorum must not be missed.
+        // Create the series at 0. A series that starts at 1 shows no increase, so an alert would miss the first lost
+        // quorum.
         events.with_label_values(&["quorum_lost"]);
         ConsensusMetrics {
             phase1: phases.with_label_values(&["1"]),
@@ -70,13 +71,13 @@ impl ConsensusMetrics {
             reluctance: gauge(
                 registry,
                 "synod_leader_reluctance",
-                "The reluctance that this leader has in its settings; 0 while this node does not lead.",
+                "The leader's reluctance (inverse leader priority); 0 while this node is not the leader.",
             ),
             events,
             clocks: gauges(
                 registry,
                 "synod_peer_clock_difference_ppm",
-                "At the leader: by how many parts in a million at least a peer's clock runs faster, or slower if negative.",
+                "Lower bound on a peer's clock drift relative to the leader, in ppm; positive if the peer is faster. Reported by the leader.",
                 &["peer"],
             ),
             lending: LendingMetrics::new(registry),
@@ -85,13 +86,13 @@ impl ConsensusMetrics {
         }
     }
 
-    /// The last commit.
+    /// Returns the tracker of the last commit.
     #[must_use]
     pub fn commits(&self) -> Commits {
         self.commits.clone()
     }
 
-    /// Counts an invalid frame of a peer.
+    /// Counts an invalid frame from a peer.
     pub fn garbage(&self) {
         self.events.with_label_values(&["garbage"]).inc();
     }
@@ -196,7 +197,7 @@ mod tests {
 
     use super::*;
 
-    /// An upgrade hands leadership over once for each node, which must not fire an alert.
+    /// A rolling upgrade transfers leadership once per node, which must not fire an alert.
     #[test]
     fn leadership_that_is_handed_over_is_no_election() {
         let metrics = ConsensusMetrics::new(&Registry::new());

@@ -1,12 +1,13 @@
-//! etcd's names for what a node counts, so that alerts, rules and dashboards made for etcd still work.
+//! The node's metrics under etcd's names, so that alerts, rules and dashboards made for etcd keep working.
 //!
-//! They are on the port for clients, as in etcd, beside the node's own metrics. All are derived from those at each scrape.
+//! As in etcd, they are served on the client port, next to the node's own metrics, from which they are derived at each
+//! scrape.
 
 use prometheus::proto::{LabelPair, MetricFamily, MetricType};
 
 use super::sums::{added_up, family, gauge_of};
 
-/// One of etcd's metrics, and the source of its values.
+/// One of etcd's metrics, and the Synod metric that it is derived from.
 struct Name {
     etcd: &'static str,
     help: &'static str,
@@ -15,10 +16,10 @@ struct Name {
     labels: Labels,
 }
 
-/// The conversion of a series: it is omitted, or added to all others that get the same labels.
+/// Maps the labels of a Synod series to etcd's labels. `None` omits the series; series with equal results are summed.
 type Labels = fn(&Own<'_>) -> Option<Vec<(&'static str, String)>>;
 
-/// The labels of one of the node's own series.
+/// The labels of a Synod series.
 struct Own<'a>(&'a [LabelPair]);
 
 impl Own<'_> {
@@ -31,7 +32,7 @@ impl Own<'_> {
         pair.map_or("", LabelPair::value)
     }
 
-    /// etcd's name of a peer: its id in hexadecimal.
+    /// Returns etcd's label for a peer, which is its ID in hexadecimal.
     fn peer(&self, label: &'static str) -> Option<Vec<(&'static str, String)>> {
         let node: u64 = self.get("peer").parse().ok()?;
         Some(vec![(label, format!("{node:x}"))])
@@ -66,7 +67,7 @@ impl Own<'_> {
         Some(labels)
     }
 
-    /// Streams that opened or closed.
+    /// Returns the labels for streams whose `change` is "opened" or "closed".
     fn stream(&self, change: &str) -> Option<Vec<(&'static str, String)>> {
         let (service, method) = match self.get("call") {
             _ if self.get("change") != change => return None,
@@ -88,7 +89,7 @@ impl Own<'_> {
         Some(labels)
     }
 
-    /// Bytes in this direction at the port for clients.
+    /// Selects the bytes in this direction on the client port.
     fn at_clients(&self, direction: &str) -> Option<Vec<(&'static str, String)>> {
         (self.get("port") == "clients" && self.get("direction") == direction).then(Vec::new)
     }
@@ -108,45 +109,45 @@ macro_rules! names {
 
 names! {
     "etcd_server_has_leader" GAUGE "synod_leader_known" |_| Some(Vec::new()), "Whether this node knows a leader.";
-    "etcd_server_is_leader" GAUGE "synod_leader" |_| Some(Vec::new()), "Whether this node leads.";
+    "etcd_server_is_leader" GAUGE "synod_leader" |_| Some(Vec::new()), "Whether this node is the leader.";
     "etcd_server_leader_changes_seen_total" COUNTER "synod_leader_changes_total" |_| Some(Vec::new()),
-        "New leaders that this node has seen.";
+        "Leader changes seen by this node.";
     "etcd_server_proposals_committed_total" COUNTER "synod_commit_index" |_| Some(Vec::new()),
-        "Every slot up to here is chosen and here.";
+        "Commit index: this node has every chosen slot up to this one.";
     "etcd_server_proposals_applied_total" COUNTER "synod_applied_index" |_| Some(Vec::new()),
-        "Every slot up to here is applied.";
+        "Applied index: every slot up to this one is applied.";
     "etcd_server_proposals_pending" GAUGE "synod_queue_length" |own| own.is("queue", &["commands"]),
-        "Commands that wait for a proposal.";
+        "Commands waiting to be proposed.";
     "etcd_server_proposals_failed_total" COUNTER "synod_proposals_total" |own| own.is("outcome", &["rejected", "timeout"]),
-        "Proposals of this node's clients that failed, or had no outcome in time.";
+        "Proposals of this node's clients that were rejected or timed out.";
     "etcd_mvcc_db_total_size_in_bytes" GAUGE "synod_store_size_bytes" |own| own.is("kind", &["total"]),
         "Bytes of the store on disk.";
     "etcd_mvcc_db_total_size_in_use_in_bytes" GAUGE "synod_store_size_bytes" |own| own.is("kind", &["live"]),
         "Bytes of the store that are in use.";
     "etcd_disk_wal_fsync_duration_seconds" HISTOGRAM "synod_journal_sync_seconds" |_| Some(Vec::new()),
-        "How long making one batch of writes durable takes.";
+        "Latency of syncing one batch of journal writes.";
     "etcd_disk_backend_commit_duration_seconds" HISTOGRAM "synod_store_write_seconds" |_| Some(Vec::new()),
-        "How long the store takes to accept one batch of changes.";
+        "Latency of writing one batch of changes to the store.";
     "etcd_network_client_grpc_received_bytes_total" COUNTER "synod_connection_bytes_total" |own| own.at_clients("received"),
         "Bytes received from clients.";
     "etcd_network_client_grpc_sent_bytes_total" COUNTER "synod_connection_bytes_total" |own| own.at_clients("sent"),
         "Bytes sent to clients.";
     "etcd_network_peer_round_trip_time_seconds" HISTOGRAM "synod_peer_round_trip_seconds" |own| own.peer("To"),
-        "Round trips to the peer.";
+        "Round-trip time to the peer.";
     "etcd_network_peer_sent_bytes_total" COUNTER "synod_peer_sent_bytes_total" |own| own.peer("To"), "Bytes sent to the peer.";
     "etcd_network_peer_received_bytes_total" COUNTER "synod_peer_received_bytes_total" |own| own.peer("From"),
         "Bytes received from the peer.";
     "etcd_network_peer_sent_failures_total" COUNTER "synod_peer_dropped_frames_total" |own| own.peer("To"),
         "Messages for the peer that were dropped instead of sent.";
-    "grpc_server_started_total" COUNTER "synod_client_requests_total" |own| own.call(), "Calls, by method.";
-    "grpc_server_started_total" COUNTER "synod_client_streams_total" |own| own.stream("opened"), "Calls, by method.";
-    "grpc_server_handled_total" COUNTER "synod_client_requests_total" |own| own.ended_call(), "Calls that have ended, by method and code.";
-    "grpc_server_handled_total" COUNTER "synod_client_streams_total" |own| own.ended_stream(), "Calls that have ended, by method and code.";
+    "grpc_server_started_total" COUNTER "synod_client_requests_total" |own| own.call(), "RPCs started, by method.";
+    "grpc_server_started_total" COUNTER "synod_client_streams_total" |own| own.stream("opened"), "RPCs started, by method.";
+    "grpc_server_handled_total" COUNTER "synod_client_requests_total" |own| own.ended_call(), "RPCs completed, by method and code.";
+    "grpc_server_handled_total" COUNTER "synod_client_streams_total" |own| own.ended_stream(), "RPCs completed, by method and code.";
     "grpc_server_handling_seconds" HISTOGRAM "synod_client_request_duration_seconds" |own| own.call(),
-        "Time from a client's request to its answer, at the server.";
+        "Latency of client requests, measured at the server.";
 }
 
-/// The node's own metrics under etcd's names.
+/// Returns the node's own metrics under etcd's names.
 #[must_use]
 pub fn renamed(own: &[MetricFamily]) -> Vec<MetricFamily> {
     let find = |name: &str| own.iter().find(|family| family.name() == name);
@@ -154,7 +155,7 @@ pub fn renamed(own: &[MetricFamily]) -> Vec<MetricFamily> {
         .iter()
         .filter_map(|name| Some(name.family(find(name.from)?)))
         .collect();
-    // A page may have each family only once.
+    // Merge families of the same name, because each may appear only once in a scrape.
     families.dedup_by(|later, first| {
         let same = later.name() == first.name();
         if same {
@@ -163,12 +164,13 @@ pub fn renamed(own: &[MetricFamily]) -> Vec<MetricFamily> {
         same
     });
     families.extend(quota(find));
-    // A family without series would make the page invalid.
+    // A family without series is invalid in the exposition format.
     families.retain(|family| !family.get_metric().is_empty());
     families
 }
 
-/// The maximum size of the store, from its quota and the room on the disk; etcd's alerts compare the size with it.
+/// Returns the maximum size of the store, given its quota and the free disk space. etcd's alerts compare the store's
+/// size with it.
 fn quota<'a>(find: impl Fn(&str) -> Option<&'a MetricFamily>) -> Option<MetricFamily> {
     let sum = |name: &str, kind: &str| {
         let series = find(name)?.get_metric().iter();
@@ -179,7 +181,7 @@ fn quota<'a>(find: impl Fn(&str) -> Option<&'a MetricFamily>) -> Option<MetricFa
     let room = sum("synod_store_size_bytes", "total")? + room.max(0.0);
     let set = sum("synod_store_quota_bytes", "").filter(|set| *set > 0.0);
     let metric = gauge_of(Vec::new(), set.map_or(room, |set| set.min(room)));
-    let help = "Bytes that the store may grow to before writes are refused: its quota, or what its disk has room for.";
+    let help = "Size of the store at which writes are rejected: the lower of its quota and what fits on its disk.";
     Some(family(
         "etcd_server_quota_backend_bytes",
         help,
@@ -246,7 +248,7 @@ mod tests {
         }
         let families = page.lines().filter(|line| line.starts_with("# TYPE "));
         let (families, names): (Vec<_>, BTreeSet<_>) = families.map(|line| (line, line)).unzip();
-        assert_eq!(families.len(), names.len(), "a family stands twice in\n{page}");
+        assert_eq!(families.len(), names.len(), "a family appears twice in\n{page}");
     }
 
     #[test]

@@ -33,18 +33,18 @@ pub struct NodeGauges {
 }
 
 impl NodeGauges {
-    /// Registers the gauges, and `synod_build_info` with the program's version.
+    /// Registers the gauges, and `synod_build_info` with the binary's version.
     #[must_use]
     pub fn new(registry: &Registry) -> NodeGauges {
         let build = gauges(
             registry,
             "synod_build_info",
-            "The version of the program.",
+            "The version of the synod binary.",
             &["version"],
         );
         build.with_label_values(&[env!("CARGO_PKG_VERSION")]).set(1);
         NodeGauges {
-            leader: gauge(registry, "synod_leader", "Whether this node leads."),
+            leader: gauge(registry, "synod_leader", "Whether this node is the leader."),
             leader_known: gauge(registry, "synod_leader_known", "Whether this node knows a leader."),
             ballot_round: gauge(
                 registry,
@@ -54,7 +54,7 @@ impl NodeGauges {
             quorum_available: gauges(
                 registry,
                 "synod_quorum_available",
-                "Whether the leader gets the votes of a quorum of the phase, as far as this node knows.",
+                "Whether the leader has a voting quorum for the phase, as far as this node knows.",
                 &["phase"],
             ),
             log_last: gauge(
@@ -65,14 +65,18 @@ impl NodeGauges {
             committed: gauge(
                 registry,
                 "synod_commit_index",
-                "Every slot up to here is chosen and here.",
+                "Commit index: this node has every chosen slot up to this one.",
             ),
-            applied: gauge(registry, "synod_applied_index", "Every slot up to here is applied."),
-            epoch: gauge(registry, "synod_config_epoch", "Number of the configuration in force."),
+            applied: gauge(
+                registry,
+                "synod_applied_index",
+                "Applied index: every slot up to this one is applied.",
+            ),
+            epoch: gauge(registry, "synod_config_epoch", "Epoch of the current configuration."),
             members: gauges(
                 registry,
                 "synod_members",
-                "Members of the configuration in force.",
+                "Members of the current configuration, by role.",
                 &["state"],
             ),
             revision: gauge(registry, "synod_revision", "Revision of the store."),
@@ -84,18 +88,18 @@ impl NodeGauges {
             swept: gauge(
                 registry,
                 "synod_swept_revision",
-                "Compacted revision up to which old versions are gone from this node's disk.",
+                "Compacted revision up to which this node has garbage-collected old versions.",
             ),
             store_bytes: gauges(
                 registry,
                 "synod_store_size_bytes",
-                "Bytes of the store on disk: live, and total.",
+                "Size of the store on disk, by kind: live data or total.",
                 &["kind"],
             ),
             store_quota: gauge(
                 registry,
                 "synod_store_quota_bytes",
-                "Bytes of the store at which clients can add nothing more; 0 if there is no limit.",
+                "Store size above which writes that add data are rejected; 0 if there is no quota.",
             ),
             queues: gauges(
                 registry,
@@ -107,34 +111,34 @@ impl NodeGauges {
                 registry,
                 prometheus::Gauge::new(
                     "synod_snapshot_fetched_ratio",
-                    "Approximate part of a peer's state that this node has fetched; 1 if it fetches none.",
+                    "Approximate progress of the snapshot that this node is fetching, from 0 to 1; 1 if there is no transfer.",
                 ),
             ),
             disk_free: gauge(
                 registry,
                 "synod_disk_free_bytes",
-                "Bytes that the node may still write on the disk of its data folder.",
+                "Free bytes on the file system of the data directory.",
             ),
             disk_total: gauge(
                 registry,
                 "synod_disk_total_bytes",
-                "Bytes of the disk of the data folder.",
+                "Size of the file system of the data directory.",
             ),
             disk_reserve: gauge(
                 registry,
                 "synod_disk_reserve_bytes",
-                "Bytes that must be free for the node to take writes.",
+                "Bytes that must be free for the node to accept writes.",
             ),
             alarm: gauges(
                 registry,
                 "synod_alarm",
-                "Whether the node raises an alarm; NOSPACE is too little room on its disk.",
+                "Whether this node has a local alarm; NOSPACE means that its disk is full.",
                 &["alarm"],
             ),
             raised: gauges(
                 registry,
                 "synod_store_alarm",
-                "Whether an alarm is up for all nodes: under NOSPACE (storage.quota_bytes) clients add nothing, under CORRUPT they write nothing.",
+                "Whether a cluster-wide alarm is raised: NOSPACE (storage.quota_bytes) blocks writes that add data, CORRUPT blocks all writes.",
                 &["alarm"],
             ),
             names: NameGauges::new(registry),
@@ -149,7 +153,7 @@ impl NodeGauges {
         self.leader.set(i64::from(status.role == Role::Leader));
         self.leader_known.set(i64::from(status.leader.is_some()));
         self.ballot_round.set(signed(status.ballot_round));
-        // A leader reports whether it has a phase 2 quorum; phase 1 is known only during an election.
+        // A leader reports whether it has a phase 2 quorum. Phase 1 is known only during an election.
         self.quorum_available
             .with_label_values(&["2"])
             .set(i64::from(status.commits()));

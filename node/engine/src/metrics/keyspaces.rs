@@ -1,16 +1,17 @@
-//! The other keyspaces on the page of `default`: the same names, and the label `keyspace`.
+//! Adds the metrics of other keyspaces to the node's `/metrics`, under the same names with a `keyspace` label.
 //!
-//! Each keyspace has a page with all of its own metrics (`/keyspaces/NAME/metrics`). Prometheus scrapes the page of the node, which must stay
-//! short: it has only the metrics for alerts and dashboards, for [`MOST`] keyspaces.
+//! Each keyspace has its own endpoint with all its metrics (`/keyspaces/NAME/metrics`). Prometheus scrapes the node's
+//! endpoint, which must stay small. So that endpoint has only the metrics that alerts and dashboards use, for at most
+//! [`MAX_KEYSPACES`] keyspaces.
 
 use prometheus::proto::{Metric, MetricFamily, MetricType};
 
 use super::sums::{added_up, family, gauge_of};
 
-/// Keyspaces on the page of a node, at most.
+/// The maximum number of keyspaces in the node's `/metrics`.
 pub const MOST: usize = 100;
 
-/// The families of each keyspace, and the labels over which their series are added up.
+/// The families exported for each keyspace, and the labels over which their series are summed.
 const FAMILIES: [(&str, &[&str]); 32] = [
     ("synod_applied_index", &[]),
     ("synod_client_requests_total", &["op"]),
@@ -46,8 +47,8 @@ const FAMILIES: [(&str, &[&str]); 32] = [
     ("synod_writes_over_limit_total", &[]),
 ];
 
-/// Adds keyspaces to the page of `default`, each with all of its own metrics, or nothing if this node is to serve it and does not.
-/// `left_out` are on no page.
+/// Adds the metrics of `keyspaces` to `page`, the metrics of `default`. A keyspace comes with `None` if this node
+/// should serve it but does not. `left_out` is the number of keyspaces beyond the limit.
 pub fn add(
     page: &mut Vec<MetricFamily>,
     keyspaces: impl Iterator<Item = (String, Option<Vec<MetricFamily>>)>,
@@ -65,9 +66,9 @@ pub fn add(
             put(page, family(name, own.help(), own.get_field_type(), series));
         }
     }
-    let help = "Whether this node serves the keyspace, of which it is a member.";
+    let help = "Whether this node serves a keyspace of which it is a member.";
     put(page, family("synod_keyspace_served", help, MetricType::GAUGE, served));
-    let help = "Keyspaces without metrics here, because the page has the first 100; /keyspaces/NAME/metrics has them.";
+    let help = "Keyspaces omitted from this endpoint, which covers only the first 100; see /keyspaces/NAME/metrics.";
     let left_out = vec![gauge_of(Vec::new(), left_out as f64)];
     put(
         page,
@@ -85,10 +86,10 @@ fn of_keyspace(own: &MetricFamily, keyspace: &str, summed: &[&str]) -> Vec<Metri
     })
 }
 
-/// Puts series behind those of the same name: a family may stand on the page only once. The page is in the order of names.
+/// Merges a family into `page`, which is sorted by name and may contain each family only once.
 fn put(page: &mut Vec<MetricFamily>, mut family: MetricFamily) {
     if family.get_metric().is_empty() {
-        // One without series would make the page invalid.
+        // A family without series is invalid in the exposition format.
         return;
     }
     match page.binary_search_by(|known| known.name().cmp(family.name())) {
@@ -105,7 +106,7 @@ mod tests {
     use super::*;
     use crate::metrics::{ApiMetrics, ConsensusMetrics, NodeGauges, openmetrics};
 
-    /// What a log tells whose store has this revision.
+    /// Returns the metrics of a log whose store has this revision.
     fn told(revision: i64, leader: Option<u64>) -> Vec<MetricFamily> {
         let registry = Registry::new();
         let (gauges, _counters) = (NodeGauges::new(&registry), ApiMetrics::new(&registry));

@@ -1,10 +1,10 @@
-//! The leases of clients.
+//! Metrics for client leases.
 
 use prometheus::{IntCounter, IntGauge, Registry};
 
 use super::{counters, gauge, registered};
 
-/// Counts leases, their ends and their keep-alives. Cheap to clone.
+/// Counts leases, expirations and keep-alives. Cheap to clone.
 #[derive(Clone)]
 pub struct LeaseMetrics {
     leases: IntGauge,
@@ -21,20 +21,16 @@ impl LeaseMetrics {
         let keep_alives = counters(
             registry,
             "synod_lease_keepalives_total",
-            "Keep-alives of this node's clients: renewed, unknown (there is no such lease), or failed (no answer in time).",
+            "Keep-alives of this node's clients: renewed, unknown (no such lease), or failed (timed out).",
             &["result"],
         );
         LeaseMetrics {
-            leases: gauge(
-                registry,
-                "synod_leases",
-                "Leases of clients that exist, as this node has applied it.",
-            ),
+            leases: gauge(registry, "synod_leases", "Client leases in this node's applied state."),
             expired: registered(
                 registry,
                 IntCounter::new(
                     "synod_leases_expired_total",
-                    "Leases that ended without a keep-alive in time; counted by the node that led.",
+                    "Leases that expired; counted by the leader at the time.",
                 ),
             ),
             renewed: keep_alives.with_label_values(&["renewed"]),
@@ -53,7 +49,7 @@ impl LeaseMetrics {
         self.expired.inc_by(count);
     }
 
-    /// Counts a keep-alive of this node's clients by its answer: a time, no lease, or an error.
+    /// Counts a keep-alive by its result: renewed, unknown lease, or failed.
     pub fn keep_alive<E>(&self, answer: &Result<Option<i64>, E>) {
         let counter = match answer {
             Ok(Some(_)) => &self.renewed,

@@ -1,4 +1,4 @@
-//! Reads at every node.
+//! Metrics for local reads under read leases.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use status::ReadsStatus;
 
 use super::{counters, registered};
 
-/// Counts the reads of a log while it is read everywhere.
+/// Counts the linearizable reads of a log while local reads are enabled.
 pub(super) struct LendingMetrics {
     itself: IntCounter,
     itself_later: IntCounter,
@@ -21,13 +21,12 @@ impl LendingMetrics {
         let reads = counters(
             registry,
             "synod_linearizable_reads_total",
-            "Linearizable reads while the keyspace is read everywhere: served by this node at once (itself), after a write has shown \
-             (itself_later), or by asking (leader).",
+            "Linearizable reads while local reads are enabled: served locally at once (itself), locally after waiting for a write (itself_later), or through the leader (leader).",
             &["by"],
         );
         let length = Gauge::new(
             "synod_read_lease_seconds",
-            "At the leader of a keyspace that is read everywhere: the length of a read lease, for which a write may wait. Otherwise 0.",
+            "Duration of a read lease, which a write may have to wait out. Reported by the leader while local reads are enabled; otherwise 0.",
         );
         LendingMetrics {
             itself: reads.with_label_values(&["itself"]),

@@ -1,25 +1,25 @@
 //! A node's metrics, for Prometheus.
 //!
-//! Every module registers its own metrics on a given registry; nothing is global, so several nodes can run in one
-//! process. Names, types and labels are those of `dashboards/` (prefix `synod_`, base units). No label ever holds an id
-//! that grows without bound; the scraper adds `cluster`, `region` and `node`.
+//! Every module registers its metrics on a given registry. Nothing is global, so several nodes can run in one process.
+//! Names, types and labels match `dashboards/` (prefix `synod_`, base units). No label has unbounded cardinality. The
+//! scraper adds `cluster`, `region` and `node`.
 //!
-//! * [`ApiMetrics`]: requests of clients, and the outcomes of their proposals
+//! * [`ApiMetrics`]: client requests, and the outcomes of their proposals
 //! * [`ConsensusMetrics`]: the core's events
-//! * [`Commits`]: the quorum of the last commit
+//! * [`CommitTracker`]: the quorum of the last commit
 //! * [`NodeGauges`]: the node's status, read at each scrape
-//! * [`QuorumGauges`]: survivable losses, and the wait of a commit
-//! * [`LeaseMetrics`]: the leases of clients
-//! * [`CanaryMetrics`]: writes that the node makes itself
-//! * [`RenewalMetrics`]: certificates renewed while the node runs
-//! * [`openmetrics`]: the format for scrapers that ask for it
-//! * [`etcd`]: the same under etcd's names, for clients
-//! * [`keyspaces`]: other keyspaces on the page of `default`
-//! * [`SweepMetrics`]: versions removed after compactions
-//! * [`store_writes`]: batches of changes to the store
-//! * [`ScrubMetrics`]: data read in the background, and faults found
-//! * [`ShareMetrics`]: requests that wait for a turn or a limit
-//! * [`Recent`]: four figures of the last minute
+//! * [`QuorumGauges`]: fault tolerance, and the expected commit latency
+//! * [`LeaseMetrics`]: client leases
+//! * [`CanaryMetrics`]: the node's own no-op writes
+//! * [`RenewalMetrics`]: certificate reloads
+//! * [`openmetrics`]: the OpenMetrics format, for scrapers that request it
+//! * [`etcd`]: the same metrics under etcd's names, on the client port
+//! * [`keyspaces`]: the metrics of other keyspaces in the node's `/metrics`
+//! * [`GcMetrics`]: old versions removed after compactions
+//! * [`store_writes`]: the latency of writes to the store
+//! * [`ScrubMetrics`]: data verified in the background, and faults found
+//! * [`ThrottleMetrics`]: requests delayed by throttling or a rate limit
+//! * [`RecentStats`]: a summary of the last minute
 //! * [`WatchMetrics`]: watches and their events
 //! * [`SnapshotMetrics`]: snapshots sent and received
 
@@ -67,13 +67,14 @@ pub use writes::store_writes;
 use prometheus::core::Collector;
 use prometheus::{HistogramOpts, HistogramVec, IntCounterVec, IntGauge, IntGaugeVec, Opts, Registry};
 
-/// Upper bounds in seconds, dense where round trips between regions lie: 1.25 times apart from 10 to 500 ms.
+/// Histogram bucket bounds in seconds. They are dense in the range of inter-region round trips: a factor of 1.25 apart
+/// from 10 to 500 ms.
 pub const GEO_BUCKETS: [f64; 28] = [
     0.0005, 0.001, 0.0016, 0.0025, 0.004, 0.0063, 0.01, 0.0125, 0.016, 0.02, 0.025, 0.032, 0.04, 0.05, 0.063, 0.08,
     0.1, 0.125, 0.16, 0.2, 0.25, 0.32, 0.4, 0.5, 0.8, 1.6, 3.2, 10.0,
 ];
 
-/// Registers a metric that this program defines itself.
+/// Registers a metric and returns it.
 ///
 /// # Panics
 /// If a metric of this name is registered already: two modules use the same name.

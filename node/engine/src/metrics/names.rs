@@ -1,7 +1,7 @@
-//! Names and regions of the peers and of the leader, for the node numbers in other metrics.
+//! Info metrics that map the node numbers in other metrics to names and regions.
 //!
-//! Often each region has its own Prometheus, which scrapes no other region. With these two metrics it knows the regions of unreachable
-//! peers and of the leader. The home region of a log is a metric, too.
+//! Often each region has its own Prometheus, which does not scrape other regions. These metrics tell it the regions of
+//! unreachable peers and of the leader, and the home region of the log.
 
 use std::sync::{Mutex, PoisonError};
 
@@ -10,7 +10,7 @@ use status::NodeStatus;
 
 use super::gauges;
 
-/// The labels of every series: of the peers, of the leader, and of the home region.
+/// The label values of all series: the peers, the leader, and the home region.
 type Labels = (Vec<[String; 4]>, Option<[String; 2]>, Option<String>);
 
 /// `synod_peer_info`, `synod_leader_info` and `synod_home_info`.
@@ -39,19 +39,19 @@ impl NameGauges {
             home: gauges(
                 registry,
                 "synod_home_info",
-                "The region where the log is at home; no series if it is led from anywhere.",
+                "The home region of the keyspace; no series if it has none.",
                 &["home"],
             ),
             shown: Mutex::default(),
         }
     }
 
-    /// Updates the series from the present members.
+    /// Updates the series from the current members.
     pub(super) fn update(&self, status: &NodeStatus) {
         let now = labels(status);
         // The data stays consistent if a thread panics.
         let mut shown = self.shown.lock().unwrap_or_else(PoisonError::into_inner);
-        // Only changed series are removed, because a scrape could otherwise find a gap.
+        // Reset the series only after a change, because a concurrent scrape could otherwise see a gap.
         if *shown == now {
             return;
         }
@@ -135,7 +135,7 @@ mod tests {
         }
         assert!(
             !text().contains(r#"peer="1""#),
-            "a node is no peer of itself: {}",
+            "a node is not its own peer: {}",
             text()
         );
 

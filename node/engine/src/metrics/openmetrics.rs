@@ -1,8 +1,8 @@
 //! OpenMetrics 1.0, for scrapers that ask for it. The `prometheus` crate writes only the older text format.
 //!
-//! The differences are few, and a parser of OpenMetrics is strict about them: a counter's family is named without
-//! `_total`, bounds of buckets are written as floats, infinities have a sign, and the end is marked, so that a truncated
-//! page is detected. There are no exemplars, because requests carry no trace ids.
+//! The differences are few, but OpenMetrics parsers are strict about them. A counter's family name omits `_total`,
+//! bucket bounds are floats, infinities have a sign, and an end marker reveals a truncated response. There are no
+//! exemplars, because requests carry no trace IDs.
 
 use prometheus::proto::{LabelPair, Metric, MetricFamily, MetricType};
 
@@ -15,7 +15,7 @@ pub fn is_accepted(accept: &str) -> bool {
     accept.split(',').any(|choice| {
         let mut parts = choice.split(';').map(str::trim);
         let named = parts.next() == Some("application/openmetrics-text");
-        // Without a version, 1.0.0 is meant; 0.0.1 is the draft, which has no difference in the parts used here.
+        // No version means 1.0.0. Version 0.0.1 is the draft, which does not differ in the parts used here.
         named && parts.all(|part| !part.starts_with("version=") || matches!(part, "version=1.0.0" | "version=0.0.1"))
     })
 }
@@ -41,7 +41,7 @@ fn write_family(page: &mut String, family: &MetricFamily) {
         },
         MetricType::GAUGE => (full, "gauge"),
         MetricType::HISTOGRAM => (full, "histogram"),
-        other => panic!("{full} is a {other:?}, which this program does not register"),
+        other => panic!("{full} is a {other:?}, which this binary never registers"),
     };
     *page += &format!("# TYPE {name} {kind}\n# HELP {name} {}\n", escaped(family.help()));
     for metric in family.get_metric() {

@@ -1,7 +1,7 @@
-//! The quorum systems applied to the present cluster: survivable losses, and the wait of a commit.
+//! The current health of the quorums: how many failures they can tolerate, and the expected commit latency.
 //!
-//! The `quorum` crate computes these values from the members that this node reaches and that vote. They are computed on demand,
-//! outside of the driver, and cached until something changes, because a large system may take long.
+//! The `quorum` crate computes these values from the voting members that this node can reach. That can be slow for a
+//! large system, so the values are computed on demand, outside the driver, and cached until their inputs change.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -15,20 +15,21 @@ use status::{ConfigurationStatus, NodeStatus};
 
 use super::{gauge, gauges, registered};
 
-/// Returns the round trip to a connected peer.
+/// Returns the round-trip time to a peer, or `None` if it is not connected.
 pub type Reach = Box<dyn Fn(NodeId) -> Option<Duration> + Send + Sync>;
 
 /// Both phases, each with its label.
 const PHASES: [(Phase, &str); 2] = [(Phase::One, "1"), (Phase::Two, "2")];
 
-/// Number of further nodes, zones or regions that a phase survives, whichever they are; -1: it has no quorum now.
+/// How many more nodes, zones or regions can fail, in the worst case, before a phase has no quorum. -1 means that it
+/// has none now.
 #[derive(Copy, Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Slack {
-    /// `None` if there are too many ways to count.
+    /// The number of further nodes that may fail; `None` if there are too many combinations to compute it.
     pub node: Option<i64>,
-    /// Further zones that may fail; `None` if there are too many ways to count.
+    /// The number of further zones that may fail; `None` if there are too many combinations to compute it.
     pub zone: Option<i64>,
-    /// Further regions that may fail; `None` if there are too many ways to count.
+    /// The number of further regions that may fail; `None` if there are too many combinations to compute it.
     pub region: Option<i64>,
 }
 
@@ -47,33 +48,34 @@ impl Slack {
     }
 }
 
-/// The present state of one phase.
+/// The current health of the quorums of one phase.
 #[derive(Copy, Clone, Debug, PartialEq, Serialize)]
 pub struct PhaseOutlook {
-    /// Whether the members that this node reaches and that vote, itself included, hold a quorum.
+    /// Whether the voting members that this node can reach, including itself, form a quorum.
     pub reachable: bool,
-    /// The present tolerance.
+    /// The current fault tolerance.
     pub slack: Slack,
-    /// The tolerance if every member answered.
+    /// The fault tolerance if all members were up.
     pub slack_of_all: Slack,
-    /// Members of the smallest quorum.
+    /// The number of members in the smallest quorum.
     pub smallest_quorum: Option<u32>,
-    /// Round trip from this node to the nearest quorum, in milliseconds; `None` if there is none.
+    /// The round-trip time from this node to the nearest quorum in milliseconds; `None` if no quorum is reachable.
     pub round_trip_ms: Option<f64>,
 }
 
-/// The quorum systems applied to the cluster as this node reaches it.
+/// The health of both quorums as seen from this node: the field `outlook` of `/v1/status`.
 #[derive(Copy, Clone, Debug, PartialEq, Serialize)]
 pub struct Outlook {
-    /// Electing a leader.
+    /// The quorums for electing a leader.
     pub phase1: PhaseOutlook,
-    /// Committing.
+    /// The quorums for committing.
     pub phase2: PhaseOutlook,
 }
 
-/// The input of the computation besides round trips.
+/// The cache key: the configurations, and the reachable voting nodes.
 type Basis = (Vec<ConfigurationStatus>, Vec<NodeId>);
-/// The results, by phase: the tolerance now, the tolerance with all members, and the smallest quorum.
+/// The cached results for each phase: the current tolerance, the tolerance with all members, and the size of the
+/// smallest quorum.
 type Counted = [(Slack, Slack, Option<u32>); 2];
 
 struct Kept {
@@ -82,14 +84,14 @@ struct Kept {
     counted: Counted,
 }
 
-/// Computes [`Outlook`], and caches the parts that do not depend on round trips.
+/// Computes [`QuorumHealth`], and caches the parts that do not depend on round-trip times.
 pub struct Quorums {
     reach: Reach,
     kept: Mutex<Option<Kept>>,
 }
 
 impl Quorums {
-    /// Nothing is computed yet.
+    /// Creates an analyzer with an empty cache.
     #[must_use]
     pub fn new(reach: Reach) -> Quorums {
         Quorums {
@@ -98,7 +100,7 @@ impl Quorums {
         }
     }
 
-    /// The outlook; `None` before the node knows a configuration. May take long the first time.
+    /// Returns the current quorum health, or `None` before the node knows a configuration. The first call may be slow.
     #[must_use]
     pub fn outlook(&self, status: &NodeStatus) -> Option<Outlook> {
         let me = NodeId(status.node);
@@ -170,7 +172,7 @@ fn count(basis: Basis) -> Option<Kept> {
     Some(Kept { basis, voters, counted })
 }
 
-/// Round trip to the nearest quorum, in microseconds.
+/// Returns the round-trip time to the nearest quorum, in microseconds.
 fn cost(
     configuration: &Configuration,
     phase: Phase,
@@ -183,13 +185,13 @@ fn cost(
         .iter()
         .map(|member| reach(member.node).map_or(u64::MAX, micros))
         .collect();
-    // A node that is no member has the index 255, which no member has.
+    // A node that is not a member gets index 255, which no member has.
     let from = members.iter().position(|member| member.node == me);
     let from = from.and_then(|index| u8::try_from(index).ok()).unwrap_or(u8::MAX);
     commit_cost(configuration, phase, from, &costs)
 }
 
-/// [`Outlook`] as gauges.
+/// [`QuorumHealth`] as gauges.
 pub struct QuorumGauges {
     quorums: Arc<Quorums>,
     reachable: IntGaugeVec,
@@ -207,45 +209,45 @@ impl QuorumGauges {
     pub fn new(registry: &Registry, quorums: Arc<Quorums>) -> QuorumGauges {
         let predicted = Opts::new(
             "synod_quorum_round_trip_seconds",
-            "Round trip to the nearest quorum of the phase: the wait of a commit (2) if this node leads, without disks.",
+            "Round-trip time to the nearest quorum of the phase. For phase 2 at the leader, this is the commit latency without disk time.",
         );
         QuorumGauges {
             quorums,
             reachable: gauges(
                 registry,
                 "synod_quorum_reachable",
-                "Whether the members that this node can send to and that vote, itself included, hold a quorum of the phase.",
+                "Whether the voting members that this node can reach, including itself, form a quorum of the phase.",
                 &["phase"],
             ),
             slack: gauges(
                 registry,
                 "synod_quorum_slack",
-                "How many more nodes, zones or regions may be lost, whichever they are, before the phase has no quorum; -1: it has none now.",
+                "How many more nodes, zones or regions can fail, in the worst case, before the phase has no quorum; -1 if it has none now.",
                 &["phase", "scope"],
             ),
             slack_of_all: gauges(
                 registry,
                 "synod_quorum_slack_of_all",
-                "synod_quorum_slack if every voter answers: the tolerance of the quorum system itself.",
+                "The value of synod_quorum_slack with all voters up: the fault tolerance of the quorum system itself.",
                 &["phase", "scope"],
             ),
             smallest: gauges(
                 registry,
                 "synod_quorum_size_nodes",
-                "Nodes of the smallest quorum of the phase.",
+                "Number of nodes in the smallest quorum of the phase.",
                 &["phase"],
             ),
             round_trip: registered(registry, GaugeVec::new(predicted, &["phase"])),
             info: gauges(
                 registry,
                 "synod_quorum_config_info",
-                "The configurations that are not retired: their numbers and quorum systems.",
+                "Epoch and quorum system of each configuration that is not retired.",
                 &["epoch", "system"],
             ),
             changing: gauge(
                 registry,
                 "synod_reconfiguration_in_progress",
-                "Whether a change of members or quorums is chosen and the configuration before is not retired yet.",
+                "Whether a configuration change is committed and the previous configuration is not retired yet.",
             ),
         }
     }
@@ -271,7 +273,8 @@ impl QuorumGauges {
                 for (scope, value) in slack.scopes() {
                     match value {
                         Some(value) => gauge.with_label_values(&[label, scope]).set(value),
-                        // An unknown value has no series; it may not exist.
+                        // Remove the series for an unknown value. The error for a series that does not exist is
+                        // ignored.
                         None => drop(gauge.remove_label_values(&[label, scope])),
                     }
                 }
@@ -325,7 +328,7 @@ mod tests {
         }
     }
 
-    /// Peers with these bits answer, node `n` in `10 n` milliseconds.
+    /// Returns an analyzer for which the peers with a bit set in `up` are reachable, node `n` in `10 n` milliseconds.
     fn quorums(up: &Arc<AtomicU64>) -> Arc<Quorums> {
         let up = up.clone();
         Arc::new(Quorums::new(Box::new(move |node| {

@@ -1,4 +1,4 @@
-//! Four figures of the last minute, for `/v1/status`, without Prometheus.
+//! A summary of the last minute's requests for `/v1/status`, which needs no Prometheus.
 
 use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -10,12 +10,12 @@ use super::GEO_BUCKETS;
 use super::api::{ApiMetrics, Totals};
 use crate::requests::Requests;
 
-/// The span of the summary.
+/// The period that the summary covers.
 const SPAN: Duration = Duration::from_secs(60);
-/// Interval between stored totals.
+/// How often the counters are sampled.
 const STEP: Duration = Duration::from_secs(1);
 
-/// Totals of the last minute, one a second.
+/// Samples of the request counters over the last minute, one per second.
 pub struct Recent {
     metrics: ApiMetrics,
     requests: Requests,
@@ -23,7 +23,7 @@ pub struct Recent {
 }
 
 impl Recent {
-    /// Starts with the present totals.
+    /// Creates the statistics with the current counter values as the first sample.
     #[must_use]
     pub fn new(metrics: ApiMetrics, requests: Requests) -> Recent {
         let recent = Recent {
@@ -48,7 +48,7 @@ impl Recent {
         self.samples.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Stores totals once a second, as long as it is polled.
+    /// Takes a sample every second, for as long as the future is polled.
     pub async fn keep(&self) {
         let mut ticks = tokio::time::interval(STEP);
         loop {
@@ -57,14 +57,14 @@ impl Recent {
             let totals = self.totals();
             let mut samples = self.samples();
             samples.push_back((now, totals));
-            // The oldest remaining one is the last before the span.
+            // Keep one sample from before the window as the baseline.
             while samples.len() > 2 && now - samples[1].0 >= SPAN {
                 samples.pop_front();
             }
         }
     }
 
-    /// The last minute, or the time since the start.
+    /// Returns the summary of the last minute, or of the time since the start if that is shorter.
     #[must_use]
     pub fn summary(&self) -> Summary {
         let totals = self.totals();
@@ -79,8 +79,8 @@ impl Recent {
     }
 }
 
-/// Revisions per second. A node that starts knows none until it has read its disk, and an empty store may jump to that of a backup. So
-/// the first revision of a store with data counts.
+/// Returns the revisions per second. The baseline is the first sample of a store with data, because a starting node
+/// knows no revision until it has read its disk, and an empty store may jump to the revision of a backup.
 fn written(samples: &VecDeque<(Instant, Totals)>, revision: i64, now: Instant) -> f64 {
     let known = samples.iter().find(|(_, totals)| totals.revision > 1);
     known.map_or(0.0, |(at, totals)| {

@@ -1,4 +1,4 @@
-//! Certificates that were renewed while the node ran.
+//! Metrics for certificate reloads.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -7,13 +7,13 @@ use prometheus::{IntCounter, IntGauge, Registry};
 
 use super::{counters, gauge};
 
-/// Counts changes of the certificate's files. Cheap to clone.
+/// Counts changes of the certificate files. Cheap to clone.
 #[derive(Clone)]
 pub struct RenewalMetrics {
     ok: IntCounter,
     failed: IntCounter,
     stale: IntGauge,
-    /// The certificates with unusable files.
+    /// The certificates whose files are currently unusable.
     broken: Arc<Mutex<BTreeSet<&'static str>>>,
 }
 
@@ -24,7 +24,7 @@ impl RenewalMetrics {
         let renewals = counters(
             registry,
             "synod_tls_renewals_total",
-            "Changes of the certificate's files while the node ran: loaded, or unusable, so that the old certificate stays.",
+            "Certificate reloads by result. After a failure the old certificate stays in use.",
             &["result"],
         );
         RenewalMetrics {
@@ -33,19 +33,19 @@ impl RenewalMetrics {
             stale: gauge(
                 registry,
                 "synod_tls_certificate_stale",
-                "Whether the files of a certificate have changed and cannot be used: a restart would fail.",
+                "Whether certificate files have changed and are unusable, so that a restart would fail.",
             ),
             broken: Arc::default(),
         }
     }
 
-    /// Counts a change of the files of the certificate for peers, which are now in use or unusable.
+    /// Counts a change of the peer certificate's files. `usable` is whether they could be loaded.
     pub fn changed(&self, usable: bool) {
         if usable { &self.ok } else { &self.failed }.inc();
         self.usable("node", usable);
     }
 
-    /// Whether the files of one of the node's certificates can be used.
+    /// Records whether the files of one of the node's certificates are usable.
     pub fn usable(&self, certificate: &'static str, usable: bool) {
         // The set stays valid after a panic.
         let mut broken = self.broken.lock().unwrap_or_else(PoisonError::into_inner);

@@ -1,15 +1,15 @@
-//! The scrub's progress and faults.
+//! Metrics for the scrub.
 
 use prometheus::{IntCounterVec, IntGauge, Registry};
 
 use super::{counters, gauge};
 
-/// Counts read bytes and faults of the scrub.
+/// Counts the bytes that the scrub has verified and the faults that it has found.
 #[derive(Clone)]
 pub struct ScrubMetrics {
     /// Bytes that were read and verified.
     pub bytes: IntCounterVec,
-    /// Faults.
+    /// The number of faults found.
     pub faults: IntCounterVec,
     /// When the last pass ended.
     pub last_pass: IntGauge,
@@ -29,13 +29,13 @@ impl ScrubMetrics {
             faults: counters(
                 registry,
                 "synod_scrub_faults_total",
-                "Damaged data found by the scrub, or by the process before this one if it ended for that.",
+                "Corruption found by the scrub, including corruption that made the previous process exit.",
                 &["store"],
             ),
             last_pass: gauge(
                 registry,
                 "synod_scrub_last_pass_timestamp_seconds",
-                "When the disk was last read through and found whole; 0 if not since the start.",
+                "When the last scrub pass completed without finding damage; 0 if none has since the start.",
             ),
         };
         for store in ["journal", "state"] {

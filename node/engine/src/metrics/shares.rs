@@ -1,4 +1,4 @@
-//! Requests that wait at the edge, for their keyspace's turn or its limit.
+//! Metrics for requests that are delayed by throttling or by a write rate limit.
 
 use std::time::Duration;
 
@@ -6,16 +6,16 @@ use prometheus::{Counter, CounterVec, IntCounter, Opts, Registry};
 
 use super::registered;
 
-/// Why a request waits.
+/// The reason why a request is delayed.
 #[derive(Copy, Clone, Debug)]
 pub(crate) enum Hold {
-    /// Its keyspace is busy beside a quiet one.
+    /// The keyspace is busy, and is throttled in favour of a quiet one.
     Turn,
-    /// Its keyspace has a limit of writes.
+    /// The keyspace has reached its write rate limit.
     Limit,
 }
 
-/// Counts the waits of one keyspace.
+/// Counts the delays of one keyspace.
 pub(crate) struct ShareMetrics {
     turn: Counter,
     limit: Counter,
@@ -26,12 +26,12 @@ impl ShareMetrics {
     pub(crate) fn new(registry: &Registry) -> ShareMetrics {
         let held = Opts::new(
             "synod_requests_held_seconds_total",
-            "Time for which requests have waited before they began: for a turn beside quieter keyspaces, or for the limit of writes.",
+            "Time that requests were delayed, by reason: throttling in favour of quieter keyspaces (turn), or the write rate limit (limit).",
         );
         let held = registered(registry, CounterVec::new(held, &["reason"]));
         let refused = IntCounter::new(
             "synod_writes_over_limit_total",
-            "Writes that were refused because their keyspace was far above its limit.",
+            "Writes rejected because their keyspace was far above its write rate limit.",
         );
         ShareMetrics {
             turn: held.with_label_values(&["turn"]),

@@ -7,11 +7,11 @@ use super::{gauge, registered};
 /// Counts sent and received snapshots.
 #[derive(Clone)]
 pub struct SnapshotMetrics {
-    /// Snapshots being served.
+    /// The number of snapshots being served.
     pub serving: IntGauge,
-    /// Bytes of pieces that were read for peers.
+    /// The bytes of snapshot pieces read for peers.
     pub served_bytes: IntCounter,
-    /// Bytes of pieces that came from peers.
+    /// The bytes of snapshot pieces received from peers.
     pub received_bytes: IntCounter,
 }
 
@@ -24,15 +24,12 @@ impl SnapshotMetrics {
             serving: gauge(
                 registry,
                 "synod_snapshots_serving",
-                "Copies of the state that peers fetch.",
+                "Snapshots currently being sent to peers.",
             ),
-            served_bytes: counter(
-                "synod_snapshot_served_bytes_total",
-                "Bytes of copies of the state that were read for peers.",
-            ),
+            served_bytes: counter("synod_snapshot_served_bytes_total", "Snapshot bytes sent to peers."),
             received_bytes: counter(
                 "synod_snapshot_received_bytes_total",
-                "Bytes of copies of a peer's state that arrived.",
+                "Snapshot bytes received from peers.",
             ),
         }
     }

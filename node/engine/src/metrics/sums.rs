@@ -1,13 +1,14 @@
-//! Metrics that are made of others.
+//! Helpers that derive metrics from other metrics.
 
 use std::collections::BTreeMap;
 
 use prometheus::proto::{Bucket, Counter, Gauge, Histogram, LabelPair, Metric, MetricFamily, MetricType};
 
-/// Name and value.
+/// The name and value of a label.
 pub(super) type Label<'a> = (&'a str, String);
 
-/// The series of a family: those that get the same labels are added up, and those that get none are left out.
+/// Relabels the series of a family. Series that get the same labels are summed, and those for which `labels` returns
+/// `None` are omitted.
 pub(super) fn added_up<'a>(
     from: &'a MetricFamily,
     kind: MetricType,
@@ -43,7 +44,7 @@ fn value(metric: &Metric, kind: MetricType) -> f64 {
     }
 }
 
-/// Histograms of one family have the same buckets.
+/// Sums histograms of one family, which all have the same buckets.
 fn together(group: &[&Metric]) -> Histogram {
     let mut all = Histogram::default();
     all.set_sample_count(
@@ -82,7 +83,7 @@ fn pair((name, value): Label<'_>) -> LabelPair {
     pair
 }
 
-/// A gauge with these labels.
+/// Returns a gauge with these labels and this value.
 pub(super) fn gauge_of(labels: Vec<Label<'_>>, value: f64) -> Metric {
     let mut metric = Metric::from_label(labels.into_iter().map(pair).collect());
     metric.set_gauge(gauge(value));

@@ -1,4 +1,4 @@
-//! Versions removed after compactions.
+//! Metrics for the garbage collection of old versions after compactions.
 
 use std::time::Duration;
 
@@ -6,7 +6,8 @@ use prometheus::{Histogram, HistogramOpts, IntCounter, Registry};
 
 use super::registered;
 
-/// Upper bounds in seconds: a sweep takes milliseconds in a small store and minutes in a large one, because it pauses often.
+/// Bucket bounds in seconds. A collection takes milliseconds in a small store, and minutes in a large one because it
+/// pauses often.
 const BUCKETS: [f64; 10] = [0.01, 0.1, 0.5, 1.0, 5.0, 15.0, 60.0, 180.0, 600.0, 1800.0];
 
 /// Counts removed versions. Cheap to clone.
@@ -33,7 +34,7 @@ impl SweepMetrics {
                 Histogram::with_opts(
                     HistogramOpts::new(
                         "synod_sweep_duration_seconds",
-                        "Time from the first to the last removal after a compaction, pauses included.",
+                        "Duration of the garbage collection after a compaction, including pauses.",
                     )
                     .buckets(BUCKETS.to_vec()),
                 ),
@@ -41,12 +42,12 @@ impl SweepMetrics {
         }
     }
 
-    /// Counts removed versions of one step.
+    /// Counts the versions removed in one step.
     pub fn removed(&self, versions: u64) {
         self.removed.inc_by(versions);
     }
 
-    /// A sweep has ended.
+    /// Records the duration of a completed collection.
     pub fn finished(&self, took: Duration) {
         self.durations.observe(took.as_secs_f64());
     }

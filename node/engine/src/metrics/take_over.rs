@@ -1,4 +1,4 @@
-//! The gauges of a keyspace that follows a live etcd. Other keyspaces have no such series.
+//! The gauges of a keyspace that is being migrated from a live etcd. Other keyspaces have no such series.
 
 use prometheus::{IntGaugeVec, Registry};
 use status::TakeOver;
@@ -12,15 +12,15 @@ impl TakeOverGauges {
         let families = [
             (
                 "synod_take_over_behind_revisions",
-                "Revisions of the old etcd that the copy lacked at the last step of `synod take-over`.",
+                "Revisions by which the keyspace lagged behind the source etcd at the last step of `synod migrate`.",
             ),
             (
                 "synod_take_over_seen_timestamp_seconds",
-                "The time of that step, in seconds since 1970.",
+                "Unix time of the last migration step.",
             ),
             (
                 "synod_take_over_equal_timestamp_seconds",
-                "When all keys were last compared and equal; 0 if they were not, or a change was missed since.",
+                "Unix time at which all keys were last verified equal to the source etcd; 0 if never, or if a change was missed since.",
             ),
         ];
         TakeOverGauges(families.map(|(name, help)| gauges(registry, name, help, &["source"])))

@@ -1,11 +1,11 @@
-//! Watches and their events.
+//! Metrics for watches and their events.
 
 use prometheus::{IntCounter, IntGauge, Registry};
 use storage::machine::watch::Counts;
 
 use super::{gauge, registered};
 
-/// Watches of this node's clients. Cheap to clone.
+/// Counts the watches of this node's clients. Cheap to clone.
 #[derive(Clone)]
 pub struct WatchMetrics {
     streams: IntGauge,
@@ -22,12 +22,12 @@ impl WatchMetrics {
     pub fn new(registry: &Registry) -> WatchMetrics {
         let counter = |name: &str, help: &str| registered(registry, IntCounter::new(name, help));
         WatchMetrics {
-            streams: gauge(registry, "synod_watch_streams", "Clients that watch."),
-            watches: gauge(registry, "synod_watches", "Watches of clients."),
+            streams: gauge(registry, "synod_watch_streams", "Open watch streams."),
+            watches: gauge(registry, "synod_watches", "Active watches."),
             behind: gauge(
                 registry,
                 "synod_watches_behind",
-                "Watches that are behind: they began in the past, or their clients read slowly.",
+                "Watches that lag behind, because they started at an old revision or their clients read slowly.",
             ),
             events: counter(
                 "synod_watch_events_total",
@@ -35,16 +35,16 @@ impl WatchMetrics {
             ),
             passes: counter(
                 "synod_watch_passes_total",
-                "Reads of old events from the tables, for watches that are behind.",
+                "Reads of old events from the store for lagging watches.",
             ),
             compacted: counter(
                 "synod_watches_compacted_total",
-                "Watches that ended because their next events were compacted away.",
+                "Watches cancelled because their next revision was compacted.",
             ),
         }
     }
 
-    /// Updates the gauges, and the counters since the start of the hub.
+    /// Updates the metrics from the watch hub's counts, which are totals since the hub started.
     pub fn set(&self, counts: Counts) {
         let signed = |count: usize| i64::try_from(count).unwrap_or(i64::MAX);
         self.streams.set(signed(counts.streams));

@@ -1,14 +1,15 @@
-//! The keyspaces for which the readiness of a starting node waits.
+//! The keyspaces that a starting node must open before it is ready.
 //!
-//! A rolling restart stops the next node as soon as this one is ready, so by then this one must vote in its keyspaces. A keyspace that is
-//! served and up to date, or has failed, is not awaited again: later troubles of one keyspace must not send the clients of all others away.
+//! A rolling restart stops the next node as soon as this one is ready, so by then this node must vote in its keyspaces.
+//! Once a keyspace is up to date or has failed, readiness never waits for it again: a later problem in one keyspace
+//! must not drive away the clients of all others.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use super::{Check, ProbeError};
 
-/// Their names. Clones share them.
+/// The names of the keyspaces that readiness waits for. Clones share the same set.
 #[derive(Clone, Default)]
 pub struct Awaited(Arc<Mutex<BTreeSet<String>>>);
 
@@ -23,12 +24,12 @@ impl Awaited {
         self.names().contains(name)
     }
 
-    /// Goes on waiting only for the keyspaces that are still starting.
+    /// Keeps waiting only for the keyspaces that are still starting.
     pub fn retain(&self, is_starting: impl Fn(&str) -> bool) {
         self.names().retain(|name| is_starting(name));
     }
 
-    /// The check of `/readyz`.
+    /// Runs the `keyspaces` check of `/readyz`.
     pub fn check(&self) -> Check {
         let names = self.names();
         let result = match names.first() {

@@ -1,4 +1,4 @@
-//! The operator's next step after a change of configuration has failed.
+//! Tells the administrator what to do after a configuration change has failed.
 
 use paxos::{Objection, Refusal};
 use status::NodeStatus;
@@ -6,7 +6,7 @@ use status::NodeStatus;
 use super::Failure;
 
 impl Failure {
-    /// The failure of a change of configuration, and what to do about it.
+    /// Returns the error message for a failed configuration change, followed by the next step.
     #[must_use]
     pub fn advised(self, status: &NodeStatus) -> String {
         let next = match self {
@@ -16,10 +16,12 @@ impl Failure {
             Failure::Refused(Refusal::NoLeader | Refusal::NoQuorum) => {
                 "Bring back the nodes that `synod status` names. If their disks are lost, see `synod recover`"
             }
-            Failure::Refused(Refusal::NotLeader | Refusal::Overloaded) => "Repeat it",
-            Failure::Refused(Refusal::NoSpace) => "Ask another node, or free space there",
+            Failure::Refused(Refusal::NotLeader | Refusal::Overloaded) => "Try again",
+            Failure::Refused(Refusal::NoSpace) => "Use another node, or free disk space on this one",
             Failure::Refused(Refusal::TooLarge) => "Use fewer members, or a shorter quorum system",
-            Failure::Unknown(_) | Failure::Stopping => "`synod member list` shows whether it is; if not, repeat it",
+            Failure::Unknown(_) | Failure::Stopping => {
+                "`synod member list` shows whether the change was made; if not, repeat it"
+            }
         };
         format!("{self}. {next}")
     }
@@ -33,9 +35,9 @@ fn overcoming(objection: Objection) -> &'static str {
         Objection::Pending { .. } | Objection::Unsettled { .. } => {
             "If it takes long, `synod status` names the nodes that the earlier change waits for"
         }
-        Objection::Alpha { .. } => "Write that value",
+        Objection::Alpha { .. } => "Use that value",
         Objection::EarlierLife { .. } => {
-            "Write the incarnation that `synod member list` shows; `synod member replace` gives a new one"
+            "Use the incarnation that `synod member list` shows; `synod member replace` gives a new one"
         }
         Objection::Behind { .. } => {
             "Add a new node as a learner, start it, and then promote it; bring back the nodes that `synod status` names first. \

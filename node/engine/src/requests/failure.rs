@@ -5,18 +5,19 @@ use std::fmt;
 use paxos::{Doubt, Refusal};
 use quorum::NodeId;
 
-/// The error of a request, which states whether it may have been executed.
+/// The error of a request. It tells whether the request may have been executed.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub enum Failure {
-    /// Certainly not done.
+    /// The request was rejected, and certainly not executed.
     Refused(Refusal),
-    /// Certainly not done: the change depends on this member, which has not caught up, is not running or does not vote.
+    /// The change was not executed, because it depends on this member, which is behind, down or not voting.
     Unready(NodeId),
-    /// Certainly not done: the keyspace takes this node's membership from the cluster, and would undo the change.
+    /// The change was not executed, because the keyspace takes this node's membership from the cluster and would undo
+    /// it.
     FollowsCluster(NodeId),
-    /// May or may not be done.
+    /// The request may or may not have been executed.
     Unknown(Doubt),
-    /// The node is stopping, or was installing a peer's snapshot; may or may not be done.
+    /// The node is stopping or was installing a snapshot. The request may or may not have been executed.
     Stopping,
 }
 
@@ -24,12 +25,12 @@ impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Failure::Refused(Refusal::NoLeader) => "not done: no leader was found in time",
-            Failure::Refused(Refusal::NoQuorum) => "not done: the leader does not hear a phase 2 quorum",
+            Failure::Refused(Refusal::NoQuorum) => "not done: the leader has no phase 2 quorum",
             Failure::Refused(Refusal::NotLeader) => "not done: the leader changed before the request reached it",
             Failure::Refused(Refusal::Overloaded) => "not done: a queue is full",
             Failure::Refused(Refusal::TooLarge) => "not done: the command is larger than a slot of the log may be",
             Failure::Refused(Refusal::NoSpace) => {
-                "not done: there is too little room on the disk of the node that was asked"
+                "not done: the disk of the node that received the request is full"
             }
             Failure::Refused(Refusal::Change(objection)) => return write!(f, "not done: {objection}"),
             Failure::Unready(node) => {
@@ -44,9 +45,9 @@ impl fmt::Display for Failure {
                     "not done: every keyspace has the members of the cluster, so this change of node {node} would be undone at once"
                 );
             }
-            Failure::Unknown(Doubt::LeaderChanged) => "perhaps done: the leader that had the request was deposed",
-            Failure::Unknown(Doubt::TimedOut) => "perhaps done: no answer came in time",
-            Failure::Stopping => "perhaps done: the node is stopping, or has just taken over a peer's state",
+            Failure::Unknown(Doubt::LeaderChanged) => "outcome unknown: the leader changed while it had the request",
+            Failure::Unknown(Doubt::TimedOut) => "outcome unknown: the request timed out",
+            Failure::Stopping => "outcome unknown: the node is stopping, or has just installed a snapshot",
         })
     }
 }

@@ -1,4 +1,4 @@
-//! Hand-overs of leadership, requested by an operator or by a node that stops.
+//! Leadership transfers, requested by an administrator or by a node that is stopping.
 
 use std::fmt;
 use std::time::Duration;
@@ -8,14 +8,14 @@ use quorum::NodeId;
 
 use super::{Failure, Requests, request};
 
-/// Why leadership did not move.
+/// The reason why a leadership transfer failed.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub enum Stayed {
-    /// The core's reason.
+    /// The core rejected the transfer.
     Refused(Stays),
-    /// The node is overloaded, or stops.
+    /// The request never reached the core, because the node is overloaded or stopping.
     Unasked,
-    /// There was no answer in time.
+    /// The transfer timed out.
     TimedOut,
 }
 
@@ -23,8 +23,8 @@ impl fmt::Display for Stayed {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Stayed::Refused(reason) => reason.fmt(f),
-            Stayed::Unasked => f.write_str("the node that was asked is overloaded, or stopping"),
-            Stayed::TimedOut => f.write_str("no answer came in time"),
+            Stayed::Unasked => f.write_str("the node is overloaded or stopping"),
+            Stayed::TimedOut => f.write_str("the request timed out"),
         }
     }
 }
@@ -32,10 +32,11 @@ impl fmt::Display for Stayed {
 impl std::error::Error for Stayed {}
 
 impl Requests {
-    /// Moves leadership to the given node, or to the best one, and resolves when this node follows the new leader (E4).
+    /// Transfers leadership to `to`, or by default to the best candidate (E4). Resolves when this node follows the new
+    /// leader.
     ///
     /// # Errors
-    /// [`Stayed`]: the leader has not changed, except after [`Stayed::TimedOut`], when this is unknown.
+    /// After [`TransferError::TimedOut`] the outcome is unknown. After any other error the leader has not changed.
     pub async fn hand_over(&self, to: Option<NodeId>, deadline: Duration) -> Result<NodeId, Stayed> {
         match self.call(request::HandOver(to), self.until(deadline)).await {
             Ok(answer) => answer.map_err(Stayed::Refused),
@@ -63,7 +64,7 @@ mod tests {
         let (two, three) = (wish(2), wish(3));
         for _ in 0..2 {
             let Some(Input::HandOver { id, to: Some(to) }) = inbox.inputs.recv().await else {
-                panic!("no wish")
+                panic!("expected a transfer request")
             };
             let outcome = match to {
                 NodeId(2) => Outcome::HandedOver(to),

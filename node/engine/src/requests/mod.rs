@@ -1,21 +1,21 @@
-//! The requests of the client API to the node: each call gets exactly one answer.
+//! Passes requests from the client API to the core. Each call gets exactly one response.
 //!
 //! ```text
-//! api ── propose, read_barrier ──▶ Requests ── Input ──▶ driver ──▶ core
+//! api ── propose, read_barrier ──▶ handle ──── Input ──▶ driver ──▶ core
 //!          ▲                          │ waiter                        │
-//!          └────────── answer ────── Waiters ◀── applier (commands) ◀─┤
+//!          └───────── response ───── waiters ◀── applier (commands) ◀─┤
 //!                                       ▲────── driver (refusals) ◀───┘
 //! ```
 //!
-//! A request is numbered, its waiter is registered and its input is queued under one lock, so that commands reach the core in
-//! the order of their numbers, without holes (X1). If the queue is full, the request is refused at once. If a client
-//! disconnects, the future and its waiter are dropped; the command itself may still be executed.
+//! Numbering a request, registering its waiter and queueing its input happen under one lock. So commands reach the core
+//! in the order of their numbers, without gaps (X1). If the queue is full, the request is rejected at once. If a client
+//! disconnects, the future and its waiter are dropped, but the command may still be executed.
 //!
-//! After the installation of a peer's snapshot there is a new core with a new inbox. Requests that arrive before wait
-//! for the new inbox; requests that may be repeated safely are sent to it again.
+//! Installing a snapshot starts a new core with a new inbox. Requests that arrive in between wait for the new inbox,
+//! and idempotent requests are resubmitted to it.
 //!
-//! Not here: retries of commands. The core sends a command to one leader after the other until its deadline; after an unknown outcome, the
-//! client must decide.
+//! Commands are not retried here. The core sends a command to each new leader until its deadline; after an unknown
+//! outcome, the client must decide.
 
 mod advice;
 mod failure;
@@ -44,10 +44,10 @@ pub use waiters::{Answer, Waiters};
 use base::clock::Clock;
 use status::NodeStatus;
 
-/// Extra time of a waiter beyond the core's deadline, because the core's answer is more precise than a timeout.
+/// How long a waiter waits beyond the core's deadline, because the core's own error is more precise than a timeout.
 const GRACE: Duration = Duration::from_millis(75);
 
-/// The API's access to the node. Cheap to clone.
+/// The handle through which the API submits requests to a log. Cheap to clone.
 #[derive(Clone)]
 pub struct Requests {
     shared: Arc<Shared>,
@@ -55,10 +55,10 @@ pub struct Requests {
 
 struct Shared {
     clock: Clock,
-    /// Maximum number of requests that wait for the driver, or for an inbox.
+    /// The maximum number of requests that wait for the driver or for an inbox.
     capacity: usize,
     gate: Mutex<Gate>,
-    /// Changes with every inbox; the value is whether there may be another.
+    /// Notifies of every new inbox. The value is false once there will be no further inbox.
     open: watch::Sender<bool>,
     /// Permits for requests that wait for an inbox.
     early: Semaphore,
@@ -66,7 +66,8 @@ struct Shared {
     change_filter: OnceLock<Box<ChangeFilter>>,
 }
 
-/// Returns a node that a keyspace's next configuration must leave as it is; the first argument is the newest configuration.
+/// Given the newest and the proposed configuration of a keyspace, returns a node whose membership must not be changed
+/// this way.
 type ChangeFilter = dyn Fn(&Configuration, &Configuration) -> Option<NodeId> + Send + Sync;
 
 /// The state for queueing inputs, under one lock so that they are queued in the order of their numbers.
@@ -77,7 +78,7 @@ struct Gate {
 }
 
 impl Gate {
-    /// A gate, and the inbox behind it.
+    /// Creates a submission queue and the inbox that it feeds.
     fn to_inbox(capacity: usize, status: watch::Sender<Arc<NodeStatus>>) -> (Gate, Inbox) {
         let (sender, inputs) = mpsc::channel(capacity);
         let waiters = Arc::new(Waiters::default());
@@ -95,7 +96,7 @@ impl Gate {
     }
 }
 
-/// The number of the last command, and of the last other request.
+/// The last sequence numbers of commands and of other requests, which are numbered separately.
 #[derive(Default)]
 struct Numbers {
     commands: u64,
@@ -114,25 +115,25 @@ impl Numbers {
     }
 }
 
-/// The deadlines of a request: for the core, and for its waiter.
+/// The deadlines of a request, on the core's clock and on the waiter's clock.
 #[derive(Copy, Clone)]
 struct Until {
     core: Time,
     client: Instant,
 }
 
-/// A change of configuration that is chosen and takes effect.
+/// A configuration change that was chosen and takes effect.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub struct Reconfigured {
-    /// The number of the configuration.
+    /// The epoch of the new configuration.
     pub epoch: Epoch,
-    /// The slot in which it was chosen.
+    /// The slot in which the change was chosen.
     pub slot: Slot,
-    /// The first slot that it governs.
+    /// The first slot that the new configuration governs.
     pub from: Slot,
 }
 
-/// The driver's end.
+/// The driver's side of a [`RequestHandle`].
 pub struct Inbox {
     /// Requests in ascending order of their numbers.
     pub inputs: mpsc::Receiver<Input>,
@@ -142,7 +143,8 @@ pub struct Inbox {
     pub status: watch::Sender<Arc<NodeStatus>>,
 }
 
-/// Creates both ends. At most `capacity` requests wait for the driver; further ones are refused as overload.
+/// Creates a request handle and its inbox. At most `capacity` requests wait for the driver; further ones are rejected
+/// as overload.
 #[must_use]
 pub fn open(clock: Clock, capacity: usize, status: NodeStatus) -> (Requests, Inbox) {
     let status = watch::Sender::new(Arc::new(status));
@@ -169,7 +171,7 @@ impl Requests {
         inbox
     }
 
-    /// Answers all present and later requests with the error that the node stops.
+    /// Fails all pending and future requests with [`RequestError::Stopping`].
     pub fn close(&self) {
         self.shared.open.send_replace(false);
         self.gate().waiters.close();
@@ -178,12 +180,13 @@ impl Requests {
     /// Proposes a command, and resolves when this node has applied it. `deadline` counts from now.
     ///
     /// # Errors
-    /// [`Failure::Refused`]: certainly not done. [`Failure::Unknown`]: perhaps done. [`Failure::Stopping`]: perhaps done.
+    /// After [`RequestError::Refused`] the command was certainly not executed. After [`RequestError::Unknown`] or
+    /// [`RequestError::Stopping`] it may have been.
     pub async fn propose(&self, command: Bytes, deadline: Duration) -> Result<Applied, Failure> {
         self.call(Propose(command), self.until(deadline)).await
     }
 
-    /// After `Ok`, this node's state includes every write acknowledged before this call.
+    /// Waits until this node's state includes every write that was acknowledged before this call.
     ///
     /// # Errors
     /// As [`Requests::propose`]; a read has no effect, so the difference between refused and unknown does not matter.
@@ -191,7 +194,7 @@ impl Requests {
         self.inquire(ReadBarrier, self.until(deadline)).await
     }
 
-    /// Sends a question to the leader's node (K2). The question may be repeated, so it must be idempotent.
+    /// Sends a query to the leader's node (K2). The query may be resent, so it must be idempotent.
     ///
     /// # Errors
     /// As [`Requests::read_barrier`].
@@ -199,8 +202,8 @@ impl Requests {
         self.inquire(Ask(question), self.until(deadline)).await
     }
 
-    /// Changes the cluster's configuration, and resolves when the change is chosen and takes effect. For every
-    /// caller, the configuration must not depend on members that are not running, unless that risk is accepted.
+    /// Changes the configuration, and resolves when the change is chosen and takes effect. The new configuration must
+    /// not depend on members that are down, unless `waivers` accepts that risk.
     ///
     /// # Errors
     /// As [`Requests::propose`]. The request may be repeated, because the epoch names the configuration that it follows (R2).
@@ -223,7 +226,8 @@ impl Requests {
             .await
     }
 
-    /// From now on, a change of configuration for which `filter` returns a node fails with [`Failure::FollowsCluster`].
+    /// Installs a filter. A configuration change for which it returns a node fails with
+    /// [`RequestError::FollowsCluster`].
     pub fn filter_changes(&self, filter: Box<ChangeFilter>) {
         // A log gets one filter, when it is opened.
         let _ = self.shared.change_filter.set(filter);
@@ -235,21 +239,21 @@ impl Requests {
         self.shared.status.borrow().clone()
     }
 
-    /// Resolves when the node's status is one that is `wanted`.
+    /// Waits until the node's status satisfies `wanted`.
     pub async fn status_with(&self, wanted: impl Fn(&NodeStatus) -> bool) {
         let mut status = self.shared.status.subscribe();
         // The sender lives as long as `self`.
         let _ = status.wait_for(|status| wanted(status)).await;
     }
 
-    /// Number of requests without an answer yet.
+    /// Returns the number of requests that have no response yet.
     #[must_use]
     pub fn waiting(&self) -> usize {
         let early = self.shared.capacity - self.shared.early.available_permits();
         self.gate().waiters.len() + early
     }
 
-    /// The deadlines of a request that begins now.
+    /// Returns the deadlines of a request that starts now.
     fn until(&self, deadline: Duration) -> Until {
         Until {
             core: self.shared.clock.now() + deadline,
@@ -262,13 +266,13 @@ impl Requests {
         self.shared.gate.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Sends a request to the core, and waits for its answer.
+    /// Sends a request to the core, and waits for the response.
     async fn call<R: Request>(&self, request: R, until: Until) -> Result<R::Answer, Failure> {
         let waiter = self.submit(request, until).await?;
         wait::<R>(waiter, until).await
     }
 
-    /// Sends an idempotent request, again to each new core, until one answers.
+    /// Sends an idempotent request, and resends it to each new core until one responds.
     async fn inquire<R: Request + Clone>(&self, request: R, until: Until) -> Result<R::Answer, Failure> {
         loop {
             match self.call(request.clone(), until).await {
@@ -278,7 +282,7 @@ impl Requests {
         }
     }
 
-    /// Queues a request for the core, as soon as there is one.
+    /// Queues a request for the core, waiting for a core if necessary.
     async fn submit<R: Request>(&self, request: R, until: Until) -> Result<Waiter, Failure> {
         match self.enter(request, until) {
             Ok(entered) => entered,
@@ -286,7 +290,7 @@ impl Requests {
         }
     }
 
-    /// Queues a request; returns it if there is no core.
+    /// Queues a request. If there is no core, returns the request in `Err`.
     fn enter<R: Request>(&self, request: R, until: Until) -> Result<Result<Waiter, Failure>, R> {
         let mut gate = self.gate();
         let Gate {
@@ -305,7 +309,7 @@ impl Requests {
         Ok(Ok(waiter))
     }
 
-    /// Waits for the next inbox.
+    /// Waits for the next inbox, and queues the request there.
     async fn enter_later<R: Request>(&self, mut request: R, until: Until) -> Result<Waiter, Failure> {
         let place = self.shared.early.try_acquire();
         let _place = place.map_err(|_full| Failure::Refused(Refusal::Overloaded))?;
@@ -327,7 +331,7 @@ async fn wait<R: Request>(mut waiter: Waiter, until: Until) -> Result<R::Answer,
     match timeout_at(until.client + GRACE, waiter.answer()).await {
         Ok(Some(Answer::Outcome(Outcome::Refused(refusal)))) => Err(Failure::Refused(refusal)),
         Ok(Some(Answer::Outcome(Outcome::Unknown(doubt)))) => Err(Failure::Unknown(doubt)),
-        Ok(Some(answer)) => Ok(R::read(answer).expect("the core answers what it was asked")),
+        Ok(Some(answer)) => Ok(R::read(answer).expect("the core's response matches the request type")),
         Ok(None) => Err(Failure::Stopping),
         Err(_elapsed) => Err(Failure::Unknown(Doubt::TimedOut)),
     }
@@ -377,7 +381,7 @@ mod tests {
         let Some(Input::Propose { id, .. }) = inbox.inputs.recv().await else {
             panic!("no proposal")
         };
-        assert_eq!(id, RequestId(1), "reads are counted apart");
+        assert_eq!(id, RequestId(1), "reads are numbered separately");
         inbox.waiters.outcome(id, Outcome::Unknown(Doubt::LeaderChanged));
         assert_eq!(
             put.await.expect("no panic"),
@@ -424,7 +428,7 @@ mod tests {
         assert_eq!(requests.read_barrier(LONG).await, Err(Failure::Stopping));
     }
 
-    /// A node installs a peer's snapshot: one core ends, and another begins.
+    /// A node installs a snapshot, so one core stops and another starts.
     #[tokio::test]
     async fn a_request_between_two_cores_is_served_by_the_second() {
         let (requests, mut first) = open(Clock::start(), 2, NodeStatus::default());
@@ -442,7 +446,7 @@ mod tests {
             Err(Failure::Stopping),
             "it is unknown whether it was done"
         );
-        assert!(futures_pending(&mut read).await, "it is asked again");
+        assert!(futures_pending(&mut read).await, "the read is resubmitted");
         let third = requests.propose(Bytes::new(), LONG).await;
         assert_eq!(third, Err(Failure::Refused(Refusal::Overloaded)), "two wait already");
         let late = Box::pin(requests.propose(Bytes::new(), Duration::ZERO));

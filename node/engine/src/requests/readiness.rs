@@ -1,10 +1,12 @@
-//! Checks that the members on which a changed configuration depends are running and vote.
+//! Checks that the members on which a new configuration depends are running and voting.
 //!
-//! The core refuses a change only if nothing could be chosen after it (R5). So a learner that has never run could become a voter, and the
-//! next failure of a node would stop the cluster. Therefore, as in etcd, a learner must have caught up before it votes, and a new node
-//! may become a voter at once only while all voters vote. Only the leader knows this, so nodes ask it.
+//! The core rejects a change only if nothing could be chosen after it (R5). That would let a learner that has never run
+//! become a voter, and the next node failure would stop the cluster. So, as in etcd, a learner must catch up before it
+//! is promoted, and a new node may be added directly as a voter only while all voters are voting. Only the leader has
+//! this information, so other nodes query it.
 //!
-//! The core also counts every member that answers, so no change may depend on one that abstains, or is on leave (V6).
+//! The core also counts every member that responds. So this module rejects a change that depends on a member that
+//! abstains or is in maintenance (V6).
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -15,11 +17,11 @@ use status::{NodeStatus, short_of_votes};
 
 use super::{Failure, Requests};
 
-/// The first byte of these questions, different from those about leases. Question and answer are JSON: the numbers of members, and
-/// for each the number of slots that it is behind, or `null` if it would not vote.
+/// The tag byte of a vote check, distinct from the tags of lease queries. The query is a JSON list of node numbers. The
+/// response lists how many slots each is behind, or `null` if it would not vote.
 const MEMBERS: &[u8] = b"m";
 
-/// Timeout for the leader. A leader of an earlier build does not answer.
+/// How long to wait for the leader. A leader with an older build never responds.
 const PATIENCE: Duration = Duration::from_secs(2);
 
 impl Requests {
@@ -62,16 +64,16 @@ impl Requests {
         Ok(())
     }
 
-    /// Those of these members whose votes the leader would get; `None` if no leader answers.
+    /// Returns those `members` whose votes the leader would get, or `None` if no leader responds.
     pub async fn ask_who_votes(&self, members: &[NodeId], patience: Duration) -> Option<BTreeSet<NodeId>> {
         let told = members.iter().zip(self.ask_leader(members, patience).await?);
         Some(told.filter_map(|(node, behind)| behind.map(|_| *node)).collect())
     }
 
-    /// For each of these members, the number of slots that it is behind; `None` if it would not vote.
+    /// Returns how many slots each of `members` is behind, or `None` for a member that would not vote.
     async fn ask_how_far(&self, members: &[NodeId], patience: Duration) -> Vec<Option<u64>> {
         self.ask_leader(members, patience).await.unwrap_or_else(|| {
-            // Without an answer, this node's own connections are used.
+            // Without a response, fall back to this node's own view of the members.
             let status = self.status();
             members.iter().map(|node| status.votes(node.0).then_some(0)).collect()
         })
@@ -85,7 +87,8 @@ impl Requests {
     }
 }
 
-/// A member that abstains or is on leave, if `next` could not commit without such members, or not elect although `present` can.
+/// Returns a member that abstains or is in maintenance, if `next` depends on such members: to commit, or to elect a
+/// leader although `present` does not.
 fn needed_abstainer(status: &NodeStatus, present: &Proposal, next: &Configuration) -> Option<NodeId> {
     let stays = |member: &Member| {
         present
@@ -110,7 +113,7 @@ fn needed_abstainer(status: &NodeStatus, present: &Proposal, next: &Configuratio
     is_needed.then_some(abstainer.node)
 }
 
-/// The members that a question is about; `None` for other questions.
+/// Decodes the members from a vote check. Returns `None` for other queries.
 pub(crate) fn members_asked_about(question: &[u8]) -> Option<Vec<NodeId>> {
     serde_json::from_slice(question.strip_prefix(MEMBERS)?).ok()
 }
@@ -137,7 +140,8 @@ mod tests {
         toml::from_str(&text).expect("a proposal")
     }
 
-    /// A leader of these members with these chosen prefixes; those without a number are not connected.
+    /// Returns the status of a leader whose members have these roles and chosen prefixes. `None` marks a disconnected
+    /// member.
     fn leader(roles: &[&str], chosen: &[Option<u64>]) -> NodeStatus {
         let member = |(node, chosen): (u64, &Option<u64>)| MemberStatus {
             node,

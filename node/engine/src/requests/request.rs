@@ -1,4 +1,4 @@
-//! The kinds of requests to the core, each with the type of its answer.
+//! The kinds of requests to the core, each with its response type.
 
 use bytes::Bytes;
 use paxos::{Input, Outcome, RequestId, Slot, Stays, Time, Waivers};
@@ -9,16 +9,16 @@ use super::{Answer, Numbers, Reconfigured};
 
 /// A request to the core.
 pub(super) trait Request: Sized {
-    /// The type of the answer, unless it is refused or its outcome is unknown.
+    /// The response to a successful request.
     type Answer;
 
-    /// Its next number: commands have their own sequence.
+    /// Returns the request's sequence number. Commands have a sequence of their own.
     const NUMBER: fn(&mut Numbers) -> RequestId = Numbers::apart;
 
-    /// The core's input.
+    /// Converts the request into an input for the core.
     fn input(self, id: RequestId, deadline: Time) -> Input;
 
-    /// The typed answer; returns the answer to another kind of request unchanged.
+    /// Extracts the typed response. Returns a response to another kind of request unchanged in `Err`.
     fn read(answer: Answer) -> Result<Self::Answer, Answer>;
 }
 
@@ -43,7 +43,7 @@ impl Request for Propose {
     }
 }
 
-/// The slot that this node must have applied for a linearizable read.
+/// A request for the slot that this node must apply before a linearizable read.
 #[derive(Copy, Clone)]
 pub(super) struct ReadBarrier;
 
@@ -62,7 +62,7 @@ impl Request for ReadBarrier {
     }
 }
 
-/// A question to the leader's node.
+/// A query to the leader's node.
 #[derive(Clone)]
 pub(super) struct Ask(pub(super) Bytes);
 
@@ -82,7 +82,7 @@ impl Request for Ask {
     }
 }
 
-/// Another configuration.
+/// A request to change the configuration.
 pub(super) struct Reconfigure(pub(super) Configuration, pub(super) Waivers);
 
 impl Request for Reconfigure {
@@ -106,7 +106,7 @@ impl Request for Reconfigure {
     }
 }
 
-/// Another leader; by default, the best one.
+/// A request to transfer leadership to this node, or by default to the best candidate.
 pub(super) struct HandOver(pub(super) Option<NodeId>);
 
 impl Request for HandOver {

@@ -1,4 +1,4 @@
-//! The requests that wait for an answer.
+//! The table of requests that wait for a response.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -8,21 +8,22 @@ use paxos::{Outcome, RequestId};
 use storage::machine::Applied;
 use tokio::sync::oneshot;
 
-/// A waiter's answer.
+/// The response to a waiting request.
 #[derive(Debug)]
 pub enum Answer {
-    /// The command was done.
+    /// The command was applied.
     Applied(Applied),
-    /// The core's answer: a read may be served, or the request failed.
+    /// The core's outcome: for example, a read may be served, or the request failed.
     Outcome(Outcome),
 }
 
-/// Number of locks: requests are registered and answered on different threads, and consecutive ones use different locks.
+/// The number of shards. Requests are registered and completed on different threads, and consecutive requests use
+/// different locks.
 const SHARDS: usize = 16;
 
 type Shard = HashMap<RequestId, oneshot::Sender<Answer>>;
 
-/// The table of waiting requests. Dropping it, or closing it, answers all of them.
+/// The table of waiting requests. Dropping or closing it fails all of them.
 #[derive(Default)]
 pub struct Waiters {
     shards: [Mutex<Shard>; SHARDS],
@@ -30,7 +31,7 @@ pub struct Waiters {
 }
 
 impl Waiters {
-    /// Registers a request. A table that was closed answers at once.
+    /// Registers a request. If the table is closed, the waiter fails at once.
     pub(super) fn register(waiters: &Arc<Waiters>, id: RequestId) -> Waiter {
         let (sender, receiver) = oneshot::channel();
         let mut shard = waiters.shard(id);
@@ -48,23 +49,23 @@ impl Waiters {
         }
     }
 
-    /// The applier's answer: the command was done.
+    /// Completes a request whose command the applier has applied.
     pub fn applied(&self, id: RequestId, applied: Applied) {
         self.answer(id, Answer::Applied(applied));
     }
 
-    /// Whether a client waits for this.
+    /// Returns whether a client still waits for this request.
     #[must_use]
     pub fn is_waiting(&self, id: RequestId) -> bool {
         self.shard(id).contains_key(&id)
     }
 
-    /// The core's answer.
+    /// Completes a request with the core's outcome.
     pub fn outcome(&self, id: RequestId, outcome: Outcome) {
         self.answer(id, Answer::Outcome(outcome));
     }
 
-    /// Answers all present and later requests with the error that the node stops.
+    /// Fails all pending and future requests, because the node is stopping.
     pub fn close(&self) {
         self.closed.store(true, Ordering::SeqCst);
         for shard in &self.shards {
@@ -85,7 +86,7 @@ impl Waiters {
     }
 
     fn answer(&self, id: RequestId, answer: Answer) {
-        // Removed before it is answered, so that the waker runs without the lock.
+        // Remove the entry first, so that the waker runs without the lock.
         let waiting = self.shard(id).remove(&id);
         if let Some(sender) = waiting {
             // The client may have just disconnected.
@@ -98,7 +99,7 @@ impl Waiters {
     }
 }
 
-/// The map stays valid after a panic.
+/// Locks a shard. Poisoning is ignored, because the map stays valid after a panic.
 fn lock(shard: &Mutex<Shard>) -> MutexGuard<'_, Shard> {
     shard.lock().unwrap_or_else(PoisonError::into_inner)
 }
@@ -112,7 +113,7 @@ pub(super) struct Waiter {
 }
 
 impl Waiter {
-    /// The answer; `None` if the node stops.
+    /// Waits for the response. Returns `None` if the node is stopping.
     pub(super) async fn answer(&mut self) -> Option<Answer> {
         let answer = (&mut self.receiver).await.ok();
         self.answered = true;

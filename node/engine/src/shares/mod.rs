@@ -1,18 +1,20 @@
-//! Fair shares: a busy keyspace takes turns, so that a quiet one beside it stays quick.
+//! Fair sharing of the CPU: a busy keyspace is throttled, so that a quiet keyspace on the same node keeps its low
+//! latency.
 //!
-//! Each keyspace has its own driver, journal and applier, but all share the processors. What a quiet keyspace waits for is the busy one's work
-//! that has been admitted already, in long batches, at every hand-over. So the queue must stand at the edge: requests of a busy keyspace are
-//! admitted at a [`pace`] that leaves the node's threads free most of the time. Nothing is paced while no quieter keyspace has clients, or while
-//! the processors have room.
+//! Each keyspace has its own driver, journal and applier, but all of them share the CPUs. Whenever a quiet keyspace's
+//! request moves to another thread, it waits behind long batches of work that the busy keyspace has already had
+//! admitted. So requests must queue before admission: a busy keyspace is admitted at a rate ([`pace`]) that leaves the
+//! node's threads idle most of the time. Nothing is throttled while no quieter keyspace has clients, or while the CPUs
+//! have spare capacity.
 //!
 //! ```text
-//! request ─▶ Share: its keyspace's limit, then its turn ─▶ Requests, reads
-//!              │ demand                ▲ pace
+//! request ─▶ KeyspaceThrottle: write rate limit, then throttling ─▶ proposals, reads
+//!              │ demand                ▲ rate
 //!              ▼                       │
-//!            Shares: a thread that probes the runtime ◀──▶ peers: each node's quietest keyspace
+//!            FairScheduler: a thread that probes the runtime ◀──▶ peers: each node's quietest keyspace
 //! ```
 //!
-//! A write is work for every node, so nodes tell each other of quiet clients ([`report`]).
+//! A write causes work on every node, so nodes tell each other about their quiet keyspaces ([`report`]).
 
 mod pace;
 mod report;
@@ -35,33 +37,33 @@ use pace::{Demand, Pace};
 use report::{REPORTS_SINCE, Report};
 use share::Account;
 
-/// Interval in which demands are measured.
+/// How often demand is measured.
 const ROUND: Duration = Duration::from_millis(50);
-/// Interval of probes while a keyspace is paced.
+/// How often the runtime's scheduling delay is probed while a keyspace is throttled.
 const PROBE: Duration = Duration::from_millis(2);
-/// A keyspace has clients for this long after its last request.
+/// How long a keyspace counts as active after its last request.
 const ACTIVE: Duration = Duration::from_secs(2);
-/// A peer's report counts this long; it is sent four times a second.
+/// How long a peer's report stays valid. Reports are sent four times per second.
 const HEARD: Duration = Duration::from_secs(1);
 
-/// The shares of all keyspaces of a node. Clones lead to the same.
+/// Divides the CPU between the keyspaces of a node. Clones share the same state.
 #[derive(Clone, Default)]
 pub struct Shares(Arc<Mutex<Ledger>>);
 
 #[derive(Default)]
 struct Ledger {
     logs: BTreeMap<ClusterId, Measured>,
-    /// The last report of each peer, and its arrival.
+    /// The last report of each peer, and when it arrived.
     heard: BTreeMap<NodeId, (Report, Instant)>,
-    /// Whether the thread runs.
+    /// Whether the scheduler thread is running.
     watched: bool,
 }
 
-/// A keyspace, as the last round has seen it.
+/// The load of a keyspace at the last measurement.
 struct Measured {
     account: Weak<Account>,
     demand: Demand,
-    /// The last round with a request.
+    /// The time of the last measurement that saw a request.
     used: Option<Instant>,
 }
 
@@ -70,7 +72,7 @@ impl Shares {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A keyspace takes part until its share is dropped. Must be called within the runtime.
+    /// Registers a keyspace until its throttle is dropped. Must be called within the tokio runtime.
     pub fn join(&self, log: ClusterId, share: &Share) {
         let mut ledger = self.ledger();
         let measured = Measured {
@@ -84,12 +86,12 @@ impl Shares {
             let thread = std::thread::Builder::new().name("shares".to_owned());
             match thread.spawn(move || watch(&shares, &runtime)) {
                 Ok(_) => ledger.watched = true,
-                Err(error) => warn!(%error, "there is no thread to keep keyspaces from delaying each other"),
+                Err(error) => warn!(%error, "failed to start the throttling thread, busy keyspaces may delay others"),
             }
         }
     }
 
-    /// Takes a peer's frame if it is a report.
+    /// Stores a peer's frame if it is a demand report, and returns whether it was one.
     pub(crate) fn hear(&self, from: NodeId, frame: &[u8]) -> bool {
         let report = Report::decode(frame);
         report.is_some_and(|report| {
@@ -98,7 +100,8 @@ impl Shares {
         })
     }
 
-    /// Tells these peers of the quietest keyspace with clients here. `cluster` is the log of `default`, whose driver reads it.
+    /// Sends the demand of this node's quietest active keyspace to `peers`. `cluster` is the log ID of `default`, whose
+    /// driver receives the report.
     pub(crate) fn tell(&self, cluster: ClusterId, peers: impl Iterator<Item = NodeId>, transport: &Transport) {
         let ledger = self.ledger();
         let quietest = ledger.active(Instant::now()).min_by_key(|own| own.demand.crowd);
@@ -111,7 +114,7 @@ impl Shares {
 }
 
 impl Ledger {
-    /// The keyspaces with clients at this node.
+    /// Returns the keyspaces that have active clients on this node.
     fn active(&self, now: Instant) -> impl Iterator<Item = Report> {
         let logs = self.logs.iter();
         let active = logs.filter(move |(_, own)| own.used.is_some_and(|used| now < used + ACTIVE));
@@ -121,7 +124,8 @@ impl Ledger {
         })
     }
 
-    /// Measures the demands of the last round, which took this long. Returns the keyspaces that must take turns, and the least pace that is fair.
+    /// Measures the demand over the last interval, which lasted `took`. Returns the keyspaces to throttle, and the
+    /// minimum rate that they are owed.
     fn measure(&mut self, now: Instant, took: Duration) -> (Vec<Arc<Account>>, f64) {
         self.logs.retain(|_, own| {
             let Some(account) = own.account.upgrade() else {
@@ -150,13 +154,13 @@ impl Ledger {
         (busy, least)
     }
 
-    /// The highest rate of a keyspace at this node.
+    /// Returns the highest admission rate of any keyspace on this node.
     fn most(&self) -> f64 {
         self.logs.values().map(|own| own.demand.rate).fold(0.0, f64::max)
     }
 }
 
-/// Sets the pace of busy keyspaces, round after round, as long as the node runs.
+/// The scheduler thread: keeps adjusting the rate of busy keyspaces for as long as the node runs.
 fn watch(shares: &Weak<Mutex<Ledger>>, runtime: &Handle) {
     let (mut pace, mut last) = (None::<Pace>, Instant::now());
     while let Some(shares) = shares.upgrade().map(Shares) {
@@ -180,7 +184,8 @@ fn watch(shares: &Weak<Mutex<Ledger>>, runtime: &Handle) {
     }
 }
 
-/// How long a task waits for a thread of the runtime, and that thread for a processor; `None` if the runtime has ended.
+/// Measures how long a new task waits for a runtime thread, and that thread for a CPU. Returns `None` if the runtime
+/// has shut down.
 fn probe(runtime: &Handle) -> Option<Duration> {
     let (done, lag) = sync_channel(1);
     let begun = Instant::now();
@@ -198,7 +203,7 @@ mod tests {
     async fn a_busy_keyspace_takes_turns_while_a_quiet_one_has_clients_here_or_at_a_peer() {
         let (quiet, busy) = (Share::new(&Registry::new()), Share::new(&Registry::new()));
         let shares = Shares::default();
-        // The test does the rounds.
+        // Keep the scheduler thread from starting, because the test takes the measurements itself.
         shares.ledger().watched = true;
         shares.join(ClusterId(1), &quiet);
         shares.join(ClusterId(2), &busy);

@@ -1,4 +1,4 @@
-//! Which keyspace is busy, and the pace of its requests. No clocks and no threads here.
+//! Decides which keyspace is busy, and at what rate its requests are admitted. This module uses no clocks or threads.
 //!
 //! Work is counted in the units of [`Cost`](super::Cost).
 
@@ -6,48 +6,50 @@ use std::time::Duration;
 
 use super::share::WRITE;
 
-/// No keyspace with fewer requests at a time is busy.
+/// The minimum concurrent work for a keyspace to count as busy.
 const CROWD: u64 = 16 * WRITE;
-/// A busy keyspace has this many times the requests of a quiet one.
+/// A busy keyspace has at least this many times the concurrent work of a quiet one.
 const TIMES: u64 = 4;
-/// The pace is never lower: the processors may be busy for other reasons.
+/// The lower bound of the admission rate, because the CPUs may be busy for reasons other than this keyspace.
 const LEAST: f64 = 1000.0 * WRITE as f64;
 
-/// A probe that waits longer has found the node at work.
+/// A probe that waits longer than this has found the node busy.
 const LATE: Duration = Duration::from_micros(200);
-/// The change of the pace with a late probe, and with a timely one: it settles where a sixth of them are late.
+/// The factors by which the rate changes after a late probe and after a timely one. The rate settles where a sixth of
+/// the probes are late.
 const SLOWER: f64 = 0.95;
 const FASTER: f64 = 1.01;
 
-/// What the clients of a keyspace ask of one node.
+/// The load that the clients of a keyspace put on one node.
 #[derive(Copy, Clone, Debug, Default, PartialEq)]
 pub(super) struct Demand {
-    /// The units of the requests that wait or run at the same time. Pacing does not lower it.
+    /// The work units of all requests that are waiting or running. Throttling does not lower this value.
     pub(super) crowd: u64,
-    /// Admitted units a second.
+    /// The admitted work units per second.
     pub(super) rate: f64,
 }
 
 impl Demand {
-    /// A round had this largest crowd, and so many units.
+    /// Updates the averages with one interval's peak concurrency and admitted units.
     pub(super) fn follow(&mut self, crowd: u64, units: u64, took: Duration) {
         self.crowd = crowd.max(self.crowd * 3 / 4);
         self.rate += (units as f64 / took.as_secs_f64().max(1e-3) - self.rate) / 4.0;
     }
 
-    /// If this keyspace is busy beside the `others`, the least pace that it is owed: half the rate of the quietest.
+    /// If this keyspace is busy compared with `others`, returns the minimum rate that it is owed: half the rate of the
+    /// quietest one.
     pub(super) fn yields_to(self, others: impl Iterator<Item = Demand>) -> Option<f64> {
         let quietest = others.min_by_key(|other| other.crowd)?;
         (self.crowd >= CROWD.max(TIMES * quietest.crowd)).then_some(LEAST.max(quietest.rate / 2.0))
     }
 }
 
-/// The units a second that each busy keyspace may begin.
+/// The work units per second that each busy keyspace may start.
 #[derive(Debug)]
 pub(super) struct Pace(f64);
 
 impl Pace {
-    /// Begins at the rate of the busiest keyspace.
+    /// Starts at `most`, the rate of the busiest keyspace.
     pub(super) fn new(most: f64) -> Pace {
         Pace(most)
     }
@@ -56,7 +58,8 @@ impl Pace {
         self.0
     }
 
-    /// A probe has waited for `lag`. The pace stays above `least`, and within reach of the busiest keyspace's rate.
+    /// Adjusts the rate after a probe has waited for `lag`. The rate stays at or above `least`, and otherwise at most
+    /// twice `most`, the busiest keyspace's rate.
     pub(super) fn note(&mut self, lag: Duration, least: f64, most: f64) {
         let factor = if lag > LATE { SLOWER } else { FASTER };
         self.0 = (self.0 * factor).min(2.0 * most).max(least);
@@ -67,7 +70,7 @@ impl Pace {
 mod tests {
     use super::*;
 
-    /// So many small writes at a time, and a second.
+    /// Returns the demand of `crowd` concurrent small writes at `rate` writes per second.
     fn writers(crowd: u64, rate: u64) -> Demand {
         Demand {
             crowd: crowd * WRITE,
@@ -96,7 +99,7 @@ mod tests {
 
     #[test]
     fn the_pace_settles_where_the_node_is_mostly_free() {
-        // The node is at work for this share of its time.
+        // The node is busy for `rate / capacity` of its time.
         let capacity = 25.0 * LEAST;
         let (mut pace, mut late) = (Pace::new(capacity), 0.0);
         for _ in 0..2000 {
@@ -107,8 +110,8 @@ mod tests {
         }
         assert!((0.1..0.25).contains(&(pace.rate() / capacity)), "{pace:?}");
         (0..1000).for_each(|_| pace.note(2 * LATE, LEAST, LEAST));
-        assert_eq!(pace.rate(), LEAST, "other programs take the processors");
+        assert_eq!(pace.rate(), LEAST, "other processes use the CPUs");
         (0..1000).for_each(|_| pace.note(LATE / 2, LEAST, capacity));
-        assert!(pace.rate() > capacity, "processors with room hold nothing back");
+        assert!(pace.rate() > capacity, "idle CPUs cause no throttling");
     }
 }

@@ -1,10 +1,10 @@
-//! A node's word to its peers that a quiet keyspace has clients there.
+//! The report by which a node tells its peers that a quiet keyspace has clients on it.
 //!
 //! ```text
-//! report = cluster u64 | "QUIETEST" | log u64 | crowd u64 | rate u64
+//! report = cluster u64 | "QUIETEST" | log u64 | concurrency u64 | rate u64
 //! ```
 //!
-//! Like a roll, it begins like a message for the log of `default`. It decides nothing about safety.
+//! Like a vote status report, it starts like a message for the log of `default`. Safety does not depend on it.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use paxos::ClusterId;
@@ -34,7 +34,7 @@ impl Report {
         frame.freeze()
     }
 
-    /// `None` if the frame is no report.
+    /// Decodes a report. Returns `None` if the frame is something else.
     pub(super) fn decode(frame: &[u8]) -> Option<Report> {
         let numbers = frame.get(size_of::<ClusterId>()..)?.strip_prefix(MARK)?;
         let mut numbers = &numbers.first_chunk::<24>()?[..];

@@ -1,4 +1,4 @@
-//! The gate of one keyspace at one node: its limit of writes, and its turns.
+//! Admission control for one keyspace on one node: its write rate limit and its throttling.
 
 use std::num::NonZeroU32;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
@@ -15,35 +15,38 @@ use tokio::time::{Instant, sleep_until};
 use crate::metrics::{Hold, ShareMetrics};
 use crate::requests::Failure;
 
-/// The units of a small write; a read has one.
+/// The work units of a small write. A read costs one unit.
 pub(super) const WRITE: u64 = 4;
-/// So many bytes of a write are one more unit.
+/// A write costs one more unit for each this many bytes.
 const UNIT_BYTES: usize = 2 << 10;
-/// So many keys of a comparison are one unit.
+/// A comparison costs one unit for each this many keys.
 const SCANNED: u64 = 4;
 
-/// Requests that wait begin together at these intervals: they share batches, and between them the processors are free.
+/// Delayed requests are released together at this interval, so that they share batches and the CPUs are idle in
+/// between.
 const TICK: Duration = Duration::from_millis(20);
-/// No request waits longer at a gate, or for more than half of its time.
+/// The maximum delay of a request at each of the two stages. A request also never waits for more than half of its
+/// timeout.
 const PATIENCE: Duration = Duration::from_secs(1);
-/// A keyspace that was idle may write at once what its limit allows in this time.
+/// The burst size: a keyspace that was idle may write at once as much as its limit allows in this time.
 const BURST: Duration = Duration::from_millis(100);
 
-/// The work of a request, by its processor time.
+/// The kind and size of a request, from which its CPU cost is estimated.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub enum Cost {
     /// A read.
     Read,
-    /// A write of so many bytes.
+    /// A write of this many bytes.
     Write(usize),
-    /// A page of a copy: its keys cost less than as many writes, and no limit of writes counts it.
+    /// A page of a restore or migration. Its keys cost less than separate writes, and it is exempt from the write rate
+    /// limit.
     Page {
-        /// The number of its keys.
+        /// The number of keys in the page.
         keys: u64,
-        /// Its size.
+        /// The size of the page in bytes.
         bytes: usize,
     },
-    /// A comparison of so many keys with their original.
+    /// A comparison of this many keys with the source of a migration.
     Comparison(u64),
 }
 
@@ -58,46 +61,48 @@ impl Cost {
     }
 }
 
-/// Admits the requests of one keyspace. Clones lead to the same.
+/// Admits the requests of one keyspace. Clones share the same state.
 #[derive(Clone)]
 pub struct Share(Arc<Account>);
 
 pub(super) struct Account {
-    /// The units of the requests that wait or run, each at least those of a write; and their maximum in this round.
+    /// The work units of all waiting or running requests, each counted as at least one write. The next field is the
+    /// peak in this interval.
     crowd: AtomicU64,
     largest_crowd: AtomicU64,
-    /// The units that have begun in this round.
+    /// The work units admitted in this interval.
     begun: AtomicU64,
-    /// Units a second; 0 if it need not take turns.
+    /// The admission rate in work units per second; 0 if the keyspace is not throttled.
     pace: AtomicU64,
     turns: Mutex<Bucket>,
-    /// Writes a second at all nodes together; 0 if there is no limit.
+    /// The limit on writes per second over all nodes; 0 if there is no limit.
     limit: AtomicU32,
     writes: Mutex<Bucket>,
     metrics: ShareMetrics,
 }
 
-/// A request that is admitted. It counts as running until this is dropped.
+/// A guard for an admitted request, which counts as running until the guard is dropped.
 pub struct Turn<'s> {
     account: &'s Account,
     crowd: u64,
-    /// What is left of the request's time.
+    /// The remainder of the request's timeout.
     pub left: Duration,
 }
 
-/// A token bucket, as the time at which the next work may begin.
+/// A token bucket, represented by the time at which the next request may start.
 struct Bucket {
     next: Instant,
 }
 
 impl Bucket {
-    /// When work may begin, if `saved` time may be caught up.
+    /// Returns when the next request may start, given that up to `saved` of idle time can be used as a burst.
     fn free(&self, now: Instant, saved: Duration) -> Instant {
         self.next.max(now.checked_sub(saved).unwrap_or(now))
     }
 }
 
-/// The last tick up to `at`, unless that has passed. Ticks go by the time of day, so that nodes with good clocks begin their turns together.
+/// Returns the last release tick at or before `at`, or `None` if that has passed. Ticks are aligned to the wall clock,
+/// so that nodes with synchronized clocks release their requests together.
 fn tick(at: Instant, now: Instant) -> Option<Instant> {
     let since = (since_1970() + at.saturating_duration_since(now)).as_nanos() % TICK.as_nanos();
     at.checked_sub(Duration::from_nanos(since as u64))
@@ -109,7 +114,8 @@ fn lock(schedule: &Mutex<Bucket>) -> MutexGuard<'_, Bucket> {
 }
 
 impl Share {
-    /// Without a limit; it takes turns once it has [joined](super::Shares::join) others.
+    /// Creates a throttle without a rate limit. Throttling starts once it has [joined](super::FairScheduler::join) a
+    /// scheduler.
     #[must_use]
     pub fn new(registry: &Registry) -> Share {
         let now = Instant::now();
@@ -129,12 +135,12 @@ impl Share {
         Arc::downgrade(&self.0)
     }
 
-    /// Sets the keyspace's limit of writes a second.
+    /// Sets the keyspace's limit on writes per second.
     pub fn limit_writes(&self, limit: Option<u32>) {
         self.0.limit.store(limit.unwrap_or(0), Ordering::Relaxed);
     }
 
-    /// A slot is chosen. The writes that others than this node have admitted count against the limit here, too.
+    /// Counts the writes of a chosen slot that other nodes admitted, because the limit applies to the whole cluster.
     pub(crate) fn note_chosen(&self, value: &Value, me: NodeId) {
         if let (Some(limit), Value::Commands(batch)) = (self.0.limit(), value) {
             let foreign = batch.iter().filter(|command| command.id.origin != me);
@@ -143,17 +149,19 @@ impl Share {
         }
     }
 
-    /// Counts a write that must neither wait nor be refused, such as the release of a lock. The other nodes count it when it is chosen.
+    /// Counts a write that must be neither delayed nor rejected, such as the release of a lock. The other nodes count
+    /// it when it is chosen.
     pub fn count_write(&self) {
         if let Some(limit) = self.0.limit() {
             self.0.spend(1.0 / limit, Instant::now());
         }
     }
 
-    /// Waits until a request may begin, which has this time in all.
+    /// Waits until a request may start. `time` is the request's whole timeout.
     ///
     /// # Errors
-    /// The keyspace is so far above its limit that the request would wait too long. A turn is never refused.
+    /// Returns [`RequestError::Refused`] if the keyspace is so far above its write rate limit that the request would
+    /// wait too long. Throttling alone never rejects a request.
     pub async fn admit(&self, cost: Cost, time: Duration) -> Result<Turn<'_>, Failure> {
         let account = &*self.0;
         let mut left = time;
@@ -183,7 +191,7 @@ impl Account {
         NonZeroU32::new(self.limit.load(Ordering::Relaxed)).map(|limit| limit.get().into())
     }
 
-    /// When a write may begin.
+    /// Reserves one write under the rate limit, and returns when it may start.
     fn within_limit(&self, limit: f64, patience: Duration, now: Instant) -> Result<Instant, Failure> {
         let mut writes = lock(&self.writes);
         let at = writes.free(now, BURST);
@@ -195,15 +203,15 @@ impl Account {
         Ok(at)
     }
 
-    /// Other nodes have used so many seconds of the limit.
+    /// Uses up `seconds` worth of the rate limit without waiting.
     fn spend(&self, seconds: f64, now: Instant) {
         let mut writes = lock(&self.writes);
         let next = writes.free(now, BURST) + Duration::from_secs_f64(seconds);
-        // A node that catches up sees the writes of a long time at once.
+        // Cap the debt, because a node that catches up sees the writes of a long period at once.
         writes.next = next.min(now + 2 * PATIENCE).max(writes.next);
     }
 
-    /// When work of so many seconds of the pace may begin.
+    /// Reserves `seconds` worth of the throttled rate, and returns when the request may start.
     fn turn(&self, seconds: f64, patience: Duration, now: Instant) -> Instant {
         let mut turns = lock(&self.turns);
         let at = turns.free(now, TICK).min(now + PATIENCE);
@@ -211,7 +219,7 @@ impl Account {
         at.min(now + patience)
     }
 
-    /// Waits for the tick of this moment; returns for how long.
+    /// Waits for the release tick of `at`, and returns how long that took.
     async fn hold(&self, why: Hold, at: Instant) -> Duration {
         let now = Instant::now();
         let Some(until) = tick(at, now) else {
@@ -219,7 +227,7 @@ impl Account {
         };
         let wait = until - now;
         self.metrics.held(why, wait);
-        // Boxed, so that the future of every request need not have room for a timer.
+        // The timer is boxed so that it does not enlarge the future of every request.
         Box::pin(sleep_until(until)).await;
         wait
     }
@@ -228,7 +236,7 @@ impl Account {
         self.pace.store(pace.map_or(0, |pace| pace as u64), Ordering::Relaxed);
     }
 
-    /// The largest crowd since the last call, and the units that have begun.
+    /// Returns the peak concurrency and the admitted work units since the last call.
     pub(super) fn take_demand(&self) -> (u64, u64) {
         let largest = self
             .largest_crowd
@@ -249,7 +257,7 @@ mod tests {
 
     const LIMIT: f64 = 512.0;
 
-    /// How many writes that come at once are within the limit, sooner or later.
+    /// Returns how many of a large burst of writes are admitted, at once or after a delay.
     fn admitted(share: &Share, now: Instant) -> usize {
         let writes = (0..5000).map(|_| share.0.within_limit(LIMIT, PATIENCE, now));
         writes.flatten().inspect(|at| assert!(*at <= now + PATIENCE)).count()
@@ -296,7 +304,7 @@ mod tests {
             },
             Cost::Comparison(1000 * SCANNED),
         ] {
-            drop(share.admit(cost, 4 * PATIENCE).await.expect("a turn is never refused"));
+            drop(share.admit(cost, 4 * PATIENCE).await.expect("throttling never rejects"));
         }
         assert_eq!(share.0.take_demand().1, 2000);
         let paced = Duration::from_millis(200);

@@ -1,18 +1,20 @@
-//! Snapshots between nodes (C3): reads and writes pieces for the core.
+//! Snapshot transfer between nodes (C3): reads and writes snapshot pieces for the core.
 //!
-//! The core requests pieces to be read for a peer and received pieces to be stored, and knows when a snapshot is complete. Reading
-//! and writing block, so they run on separate threads and never delay the driver, the journal or the applier:
+//! The core requests pieces to be read for a peer and received pieces to be stored, and it knows when a snapshot is
+//! complete. Reading and writing block, so they run on separate threads and never delay the driver, the journal or the
+//! applier:
 //!
 //! | module | task |
 //! |---|---|
-//! | `sources` | one thread for each snapshot that is being served, with a frozen state; it ends when the peer's requests stop |
-//! | `sink` | one thread that verifies pieces and builds the new state beside the present one |
-//! | `rate_limit` | a rate that several threads share: that of the snapshots leaving this node, all keyspaces together, or that of the scrub |
-//! | `progress` | the progress of the snapshot that this node fetches, or the reason why there is none, for the status, the probes and the log |
+//! | `sources` | one thread per outgoing snapshot, which reads a frozen state and exits when the peer's requests stop |
+//! | `sink` | one thread that verifies incoming pieces and builds the new state next to the current one |
+//! | `progress` | the progress of the incoming snapshot, or the reason why it is stuck, for the status, the probes and the log |
 //!
-//! Pieces use the bulk stream, a few at a time, so votes and heartbeats never wait for them.
+//! Pieces use the bulk stream, a few at a time, so votes and heartbeats never wait for them. The outgoing snapshots of
+//! all keyspaces share one rate limit.
 //!
-//! Not here: the choice of the peer, repeated requests, the age of a snapshot (`paxos`); the content of a piece (`storage`).
+//! `paxos` chooses the peer, repeats requests and checks the age of a snapshot. `storage` defines the content of a
+//! piece.
 
 mod progress;
 mod sink;
@@ -38,23 +40,23 @@ pub use progress::Progress;
 use sink::Sink;
 use sources::Sources;
 
-/// The threads' data.
+/// Everything that the snapshot threads need.
 pub struct Parts {
-    /// The state that is served.
+    /// The state from which snapshots are served.
     pub reader: Reader<RocksTables>,
-    /// The data folder, where a fetched state is built.
+    /// The data directory, in which a fetched state is built.
     pub dir: PathBuf,
-    /// The bytes that a fetched state must leave free there.
+    /// The number of bytes that a fetched state must leave free on the disk.
     pub reserve_bytes: u64,
-    /// The future owner.
+    /// The identity of this node, which is recorded as the owner of a fetched state.
     pub identity: Identity,
-    /// The origin in a served snapshot.
+    /// The origin written into outgoing snapshots.
     pub origin: Origin,
     /// The process number.
     pub boot: u64,
     /// The rate limit for sent snapshots.
     pub rate_limit: RateLimit,
-    /// The memory of a state that is being built.
+    /// The memory settings for a state that is being built.
     pub state: StateSettings,
     /// The channel to the core.
     pub driver: mpsc::Sender<Input>,
@@ -66,7 +68,7 @@ pub struct Parts {
     pub progress: Arc<Progress>,
 }
 
-/// The driver's end. Dropping it ends the threads and waits for them.
+/// The driver's handle to the snapshot threads. Dropping it stops and joins them.
 pub struct Snapshots {
     sources: Sources,
     sink: Sink,
@@ -75,10 +77,7 @@ pub struct Snapshots {
 }
 
 impl Snapshots {
-    /// Starts the thread that receives pieces; threads that serve them start on request.
-    ///
-    /// # Errors
-    /// If the thread cannot be started.
+    /// Starts the thread that receives pieces. The threads that serve snapshots start on demand.
     pub fn start(parts: Parts) -> std::io::Result<Snapshots> {
         let (progress, driver) = (parts.progress.clone(), parts.driver.clone());
         let sink = Sink::start(&parts)?;
@@ -90,26 +89,27 @@ impl Snapshots {
         })
     }
 
-    /// [`paxos::Output::ReadSnapshot`]. Must be called within the runtime, as all that follow.
+    /// Executes [`paxos::Output::ReadSnapshot`]. Like the following methods, it must be called within the tokio
+    /// runtime.
     pub fn read(&mut self, peer: MemberId, snapshot: Option<SnapshotId>, from: u64, count: u64) {
         if !self.sources.read(peer, snapshot, from, count) {
             self.answer(Input::SnapshotGone { peer, snapshot });
         }
     }
 
-    /// [`paxos::Output::StageSnapshot`].
+    /// Executes [`paxos::Output::StageSnapshot`].
     pub fn stage(&self, snapshot: SnapshotId, number: u64, last: bool, payload: Bytes) {
         if !self.sink.stage(snapshot, number, last, payload) {
             self.answer(Input::SnapshotRefused { snapshot });
         }
     }
 
-    /// The first piece came from this node.
+    /// Records that the first piece of a snapshot has arrived from `peer`.
     pub fn begin(&self, peer: NodeId) {
         self.progress.comes_from(peer);
     }
 
-    /// The core, which has applied the slots up to `applied`, has given up the snapshot that was being fetched from `peer`.
+    /// Discards the snapshot from `peer`, which the core has abandoned. `applied` is the core's last applied slot.
     pub fn abandon(&self, peer: NodeId, reason: Abandoned, applied: Slot) {
         self.progress.fail(peer, reason, applied);
         self.sink.abandon();
@@ -121,10 +121,11 @@ impl Snapshots {
         self.progress.lacks_space()
     }
 
-    /// The core must not be called while its outputs are executed, so the answer uses the channel.
+    /// Sends an input to the core through its channel, because the core must not be stepped while its outputs are being
+    /// executed.
     fn answer(&self, input: Input) {
         let driver = self.driver.clone();
-        // If the channel is closed, the node stops.
+        // A closed channel means that the node is stopping.
         tokio::spawn(async move { drop(driver.send(input).await) });
     }
 }

@@ -10,13 +10,13 @@ use quorum::NodeId;
 use status::CatchingUp;
 use storage::snapshot::SnapshotError;
 
-/// A copy that gets no piece for this time stands still.
+/// A transfer counts as stalled after this long without a piece.
 pub(super) const STANDSTILL: Duration = Duration::from_secs(10);
 
-/// Written by the thread that receives pieces, read by all others.
+/// The progress of the incoming snapshot. The receiving thread writes it, and other threads read it.
 #[derive(Default)]
 pub struct Progress {
-    /// The last sender of a first piece.
+    /// The node that most recently sent a first piece.
     from: AtomicU64,
     fetching: Mutex<Option<Fetching>>,
     failures: Mutex<Failures>,
@@ -27,13 +27,13 @@ pub struct Progress {
 struct Failures {
     applied: Slot,
     count: u32,
-    /// The reason of the last one.
+    /// The reason why the last attempt failed.
     reason: String,
-    /// Why this node has refused a piece of the present one.
+    /// The reason why this node rejected a piece of the current attempt.
     refusal: String,
-    /// Set if the present one has reached the reserve.
+    /// Set if the current attempt has reached the disk reserve.
     lack: Option<NoSpace>,
-    /// The most bytes that one of them has got.
+    /// The most bytes that any failed attempt received.
     furthest: u64,
 }
 
@@ -51,12 +51,12 @@ struct Fetching {
 }
 
 impl Progress {
-    /// This node cannot use a piece.
+    /// Records that this node rejected a piece.
     pub(super) fn refuse(&self, error: &SnapshotError) {
         self.failures().refusal = error.to_string();
     }
 
-    /// The next piece would reach the reserve.
+    /// Records that the next piece would reach the disk reserve.
     pub(super) fn lack_space(&self, error: &NoSpace) {
         self.failures().lack = Some(error.clone());
     }
@@ -65,7 +65,7 @@ impl Progress {
         self.failures().lack.is_some()
     }
 
-    /// The attempt at `peer` is given up; the slots up to `applied` are applied.
+    /// Records that the transfer from `peer` was abandoned. `applied` is the last applied slot.
     pub(super) fn fail(&self, peer: NodeId, reason: Abandoned, applied: Slot) {
         let bytes = self.lock().take().map_or(0, |fetching| fetching.bytes);
         let mut failures = self.failures();
@@ -81,12 +81,12 @@ impl Progress {
         failures.reason = match reason {
             Abandoned::Overtaken => return,
             Abandoned::Silent => format!("node {peer} has stopped sending; see its log, and upgrade it if it is older"),
-            Abandoned::Gone => format!("node {peer} has no copy to send; see its log"),
-            Abandoned::Old => format!("the state of node {peer} is too old"),
+            Abandoned::Gone => format!("node {peer} has no snapshot to send; see its log"),
+            Abandoned::Old => format!("the snapshot of node {peer} is too old"),
             Abandoned::Refused if refusal.is_empty() => "this node's disk is too slow".to_owned(),
-            Abandoned::Refused => format!("the copy from node {peer} cannot be used: {refusal}"),
+            Abandoned::Refused => format!("the snapshot from node {peer} cannot be used: {refusal}"),
             Abandoned::NoRoom => format!(
-                "this node's disk has too little room{lack}: enlarge it, or free space. Once the node is stopped, its outdated \
+                "this node's disk has too little free space{lack}: enlarge it, or free space. Once the node is stopped, its outdated \
                  `state` and any `state.damaged` may be removed"
             ),
         };
@@ -94,8 +94,8 @@ impl Progress {
         failures.count += 1;
     }
 
-    /// Why this node, which has applied the slots up to `applied`, does not get the copy that it needs; `None` if it needs none, or
-    /// the copy advances.
+    /// Returns why this node is not getting the snapshot that it needs; `None` if it needs none or the transfer is
+    /// advancing. `applied` is the last applied slot.
     #[must_use]
     pub fn trouble(&self, applied: Slot) -> Option<String> {
         let bytes = self.lock().map_or(0, |fetching| fetching.bytes);
@@ -106,19 +106,19 @@ impl Progress {
         failed.or(standstill)
     }
 
-    /// A sentence, if the present attempt stands still.
+    /// Returns a description of the stall if the current transfer is stalled.
     pub(super) fn standstill(&self) -> Option<String> {
         let fetching = self.lock().filter(|fetching| !fetching.complete)?;
         let (from, silence) = (fetching.from, fetching.heard.elapsed());
-        (silence >= STANDSTILL).then(|| format!("nothing has come from node {from} for {} s", silence.as_secs()))
+        (silence >= STANDSTILL).then(|| format!("no data received from node {from} for {} s", silence.as_secs()))
     }
 
-    /// The next snapshot comes from `node`.
+    /// Records the sender of the next snapshot.
     pub fn comes_from(&self, node: NodeId) {
         self.from.store(node.0, Ordering::Relaxed);
     }
 
-    /// A snapshot of this slot begins.
+    /// Starts tracking a snapshot of this slot.
     pub(super) fn begin(&self, slot: Slot) {
         self.failures().lack = None;
         *self.lock() = Some(Fetching {
@@ -133,7 +133,7 @@ impl Progress {
         });
     }
 
-    /// This number of bytes has arrived.
+    /// Records the rows and bytes received so far.
     pub(super) fn take(&self, (rows, bytes): (u64, u64), estimated_rows: u64) {
         if let Some(fetching) = &mut *self.lock() {
             (fetching.rows, fetching.bytes, fetching.estimated_rows) = (rows, bytes, estimated_rows);
@@ -141,7 +141,7 @@ impl Progress {
         }
     }
 
-    /// All of it is verified and durable.
+    /// Records that the whole snapshot is verified and durable.
     pub(super) fn complete(&self) {
         *self.failures() = Failures::default();
         if let Some(fetching) = &mut *self.lock() {
@@ -149,7 +149,7 @@ impl Progress {
         }
     }
 
-    /// The progress; `None` if no snapshot is being fetched.
+    /// Returns the progress, or `None` if no snapshot is being fetched.
     #[must_use]
     pub fn now(&self) -> Option<CatchingUp> {
         let fetching = (*self.lock())?;
@@ -167,7 +167,7 @@ impl Progress {
 
 impl Fetching {
     fn say(&self, after: Duration) -> CatchingUp {
-        // The estimated size may be too low.
+        // Cap at 99 %, because the estimated size may be too low.
         let part = (self.rows as f64 / self.estimated_rows.max(1) as f64).min(0.99);
         let estimated = if part > 0.0 { self.bytes as f64 / part } else { 0.0 };
         CatchingUp {
@@ -217,7 +217,7 @@ mod tests {
         attempt(1000);
         assert_eq!(trouble(2), "");
         progress.lock().as_mut().expect("it has begun").heard -= STANDSTILL;
-        assert!(trouble(2).starts_with("nothing has come from node 3"));
+        assert!(trouble(2).starts_with("no data received from node 3"));
         progress.fail(NodeId(3), Abandoned::Silent, Slot(2));
         assert_eq!(progress.now(), None);
         attempt(1000);
@@ -227,6 +227,6 @@ mod tests {
         assert!(trouble(2).starts_with("attempt 2") && trouble(2).contains("format 9"));
         assert_eq!(trouble(3), "", "the log has brought what was missing");
         attempt(1001);
-        assert_eq!(trouble(2), "", "it is further than ever");
+        assert_eq!(trouble(2), "", "this attempt got further than all earlier ones");
     }
 }

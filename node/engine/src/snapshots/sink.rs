@@ -21,10 +21,10 @@ use crate::metrics::SnapshotMetrics;
 /// Maximum number of pieces that wait for the disk; the core requests fewer at a time.
 const MAX_PIECES: usize = 32;
 
-/// Interval of log lines about the progress.
+/// How often the progress is logged.
 const TELL: Duration = Duration::from_secs(5);
 
-/// The driver's end. Dropping it lets the thread finish its piece.
+/// The handle of the receiving thread. Dropping it lets the thread finish its queued pieces, and joins it.
 pub(super) struct Sink {
     jobs: Option<SyncSender<Job>>,
     thread: Option<JoinHandle<()>>,
@@ -74,7 +74,7 @@ impl Sink {
         self.jobs.as_ref().is_some_and(|jobs| jobs.try_send(job).is_ok())
     }
 
-    /// The staged pieces are useless. If the thread is too busy to remove them, the next snapshot or the next start does.
+    /// Discards the staged pieces. If the queue is full, the next snapshot or the next start removes them.
     pub(super) fn abandon(&self) {
         if let Some(jobs) = &self.jobs {
             let _ = jobs.try_send(Job::Abandon);
@@ -86,13 +86,13 @@ impl Drop for Sink {
     fn drop(&mut self) {
         drop(self.jobs.take());
         if let Some(thread) = self.thread.take() {
-            // A panic of the thread has ended the process already.
+            // A panic in the thread has already aborted the process.
             let _ = thread.join();
         }
     }
 }
 
-/// The thread's data.
+/// The state of the receiving thread.
 struct SinkThread {
     dir: PathBuf,
     reserve: Reserve,
@@ -103,7 +103,7 @@ struct SinkThread {
     progress: Arc<Progress>,
 }
 
-/// Why a piece is not staged.
+/// The reason why a piece could not be staged.
 #[derive(Debug, thiserror::Error)]
 enum StageError {
     #[error(transparent)]
@@ -140,7 +140,7 @@ impl SinkThread {
             let input = match self.stage(&mut current, options, snapshot, number, last, payload) {
                 Ok(()) => Input::SnapshotStaged { snapshot, number },
                 Err(error) => {
-                    warn!(slot = %snapshot.slot, number, %error, "a copy of a peer's state is dropped");
+                    warn!(slot = %snapshot.slot, number, %error, "snapshot piece rejected, discarding the snapshot");
                     current = None;
                     match &error {
                         StageError::Snapshot(error) => self.progress.refuse(error),
@@ -150,14 +150,15 @@ impl SinkThread {
                     Input::SnapshotRefused { snapshot }
                 }
             };
-            // If the channel is closed, the node stops.
+            // A closed channel means that the node is stopping.
             if self.driver.blocking_send(input).is_err() {
                 return;
             }
         }
     }
 
-    /// The next job, until the driver is gone. While `fetching`, a copy that stands still is logged.
+    /// Waits for the next job, and returns `None` when the driver is gone. While `fetching`, a stalled transfer is
+    /// logged.
     fn next(&self, queue: &Receiver<Job>, fetching: bool) -> Option<Job> {
         if !fetching {
             return queue.recv().ok();
@@ -166,7 +167,7 @@ impl SinkThread {
             match queue.recv_timeout(STANDSTILL) {
                 Err(RecvTimeoutError::Timeout) => {
                     if let Some(reason) = self.progress.standstill() {
-                        warn!(%reason, "the copy of a peer's state does not advance");
+                        warn!(%reason, "snapshot transfer stalled");
                     }
                 }
                 job => return job.ok(),
@@ -224,7 +225,7 @@ impl SinkThread {
             self.progress.complete();
             info!(
                 slot = %snapshot.slot, rows = summary.rows, bytes = summary.bytes,
-                seconds = taken.begun.elapsed().as_secs_f64(), "the copy of a peer's state is whole and durable"
+                seconds = taken.begun.elapsed().as_secs_f64(), "snapshot received, verified and synced"
             );
         }
         Ok(())
@@ -238,14 +239,14 @@ impl SinkThread {
                 bytes = now.bytes,
                 estimated_bytes = now.estimated_bytes,
                 bytes_per_second = now.bytes_per_second,
-                "fetching a copy of a peer's state"
+                "snapshot transfer in progress"
             );
         }
     }
 
     fn discard(&self) {
         if let Err(error) = discard_staged(&self.dir) {
-            warn!(%error, "the staged part of a peer's state cannot be removed");
+            warn!(%error, "failed to remove partial snapshot");
         }
     }
 }

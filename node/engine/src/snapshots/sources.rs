@@ -29,13 +29,13 @@ const IDLE: Duration = Duration::from_secs(60);
 /// Maximum number of requests that wait for one thread. The peer repeats dropped ones.
 const MAX_QUESTIONS: usize = 4;
 
-/// If the peer has at most this number of pieces of a snapshot, a repeated first request refers to the same one.
+/// A repeated first request reuses the peer's snapshot if at most this many of its pieces were requested.
 const HARDLY_READ: u64 = 8;
 
-/// Time for which this holds.
+/// The maximum age of a snapshot that is reused in this way.
 const FRESH: Duration = Duration::from_secs(30);
 
-/// The longest piece that fits into a frame, with its envelope. Longer ones travel in slices.
+/// The largest piece that fits into a frame together with its envelope. Larger pieces are sent in slices.
 const WHOLE: usize = MAX_FRAME - 4096;
 
 /// The snapshots being served.
@@ -44,12 +44,12 @@ pub(super) struct Sources {
     served: BTreeMap<u64, Transfer>,
     /// Threads that may still run, also for closed snapshots.
     threads: Vec<JoinHandle<()>>,
-    /// The number of the last snapshot.
+    /// The serial number of the last snapshot.
     serial: u64,
     stop: Arc<AtomicBool>,
 }
 
-/// What each thread works with.
+/// The context that each sending thread gets a clone of.
 #[derive(Clone)]
 struct SourceParts {
     reader: Reader<RocksTables>,
@@ -63,14 +63,14 @@ struct SourceParts {
 struct Transfer {
     peer: MemberId,
     begun: Instant,
-    /// Pieces below this one were requested.
+    /// One past the highest piece number requested so far.
     asked: u64,
     questions: SyncSender<PiecesWanted>,
-    /// Its thread has ended.
+    /// Set when the sending thread has exited.
     ended: Arc<AtomicBool>,
 }
 
-/// Read the pieces `from .. from + count`.
+/// A request to read the pieces `from .. from + count`.
 struct PiecesWanted {
     from: u64,
     count: u64,
@@ -118,7 +118,7 @@ impl Sources {
         )
     }
 
-    /// The snapshot that was just made for this peer.
+    /// Returns the serial number of a snapshot that was just created for this peer and can be reused.
     fn hardly_read(&self, peer: MemberId) -> Option<u64> {
         let fresh = |served: &Transfer| served.asked <= HARDLY_READ && served.begun.elapsed() < FRESH;
         let mut served = self.served.iter();
@@ -127,11 +127,11 @@ impl Sources {
             .map(|(serial, _)| *serial)
     }
 
-    /// Freezes the present state, and replaces an earlier snapshot for the same peer.
+    /// Creates a snapshot of the current state for `peer`, replacing any earlier one for the same peer.
     fn begin(&mut self, peer: MemberId) -> Option<u64> {
         self.served.retain(|_, served| served.peer != peer);
         if self.served.len() >= MAX_SERVED {
-            info!(peer = %peer.node, served = self.served.len(), "a peer asks for a copy of the state, but the limit of copies at the same time is reached");
+            info!(peer = %peer.node, served = self.served.len(), "snapshot request rejected: too many concurrent snapshots");
             return None;
         }
         self.serial = self.serial.wrapping_add(1);
@@ -162,7 +162,7 @@ impl Sources {
                 Some(self.serial)
             }
             Err(error) => {
-                warn!(%error, "cannot start a thread that serves a copy of the state");
+                warn!(%error, "failed to start snapshot sender thread");
                 None
             }
         }
@@ -174,7 +174,7 @@ impl Drop for Sources {
         self.stop.store(true, Ordering::Relaxed);
         self.served.clear();
         for thread in self.threads.drain(..) {
-            // A panic of the thread has ended the process already.
+            // A panic in the thread has already aborted the process.
             let _ = thread.join();
         }
     }
@@ -195,13 +195,13 @@ impl SourceThread {
         if let Err(error) = self.serve(questions) {
             self.told
                 .guard
-                .met(&format!("the state cannot be read for node {}", self.peer.node), &error);
+                .met(&format!("cannot read a snapshot for node {}", self.peer.node), &error);
         }
         self.told.metrics.serving.dec();
         self.ended.store(true, Ordering::Relaxed);
     }
 
-    /// Serves pieces until the peer's requests stop or it starts again.
+    /// Serves pieces until the peer stops requesting them or starts a new snapshot.
     fn serve(&self, questions: &Receiver<PiecesWanted>) -> Result<(), TablesError> {
         let tables = self.told.reader.tables();
         let source = Source::new(tables.freeze(), self.told.origin.clone(), tables.rows(), PIECE_BYTES)?;
@@ -212,7 +212,7 @@ impl SourceThread {
         let mut slicer = Slicer::new(source, WHOLE);
         let begun = Instant::now();
         let mut bytes = 0;
-        info!(peer = %self.peer.node, slot = %snapshot.slot, "serving a copy of the state");
+        info!(peer = %self.peer.node, slot = %snapshot.slot, "sending snapshot to peer");
         while let Ok(PiecesWanted { from, count }) = questions.recv_timeout(IDLE) {
             for number in from..from.saturating_add(count) {
                 let Some(piece) = slicer.message(number)? else { break };
@@ -228,13 +228,13 @@ impl SourceThread {
                     last: piece.last,
                     payload: piece.payload,
                 };
-                // If the channel is closed, the node stops.
+                // A closed channel means that the node is stopping.
                 if self.told.driver.blocking_send(read).is_err() {
                     return Ok(());
                 }
             }
         }
-        info!(peer = %self.peer.node, slot = %snapshot.slot, bytes, seconds = begun.elapsed().as_secs(), "a served copy of the state is closed");
+        info!(peer = %self.peer.node, slot = %snapshot.slot, bytes, seconds = begun.elapsed().as_secs(), "outgoing snapshot closed");
         Ok(())
     }
 }

@@ -1,4 +1,4 @@
-//! All logs of the cluster, and whom their leaders hear (V3).
+//! Polls the leader of every log in the cluster for the members that currently vote (V3).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,34 +16,34 @@ use super::PATIENCE;
 use crate::calls::{Answer, Caller, KeyspaceVoters, Question};
 use crate::http::{Directory, Unserved};
 
-/// Timeout for a peer that asks the leaders on this node's behalf.
+/// The timeout for a peer that queries the leaders on this node's behalf.
 const PEER_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// This node's way to each log. Cheap to clone.
+/// This node's access to every log of the cluster. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Logs {
     /// This node.
     pub(crate) me: NodeId,
     pub(crate) default: Requests,
-    /// The state of `default`, which has the catalogue.
+    /// The state of `default`, which holds the keyspace catalogue.
     pub(crate) present: Arc<Present>,
     pub(crate) directory: Directory,
-    /// Asks other nodes about the keyspaces that this one does not serve.
+    /// Calls other nodes about the keyspaces that this node does not serve.
     pub(crate) caller: Caller,
 }
 
-/// A log cannot commit, or cannot elect a leader.
+/// A log lacks the quorum to commit or to elect a leader.
 #[derive(Debug, thiserror::Error)]
 #[error("{log} has no quorum of {phase} without {}", .unavailable.join(", "))]
 pub(crate) struct MissingQuorum {
     log: String,
     phase: Phase,
-    /// The names of the members that do not count.
+    /// The names of the members that are unavailable.
     unavailable: Vec<String>,
 }
 
 impl MissingQuorum {
-    /// V7: checks that these voters of the log with this name can commit and elect.
+    /// V7: checks that `voters` can commit and elect a leader. `log` is the name for the error message.
     pub(crate) fn check(log: &str, voters: &Voters) -> Result<(), MissingQuorum> {
         let Some(phase) = voters.missing_quorum() else {
             return Ok(());
@@ -57,21 +57,23 @@ impl MissingQuorum {
 }
 
 impl Logs {
-    /// Checks that every log can spare `node`.
+    /// Checks that every log keeps its quorums without `node`.
     pub(super) async fn judge(&self, leaves: &Leaves, node: NodeId) -> Result<(), Indispensable> {
-        // Most refusals come from `default`, and nodes that wait ask again and again: then no keyspace is troubled.
+        // Check `default` first. Most rejections come from it, and waiting nodes retry often, so this spares the
+        // keyspaces those queries.
         let mut hearings = vec![self.hear_default().await];
         self.count_as_running(node, &mut hearings);
         leaves.judge(node, &hearings)?;
         hearings.extend(self.hear_keyspaces().await);
         self.count_as_running(node, &mut hearings);
-        // Nobody can count on this node where it has failed.
+        // A keyspace that has failed on this node cannot depend on this node.
         let has_failed = |log: &str| matches!(self.directory.find(log), Some(Err(Unserved::Failed(_))));
         hearings.retain(|hearing| node != self.me || !has_failed(&hearing.log));
         leaves.judge(node, &hearings)
     }
 
-    /// A node that is down gets leave more easily (V2). One that has only been slow to answer its leader must not pass for down.
+    /// Counts `node` as running in each log where this node sees it voting. A node that is down gets a permit more
+    /// easily (V2), so a node that was only slow to respond to its leader must not be taken for down.
     fn count_as_running(&self, node: NodeId, hearings: &mut [Hearing]) {
         for hearing in hearings {
             let log = match hearing.log.as_str() {
@@ -86,14 +88,14 @@ impl Logs {
         }
     }
 
-    /// Every log, `default` first.
+    /// Polls the voters of every log. The result starts with `default`.
     pub(crate) async fn hear_all(&self) -> Vec<Hearing> {
         let mut hearings = vec![self.hear_default().await];
         hearings.extend(self.hear_keyspaces().await);
         hearings
     }
 
-    /// The first of these logs of which this node is a member, and whose leader would not get its vote.
+    /// Returns the first log of which this node is a member, but whose leader would not get its vote.
     pub(crate) fn first_without_own_vote<'h>(&self, hearings: &'h [Hearing]) -> Option<&'h Hearing> {
         hearings.iter().find(|hearing| {
             let mut configurations = hearing.configurations.iter();
@@ -101,7 +103,7 @@ impl Logs {
         })
     }
 
-    /// For a node that does not serve these keyspaces: who votes in those that this one serves.
+    /// Returns the voters of those keyspaces in `names` that this node serves, for a peer that does not serve them.
     pub(crate) async fn voters_of_served(&self, names: Vec<String>) -> BTreeMap<String, KeyspaceVoters> {
         let served = names
             .into_iter()
@@ -122,10 +124,10 @@ impl Logs {
         hear(DEFAULT.to_owned(), self.default.clone(), None).await
     }
 
-    /// In the order of their names.
+    /// Polls the voters of all keyspaces except `default`, sorted by name.
     async fn hear_keyspaces(&self) -> Vec<Hearing> {
         let Some(known) = self.present.keyspaces() else {
-            // Without the catalogue any log may need any member.
+            // Without the catalogue, any log might need any member, so report an unknown result.
             return vec![unanswered(DEFAULT.to_owned(), configurations(&self.default))];
         };
         let mut asked = JoinSet::new();
@@ -142,7 +144,7 @@ impl Logs {
         hearings
     }
 
-    /// Completes the hearings of keyspaces that this node does not serve, by asking its peers one after the other.
+    /// Fills in the voters of the keyspaces that this node does not serve, by calling its peers one after another.
     async fn hear_through_peers(&self, hearings: &mut [Hearing]) {
         let status = self.default.status();
         let members = status.newest().map_or(&[][..], |newest| &newest.configuration.members);
@@ -175,7 +177,8 @@ impl Logs {
     }
 }
 
-/// `listed` is the configuration in the catalogue, which may be newer than those of a node that is behind.
+/// Polls the voters of one log. `listed` is its configuration in the catalogue, which may be newer than what a lagging
+/// node knows.
 async fn hear(log: String, requests: Requests, listed: Option<Configuration>) -> Hearing {
     if requests.read_barrier(PATIENCE).await.is_err() {
         return unanswered(log, configurations(&requests).into_iter().chain(listed).collect());

@@ -1,16 +1,17 @@
-//! # Leave of absence: a node that is to stop asks first (rules V1 to V6)
+//! # Maintenance permits: a node gets permission before it stops (rules V1 to V6)
 //!
 //! ```text
-//! POST /v1/absence ─▶ read the list ─▶ each log's leader: whom it hears ─▶ judge ─▶ the log of default
-//!                          ▲                                                              │
-//!                          └──────────────── the list has changed meanwhile (V4) ◀────────┘
+//! POST /v1/maintenance ─▶ read the permits ─▶ poll each log's voters ─▶ check quorums ─▶ propose in default
+//!                               ▲                                                              │
+//!                               └────────────── the permits changed meanwhile (V4) ◀───────────┘
 //! ```
 //!
-//! Any node may be asked, about any node. List and judge are in `storage`; here are the questions and the clock.
+//! Any node can handle a request for any node. `storage` holds the list of permits and the quorum check; this module
+//! does the network queries and the timing.
 //!
-//! * `logs`: the questions to the leaders
-//! * `upkeep`: ends leaves, and tells the logs of them
-//! * [`pages`]: the requests of operators, at `/v1/absence`
+//! * `cluster_logs`: polls the leaders
+//! * `expiry`: ends permits, and publishes them to the logs
+//! * [`routes`]: the HTTP routes under `/v1/maintenance`
 
 mod logs;
 pub mod pages;
@@ -34,38 +35,39 @@ pub(crate) use logs::{Logs, MissingQuorum};
 /// Timeout for each step that needs a leader.
 const PATIENCE: Duration = Duration::from_secs(3);
 
-/// How often a request is judged while others change the list.
+/// How often a request is retried when other requests change the list of permits concurrently.
 const ATTEMPTS: usize = 5;
 
-/// The leaves of the cluster, as this node gives and ends them.
+/// Grants and ends the cluster's maintenance permits on this node.
 pub(crate) struct Absence {
     logs: Logs,
-    /// The slot of the first linearizable read of this process, or the chosen prefix of the log when it began to fetch a snapshot (V5).
+    /// The slot that marks the start of this process (V5): that of its first linearizable read, or the log's chosen
+    /// prefix when it began to fetch a snapshot.
     begun: OnceLock<Slot>,
     times: Mutex<Sightings>,
-    /// The nodes on leave, for every log of this node (V6).
+    /// Publishes the nodes in maintenance to every log of this node (V6).
     on_leave: watch::Sender<BTreeSet<NodeId>>,
     metrics: AbsenceMetrics,
 }
 
 #[derive(Default)]
 struct Sightings {
-    /// For each leave the slot of its grant, and when this process learned of that.
+    /// For each permit, the slot in which it was granted and when this process learned of it.
     learned: BTreeMap<NodeId, (u64, Instant)>,
-    /// The nodes that this one keeps refusing: the first time, and the last.
+    /// The nodes whose requests this node keeps rejecting, with the times of the first and the last rejection.
     refused: BTreeMap<NodeId, (Instant, Instant)>,
-    /// The log that was last reported as the reason why this node's own leave goes on.
+    /// The log that was last reported as the reason why this node's own permit is still active.
     awaited_log: Option<String>,
 }
 
-/// Why a request about a leave is not done.
+/// The reason why a maintenance request is rejected.
 #[derive(Debug)]
 enum Refused {
-    /// It makes no sense.
+    /// The request is invalid.
     Invalid(String),
     /// No member has that name.
     Unknown(String),
-    /// A member could not read the list.
+    /// A member's build may not be able to read the list of permits.
     Unrecordable(VersionError),
     /// The same request may succeed later.
     NotNow(String),
@@ -82,10 +84,11 @@ impl Absence {
         }
     }
 
-    /// Gives a node leave, or renews it.
+    /// Grants or renews a permit for `node`.
     async fn grant(&self, node: NodeId, seconds: u64, kind: LeaveKind) -> Result<(), Refused> {
         if self.known().is_none_or(|leaves| leaves.version == 0) {
-            builds::check(&self.logs.default.status(), LEAVES_SINCE, "leaves").map_err(Refused::Unrecordable)?;
+            builds::check(&self.logs.default.status(), LEAVES_SINCE, "maintenance permits")
+                .map_err(Refused::Unrecordable)?;
         }
         let granted = self.judge_and_record(node, seconds, kind).await;
         self.note_answer(node, granted.is_ok());
@@ -96,17 +99,18 @@ impl Absence {
         for _ in 0..ATTEMPTS {
             let leaves = self.current().await?;
             if let Some(used) = self.used_leave(&leaves).filter(|_| node == self.logs.me) {
-                // The earlier stop is over, so its leave must not spare this one from being judged.
-                self.end(Some(used), "the node has restarted, and asks again").await?;
+                // The earlier stop is over, so its permit must not exempt this request from the quorum check.
+                self.end(Some(used), "the node has restarted and requests a new permit")
+                    .await?;
                 continue;
             }
             if leaves.needs_judging(node, kind)
                 && let Err(reason) = self.logs.judge(&leaves, node).await
             {
-                // V5: two leaves that may not be used would block each other.
-                self.end(leaves.end(node), "it is refused now").await?;
+                // V5: withdraw any earlier permit, because two permits that cannot be used would block each other.
+                self.end(leaves.end(node), "its renewal was rejected").await?;
                 let withdrawn = if leaves.nodes.contains_key(&node) {
-                    "; its earlier leave is withdrawn"
+                    "; its earlier maintenance permit is withdrawn"
                 } else {
                     ""
                 };
@@ -115,17 +119,19 @@ impl Absence {
             if self.propose(leaves.grant(node, seconds, kind)).await? {
                 match kind {
                     LeaveKind::Forced => {
-                        warn!(%node, seconds, "a node gets leave, whether the cluster can spare it or not")
+                        warn!(%node, seconds, "maintenance permit forced without a quorum check")
                     }
-                    _ => info!(%node, seconds, ?kind, "a node gets leave"),
+                    _ => info!(%node, seconds, ?kind, "maintenance permit granted"),
                 }
                 return Ok(());
             }
         }
-        Err(Refused::NotNow("other nodes are asking at the same time".to_owned()))
+        Err(Refused::NotNow(
+            "other nodes are requesting permits at the same time".to_owned(),
+        ))
     }
 
-    /// The command that ends this node's leave, if that was for a stop before the start of this process (V5).
+    /// Returns the command that ends this node's permit, if the permit was for a stop before this process started (V5).
     fn used_leave(&self, leaves: &Leaves) -> Option<LeaveChange> {
         leaves.come_back(self.logs.me, *self.begun.get()?)
     }
@@ -134,38 +140,39 @@ impl Absence {
         if let Some(end @ LeaveChange::End { node, .. }) = end
             && self.propose(end).await?
         {
-            info!(%node, reason, "a leave ends");
+            info!(%node, reason, "maintenance permit ended");
         }
         Ok(())
     }
 
-    /// Whether the change has taken effect.
+    /// Proposes a change to the permits, and returns whether it took effect.
     async fn propose(&self, change: LeaveChange) -> Result<bool, Refused> {
         let applied = self.logs.default.propose(Command::Leave(change).encode(), PATIENCE);
         let applied = applied.await.map_err(without_default)?;
-        // A node that has got its leave hands over next, and must know of those before it.
+        // Publish at once: a node that got its permit transfers leadership next, and must know which other nodes are in
+        // maintenance.
         self.publish();
         Ok(applied.result == Ok(Reply::Leave { changed: true }))
     }
 
-    /// The list as this node has it, which may be an old one; `None` while it takes over a peer's state.
+    /// Returns this node's copy of the permits, which may be stale. Returns `None` while a snapshot is being installed.
     fn known(&self) -> Option<Arc<Leaves>> {
         self.logs.present.leaves()
     }
 
-    /// The list with every change that was acknowledged so far.
+    /// Returns the permits after a linearizable read, so with every acknowledged change.
     async fn current(&self) -> Result<Arc<Leaves>, Refused> {
         let slot = self.logs.default.read_barrier(PATIENCE).await;
         let slot = slot.map_err(without_default)?;
         self.begun.get_or_init(|| slot);
         self.publish();
         self.known()
-            .ok_or_else(|| Refused::NotNow("this node is taking over a peer's state".to_owned()))
+            .ok_or_else(|| Refused::NotNow("this node is installing a snapshot".to_owned()))
     }
 }
 
 fn without_default(failure: engine::requests::Failure) -> Refused {
     Refused::NotNow(format!(
-        "the keyspace default, which has the list of leaves, does not answer ({failure})"
+        "the keyspace default, which stores the maintenance permits, is unavailable ({failure})"
     ))
 }

@@ -1,8 +1,8 @@
-//! `/v1/absence`, at the port for operators.
+//! `/v1/maintenance` and its old name `/v1/absence`, on the admin port.
 //!
-//! * `GET`: the leaves ([`OnLeave`]), for every client
-//! * `POST`: asks for one ([`LeaveRequest`])
-//! * `DELETE /v1/absence/NAME`: ends one
+//! * `GET` lists the permits ([`PermitStatus`]), for any client
+//! * `POST` requests a permit ([`PermitRequest`])
+//! * `DELETE /v1/maintenance/NAME` ends a permit
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,42 +22,42 @@ use tokio::time::timeout;
 use super::{Absence, Refused};
 use crate::http::{Pages, drain, for_operators};
 
-/// The path of these pages.
+/// The path of these routes that nodes of every version serve.
 pub const PATH: &str = "/v1/absence";
 
 /// The standard name of [`PATH`]. The CLI keeps calling the old one, which nodes of every version serve.
 const STANDARD_PATH: &str = "/v1/maintenance";
 
-/// A node answers within this time.
+/// The time within which a node responds to a request for a permit.
 pub const ANSWERED_WITHIN: Duration = Duration::from_secs(20);
 
-/// The longest leave in seconds. A forgotten one must not hold upgrades back for ever.
+/// The maximum duration of a permit in seconds, so that a forgotten permit cannot block upgrades forever.
 const LONGEST: u64 = 24 * 3600;
 
-/// A request for leave.
+/// A request for a maintenance permit.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct LeaveRequest {
     /// The name or number of the node that is to stop.
     pub node: String,
-    /// How long it may be away.
+    /// How long the node may be down, in seconds.
     pub seconds: u64,
-    /// Whether it gets leave although a log needs it.
+    /// Whether to grant the permit even if a log needs the node. Also accepted as `force`.
     #[serde(default, alias = "force")]
     pub anyway: bool,
-    /// Whether it stops without asking again.
+    /// Whether the node will stop without renewing the permit first.
     #[serde(default)]
     pub taken: bool,
 }
 
-/// A leave.
+/// An active maintenance permit.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct OnLeave {
-    /// The name of its node.
+    /// The name of the node.
     pub node: String,
-    /// Its remaining time.
+    /// The remaining time of the permit.
     pub seconds_left: u64,
-    /// How firm it is.
+    /// How the permit was obtained, and so whether it can still be withdrawn.
     pub kind: LeaveKind,
 }
 
@@ -72,7 +72,7 @@ pub(crate) fn router(absence: Arc<Absence>, pages: &Arc<Pages>) -> Router {
     leaves.merge(drain::intent_router(pages))
 }
 
-/// Without a quorum it is the list that this node knows.
+/// Lists the permits. Without a quorum, it falls back to this node's own copy.
 async fn list(State(absence): State<Arc<Absence>>) -> Json<Value> {
     let current = timeout(Duration::from_secs(1), absence.current()).await;
     let leaves = current.ok().and_then(Result::ok).or_else(|| absence.known());
@@ -86,7 +86,7 @@ async fn ask(State(absence): State<Arc<Absence>>, Json(request): Json<LeaveReque
     let seconds = request.seconds;
     if !(1..=LONGEST).contains(&seconds) {
         return Err(Refused::Invalid(format!(
-            "a leave lasts from 1 to {LONGEST} seconds, not {seconds}. Ask again to renew it"
+            "a maintenance permit lasts from 1 to {LONGEST} seconds, not {seconds}. Repeat the request to renew it"
         )));
     }
     let kind = match (request.anyway, request.taken) {
@@ -98,30 +98,30 @@ async fn ask(State(absence): State<Arc<Absence>>, Json(request): Json<LeaveReque
     let granted = timeout(ANSWERED_WITHIN, absence.grant(NodeId(member.node), seconds, kind)).await;
     granted.map_err(|_elapsed| Refused::NotNow("the leaders have not answered in time".to_owned()))??;
     let shown = absence.known().and_then(|leaves| absence.show(&leaves, &member));
-    let shown = shown.ok_or_else(|| Refused::NotNow("its leave has been ended at once".to_owned()))?;
+    let shown = shown.ok_or_else(|| Refused::NotNow("the permit was ended right after it was granted".to_owned()))?;
     Ok(Json(shown))
 }
 
 async fn end(State(absence): State<Arc<Absence>>, Path(node): Path<String>) -> Result<Json<Value>, Refused> {
     let node = NodeId(absence.member(&node)?.node);
     let end = absence.current().await?.end(node);
-    absence.end(end, "an operator ends it").await?;
+    absence.end(end, "ended by an administrator").await?;
     Ok(Json(json!({ "outcome": "done" })))
 }
 
 impl Absence {
-    /// The member with this name or number.
+    /// Returns the member with this name or number.
     fn member(&self, word: &str) -> Result<MemberStatus, Refused> {
         let status = self.logs.default.status();
         if status.members.is_empty() {
             return Err(Refused::NotNow(
-                "this node is starting, and knows no members yet".to_owned(),
+                "this node is starting and does not know the members yet".to_owned(),
             ));
         }
         let is_meant = |member: &&MemberStatus| member.name == word || word.parse() == Ok(member.node);
         status.members.iter().find(is_meant).cloned().ok_or_else(|| {
             let names: Vec<&str> = status.members.iter().map(|member| member.name.as_str()).collect();
-            Refused::Unknown(format!("{word} is no member; the members are {}", names.join(", ")))
+            Refused::Unknown(format!("{word} is not a member; the members are {}", names.join(", ")))
         })
     }
 

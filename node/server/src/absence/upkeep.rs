@@ -1,4 +1,4 @@
-//! The time of leaves, their ends (V5), and the news of them for logs and metrics.
+//! The background task that times and ends maintenance permits (V5), and publishes them to the logs and the metrics.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, MutexGuard, PoisonError};
@@ -13,14 +13,14 @@ use tracing::info;
 
 use super::{Absence, Refused, Sightings};
 
-/// How often the list is looked at.
+/// How often the permits are checked.
 const ROUND: Duration = Duration::from_millis(250);
 
-/// A node that has not been refused for this long waits no more.
+/// A node no longer counts as waiting for a permit after this long without a rejected request.
 const GIVEN_UP: Duration = Duration::from_secs(60);
 
 impl Absence {
-    /// Ends with the runtime.
+    /// Runs until the runtime shuts down.
     pub(crate) async fn keep(self: Arc<Self>) {
         let news = async {
             loop {
@@ -31,7 +31,7 @@ impl Absence {
         };
         let ends = async {
             loop {
-                // What fails is tried again in the next round.
+                // A failed step is retried in the next iteration.
                 let _ = self.end_what_is_over().await;
                 sleep(ROUND).await;
             }
@@ -39,7 +39,8 @@ impl Absence {
         tokio::join!(news, ends);
     }
 
-    /// A first read waits for the whole snapshot. A leave that is granted meanwhile is for a stop that is yet to come, and must outlast it.
+    /// Records the start slot early if this process begins by fetching a snapshot, because its first read would wait
+    /// for the whole transfer. A permit granted meanwhile is for a future stop, and must not be ended as used.
     fn note_start_before_snapshot(&self) {
         let status = self.logs.default.status();
         if status.catching_up.is_some() && status.is_led() {
@@ -55,9 +56,9 @@ impl Absence {
         let status = self.logs.default.status();
         for (node, leave) in leaves.nodes.iter().filter(|_| status.role == Role::Leader) {
             if status.member(node.0).is_none() {
-                self.end(leaves.end(*node), "the node is no member any more").await?;
+                self.end(leaves.end(*node), "the node is no longer a member").await?;
             } else if self.left(*node, leave).is_zero() {
-                self.end(leaves.end(*node), "its time is over").await?;
+                self.end(leaves.end(*node), "the permit expired").await?;
             }
         }
         let back = self.used_leave(&leaves);
@@ -71,7 +72,7 @@ impl Absence {
                 if self.times().awaited_log.replace(log.clone()).as_ref() != Some(log) {
                     info!(
                         keyspace = log,
-                        "the leave of this node goes on until it votes in every keyspace"
+                        "maintenance permit stays active until this node votes in every keyspace"
                     );
                 }
             }
@@ -79,7 +80,7 @@ impl Absence {
         Ok(())
     }
 
-    /// The remaining time of a leave, counted from when this process learned of it.
+    /// Returns the remaining time of a permit, counted from when this process learned of it.
     pub(super) fn left(&self, node: NodeId, leave: &Leave) -> Duration {
         let mut times = self.times();
         let learned = times.learned.entry(node).or_insert((0, Instant::now()));
@@ -89,7 +90,7 @@ impl Absence {
         Duration::from_secs(leave.seconds).saturating_sub(learned.1.elapsed())
     }
 
-    /// Notes the answer to a request for leave.
+    /// Records whether a request for a permit was granted, for the wait metric.
     pub(super) fn note_answer(&self, node: NodeId, is_granted: bool) {
         let (refused, now) = (&mut self.times().refused, Instant::now());
         if is_granted {
@@ -99,7 +100,7 @@ impl Absence {
         }
     }
 
-    /// Starts the clocks of new leaves, and tells logs and metrics of the list.
+    /// Starts the timers of new permits, and publishes the permits to the logs and the metrics.
     pub(super) fn publish(&self) {
         let Some(leaves) = self.known() else { return };
         for (node, leave) in &leaves.nodes {
@@ -111,7 +112,8 @@ impl Absence {
         self.metrics.update(&leaves, self.longest_wait(&leaves));
     }
 
-    /// Forgets the nodes that neither have leave nor wait for it.
+    /// Returns the longest current wait for a permit. Also forgets the nodes that neither have a permit nor wait for
+    /// one.
     fn longest_wait(&self, leaves: &Leaves) -> Duration {
         let mut times = self.times();
         times.learned.retain(|node, _| leaves.nodes.contains_key(node));

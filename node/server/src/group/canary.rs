@@ -1,10 +1,11 @@
-//! A write that changes nothing, now and then, through everything that a client's write goes through.
+//! The canary: a periodic no-op write that takes the same path as a client's write.
 //!
-//! A cluster without clients that write would not notice that it cannot write. The canary is a transaction without operations: it is proposed,
-//! chosen, synced and applied, and leaves revision and keys as they are. It answers for this node, so a node that is not
-//! ready for clients is not asked.
+//! Without it, a cluster that no client writes to would not notice that it cannot write. The canary is an empty
+//! transaction: it is proposed, chosen, synced and applied, but changes neither the revision nor any key. It measures
+//! what this node's clients would see, so a node that is not ready skips it.
 //!
-//! Where a log is read everywhere, each write makes reads wait. So only its leader asks there, and only when nothing was written for long.
+//! With local reads enabled, every write delays reads. In that case only the leader writes the canary, and only after a
+//! long time without writes.
 
 use std::time::{Duration, Instant};
 
@@ -17,10 +18,10 @@ use tokio::sync::watch;
 use tokio::time::{MissedTickBehavior, interval};
 use tracing::debug;
 
-/// For how long a log that is read everywhere must have been without a write.
+/// How long a log with local reads must have had no write before the canary runs.
 const QUIET: Duration = Duration::from_secs(30);
 
-/// Runs until `stop` turns true. `every` zero: never asks.
+/// Writes the canary at the interval `every` until `stop` becomes true. An interval of zero disables it.
 pub(super) async fn run(
     every: Duration,
     patience: Duration,
@@ -54,7 +55,7 @@ pub(super) async fn run(
         tokio::select! {
             _ = stop.wait_for(|stop| *stop) => return,
             result = asked => if let Err(failure) = result {
-                debug!(%failure, "the canary was not written");
+                debug!(%failure, "canary write failed");
             },
         }
     }

@@ -13,18 +13,19 @@ use tracing::warn;
 /// The file in the log's directory. It holds the difference in parts per million.
 const FILE_NAME: &str = "CLOCK";
 
-/// The difference that an earlier core of this log has found. All logs share the node's clock, so that of `default` counts as well.
+/// Loads the difference that an earlier core of this log measured. All logs share the node's clock, so the value of
+/// `default` is the fallback.
 pub(super) fn load(settings: &Settings) -> Option<i64> {
     let read = |dir: &Path| fs::read_to_string(dir.join(FILE_NAME)).ok()?.trim().parse().ok();
     read(&settings.data_dir).or_else(|| read(settings.node_dir()))
 }
 
-/// Keeps the file in `dir` up to date until the driver ends.
+/// Keeps the file in `dir` up to date until the driver exits.
 pub(super) async fn persist(dir: PathBuf, mut differences: watch::Receiver<Option<i64>>) {
     loop {
         let (dir, difference) = (dir.clone(), *differences.borrow_and_update());
         if let Ok(Err(error)) = spawn_blocking(move || store(&dir, difference)).await {
-            warn!(%error, file = FILE_NAME, "cannot store the result of the clock comparison");
+            warn!(%error, file = FILE_NAME, "failed to persist clock drift");
         }
         if differences.changed().await.is_err() {
             return;

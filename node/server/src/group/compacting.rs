@@ -1,7 +1,7 @@
-//! Compacting without being asked to: the leader proposes what the settings say.
+//! Automatic compaction: the leader proposes compactions according to the settings.
 //!
-//! Every node notes how old revisions are, so that the next leader knows it. A command that is no longer needed,
-//! because a client or an earlier leader has compacted meanwhile, is refused by the state machine and does no harm.
+//! Every node tracks the age of revisions, so that a new leader knows it too. If a client or an earlier leader has
+//! already compacted further, the state machine rejects the command, which is harmless.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -18,13 +18,13 @@ use tokio::sync::watch;
 use tokio::time::{MissedTickBehavior, interval};
 use tracing::{info, warn};
 
-/// Most moments that are remembered: what is kept by age is known to a thousandth of that age.
+/// The maximum number of samples, so that age-based retention is accurate to a thousandth of the age.
 const MOMENTS: u32 = 1000;
 
-/// Which revision the store may be compacted at.
+/// Decides at which revision the store may be compacted.
 struct Schedule {
     keep: Keep,
-    /// At these moments the store had these revisions, oldest first; not more than are needed.
+    /// Samples of the store's revision over time, oldest first. Samples that are no longer needed are dropped.
     moments: VecDeque<(Time, i64)>,
 }
 
@@ -36,7 +36,7 @@ impl Schedule {
         }
     }
 
-    /// Records the present revision; returns the revision at which the store may be compacted, if there is one.
+    /// Records the current revision. Returns the revision at which the store may be compacted, if any.
     fn look(&mut self, now: Time, revision: i64) -> Option<i64> {
         let due = match self.keep {
             Keep::Everything => None,
@@ -45,7 +45,7 @@ impl Schedule {
                 self.note(now, revision, age);
                 let old = |(at, _): &(Time, i64)| *at + age <= now;
                 let count = self.moments.iter().take_while(|moment| old(moment)).count();
-                // The last of the old entries has the revision of `age` ago. Earlier entries are not needed again.
+                // The newest of the old samples has the revision from `age` ago. Earlier samples are no longer needed.
                 self.moments.drain(..count.saturating_sub(1));
                 self.moments
                     .front()
@@ -64,7 +64,7 @@ impl Schedule {
     }
 }
 
-/// Runs until `stop` turns true.
+/// Runs until `stop` becomes true.
 pub(super) async fn run(
     settings: Compaction,
     clock: Clock,
@@ -96,11 +96,11 @@ pub(super) async fn run(
         let command = Command::Compact(Compact { revision });
         share.count_write();
         match requests.propose(command.encode(), patience).await {
-            Ok(Applied { result: Ok(_), .. }) => info!(revision, "the store is compacted, as the settings say"),
+            Ok(Applied { result: Ok(_), .. }) => info!(revision, "automatic compaction complete"),
             Ok(Applied {
                 result: Err(reason), ..
-            }) => info!(revision, %reason, "the store was compacted already"),
-            Err(failure) => warn!(revision, %failure, "the store could not be compacted; it will be tried again"),
+            }) => info!(revision, %reason, "automatic compaction skipped"),
+            Err(failure) => warn!(revision, %failure, "automatic compaction failed, will retry"),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The node's data folder: opened, or made on a first start.
+//! Opens the node's data directory, or creates it on the first start.
 
 use std::io;
 use std::path::Path;
@@ -20,10 +20,11 @@ use tracing::{info, warn};
 
 use super::options::identity;
 
-/// Disk space that the log of a further keyspace reserves at once: there may be many, and most are small.
+/// The disk space that the journal of a keyspace other than `default` preallocates at a time. It is small, because
+/// there may be many keyspaces.
 const KEYSPACE_LOG_BYTES: u64 = 4 << 20;
 
-/// Opens what is there, or makes it if this is a first start.
+/// Opens the store, and creates it first if this is a first start.
 pub(crate) fn open(
     settings: &Settings,
     me: MemberId,
@@ -37,25 +38,24 @@ pub(crate) fn open(
     admits_start()?;
     let found = Store::found(dir);
     if let (Content::Something, Some(document)) = (found, &settings.invitation) {
-        warn!(document = %document.display(), "this node has its data and needs the document of `join` no more: take it away, for on \
-              another empty disk this node would begin the same life again and vote on what it has forgotten");
+        warn!(document = %document.display(), "join document is no longer needed, remove it: on another empty disk it would reuse this incarnation, and the node would vote after forgetting its promises");
     }
     match (found, bootstrap || settings.introduced.is_some()) {
         (Content::Something, _) if bootstrap => {
             return Err(Failure(format!(
-                "{} holds a node's data already: leave out --bootstrap to start that node again",
+                "{} already holds a node's data: omit --bootstrap to start that node again",
                 dir.display()
             )));
         }
         (found @ (Content::Nothing | Content::HalfMade | Content::Strangers), true) => {
             if found == Content::HalfMade {
-                info!(dir = %dir.display(), "the making of the data folder was interrupted: it is made again");
+                info!(dir = %dir.display(), "creation of the data directory was interrupted, recreating it");
             }
-            Store::create(dir, &identity).map_err(during("cannot make the data folder"))?;
+            Store::create(dir, &identity).map_err(during("cannot create the data directory"))?;
         }
         (Content::Nothing | Content::Strangers, false) => {
             return Err(Failure(format!(
-                "there is no data in {}. If its volume is not mounted or `data_dir` is wrong, correct that. If this is a founder of a new \
+                "there is no data in {}. If its volume is not mounted or `data_dir` is wrong, correct that. If this is an initial member of a new \
                  cluster, start it with --bootstrap. If its disk was lost, it must not vote again under its old identity: it would have forgotten what it promised. {}",
                 dir.display(),
                 readmission(me.node)
@@ -71,10 +71,11 @@ pub(crate) fn open(
         told.journal.log_block_bytes = KEYSPACE_LOG_BYTES;
     }
     let store = Store::open(dir, &identity, told, hooks, registry).map_err(|error| refusal(settings, &error))?;
-    // Behind the making of the folder, so that what lies in it is a node's; before anything is promised.
+    // This must come after the directory is created, so that the files in it belong to a node, and before the node
+    // promises anything.
     settings
         .keep_beginning()
-        .map_err(during("cannot write down in the data folder what the node began with"))?;
+        .map_err(during("cannot store the initial configuration in the data directory"))?;
     let newest = store.recovered.configurations.as_ref().map(Configurations::newest);
     if let Some(remark) = settings.without_effect(newest) {
         warn!("{remark}");
@@ -82,7 +83,8 @@ pub(crate) fn open(
     Ok(store)
 }
 
-/// Refuses a data directory that this process cannot use: without access, a directory looks empty, as if its disk were lost.
+/// Rejects a data directory that this process cannot access. Such a directory would look empty, as if its disk were
+/// lost.
 fn check_access(dir: &Path) -> Result<(), Failure> {
     for place in [dir.to_owned(), dir.join("journal"), dir.join("state")] {
         match access(&place, Access::READ_OK | Access::WRITE_OK | Access::EXEC_OK) {
@@ -102,7 +104,8 @@ fn check_access(dir: &Path) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Why the store cannot be opened. The journal of a keyspace has another remedy than that of the node.
+/// Builds the error for a store that cannot be opened. A keyspace's journal needs different recovery steps than the
+/// node's.
 fn refusal(settings: &Settings, error: &StoreError) -> Failure {
     let found = match error {
         StoreError::Condemned { why, .. } => Some(why.as_str()),
@@ -121,17 +124,15 @@ fn refusal(settings: &Settings, error: &StoreError) -> Failure {
     })
 }
 
-/// The callbacks of the journal's thread: for durable writes they release the messages and notify the core.
+/// Returns the callbacks of the journal thread, which release the messages of durable writes and notify the core.
 pub(super) fn hooks(me: MemberId, outbound: Outbound, core: CoreSender, failed: mpsc::Sender<String>) -> Hooks {
     let itself = core.clone();
     Hooks {
         release: Box::new(move |envelopes| outbound.release(me, envelopes, &itself)),
         persisted: Box::new(move |write| core.send(Input::Persisted(write))),
         failed: Box::new(move |error| {
-            // Full means that another failure is being reported already.
-            let _ = failed.try_send(format!(
-                "the journal failed, so this node can promise nothing any more: {error}"
-            ));
+            // A full channel means that another failure is already being reported.
+            let _ = failed.try_send(format!("the journal failed, so this node can no longer vote: {error}"));
         }),
     }
 }

@@ -1,4 +1,4 @@
-//! A group's handles for clients and operators.
+//! The handles through which the rest of the node uses a group.
 
 use std::sync::Arc;
 
@@ -19,37 +19,37 @@ use tokio::sync::{mpsc, watch};
 use super::options;
 use super::state::LocalState;
 
-/// The access of clients, operators and caretakers of the disk to a group. It is there before the group runs, and stays valid when a
-/// peer's state takes the place of this node's. Cheap to clone.
+/// The handles through which the client API, the admin routes and the background threads use a group. They exist before
+/// the group runs, and stay valid when a snapshot replaces the state. Cheap to clone.
 #[derive(Clone)]
 pub struct Handles {
-    /// Takes what goes through the core.
+    /// Submits requests to the core.
     pub requests: Requests,
-    /// Admits the requests of clients.
+    /// Throttles and rate-limits client requests.
     pub share: Share,
-    /// Warns of slow ones.
+    /// Logs slow requests.
     pub slow_requests: Arc<SlowRequests>,
-    /// Reads what is applied.
+    /// Reads the applied state.
     pub state: Arc<dyn AppliedState>,
-    /// The leases of clients.
+    /// The client leases.
     pub leases: Leases,
     /// The watches.
     pub watches: Watches,
-    /// Leads to the state.
+    /// Gives access to the current state.
     pub present: Arc<Present>,
-    /// Hears of a state that is not whole.
+    /// Handles errors of the state.
     pub guard: StateGuard,
-    /// Counts what the core reports, and keeps the last commit.
+    /// Counts the core's events, and records the last commit.
     pub consensus: Arc<ConsensusMetrics>,
-    /// Up to which compacted revision old versions are gone.
+    /// The compacted revision up to which old versions have been garbage-collected.
     pub(super) swept: watch::Sender<i64>,
-    /// Turns true when the state is back where it was before this node started.
+    /// Becomes true when the state has caught up with what this node had applied before it started.
     pub(super) restored: watch::Sender<bool>,
 }
 
 impl Handles {
-    /// For a log that began with so many `members`, or has them now. `shut` turns true when clients are to go; what `failed` hears
-    /// ends the node. Needs the runtime.
+    /// Creates the handles of a log that has `members` members. `shut` becomes true when clients must disconnect, and a
+    /// message to `failed` stops the node. Must be called within the tokio runtime.
     #[must_use]
     pub fn new(
         settings: &Settings,
@@ -64,7 +64,7 @@ impl Handles {
         let known = requests.clone();
         let has_peers = move || match known.status().configurations.last() {
             Some(newest) => newest.configuration.members.len() > 1,
-            // Nothing is published yet.
+            // No status has been published yet.
             None => members > 1,
         };
         let guard = StateGuard::new(&settings.data_dir, has_peers, failed).of_keyspace(settings.keyspace_name());

@@ -1,4 +1,5 @@
-//! The janitor: flushes the state now and then, so that the journal can be trimmed and a restart replays little.
+//! The state flusher: periodically flushes the state, so that the journal can be trimmed and a restart has little to
+//! replay.
 
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant};
@@ -12,27 +13,28 @@ use storage::machine::{Flusher, Reader};
 use storage::tables::RocksTables;
 use tokio::sync::mpsc;
 
-/// How often the janitor looks while there is something to flush …
+/// How often the flusher checks while there are unflushed slots.
 const ROUND: Duration = Duration::from_millis(100);
-/// … and while there is not.
+/// How often the flusher checks while everything is flushed.
 const IDLE: Duration = Duration::from_secs(1);
 
-/// It flushes when the bytes that are not flushed reach this part of the store, within these bounds. Less takes less memory; but each flush
-/// leads to compactions, which cost more in a larger store.
+/// The state is flushed when the unflushed bytes reach the store's size divided by this number, clamped to
+/// [`FLUSH_BYTES_RANGE`]. Earlier flushes use less memory, but each flush causes compactions, which cost more in a
+/// larger store.
 const PART: u64 = 16;
 const MUCH: (u64, u64) = (4 << 20, 20 << 20);
 
-/// Nodes apply the same bytes. They flush after different amounts, up to twice as much, so that they do not flush at the same time and a
-/// phase-2 quorum seldom waits for a disk that is busy with it.
+/// The number of different flush thresholds, which go up to nearly twice the base value. All nodes apply the same
+/// bytes, so without this they would flush at the same time, and a phase 2 quorum would often wait for a busy disk.
 const STEPS: u64 = 4;
 
-/// Applied slots that are not flushed beyond which it flushes.
+/// The number of unflushed slots that triggers a flush.
 const MANY: u64 = 20_000;
 
-/// A state that changed is flushed after this time at the latest.
+/// The longest time for which a changed state stays unflushed.
 const LONG: Duration = Duration::from_secs(30);
 
-/// The janitor's thread. Dropping it lets it finish its round.
+/// The handle of the flusher thread. Dropping it stops the thread after its current flush.
 pub(super) struct Janitor {
     _worker: Worker,
 }
@@ -63,12 +65,12 @@ pub(super) fn start(
                     }
                 }
                 Err(error) => {
-                    guard.met("the state cannot be flushed", &error);
+                    guard.met("cannot flush the state", &error);
                     return;
                 }
             }
         }
     };
-    let worker = Worker::start("janitor", work).map_err(during("cannot start the janitor"))?;
+    let worker = Worker::start("janitor", work).map_err(during("cannot start the state flusher"))?;
     Ok(Janitor { _worker: worker })
 }

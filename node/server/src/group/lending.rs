@@ -1,7 +1,8 @@
-//! Reads at every node: the state of a log says whether it has them, and the core is told.
+//! Local reads: the state of a log records whether they are enabled, and this task passes that on to the core.
 //!
-//! Such a log has leases even if the settings have none, and a restarted node must know that before it promises anything (D4, D12). Its
-//! state may be behind then, or lost. So before the core is told for the first time, a file beside the journal says so for good.
+//! A log with local reads uses leases even if the settings disable them, and a restarted node must know that before it
+//! promises anything (D4, D12). At that point its state may be behind or lost. So a permanent marker file is written
+//! next to the journal before local reads are first enabled in the core.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,10 +17,10 @@ use tokio::task::spawn_blocking;
 use tokio::time::{MissedTickBehavior, interval};
 use tracing::{info, warn};
 
-/// The file in the log's folder.
+/// The name of the marker file in the log's directory.
 const MARK: &str = "LEASES";
 
-/// How often it looks.
+/// How often the setting in the state is checked.
 const ROUND: Duration = Duration::from_millis(500);
 
 pub(super) fn options(settings: &Settings) -> LendingOptions {
@@ -30,13 +31,13 @@ pub(super) fn options(settings: &Settings) -> LendingOptions {
             ..usual.lease
         },
         farthest: settings.farthest_reader,
-        // In doubt, it has.
+        // If the file cannot be checked, assume that leases were granted.
         has_lent: settings.data_dir.join(MARK).try_exists().unwrap_or(true),
         ..usual
     }
 }
 
-/// Tells the core where reads are served, whenever that changes. Ends with the core.
+/// Notifies the core whenever local reads are enabled, disabled or changed. Runs until the core stops.
 pub(super) async fn run(settings: Arc<Settings>, reader: Reader<RocksTables>, core: mpsc::Sender<Input>) {
     let mut told = None;
     let mut has_warned = false;
@@ -52,7 +53,7 @@ pub(super) async fn run(settings: Arc<Settings>, reader: Reader<RocksTables>, co
             && let Err(error) = mark(&settings).await
         {
             if !std::mem::replace(&mut has_warned, true) {
-                warn!(%error, file = MARK, "this node grants no leases for reads until it can write that file");
+                warn!(%error, file = MARK, "cannot write marker file, not granting read leases until it is written");
             }
             continue;
         }
@@ -61,8 +62,8 @@ pub(super) async fn run(settings: Arc<Settings>, reader: Reader<RocksTables>, co
         }
         told = write_within;
         match write_within {
-            Some(write_within) => info!(?write_within, "this log is read at every node"),
-            None => info!("this log is read at its leader"),
+            Some(write_within) => info!(?write_within, "local reads enabled"),
+            None => info!("local reads disabled, reads go through the leader"),
         }
     }
 }

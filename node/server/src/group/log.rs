@@ -1,4 +1,4 @@
-//! What a log keeps while its journal is open, whichever state it works on.
+//! The parts of a log that live as long as its journal is open, across replacements of its state.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -23,32 +23,32 @@ use tracing::info;
 use super::run::Run;
 use super::{Handles, NodeParts, options};
 
-/// An open log: what all its runs work with.
+/// An open log: everything that its successive [`GroupRun`]s share.
 pub(super) struct Log {
     pub(super) settings: Arc<Settings>,
-    /// This node with the incarnation of its disk.
+    /// This node's number and the incarnation of its disk.
     pub(super) me: MemberId,
     pub(super) node: NodeParts,
     pub(super) handles: Handles,
     pub(super) journal: Arc<Journal>,
-    /// The way from the journal to the core.
+    /// The channel from the journal to the current core.
     pub(super) core: CoreSender,
-    /// Hears of a journal that is not whole.
+    /// Handles errors of the journal.
     pub(super) journal_guard: JournalGuard,
     /// The scrub's progress and faults.
     pub(super) scrub: Arc<ScrubProgress>,
-    /// The room on the disk, in numbers.
+    /// The disk usage in bytes.
     pub(super) space: watch::Receiver<Space>,
-    /// The room on the disk, as the core wants to know it.
+    /// The level of free disk space, for the core.
     pub(super) space_level: watch::Receiver<DiskSpace>,
     pub(super) metrics: Metrics,
-    /// Turns true when the group is to stop.
+    /// Becomes true when the group must stop.
     pub(super) halt: watch::Receiver<bool>,
-    /// A message here ends the node.
+    /// A message on this channel stops the node.
     pub(super) failed: mpsc::Sender<String>,
 }
 
-/// Registered once, for all runs.
+/// The metrics of a log, which are registered once for all its runs.
 pub(super) struct Metrics {
     pub(super) watches: WatchMetrics,
     pub(super) sweeps: SweepMetrics,
@@ -70,34 +70,32 @@ impl Metrics {
 }
 
 impl Log {
-    /// Runs until it must stop, one run after another. Then its data in memory are on the disk.
-    ///
-    /// # Errors
-    /// [`Failure`]: the node must stop.
+    /// Serves the log until it must stop, and starts a new run after each snapshot installation. Flushes the state
+    /// before it returns. After an error the node must stop.
     pub(super) async fn serve(self, mut run: Run) -> Result<(), Failure> {
         loop {
             let Ended { ending, frames } = run.ended().await?;
             let Ending::Install(slot) = ending.map_err(|error| Failure(error.to_string()))? else {
                 return run.end(|| self.handles.present.end()).await.map(drop);
             };
-            info!(%slot, "a peer's state is staged: it takes the place of this node's");
+            info!(%slot, "installing snapshot");
             let begun = Instant::now();
             run.say_away();
             let watches = run.end(|| self.handles.present.leave()).await?;
             let (machine, recovered) = block_in_place(|| self.reopen())?;
             run = Run::begin(&self, machine, recovered, frames, watches)?;
-            info!(took = ?begun.elapsed(), "this node goes on with the peer's state");
+            info!(took = ?begun.elapsed(), "resumed from installed snapshot");
         }
     }
 
-    /// Opens the state again, which must be closed.
+    /// Reopens the state, which must be closed.
     fn reopen(&self) -> Result<(Machine<RocksTables>, Recovered), Failure> {
         let (dir, identity) = (&self.settings.data_dir, options::identity(&self.settings, self.me));
-        // The last core's writes are durable, and nothing depends on them any more.
+        // Wait until the previous core's writes are durable, so that nothing depends on them any more.
         self.journal.rest();
         let opened = Store::open_state(dir, &identity, StoreSettings::default(), &self.journal);
-        let opened = opened.map_err(during("cannot open the state again"))?;
-        // Slots below the new state are trimmed, so that no check misses them.
+        let opened = opened.map_err(during("cannot reopen the state"))?;
+        // Wait until the slots below the new state are trimmed, so that no check reports them as missing.
         self.journal.rest();
         Ok(opened)
     }

@@ -1,17 +1,18 @@
-//! A group: one log, as this node takes part in it.
+//! A group: one log, and everything that this node runs for it.
 //!
 //! ```text
-//! Group ─┬─ Log ─┬─ NodeParts   clock, transport, signs to stop       once for all logs of the node
-//!        │       └─ Handles     requests, state, leases, watches      for clients and operators
-//!        └─ Run                 core and driver, applier, sweeps, …   from the opening of a state to its closing
+//! Group ─┬─ OpenLog ─┬─ NodeParts      clock, transport, stop signals     shared by all logs of the node
+//!        │           └─ GroupHandles   requests, state, leases, watches   used by the client API and admin routes
+//!        └─ GroupRun                   core, driver, applier, GC, …       lives from opening a state to closing it
 //! ```
 //!
-//! All parts that exist once for each log are here, and start and stop together. The `Log` has what lasts as long as the journal is
-//! open, and lends it to one `Run` after another. The [`Group`] is the node's hold on both, and on the threads that check the disk.
+//! All parts that exist once per log are here, and they start and stop together. `OpenLog` holds what lives as long as
+//! the journal is open, and shares it with one `GroupRun` after another. The [`Group`] is the node's handle to both,
+//! and to the threads that check the disk.
 //!
-//! A group that has fetched a peer's state (C3) ends its run, opens its state again, which installs the fetched one, and begins
-//! another run, as after a crash. The handles stay as they are. Requests that arrive meanwhile wait, unfinished reads are
-//! repeated, and watches continue from the new state.
+//! A group that has fetched a snapshot (C3) ends its run and reopens its state, which installs the snapshot. Then it
+//! starts another run, as after a crash. The handles stay valid. Requests that arrive meanwhile wait, unfinished reads
+//! are repeated, and watches continue from the new state.
 
 mod canary;
 mod clock_difference;

@@ -1,4 +1,4 @@
-//! Moving house: a log says in which region it is at home, and is led from there if it can be.
+//! Keeps the leader of a log in the log's home region, if that is possible.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,10 +15,11 @@ use tokio::sync::mpsc;
 use tokio::time::{MissedTickBehavior, interval};
 use tracing::{info, warn};
 
-/// How often it looks.
+/// How often the home region is checked.
 const ROUND: Duration = Duration::from_secs(1);
 
-/// Tells the core when the log or this node moves. A leader elsewhere then hands over at once. Ends with the core.
+/// Updates the core's reluctance when the home region or this node's region changes. After a move, a leader outside the
+/// new home transfers leadership at once. Runs until the core stops.
 pub(super) async fn run(
     settings: Arc<Settings>,
     reader: Reader<RocksTables>,
@@ -49,12 +50,12 @@ pub(super) async fn run(
     }
 }
 
-/// The region of this node, which an operator may have changed since its start.
+/// Returns this node's region, which an administrator may have changed since the node started.
 fn region_of(status: &NodeStatus) -> &str {
     status.member(status.node).map_or(&status.region, |me| &me.region)
 }
 
-/// Whether this node leads a log whose home has no member any more.
+/// Returns whether this node leads a log whose home region no longer has any member.
 fn is_homeless(status: &NodeStatus, home: &str) -> bool {
     let mut members = status
         .configurations
@@ -63,10 +64,11 @@ fn is_homeless(status: &NodeStatus, home: &str) -> bool {
     !home.is_empty() && status.role == Role::Leader && status.healthy && members.all(|member| member.region != home)
 }
 
-/// A keyspace is at home from now on where it is led, and `default` nowhere, as at first. What fails is tried again in the next round.
+/// Replaces a home region that has no members. A keyspace gets the leader's region, and `default` gets none, as at the
+/// beginning. A failure is retried in the next iteration.
 async fn settle_here(settings: &Settings, reader: &Reader<RocksTables>, requests: &Requests) {
     let patience = settings.timing.request_timeout;
-    // An operator may just have moved it.
+    // Read the latest state, because an administrator may just have moved the keyspace.
     let is_current = requests.read_barrier(patience).await.is_ok();
     let (status, known) = (requests.status(), reader.keyspaces());
     let left = settings.home(&known.home);
@@ -81,12 +83,12 @@ async fn settle_here(settings: &Settings, reader: &Reader<RocksTables>, requests
         warn!(
             left,
             home = region,
-            "the home of this log has no member any more; `synod keyspace move` chooses another"
+            "home region has no members left, changed it; use `synod keyspace move` to choose another"
         );
     }
 }
 
-/// Has the nearest voter there lead, if this node does and is elsewhere.
+/// If this node leads from outside `home`, transfers leadership to the nearest voter there.
 async fn hand_over(requests: &Requests, home: &str) {
     let status = requests.status();
     if status.role != Role::Leader || region_of(&status) == home {
@@ -101,8 +103,10 @@ async fn hand_over(requests: &Requests, home: &str) {
     });
     for member in able {
         match requests.hand_over(Some(NodeId(member.node)), HAND_OVER).await {
-            Ok(to) => return info!(%to, home, "this log is led from its new home"),
-            Err(stayed) => warn!(to = member.node, home, reason = %stayed, "this log is not led from its new home yet"),
+            Ok(to) => return info!(%to, home, "leadership transferred to new home region"),
+            Err(stayed) => {
+                warn!(to = member.node, home, reason = %stayed, "leadership transfer to new home region failed")
+            }
         }
     }
 }

@@ -11,25 +11,25 @@ use transport::Transport;
 
 use super::Switch;
 
-/// What a node has once, for all its logs. Cheap to clone.
+/// The parts that exist once per node and are shared by all its logs. Cheap to clone.
 #[derive(Clone)]
 pub struct NodeParts {
     /// The node's clock.
     pub clock: Clock,
-    /// Talks to peers.
+    /// The connections to peers.
     pub transport: Transport,
-    /// Its peers.
+    /// The peers of all logs.
     pub neighbours: Neighbours,
-    /// Their builds.
+    /// The wire versions of the peers.
     pub builds: Builds,
-    /// Where the frames of peers come out.
+    /// Routes frames from peers to their logs.
     pub switch: Switch,
-    /// Whether the node is drained.
+    /// Whether the node is being drained.
     pub draining: watch::Receiver<bool>,
-    /// The nodes on leave.
+    /// The nodes in maintenance.
     pub on_leave: watch::Receiver<BTreeSet<NodeId>>,
-    /// Turns true when clients are to go.
+    /// Becomes true when clients must disconnect.
     pub shut: watch::Receiver<bool>,
-    /// Turns true when the node is about to stop.
+    /// Becomes true when the node is about to stop.
     pub stopping: watch::Receiver<bool>,
 }

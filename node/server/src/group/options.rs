@@ -1,4 +1,4 @@
-//! From settings to what a group is told.
+//! Derives the options of a group from the settings.
 
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::time::Duration;
@@ -10,24 +10,24 @@ use settings::restored::FOR_RESTORE;
 use status::NodeStatus;
 use storage::journal::Identity;
 
-/// E6: most bytes that wait for the journal, and for the state machine: twice what a leader may have in flight, within these limits. The
-/// journal's own bound is beyond them.
+/// E6: the bounds on how many bytes may wait for the journal, and for the state machine. Within them, the limit is
+/// twice what a leader may have in flight. The journal's own limit is higher.
 const BACKLOG_BYTES: (usize, usize) = (128 << 20, 512 << 20);
 
-/// Entries are trimmed as soon as they have so many bytes.
+/// Log entries are trimmed once this many bytes can be removed.
 const TRIM_BYTES: u64 = 4 << 20;
 
-/// A number that no other process draws, for all practical purposes.
+/// Returns a random number, which for all practical purposes is unique among processes.
 pub(crate) fn draw() -> u64 {
     RandomState::new().build_hasher().finish()
 }
 
-/// Microseconds since 1970, by a clock that may be wrong.
+/// Returns the Unix time in microseconds. The wall clock may be wrong.
 pub(super) fn wall_clock() -> u64 {
     u64::try_from(since_1970().as_micros()).unwrap_or(u64::MAX / 2)
 }
 
-/// The owner of the data folder.
+/// Returns the identity of the data directory's owner.
 pub(crate) fn identity(settings: &Settings, me: MemberId) -> Identity {
     Identity {
         cluster: settings.cluster.clone(),
@@ -37,7 +37,7 @@ pub(crate) fn identity(settings: &Settings, me: MemberId) -> Identity {
     }
 }
 
-/// For a log that is at home in the region `home`.
+/// Returns the core's options for a log whose home region is `home`.
 pub(super) fn options(settings: &Settings, me: MemberId, boot: u64, home: &str) -> Options {
     let (timing, limits) = (&settings.timing, &settings.limits);
     Options {
@@ -75,7 +75,8 @@ pub(super) fn options(settings: &Settings, me: MemberId, boot: u64, home: &str) 
     }
 }
 
-/// Further keyspaces may be many, so each has half as many heartbeats, as long as five fit into an election timeout.
+/// Returns the heartbeat interval. There may be many keyspaces, so those other than `default` send half as many
+/// heartbeats, as long as five still fit into an election timeout.
 fn heartbeat_interval(settings: &Settings) -> Duration {
     let timing = &settings.timing;
     let interval = timing.heartbeat_interval;
@@ -85,7 +86,7 @@ fn heartbeat_interval(settings: &Settings) -> Duration {
     }
 }
 
-/// The constant part of the status.
+/// Returns the fields of the status that never change.
 pub(super) fn fixed_status(settings: &Settings) -> NodeStatus {
     let member = settings.member();
     NodeStatus {

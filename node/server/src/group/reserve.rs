@@ -1,4 +1,5 @@
-//! Tells the core how much space its disk has, and lets it vote on the reserve when the log has no quorum otherwise.
+//! Reports the free disk space to the core, and lets the node use its disk reserve to vote if the log has no quorum
+//! otherwise.
 //!
 //! Deleting keys or a keyspace is a write. If every node with a full disk abstained, a cluster of full disks could never free space. So a
 //! node that a quorum needs keeps voting, down to half of its reserve. Its alarm stays, and all nodes refuse requests that add data.
@@ -37,7 +38,7 @@ pub(super) async fn run(
         match (used_reserve, uses_reserve) {
             (false, true) => warn!(
                 free = disk.free_bytes,
-                "voting on the disk reserve, so that data can be deleted"
+                "using the disk reserve to keep voting, so that data can be deleted"
             ),
             (true, false) => info!(free = disk.free_bytes, "stopped using the disk reserve"),
             _ => {}
@@ -55,7 +56,8 @@ pub(super) async fn run(
     }
 }
 
-/// Whether the log cannot commit without full disks. A node that has helped to elect a leader goes on, because it may be that leader.
+/// Returns whether the log needs the votes of nodes with full disks. A node that has helped to elect a leader keeps
+/// voting, because it may be that leader.
 fn is_needed(status: &NodeStatus, uses_reserve: bool) -> bool {
     let elects = uses_reserve || status.leader.is_none();
     needs_full_disks(status, Phase::Two) || (elects && needs_full_disks(status, Phase::One))

@@ -1,8 +1,9 @@
-//! Finds the moment after a start from which the state is as new as any that clients have seen here.
+//! Detects when, after a start, the state has caught up with everything that clients have seen on this node.
 //!
-//! The journal's [applied mark](storage::journal::AppliedMark) says up to which slot it must be applied again. After a power failure the
-//! mark may be too low. So if the journal has votes beyond it, the node also waits until those are applied, or until a leader has
-//! confirmed its state. Without a quorum it gives that up after a while, because serializable reads must go on there.
+//! The journal's [applied mark](storage::journal::AppliedMark) gives the slot up to which the journal must be replayed.
+//! After a power failure the mark may be too low. So if the journal has votes beyond the mark, the node also waits
+//! until those are applied, or until a leader has confirmed its state. Without a quorum it stops waiting after a
+//! timeout, because serializable reads must stay available.
 
 use std::time::Duration;
 
@@ -13,15 +14,16 @@ use tokio::time::{sleep, timeout};
 
 use super::Handles;
 
-/// Interval of looks at the applied slot.
+/// How often the applied slot is checked.
 const NAP: Duration = Duration::from_millis(2);
 
-/// Pause after a leader has refused to confirm the state.
+/// The delay before retrying after a leader has failed to confirm the state.
 const AGAIN: Duration = Duration::from_millis(50);
 
-/// Tells `handles` when the state is restored from `recovered`. A leader is awaited for `patience` at most.
+/// Signals on `handles` when the state has been replayed from `recovered`. Waits for a leader for at most `leader_timeout`.
 pub(super) fn run(handles: Handles, recovered: &Recovered, patience: Duration) -> impl Future<Output = ()> + use<> {
-    // A state that was lost comes from a peer, which takes long. Reads are refused meanwhile, and other calls need not wait.
+    // A lost state must be fetched as a snapshot, which takes long. Reads are rejected meanwhile, and other calls need
+    // not wait.
     let is_lost = recovered.applied < recovered.trimmed;
     let slots = (!is_lost).then(|| (recovered.chosen, last_without_gap(recovered)));
     async move {

@@ -1,4 +1,4 @@
-//! One run of a group: a core and its helpers, at work on one state.
+//! One run of a group: a core and its helpers, working on one state until that is closed.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -30,7 +30,7 @@ use super::log::Log;
 use super::sweeping::Sweeping;
 use super::{canary, clock_difference, compacting, janitor, lending, moving, options, reserve, restoring, sweeping};
 
-/// Most news that wait for the core; its helpers wait when it is full.
+/// The capacity of the channel from the helper threads to the core. They block when it is full.
 const NEWS: usize = 4096;
 
 /// Timeout for readers to release the state. Normally they do so within milliseconds.
@@ -38,7 +38,7 @@ const STRAGGLERS: Duration = Duration::from_secs(30);
 
 pub(super) struct Run {
     driver: JoinHandle<Ended>,
-    /// The tasks beside it.
+    /// The background tasks of this run.
     errands: JoinSet<()>,
     waiters: Arc<Waiters>,
     status: watch::Sender<Arc<NodeStatus>>,
@@ -50,7 +50,8 @@ pub(super) struct Run {
 }
 
 impl Run {
-    /// `frames` has those of peers, also from before this run; `watches` are those that the last run has left open.
+    /// Starts a run. `frames` delivers the frames from peers, including those that arrived earlier. `watches` are the
+    /// watches that the previous run left open.
     pub(super) fn begin(
         log: &Log,
         mut machine: Machine<RocksTables>,
@@ -68,10 +69,11 @@ impl Run {
         machine.found(settings.genesis.clone());
         machine.tables().time_writes(log.metrics.writes.clone());
         let (boot, mark) = begin_process(log, &machine, &mut recovered)?;
-        info!(promised = %recovered.promised, chosen = %recovered.chosen, applied = %recovered.applied, "the disk is read");
+        info!(promised = %recovered.promised, chosen = %recovered.chosen, applied = %recovered.applied, "recovered from journal");
         let (reader, flusher) = (machine.reader(), machine.flusher());
         let sweeper = machine.sweeper();
-        let sweeper = sweeper.map_err(|error| Failure(handles.guard.judge("cannot sweep the state", &error)))?;
+        let sweeper =
+            sweeper.map_err(|error| Failure(handles.guard.judge("cannot start garbage collection", &error)))?;
         handles.present.begin(reader.clone(), recovered.chosen);
         handles.swept.send_replace(reader.swept());
         handles.leases.keeper.begin(machine.leases());
@@ -103,8 +105,8 @@ impl Run {
             handles.leases.keeper.clone(),
             core.clone(),
             move |stopped| match stopped {
-                Stopped::Failed(ApplyError::Tables(error)) => guard.met("the state machine cannot go on", &error),
-                // Full means that another failure is being reported already.
+                Stopped::Failed(ApplyError::Tables(error)) => guard.met("cannot apply log entries", &error),
+                // A full channel means that another failure is already being reported.
                 Stopped::Failed(error @ ApplyError::Newer { .. }) => _ = failed.try_send(error.to_string()),
                 Stopped::Superseded => _ = failed.try_send(Stopped::SUPERSEDED.to_owned()),
             },
@@ -173,14 +175,14 @@ impl Run {
         })
     }
 
-    /// Resolves when the driver has ended.
+    /// Resolves when the driver has exited.
     pub(super) async fn ended(&mut self) -> Result<Ended, Failure> {
         (&mut self.driver)
             .await
-            .map_err(during("the driver ended unexpectedly"))
+            .map_err(during("the driver exited unexpectedly"))
     }
 
-    /// Has the status say that there is no state for a while.
+    /// Marks the status as not recovered while the state is being replaced.
     pub(super) fn say_away(&self) {
         self.status.send_modify(|status| {
             let status = Arc::make_mut(status);
@@ -189,8 +191,8 @@ impl Run {
         });
     }
 
-    /// Ends the remaining parts after the driver, and closes the state after `part` has withdrawn
-    /// it from clients' reads. Watches stay open.
+    /// Stops the remaining parts after the driver has exited. Calls `withdraw_state` to stop client reads, then closes
+    /// the state. Returns the watches, which stay open.
     pub(super) async fn end(mut self, part: impl FnOnce()) -> Result<OpenWatches, Failure> {
         self.errands.shutdown().await;
         self.waiters.close();
@@ -204,7 +206,8 @@ impl Run {
     }
 }
 
-/// Takes over from the last process: `recovered` learns what that has applied. Returns the number of this one, and its applied mark.
+/// Starts a new process on the store, and updates `recovered` with what the previous process had applied. Returns the
+/// new process number and its applied mark.
 fn begin_process(
     log: &Log,
     machine: &Machine<RocksTables>,
@@ -215,9 +218,9 @@ fn begin_process(
         .recall_applied(recovered)
         .map_err(during("cannot read the journal"))?;
     let boot = Store::begin_process(journal, machine, log.me.node, options::wall_clock())
-        .map_err(during("cannot number this process"))?;
+        .map_err(during("cannot assign a process number"))?;
     let mark = journal.applied_mark(boot, recovered.chosen).inspect_err(|error| {
-        warn!(%error, "applied slots cannot be noted: after a kill, serializable reads without a quorum may miss the last writes");
+        warn!(%error, "cannot record the applied slot: after a crash, serializable reads without a quorum may miss the last writes");
     });
     Ok((boot, mark.ok()))
 }
@@ -242,12 +245,12 @@ fn close(reader: Reader<RocksTables>) -> Result<(), Failure> {
 fn dispatcher(log: &Log, mut hub: Hub<RocksTables>, watches: OpenWatches) -> Result<Dispatcher, Failure> {
     hub.take_over(watches);
     let guard = log.handles.guard.clone();
-    let failed = move |error: &_| guard.met("events cannot be read for watches", error);
+    let failed = move |error: &_| guard.met("cannot read events for watches", error);
     let started = log.handles.watches.serve(hub, log.metrics.watches.clone(), failed);
     started.map_err(during("cannot start the watch dispatcher"))
 }
 
-/// The threads that serve and fetch copies of the state, and how far the latter are.
+/// Starts the threads that serve and fetch snapshots. Also returns the progress of incoming snapshots.
 fn copies(
     log: &Log,
     boot: u64,
@@ -273,12 +276,11 @@ fn copies(
         metrics: log.metrics.snapshots.clone(),
         progress: progress.clone(),
     };
-    let snapshots =
-        Snapshots::start(parts).map_err(during("cannot start the thread that takes copies of a peer's state"))?;
+    let snapshots = Snapshots::start(parts).map_err(during("cannot start the snapshot receiver thread"))?;
     Ok((snapshots, progress))
 }
 
-/// The group's own commands: compactions, ends of leases, canaries.
+/// Starts the group's background tasks, such as automatic compaction, lease expiry and the canary.
 fn errands(log: &Log, reader: Reader<RocksTables>, core: mpsc::Sender<Input>) -> JoinSet<()> {
     let Log { node, handles, .. } = log;
     let (settings, requests, stopping) = (&log.settings, &handles.requests, &node.stopping);
@@ -324,7 +326,7 @@ fn errands(log: &Log, reader: Reader<RocksTables>, core: mpsc::Sender<Input>) ->
     errands
 }
 
-/// V6: tells the core which nodes are on leave.
+/// V6: keeps the core informed of the nodes in maintenance.
 async fn tell_leaves(mut on_leave: watch::Receiver<BTreeSet<NodeId>>, core: mpsc::Sender<Input>) {
     loop {
         let nodes = on_leave.borrow_and_update().iter().copied().collect();

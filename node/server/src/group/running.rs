@@ -1,4 +1,4 @@
-//! A running log of this node: its disk, its runs, and the threads that check the disk.
+//! A running log on this node: its store, its runs, and the threads that check the disk.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,27 +24,24 @@ use super::run::Run;
 use super::space::{self, Watchman};
 use super::{Handles, NodeParts, Switch, disk};
 
-/// How long a group has to write what it has in memory; what is missing is applied again at the next start.
+/// How long a stopping group may take to flush its state. Whatever is not flushed is replayed at the next start.
 const CLOSING: Duration = Duration::from_secs(10);
 
-/// A log at work. It works until it is told to end, or fails.
+/// A running log. It runs until it is stopped or fails.
 pub struct Group {
-    /// For clients and operators.
+    /// The handles for the client API and the admin routes.
     pub handles: Handles,
     log: ClusterId,
     switch: Switch,
     runs: JoinHandle<Result<(), Failure>>,
     halt: watch::Sender<bool>,
     failures: mpsc::Receiver<String>,
-    /// They end after the last run.
+    /// The threads that check the disk. They are stopped after the last run.
     caretakers: (Scrub, Watchman),
 }
 
 impl Group {
-    /// Starts with what `open` finds on the disk. Needs the runtime.
-    ///
-    /// # Errors
-    /// [`Failure`]: the log cannot be served here.
+    /// Starts the group on the store that `open` returns. Must be called within the tokio runtime.
     pub fn begin(
         node: NodeParts,
         settings: Arc<Settings>,
@@ -55,7 +52,8 @@ impl Group {
         let (failed, failures) = mpsc::channel::<String>(4);
         let core = CoreSender::default();
         let outbound = Outbound::new(node.transport.clone());
-        // Damage that ended the last process before its counter was read.
+        // Count the damage that made the previous process exit, because that process's counter may never have been
+        // scraped.
         let was_damaged = Store::is_state_condemned(&settings.data_dir);
         let store = open(disk::hooks(me, outbound, core.clone(), failed.clone()))?;
         let newest = store.recovered.configurations.as_ref().map(Configurations::newest);
@@ -115,35 +113,32 @@ impl Group {
         })
     }
 
-    /// Names the log.
+    /// Returns the ID of the log.
     #[must_use]
     pub fn log(&self) -> ClusterId {
         self.log
     }
 
-    /// Resolves when it ends by itself.
-    ///
-    /// # Errors
-    /// [`Failure`]: why it cannot go on.
+    /// Resolves when the group stops on its own, with an error if it has failed.
     pub async fn ended(&mut self) -> Result<(), Failure> {
         tokio::select! {
             Some(reason) = self.failures.recv() => Err(Failure(reason)),
             ended = &mut self.runs => match ended {
                 Ok(Ok(())) => Ok(()),
                 Ok(Err(failure)) => Err(self.failures.try_recv().map_or(failure, Failure)),
-                Err(panic) => Err(Failure(format!("the group ended unexpectedly: {panic}"))),
+                Err(panic) => Err(Failure(format!("the group exited unexpectedly: {panic}"))),
             },
         }
     }
 
-    /// Ends the log, and waits until its data in memory are on the disk. A failed log is not awaited (A5).
+    /// Stops the log and waits until its state is flushed. A failed log is not waited for (A5).
     pub async fn end(self, failed: bool) {
         self.halt.send_replace(true);
         if !failed && !self.runs.is_finished() {
             match tokio::time::timeout(CLOSING, self.runs).await {
-                Ok(Ok(Err(failure))) => warn!(%failure, "the state was not closed in order"),
+                Ok(Ok(Err(failure))) => warn!(%failure, "failed to close the state cleanly"),
                 Ok(_) => {}
-                Err(_elapsed) => warn!("the disk is slow, and the node stops before it has written everything"),
+                Err(_elapsed) => warn!("timed out flushing the state, stopping anyway"),
             }
         }
         self.switch.disconnect(self.log);
@@ -160,7 +155,7 @@ fn watchman(
     let (present, guard) = (handles.present.clone(), handles.guard.clone());
     let sound = move || {
         let sound = present.sound();
-        let sound = sound.inspect_err(|error| guard.met("the state is not on the disk", error));
+        let sound = sound.inspect_err(|error| guard.met("a background write of the state failed", error));
         sound.is_ok()
     };
     let told = move |level| {

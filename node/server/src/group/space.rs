@@ -1,9 +1,9 @@
-//! Watches the disk of the data folder: the room on it, and whether the state gets there.
+//! Monitors the disk of the data directory: its free space, and background write errors of the state.
 //!
-//! A disk that is full breaks the first write that does not fit, and the first failure of the journal ends the node (A5).
-//! So the node stops earlier: if free space falls below a reserve, the core accepts no more writes, and unfinished ones
-//! still fit. The core continues by itself when there is space again. Even earlier, when space becomes scarce, the core
-//! drops the part of the log that it keeps only for other nodes.
+//! On a full disk the first write that does not fit fails, and the first journal failure stops the node (A5). So the
+//! node stops writing earlier: when free space falls below a reserve, the core accepts no more writes, and those in
+//! progress still fit. The core resumes automatically when space is freed. Even earlier, when space becomes scarce, the
+//! core trims the part of the log that it retains only for other nodes.
 //!
 //! This thread also detects failed background writes of the state, which end the node like any failed write. It detects
 //! them without new writes, and while a write is blocked by the failure. The journal has its own check.
@@ -20,23 +20,23 @@ use status::Space;
 use tokio::sync::watch;
 use tracing::{error, info, warn};
 
-/// How often the disk is asked while there is ample room …
+/// How often the free space is checked while there is plenty.
 const CALM: Duration = Duration::from_secs(1);
-/// … and while there is not: a busy node writes some hundred megabytes a second.
+/// How often it is checked when space is low. A busy node writes several hundred megabytes per second.
 const TENSE: Duration = Duration::from_millis(50);
-/// So much room that the disk is asked seldom, in reserves.
+/// The free space, in multiples of the reserve, above which the slow interval applies.
 const CALM_RESERVES: u64 = 4;
-/// So much room that something may be kept for others, in reserves.
+/// The free space, in multiples of the reserve, above which log entries may be retained for other nodes.
 const AMPLE_RESERVES: u64 = 2;
 
-/// The thread that asks. Dropping it ends it.
+/// The handle of the monitor thread. Dropping it stops the thread.
 pub(super) struct Watchman {
     _worker: Worker,
 }
 
-/// Checks the disk once, then starts the thread. The thread calls `told` if free space is not ample, and
-/// after every change. It ends when `told` returns false, because its receiver is gone, or when `sound`
-/// returns false, because the state has failed.
+/// Checks the disk once, then starts the thread. The thread calls `on_change` at the start if space is not ample, and
+/// after every change of the level. It exits when `on_change` returns false because its receiver is gone, or when
+/// `is_healthy` returns false because the state has failed.
 pub(super) fn start(
     dir: &Path,
     reserve: u64,
@@ -63,8 +63,7 @@ pub(super) fn start(
             level = now;
         }
     };
-    let worker =
-        Worker::start("space", work).map_err(during("cannot start the thread that watches the disk's room"))?;
+    let worker = Worker::start("space", work).map_err(during("cannot start the disk space monitor"))?;
     Ok(Watchman { _worker: worker })
 }
 
@@ -84,14 +83,14 @@ impl Watch {
         }
     }
 
-    /// Reads the free space and publishes it. The result also depends on the one `before`, to avoid frequent changes.
+    /// Reads the free space, publishes it, and returns its level. The previous level `before` provides hysteresis.
     fn look(&mut self, before: DiskSpace) -> DiskSpace {
         let (free, total) = match free_and_total(&self.dir) {
             Ok(bytes) => bytes,
             Err(reason) => {
                 // An unreadable value does not count as a full disk. If the disk is full, a write will fail.
                 if !std::mem::replace(&mut self.unreadable, true) {
-                    warn!(dir = %self.dir.display(), %reason, "cannot ask how much room the disk has");
+                    warn!(dir = %self.dir.display(), %reason, "failed to read free disk space");
                 }
                 return before;
             }
@@ -109,16 +108,16 @@ impl Watch {
         match (enough_before, enough) {
             (true, false) => error!(
                 %dir, free, reserve,
-                "less room on the disk than storage.reserve_bytes: this node takes no more writes until there is more"
+                "free disk space below storage.reserve_bytes, rejecting writes until space is freed"
             ),
-            (false, true) => info!(%dir, free, reserve, "there is room on the disk again: this node takes writes"),
+            (false, true) => info!(%dir, free, reserve, "free disk space above reserve again, accepting writes"),
             _ => {}
         }
         now
     }
 }
 
-/// Below the reserve there is not enough, below some reserves it is scarce.
+/// Returns the level of free space: exhausted below the reserve, and scarce below [`AMPLE_RESERVES`] times the reserve.
 fn judge(free: u64, reserve: u64, before: DiskSpace) -> DiskSpace {
     if !suffices(free, reserve, before != DiskSpace::Exhausted) {
         DiskSpace::Exhausted
@@ -129,7 +128,8 @@ fn judge(free: u64, reserve: u64, before: DiskSpace) -> DiskSpace {
     }
 }
 
-/// Whether this much is free. After a shortage an eighth more is required, to avoid frequent changes.
+/// Returns whether at least `least` bytes are free. If they were not `before`, an eighth more is required, so that the
+/// result does not flap.
 pub(super) fn suffices(free: u64, least: u64, before: bool) -> bool {
     free >= if before { least } else { least.saturating_add(least / 8) }
 }

@@ -19,15 +19,15 @@ use storage::snapshot::{Origin, PIECE_BYTES, Source};
 use storage::tables::{RocksTables, TablesError};
 use tokio::sync::watch;
 
-/// A piece of a copy that its client is slow to take is offered so often.
+/// How often a backup piece is offered again to a slow client.
 const NAP: Duration = Duration::from_millis(2);
 
 /// Reads this node's applied state. If the state is replaced during a read, the read is repeated in the new one.
 pub(super) struct LocalState {
     pub(super) present: Arc<Present>,
-    /// Turns true when the state is back where it was before this node started.
+    /// Becomes true when the state has caught up with what this node had applied before it started.
     pub(super) restored: watch::Receiver<bool>,
-    /// Up to which compacted revision old versions are gone.
+    /// The compacted revision up to which old versions have been garbage-collected.
     pub(super) swept: watch::Sender<i64>,
     /// The data folder.
     pub(super) dir: PathBuf,
@@ -36,7 +36,7 @@ pub(super) struct LocalState {
 }
 
 impl LocalState {
-    /// The result of a read. Nothing, if its client is gone; a fault of the disk ends the node.
+    /// Runs a read on the current state. Returns `None` if the client has disconnected. A disk error stops the node.
     fn read<T>(
         &self,
         wanted: Wanted<'_>,
@@ -60,7 +60,7 @@ impl LocalState {
 
     fn unread(&self, error: &TablesError) -> Unread {
         if *error != TablesError::Closing {
-            self.guard.met("the state cannot be read for a client", error);
+            self.guard.met("cannot read the state for a client", error);
         }
         Unread::Ending
     }
@@ -158,7 +158,7 @@ impl AppliedState for LocalState {
         });
         match read {
             Ok(read) => read.map_err(|error| self.unread(&error)),
-            // A panic has ended the process already.
+            // A panic has already aborted the process.
             Err(_panic) => Err(Unread::Ending),
         }
     }

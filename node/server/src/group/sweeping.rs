@@ -1,4 +1,5 @@
-//! The thread that removes what compactions leave over, and files of values that the state needs no more, in small strides between which it rests.
+//! The garbage collector: a thread that removes compacted versions and unused value log files, in small steps with
+//! pauses in between.
 
 mod surveying;
 
@@ -14,27 +15,27 @@ use storage::tables::{RocksTables, TablesError};
 use tokio::sync::watch;
 use tracing::{debug, info};
 
-/// Interval of checks for a compaction: it grows while there is none.
+/// The bounds of the interval at which the collector checks for work. The interval grows while there is none.
 const ROUND: Duration = Duration::from_millis(100);
 const LONGEST_ROUND: Duration = Duration::from_secs(1);
 
-/// It rests so many times as long as its last stride took: applying and reading come first.
+/// The pause after a step, as a multiple of the step's duration. Applying and reading have priority.
 const REST: u32 = 2;
 
-/// The sweeping thread. Dropping it lets it finish its stride; the next start goes on where it was.
+/// The handle of the collector thread. Dropping it lets the thread finish its step; the next start resumes from there.
 pub(super) struct Sweeping {
     _worker: Worker,
-    /// Counts what is kept.
+    /// The thread that counts keys.
     _surveyor: Worker,
 }
 
-/// The thread's data.
+/// The state of the collector thread.
 struct SweepThread {
     sweeper: Sweeper<RocksTables>,
-    /// Tells how far it has come.
+    /// Publishes the revision up to which the collection is complete.
     swept: watch::Sender<i64>,
     metrics: SweepMetrics,
-    /// When the sweep under way began, and what it has removed.
+    /// When the current collection began, and how many versions it has removed.
     begun: Option<(Instant, u64)>,
 }
 
@@ -59,13 +60,13 @@ pub(super) fn start(
                 Ok(true) => begin.elapsed() * REST,
                 Ok(false) => (rest * 2).clamp(ROUND, LONGEST_ROUND),
                 Err(error) => {
-                    guard.met("compacted versions cannot be removed", &error);
+                    guard.met("garbage collection failed", &error);
                     return;
                 }
             };
         }
     };
-    let worker = Worker::start("sweeper", run).map_err(during("cannot start the sweeper"))?;
+    let worker = Worker::start("sweeper", run).map_err(during("cannot start the garbage collector"))?;
     Ok(Sweeping {
         _worker: worker,
         _surveyor: surveyor,
@@ -73,7 +74,7 @@ pub(super) fn start(
 }
 
 impl SweepThread {
-    /// One stride; whether there was anything to look at.
+    /// Runs one step, and returns whether there was any work.
     fn stride(&mut self) -> Result<bool, TablesError> {
         let collected = self.sweeper.collect()?;
         let Some(swept) = self.sweeper.step(Stride::default())? else {
@@ -88,11 +89,11 @@ impl SweepThread {
         let (took, removed) = (begun.elapsed(), *removed);
         self.begun = None;
         if removed > 0 {
-            // Only what is in a file is ever compacted away.
+            // Flush the deletions, because RocksDB only compacts what is in SST files.
             self.sweeper.flush()?;
-            info!(revision, removed, ?took, "compacted versions are removed");
+            info!(revision, removed, ?took, "garbage collection complete");
         } else {
-            debug!(revision, "compaction left nothing over");
+            debug!(revision, "garbage collection found nothing to remove");
         }
         self.metrics.finished(took);
         self.swept.send_replace(revision);

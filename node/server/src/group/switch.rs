@@ -1,4 +1,4 @@
-//! Passes the frames of peers to their logs.
+//! Routes frames from peers to their logs.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError, RwLock};
@@ -11,19 +11,19 @@ use tokio::time::timeout;
 use tracing::debug;
 use transport::{Inbound, Recipient};
 
-/// Most batches of frames that wait for a core.
+/// The maximum number of frame batches queued for one core.
 const FRAMES: usize = 4096;
 
-/// The frames of all logs wait this long for a log with a full queue. Then its frames are dropped. The peers send values and promises again
-/// (N2, N3); the outcome of a forwarded command is unknown then.
+/// How long the frames of all logs wait for a log whose queue is full. After that, this log's frames are dropped. Peers
+/// retransmit values and promises (N2, N3), but the outcome of a forwarded command becomes unknown.
 const PATIENCE: Duration = Duration::from_millis(100);
 
-/// The logs of this node. Clones lead to the same.
+/// Routes incoming frames to the logs of this node. Clones share the same routes.
 #[derive(Clone, Default)]
 pub struct Switch(Arc<RwLock<BTreeMap<ClusterId, mpsc::Sender<Inbound>>>>);
 
 impl Switch {
-    /// From now on the frames of this log come out here.
+    /// Registers a log, and returns the receiver of its frames.
     #[must_use]
     pub fn connect(&self, log: ClusterId) -> mpsc::Receiver<Inbound> {
         let (sender, frames) = mpsc::channel(FRAMES);
@@ -31,7 +31,7 @@ impl Switch {
         frames
     }
 
-    /// Drops the frames of this log.
+    /// Unregisters a log, whose frames are dropped from now on.
     pub fn disconnect(&self, log: ClusterId) {
         self.logs_mut().remove(&log);
     }
@@ -40,7 +40,7 @@ impl Switch {
         self.0.write().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The log, if there is only one: its core checks whether a frame belongs to it.
+    /// Returns the only log, if there is just one. Its core checks whether a frame belongs to it.
     fn only(&self) -> Option<mpsc::Sender<Inbound>> {
         let logs = self.0.read().unwrap_or_else(PoisonError::into_inner);
         logs.values().next().filter(|_| logs.len() == 1).cloned()
@@ -55,7 +55,7 @@ impl Switch {
 impl Recipient for Switch {
     async fn take(&self, inbound: Inbound) -> bool {
         if let Some(only) = self.only() {
-            // The peers wait while its queue is full: there is no other log that this could delay.
+            // Apply backpressure to the peers while the queue is full, because no other log can be delayed by it.
             return only.send(inbound).await.is_ok();
         }
         let Inbound { from, class, frames } = inbound;
@@ -69,7 +69,7 @@ impl Recipient for Switch {
             let Some(sender) = self.log(log) else { continue };
             let inbound = Inbound { from, class, frames };
             if timeout(PATIENCE, sender.send(inbound)).await.is_err() {
-                debug!(peer = %from, log = log.0, "the queue of a log is full, so a peer's frames are dropped");
+                debug!(peer = %from, log = log.0, "inbound queue of log is full, dropping frames from peer");
             }
         }
         true
@@ -105,7 +105,7 @@ mod tests {
         let switch = Switch::default();
         let mut one = switch.connect(ClusterId(1));
         assert!(switch.take(inbound(&[1, 9])).await);
-        assert_eq!(taken(&mut one), 2, "the core judges what is for it");
+        assert_eq!(taken(&mut one), 2, "a single log gets all frames");
         let mut two = switch.connect(ClusterId(2));
         assert!(switch.take(inbound(&[1, 2, 9, 2])).await);
         assert_eq!((taken(&mut one), taken(&mut two)), (1, 2));

@@ -1,7 +1,9 @@
-//! `/v1/copy`: copies a backup or a live etcd into this log, for `synod snapshot restore --keyspace` and `synod take-over`.
+//! `/v1/migration` and its old name `/v1/copy`: imports a backup or a live etcd into this log, for
+//! `synod snapshot restore --keyspace` and `synod migrate`.
 //!
-//! `GET` tells the [`Terms`]; `POST` proposes one step ([`Proposed`]) and answers how far the copy is ([`Reached`]). Every step may be
-//! repeated. A refusal is a sentence: with status 503 the step may succeed later or at another node, with 409 it will not.
+//! `GET` returns the [`ImportInfo`]. `POST` proposes one step ([`StepRequest`]) and returns the progress of the import
+//! ([`StepResponse`]). Every step is idempotent. Errors are plain text: after status 503 the step may succeed later or
+//! on another node, and after 409 it will not.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -30,39 +32,40 @@ use transport::wire::COPIES_SINCE;
 
 use super::{Pages, for_operators};
 
-/// The path, in each keyspace.
+/// The path for the steps of an import, in each keyspace.
 pub const PATH: &str = "/v1/copy";
 
-/// A `POST` here fences a keyspace that has taken over from an etcd, and sends its clients to their other endpoints.
+/// A `POST` here rolls a migration back: it fences the keyspace, which sends its clients to their other endpoints.
 pub const BACK: &str = "/v1/copy/back";
 
-/// A `POST` here changes nothing, and is refused if steps would be. The answer is whether a copy has begun or could begin.
+/// A `POST` here is a dry run, which fails if steps would fail. It returns whether an import has begun or could begin.
 pub const CHECK: &str = "/v1/copy/check";
 
-/// A `POST` of a key answers with the [`MirrorPage`] that begins there, while the keyspace follows an etcd.
+/// A `POST` of a key returns the [`MirrorPage`] that starts at that key, while the keyspace is being migrated.
 pub const PAGE: &str = "/v1/copy/page";
 
-/// A `GET` of `ADDRESS/NAME` in `default` answers whether clients could reach such a keyspace at this node.
+/// A `GET` of this path plus `/NAME` in `default` returns whether clients could reach a keyspace with that name on this
+/// node.
 pub const ADDRESS: &str = "/v1/copy/address";
 
-/// Maximum size of a request: no larger step reaches a peer.
+/// The maximum size of a request body. A larger step would not fit into a frame to a peer.
 const LONGEST: usize = MAX_FRAME / 3 * 4;
 
 /// What a sender must know before the first step.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Terms {
-    /// The limit of a key with its value.
+    /// The maximum size of a key together with its value.
     pub max_request_bytes: usize,
-    /// The progress of the copy at this node, if one has begun.
+    /// The progress of the import on this node, if one has begun.
     pub copied: Option<Copied>,
-    /// The clients that have called this node in the last minute, while the keyspace follows a live etcd.
+    /// The clients that have called this node in the last minute, while the keyspace is being migrated.
     pub callers: Vec<IpAddr>,
-    /// The disk space of the members, and the quota. Older builds tell neither.
+    /// The disk space of the members, and the quota. Older builds omit this field.
     #[serde(default)]
     pub capacity: Capacity,
 }
 
-/// One step.
+/// The request for one step of an import.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Proposed {
@@ -71,7 +74,7 @@ pub struct Proposed {
 }
 
 impl Proposed {
-    /// The request for this step.
+    /// Creates the request for this step.
     #[must_use]
     pub fn of(change: CopyChange) -> Proposed {
         let command = STANDARD.encode(Command::Copy(change).encode());
@@ -79,7 +82,7 @@ impl Proposed {
     }
 }
 
-/// The progress of the copy after a step, or why the step of a mirror had no effect.
+/// The progress of the import after a step, or the reason why a migration step had no effect.
 pub type Reached = Result<Copied, Objection>;
 
 type Refused = (StatusCode, String);
@@ -120,7 +123,7 @@ async fn terms(State(pages): State<Arc<Pages>>) -> Result<Json<Terms>, Refused> 
 async fn propose(State(pages): State<Arc<Pages>>, Json(proposed): Json<Proposed>) -> Result<Json<Reached>, Refused> {
     let payload = STANDARD.decode(proposed.command).unwrap_or_default().into();
     let Ok(Command::Copy(CopyChange { source, step })) = Command::decode(&payload) else {
-        let reason = "this is no step of a copy that this node knows: use the command of the node's build";
+        let reason = "this node does not know this import step: use the CLI of the node's version";
         return Err((StatusCode::BAD_REQUEST, reason.to_owned()));
     };
     check_builds(&pages)?;
@@ -142,7 +145,7 @@ async fn propose(State(pages): State<Arc<Pages>>, Json(proposed): Json<Proposed>
     let copied = match answer.map_err(of_failure)?.result.map_err(of_error)? {
         Reply::Copy(copied) => *copied,
         Reply::Objection(objection) => return Ok(Json(Err(objection))),
-        other => unreachable!("{other:?} is no answer to a step of a copy"),
+        other => unreachable!("{other:?} is not a reply to an import step"),
     };
     if let Some(event) = event(&step) {
         info!(source, copied.revision, copied.versions, copied.open, "{event}");
@@ -179,10 +182,15 @@ async fn page(State(pages): State<Arc<Pages>>, Json(first): Json<Bytes>) -> Resu
         follows.then(|| reader.mirror_page(first)).transpose()
     });
     let page = page.await?.map(Json);
-    page.ok_or_else(|| (StatusCode::CONFLICT, "it follows no etcd".to_owned()))
+    page.ok_or_else(|| {
+        (
+            StatusCode::CONFLICT,
+            "the keyspace is not being migrated from an etcd".to_owned(),
+        )
+    })
 }
 
-/// Reads a state that has everything that was acknowledged before the call.
+/// Runs a linearizable read on the state.
 async fn read_current<T: Send + 'static>(
     pages: &Pages,
     read: impl FnOnce(&Reader<RocksTables>) -> Result<T, TablesError> + Send + 'static,
@@ -191,33 +199,32 @@ async fn read_current<T: Send + 'static>(
     let barrier = pages.requests.read_barrier(pages.request_timeout).await;
     barrier.map_err(of_failure)?;
     let reader = pages.present.reader(&|| false);
-    let reader = reader.map_err(|_| unavailable("this node is installing a snapshot, or stops".to_owned()))?;
+    let reader = reader.map_err(|_| unavailable("this node is installing a snapshot, or is stopping".to_owned()))?;
     let read = tokio::task::spawn_blocking(move || read(&reader)).await;
     let read = read.map_err(|error| unavailable(error.to_string()))?;
     read.map_err(|error| unavailable(error.to_string()))
 }
 
-/// The answer is the keyspace's last revision.
+/// Rolls the migration back, and returns the keyspace's last revision.
 async fn hand_back(State(pages): State<Arc<Pages>>) -> Result<Json<i64>, Refused> {
     let (copied, auth) = read_current(&pages, |reader| Ok((reader.copied(), reader.auth().revision))).await?;
     let Some(fence) = copied.and_then(|copied| copied.fence()) else {
-        let reason = "it has not taken over from an etcd. Before the switch, --give-up goes back";
+        let reason = "the keyspace has not completed a migration from an etcd. Before the switch, use --abort instead";
         return Err((StatusCode::CONFLICT, reason.to_owned()));
     };
-    // U2: with authentication enabled, an alarm takes effect only with the revision of the users. This port has admitted the administrator.
+    // U2: with authentication enabled, an alarm takes effect only with the current auth revision. The admin port has
+    // already authenticated the administrator.
     let payload = Command::Alarm(fence).encode();
     let command = Command::Guarded(Guarded { auth, payload }).encode();
     let answer = pages.requests.propose(command, pages.request_timeout);
     let Applied { revision, result } = answer.await.map_err(of_failure)?;
     result.map_err(of_error)?;
-    info!(
-        revision = revision.0,
-        "an operator sends the keyspace's clients back to etcd"
-    );
+    info!(revision = revision.0, "migration rolled back, keyspace fenced");
     Ok(Json(revision.0))
 }
 
-/// Whether a step adds to the size of the store. The others must pass on a full disk too, so that a copy can be opened or given up.
+/// Returns whether a step adds data to the store. Other steps must succeed on a full disk too, so that an import can be
+/// finished or aborted.
 fn carries_versions(step: &CopyStep) -> bool {
     match step {
         CopyStep::Page { .. } => true,
@@ -231,13 +238,14 @@ fn of_capacity(error: CapacityError) -> Refused {
         return (StatusCode::SERVICE_UNAVAILABLE, error.to_string());
     }
     let reason = format!(
-        "the copy has stopped, because {error}. Then repeat the command; or get the space back with `synod keyspace delete NAME` and \
+        "the import has stopped, because {error}. Then repeat the command; or get the space back with `synod keyspace delete NAME` and \
          `synod keyspace purge NAME`"
     );
     (StatusCode::CONFLICT, reason)
 }
 
-/// Pages take turns beside quiet keyspaces, as a busy client does. Changes take none: the copy must keep up with its original.
+/// Returns the cost of a step for throttling. Pages are throttled like a busy client. Incremental changes are not,
+/// because the migration must keep up with its source.
 fn cost(step: &CopyStep, bytes: usize) -> Option<Cost> {
     let versions = match step {
         CopyStep::Page { versions, .. } => versions,
@@ -252,14 +260,15 @@ fn cost(step: &CopyStep, bytes: usize) -> Option<Cost> {
     Some(Cost::Page { keys, bytes })
 }
 
-/// The log's line for a step that operators may look for.
+/// Returns the log message for a step that administrators may search for.
 fn event(step: &CopyStep) -> Option<&'static str> {
     match step {
-        CopyStep::Begin { .. } | CopyStep::Open(_) => Some("an operator restores a backup"),
+        CopyStep::Begin { .. } => Some("restore from backup started"),
+        CopyStep::Open(_) => Some("restore from backup complete"),
         CopyStep::Mirror(change) => match change.step {
-            MirrorStep::Claim(_) => Some("a command follows a live etcd"),
-            MirrorStep::Open { .. } => Some("the keyspace takes the place of a live etcd"),
-            MirrorStep::Abandon => Some("an operator gives up the take-over of a live etcd"),
+            MirrorStep::Claim(_) => Some("migration from etcd started or resumed"),
+            MirrorStep::Open { .. } => Some("migration switched over, keyspace opened"),
+            MirrorStep::Abandon => Some("migration aborted"),
             _ => None,
         },
         _ => None,
@@ -270,7 +279,7 @@ fn check_builds(pages: &Pages) -> Result<(), Refused> {
     let known = builds::check(
         &pages.requests.status(),
         COPIES_SINCE,
-        "restores and take-overs into a keyspace",
+        "restores and migrations into a keyspace",
     );
     known.map_err(|error| (StatusCode::SERVICE_UNAVAILABLE, error.to_string()))
 }
@@ -292,9 +301,9 @@ fn of_error(error: KvError) -> Refused {
             "the restore of another file, or with another --bump-revision, has begun in this keyspace, and repeating that command finishes it. {anew}"
         ),
         KvError::NoSpace => format!(
-            "{error}: the copy needs more room than storage.quota_bytes allows, or an operator has raised the alarm NOSPACE"
+            "{error}: the import needs more space than storage.quota_bytes allows, or an administrator has raised the alarm NOSPACE"
         ),
-        KvError::Corrupt => format!("{error}: end the keyspace's alarm first, with `etcdctl alarm disarm`"),
+        KvError::Corrupt => format!("{error}: clear the keyspace's alarm first, with `etcdctl alarm disarm`"),
         error => error.to_string(),
     };
     (StatusCode::CONFLICT, reason)

@@ -1,4 +1,4 @@
-//! The keyspaces of this node by name: each is open, or has a reason why it is not.
+//! The keyspaces of this node by name. Each is either open or has a reason why it is not served.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError, RwLock};
@@ -15,32 +15,32 @@ use super::Pages;
 /// A keyspace that this node serves. Cheap to clone.
 #[derive(Clone)]
 pub struct Open {
-    /// What goes through its core.
+    /// Submits requests to the keyspace's core.
     pub requests: Requests,
-    /// For clients.
+    /// The services for clients.
     pub clients: Arc<Served>,
-    /// For operators.
+    /// The routes for the admin port.
     pub pages: Router,
-    /// What those pages show.
+    /// The state behind those routes.
     pub shown: Arc<Pages>,
 }
 
-/// Why this node does not serve a keyspace.
+/// The reason why this node does not serve a keyspace.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Unserved {
-    /// It will be served in a moment.
+    /// The keyspace will be served in a moment.
     #[error("it is being opened")]
     Opening,
-    /// This node stops, or becomes another member of it.
+    /// This node is stopping, or is rejoining the keyspace under a new incarnation.
     #[error("it is being closed")]
     Closing,
-    /// No node serves it.
+    /// The keyspace is deleted, so no node serves it.
     #[error("it is deleted")]
     Deleted,
-    /// Other nodes serve it.
+    /// This node is not a member; other nodes serve the keyspace.
     #[error("this node is not among its members")]
     Outside,
-    /// An operator must act; the sentence says how.
+    /// The keyspace has failed on this node. The message tells the administrator what to do.
     #[error("{0}")]
     Failed(String),
 }
@@ -70,7 +70,7 @@ pub enum LookupError {
 /// The state of a keyspace on this node: open, or the reason why it is not served.
 pub type Entry = Result<Open, Unserved>;
 
-/// All keyspaces of the cluster but `default`, by name. Clones share it.
+/// All keyspaces of the cluster except `default`, by name. Clones share the same map.
 #[derive(Clone, Default)]
 pub struct Directory {
     entries: Arc<RwLock<BTreeMap<String, Entry>>>,
@@ -78,14 +78,14 @@ pub struct Directory {
 }
 
 impl Directory {
-    /// The keyspace with this name; `None` if this node does not know it.
+    /// Returns the keyspace with this name, or `None` if this node does not know it.
     #[must_use]
     pub fn find(&self, name: &str) -> Option<Entry> {
         let entries = self.entries.read().unwrap_or_else(PoisonError::into_inner);
         entries.get(name).cloned()
     }
 
-    /// Each of which this node knows.
+    /// Returns all keyspaces that this node knows.
     #[must_use]
     pub fn all(&self) -> BTreeMap<String, Entry> {
         self.entries.read().unwrap_or_else(PoisonError::into_inner).clone()
@@ -106,19 +106,19 @@ impl Directory {
         }
     }
 
-    /// The keyspaces for which the readiness of a starting node waits.
+    /// Returns the keyspaces that a starting node must open before it is ready.
     pub(crate) fn awaited(&self) -> &Awaited {
         &self.awaited
     }
 
-    /// Notes why this node does not serve a keyspace. A new failure is logged.
+    /// Records why this node does not serve a keyspace, and logs a new failure.
     pub(crate) fn refuse(&self, name: &str, reason: Unserved) {
         let entries = self.entries.read().unwrap_or_else(PoisonError::into_inner);
         let is_known = matches!(entries.get(name), Some(Err(known)) if *known == reason);
         drop(entries);
         if !is_known {
             if let Unserved::Failed(reason) = &reason {
-                error!(keyspace = name, %reason, "a keyspace is not served here; it will be tried again");
+                error!(keyspace = name, %reason, "keyspace failed on this node, will retry");
             }
             self.put(name, Err(reason));
         }
@@ -129,7 +129,7 @@ impl Directory {
         entries.insert(name.to_owned(), entry);
     }
 
-    /// Forgets all keyspaces but those whose names `stay`.
+    /// Removes all keyspaces except those for which `stays` returns true.
     pub(crate) fn retain(&self, stays: impl Fn(&str) -> bool) {
         let mut entries = self.entries.write().unwrap_or_else(PoisonError::into_inner);
         entries.retain(|name, _| stays(name));

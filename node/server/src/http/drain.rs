@@ -1,9 +1,10 @@
 //! `POST /v1/drain`: drains this node before it is stopped.
 //!
-//! Answers when the node is drained, or at the given timeout. As with [`super::reconfigure`], the body must be declared as JSON.
+//! The response comes when the node is drained, or at the given timeout. As with [`super::reconfigure`], the body must
+//! be declared as JSON.
 //!
-//! `/v1/drain/intent` keeps the [`StopIntent`] of this node, in memory. Through it the `synod drain` commands of all nodes see each other,
-//! even without a quorum.
+//! `/v1/drain/intent` stores this node's [`StopIntent`] in memory. It lets the `synod drain` commands of all nodes see
+//! each other, even without a quorum.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -21,11 +22,11 @@ use super::{Pages, for_operators};
 /// Maximum timeout of a drain: proxies close connections that are silent for longer.
 const LONGEST: Duration = Duration::from_secs(600);
 
-/// How to drain, in milliseconds.
+/// The request of `/v1/drain`. Both times are in milliseconds.
 #[derive(Copy, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct DrainRequest {
-    /// Time to continue serving while balancers notice that this node is not ready.
+    /// How long to keep serving while load balancers notice that this node is not ready.
     pub linger_ms: u64,
     /// Maximum time for the whole drain, including `linger`.
     pub timeout_ms: u64,
@@ -51,22 +52,23 @@ pub(super) async fn drain(State(pages): State<Arc<Pages>>, Json(wish): Json<Drai
     }
 }
 
-/// The path of a node's [`StopIntent`]: `GET` for every client, `POST` for administrators.
+/// The path of a node's [`StopIntent`]. Any client may `GET` it; `POST` is for administrators.
 pub const INTENT_PATH: &str = "/v1/drain/intent";
 
-/// [`StopIntent::Stop`] lapses unless it is renewed within this time: the command that waits may have been interrupted.
+/// [`StopIntent::Stop`] expires unless it is renewed within this time, because the waiting command may have been
+/// interrupted.
 pub const INTENT_LIFETIME: Duration = Duration::from_secs(30);
 
 /// What is about to happen to a node.
 #[derive(Copy, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum StopIntent {
-    /// It keeps running, or restarts.
+    /// The node keeps running, or restarts.
     #[default]
     Run,
-    /// It waits for leave, and is not known to come back.
+    /// The node waits for a maintenance permit, and is not known to come back.
     Stop,
-    /// An administrator has told it to stop without leave. Like a drain, this lasts until the node restarts.
+    /// An administrator has told the node to stop without a permit. Like a drain, this lasts until the node restarts.
     Force,
 }
 

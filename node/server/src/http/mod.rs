@@ -1,19 +1,22 @@
-//! The port for operators: metrics, probes and status over HTTP.
+//! The admin port: metrics, probes, status and administration over HTTP. `docs/reference/http-api.md` is the reference.
 //!
-//! * `/livez`, `/readyz`: whether the node works, and whether clients should use it ([`probes`](engine::probes)). Not dependent on a quorum
-//!   here: in a partition a node that serves stale reads must stay reachable.
-//! * `/health`: as in etcd, whether requests succeed. It fails without a leader; `?serializable=true` checks local reads only.
+//! * `/livez`, `/readyz`: whether the node works, and whether clients should use it ([`probes`](engine::probes)). On
+//!   this port they do not depend on a quorum, because a partitioned node that serves stale reads must stay reachable.
+//! * `/health`: whether requests succeed, as in etcd. It fails without a leader; `?serializable=true` checks local
+//!   reads only.
 //! * `/metrics`, `/version`, `/v1/status`.
 //! * `/console/`: the console and its API (`console`).
 //! * `POST /v1/reconfigure`: changes the configuration ([`reconfigure`]).
-//! * `/v1/backup`: a backup of the log; `/v1/copy`: restores one ([`copy`]).
+//! * `/v1/backup`: downloads a backup of the log.
+//! * `/v1/migration`: restores a backup, or migrates from etcd ([`import`]).
 //! * `POST /v1/drain`: drains this node ([`drain`]).
 //! * `/v1/log-level`: the log level of this process ([`log_level`]).
-//! * `/v1/absence`: the nodes that may stop ([`absence`](crate::absence::pages)).
-//! * `/v1/keyspaces`: other keyspaces than `default` ([`keyspaces`]).
-//! * `/keyspaces/NAME/…`: the pages of one keyspace (`visit`).
+//! * `/v1/maintenance`: the nodes that may stop ([`maintenance`](crate::maintenance::routes)).
+//! * `/v1/keyspaces`: lists and changes keyspaces ([`keyspaces`]).
+//! * `/keyspaces/NAME/…`: the routes of one keyspace (`dispatch`).
 //!
-//! All clients that reach the port may read the cluster's state; only operators may read keys and make changes ([`operators`]).
+//! Any client that reaches the port may read the cluster's status. Only administrators may read keys and make changes
+//! (`admin_auth`).
 
 mod console;
 pub mod copy;
@@ -58,54 +61,54 @@ use status::{NodeStatus, Summary};
 use tokio::sync::watch;
 use tonic::codegen::Service as _;
 
-/// The page with a backup, in each keyspace.
+/// The path of the backup route, in each keyspace.
 pub const BACKUP: &str = "/v1/backup";
 
-/// The sources of the pages.
+/// The shared state of the admin routes of one log.
 pub struct Pages {
-    /// Where the status comes from.
+    /// Provides the status, and submits requests to the core.
     pub requests: Requests,
-    /// Where the metrics are registered.
+    /// The registry of the log's metrics.
     pub registry: Registry,
-    /// Filled from the status at every scrape.
+    /// Updated from the status at every scrape.
     pub gauges: NodeGauges,
-    /// Filled from the status and the peers that are reached, at every scrape.
+    /// Updated from the status and the reachable peers at every scrape.
     pub quorum_gauges: QuorumGauges,
-    /// Properties of the present quorum systems.
+    /// Computes the health of the quorums.
     pub quorums: Arc<Quorums>,
     /// Drains the node.
     pub drain: Drain,
-    /// The last minute.
+    /// The request statistics of the last minute.
     pub recent: Recent,
-    /// Slots that the node may lag behind and still be ready.
+    /// The number of slots by which the node may lag and still be ready.
     pub ready_lag: u64,
-    /// The pages of etcd's checks of health.
+    /// The routes of etcd's individual health checks.
     pub checks: Router,
-    /// Timeout for a change of configuration to be chosen.
+    /// The timeout for requests to the core, such as a configuration change.
     pub request_timeout: Duration,
-    /// The node's ports, for the answer to requests at the wrong one.
+    /// The node's listen addresses, for the error about a request to the wrong port.
     pub listen: Listen,
-    /// The file with the operators' token; `None`: every client on this machine is an operator.
+    /// The file with the admin token. With `None`, every client on this machine is an administrator.
     pub operator_token: Option<PathBuf>,
     /// The voters of the last commit.
     pub commits: Commits,
-    /// The page that sends a backup.
+    /// The route that sends a backup.
     pub backup: MethodRouter,
-    /// The log's state at this node.
+    /// The log's state on this node.
     pub present: Arc<engine::present::Present>,
-    /// The clients that call while the keyspace follows a live etcd.
+    /// The clients that call while the keyspace is being migrated.
     pub callers: api::Callers,
-    /// The limit of a client's request.
+    /// The maximum size of a client request.
     pub largest_request: usize,
-    /// The gate at which the pages of a copy take turns.
+    /// Throttles the pages of a restore or migration.
     pub share: Share,
-    /// The console.
+    /// The state of the console.
     pub console: Console,
-    /// At the pages of `default`: the other keyspaces.
+    /// The other keyspaces; set only for `default`.
     pub others: Option<Others>,
 }
 
-/// Serves these pages, and `more` of the node, until `stop` turns true.
+/// Serves the admin port until `stop` becomes true. `more` has additional node-wide routes.
 pub async fn serve(pages: Arc<Pages>, keyspaces: Catalogue, more: Router, port: Port, stop: watch::Receiver<bool>) {
     let directory = keyspaces.directory.clone();
     let own = router(pages.clone()).merge(keyspaces::router(pages.clone(), keyspaces));
@@ -118,7 +121,7 @@ pub async fn serve(pages: Arc<Pages>, keyspaces: Catalogue, more: Router, port: 
                 Speaks::Http1 => listen::http::serve(guest, move |request| router.clone().call(request), stop).await,
                 Speaks::Http2 => {
                     let reason = format!(
-                        "this is the port for operators (listen.http); clients are served at {clients} (listen.clients)"
+                        "this is the admin port (listen.http); clients are served at {clients} (listen.clients)"
                     );
                     listen::http::refuse(guest, Refusal::wrong_port(&reason)).await;
                 }
@@ -129,7 +132,7 @@ pub async fn serve(pages: Arc<Pages>, keyspaces: Catalogue, more: Router, port: 
     listen::accept(port, stop, serve).await;
 }
 
-/// Updates the figures of the last minute until `stop` is true.
+/// Samples the statistics of the last minute until `stop` becomes true.
 pub async fn remember(pages: Arc<Pages>, stop: watch::Receiver<bool>) {
     tokio::select! {
         () = pages.recent.keep() => {}
@@ -137,10 +140,10 @@ pub async fn remember(pages: Arc<Pages>, stop: watch::Receiver<bool>) {
     }
 }
 
-/// The pages of etcd's port for clients, except the health pages, which the API serves itself.
+/// Returns the HTTP routes of the client port, except the health routes, which the API serves itself.
 pub fn for_clients(pages: Arc<Pages>) -> Router {
     let elsewhere = format!(
-        "This is the port for clients (listen.clients): the etcd API, /health, /livez, /readyz, /version, /metrics. Everything else is at listen.http, {}\n",
+        "This is the client port (listen.clients): the etcd API, /health, /livez, /readyz, /version, /metrics. Everything else is at listen.http, {}\n",
         pages.listen.http
     );
     Router::new()
@@ -150,7 +153,7 @@ pub fn for_clients(pages: Arc<Pages>) -> Router {
         .fallback(async move || (StatusCode::NOT_FOUND, elsewhere.clone()))
 }
 
-/// Admits only operators to these routes.
+/// Restricts these routes to administrators.
 pub(crate) fn for_operators<S: Clone + Send + Sync + 'static>(routes: Router<S>, pages: &Arc<Pages>) -> Router<S> {
     routes.route_layer(middleware::from_fn_with_state(pages.clone(), operators::admit))
 }
@@ -166,7 +169,7 @@ fn router(pages: Arc<Pages>) -> Router {
     of_a_log(pages).merge(of_the_node)
 }
 
-/// The pages of each log.
+/// Returns the routes that every log has.
 pub fn of_a_log(pages: Arc<Pages>) -> Router {
     let changes = Router::new()
         .route("/v1/reconfigure", post(reconfigure::reconfigure))
@@ -187,14 +190,14 @@ pub fn of_a_log(pages: Arc<Pages>) -> Router {
         .merge(pages.checks.clone())
 }
 
-/// The status with the four numbers that dashboards share.
+/// The response of `/v1/status`: the node's status, and the statistics of the last minute.
 #[derive(Serialize)]
 struct StatusPage<'a> {
     #[serde(flatten)]
     node: &'a NodeStatus,
     #[serde(flatten)]
     recent: Summary,
-    /// The quorums, from the view of this node.
+    /// The health of the quorums, as seen from this node.
     outlook: Option<Outlook>,
     /// At the leader: the last commit, and the quorum that it used.
     last_commit: Option<LastCommit>,
@@ -219,12 +222,12 @@ async fn metrics(State(pages): State<Arc<Pages>>, headers: HeaderMap) -> Respons
     aside(move || exposition(&pages.with_others(gathered(&pages, true)), open)).await
 }
 
-/// The page of metrics, with etcd's names added.
+/// Serves the metrics together with their etcd names.
 async fn metrics_with_etcds(State(pages): State<Arc<Pages>>, headers: HeaderMap) -> Response {
     let open = wants_openmetrics(&headers);
     let all = move || {
         let own = gathered(&pages, true);
-        // An etcd has one keyspace.
+        // Only `default` gets etcd's names, because an etcd has a single keyspace.
         let renamed = etcd::renamed(&own);
         let mut families = pages.with_others(own);
         families.extend(renamed);
@@ -238,15 +241,15 @@ fn wants_openmetrics(headers: &HeaderMap) -> bool {
     accept.is_some_and(openmetrics::is_accepted)
 }
 
-/// Runs on a separate thread, because the first analysis of a large quorum system takes long.
+/// Runs `work` on a blocking thread, because the first analysis of a large quorum system is slow.
 async fn aside(work: impl FnOnce() -> Response + Send + 'static) -> Response {
     match tokio::task::spawn_blocking(work).await {
         Ok(response) => response,
-        Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, format!("the page failed: {error}\n")).into_response(),
+        Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, format!("internal error: {error}\n")).into_response(),
     }
 }
 
-/// The log's own metrics. Without `quorums`, those about its quorums are as they were told last.
+/// Gathers the log's own metrics. If `quorums` is false, the quorum metrics keep their previous values.
 fn gathered(pages: &Pages, quorums: bool) -> Vec<MetricFamily> {
     let status = pages.requests.status();
     pages.gauges.update(&status);
@@ -268,7 +271,7 @@ fn exposition(families: &[MetricFamily], open: bool) -> Response {
         Ok(text) => ([(header::CONTENT_TYPE, "text/plain; version=0.0.4")], text).into_response(),
         Err(error) => (
             StatusCode::INTERNAL_SERVER_ERROR,
-            format!("the metrics do not encode: {error}\n"),
+            format!("cannot encode the metrics: {error}\n"),
         )
             .into_response(),
     }

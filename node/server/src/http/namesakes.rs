@@ -1,8 +1,9 @@
-//! The host names that mean a node.
+//! Decides which host names refer to a node.
 
 use api::listen::{Host, before};
 
-/// Whether a member has this host name: in its address, in its URL for clients, or as its name before `domain`.
+/// Returns whether `word` is a host name of `member`: the host of its peer address or client URL, or its name followed
+/// by `domain`.
 #[must_use]
 pub fn is_called(member: &quorum::Member, word: &str, domain: Option<&str>) -> bool {
     let label = domain.and_then(|domain| before(word, domain));

@@ -1,11 +1,13 @@
-//! The access control for changes.
+//! Authentication of administrators on the admin port.
 //!
-//! Without a token (`operators.token_file`) operators must use the node's own machine: over loopback, by `ssh`, or by `kubectl
-//! exec` and `port-forward`, which check their rights in Kubernetes. With a token every request must carry it, from loopback
-//! too: a proxy beside the node may make all requests look local.
+//! Without an admin token (`admin.token_file`), administrators must connect from the node's own machine: over
+//! loopback, through `ssh`, or through `kubectl exec` or `port-forward`, which check their Kubernetes permissions. With
+//! a token, every request must carry it, even over loopback, because a proxy next to the node may make all requests
+//! look local.
 //!
-//! Any web page in a browser on this machine can send requests. A foreign page can make its own host name resolve to this node, and the
-//! browser would treat both as the same site. So a request without a token must name the node by its address, which no page can do.
+//! Any web page in a browser on this machine can send requests. With DNS rebinding, a foreign page can make its own
+//! host name resolve to this node, and the browser would treat both as the same site. So a request without a token must
+//! address the node by IP address or as `localhost`, which such a page cannot do.
 
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
@@ -22,20 +24,20 @@ use tracing::warn;
 
 use super::Pages;
 
-/// Why a request is not served.
+/// The reason why a request is not authenticated.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Denied {
     /// The request comes from another machine, and the node has no token.
     FromElsewhere(IpAddr),
-    /// It names this node by a host name, which a foreign page may have chosen.
+    /// The request addresses this node by a host name, which a foreign page may control.
     ByName,
-    /// It has no token, or a wrong one.
+    /// The request has no token, or a wrong one.
     WithoutToken,
     /// The node cannot read its own token.
     Unreadable(String),
 }
 
-/// Admits a request, or returns the reason for its refusal.
+/// The middleware that passes on requests from administrators and rejects all others.
 pub(super) async fn admit(
     State(pages): State<Arc<Pages>>,
     ConnectInfo(peer): ConnectInfo<SocketAddr>,
@@ -53,7 +55,7 @@ pub(super) async fn admit(
     ) {
         Ok(()) => next.run(request).await,
         Err(denied) => {
-            warn!(%peer, path = request.uri().path(), ?denied, "a change is refused");
+            warn!(%peer, path = request.uri().path(), ?denied, "admin request rejected: authentication failed");
             denied.into_response()
         }
     }
@@ -67,11 +69,11 @@ fn judge(file: Option<&Path>, peer: IpAddr, called: &str, said: Option<&str>) ->
             other => Err(Denied::FromElsewhere(other)),
         };
     };
-    // Read at each request: changes are rare, and the file may be replaced.
+    // Read the file for each request: admin requests are rare, and the file may be replaced.
     let word = token::read(file).map_err(Denied::Unreadable)?;
     let said = said.and_then(|said| said.split_once(' '));
     let said = said.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"));
-    // Hashes are compared, so that the duration reveals nothing about the token.
+    // Compare hashes, so that the timing reveals nothing about the token.
     let hash = |word: &str| digest(&SHA256, word.as_bytes());
     match said {
         Some((_, said)) if hash(said.trim()).as_ref() == hash(&word).as_ref() => Ok(()),
@@ -85,27 +87,27 @@ impl IntoResponse for Denied {
             Denied::FromElsewhere(peer) => (
                 StatusCode::FORBIDDEN,
                 format!(
-                    "this node takes changes, and questions for keys, from its own machine only, not from {peer}: run the command there (with Kubernetes \
-                     through kubectl exec or port-forward), or set operators.token_file on the node\n"
+                    "this node accepts admin requests from its own machine only, not from {peer}: run the command there (with Kubernetes \
+                     through kubectl exec or port-forward), or set admin.token_file on the node\n"
                 ),
             )
                 .into_response(),
             Denied::ByName => (
                 StatusCode::FORBIDDEN,
-                "this node takes changes, and questions for keys, only from requests that name it by its address: ask \
-                 http://127.0.0.1:PORT, or set operators.token_file on the node\n",
+                "this node accepts admin requests only if they name it by its address: use \
+                 http://127.0.0.1:PORT, or set admin.token_file on the node\n",
             )
                 .into_response(),
             Denied::WithoutToken => (
                 StatusCode::UNAUTHORIZED,
                 [(header::WWW_AUTHENTICATE, "Bearer")],
-                "this node takes changes, and questions for keys, only with its operators' token: name the file that holds it with --token-file \
-                 or in SYNOD_OPERATORS_TOKEN_FILE\n",
+                "this node accepts admin requests only with its admin token: name the file that holds it with --token-file \
+                 or in SYNOD_ADMIN_TOKEN_FILE\n",
             )
                 .into_response(),
             Denied::Unreadable(reason) => (
                 StatusCode::SERVICE_UNAVAILABLE,
-                format!("this node cannot tell operators from others: operators.token_file {reason}\n"),
+                format!("this node cannot read its admin token: admin.token_file {reason}\n"),
             )
                 .into_response(),
         }

@@ -1,4 +1,4 @@
-//! The keyspaces besides `default`, for pages about the whole node.
+//! The keyspaces other than `default`, for the routes that cover the whole node.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -12,25 +12,26 @@ use storage::machine::Keyspace;
 
 use super::{Directory, Entry, Pages, Unserved, gathered, is_called};
 
-/// Time for computing survivable losses on one page. Large quorum systems take long; the next page continues with the next keyspaces.
+/// The time budget of one scrape for computing fault tolerance, which is slow for large quorum systems. Results are
+/// cached, so the next scrape continues with the remaining keyspaces.
 const COUNTING: Duration = Duration::from_millis(500);
 
-/// The other keyspaces of a node.
+/// Access to the keyspaces of a node other than `default`.
 #[derive(Clone)]
 pub struct Others {
-    /// The keyspaces that run here.
+    /// The keyspaces that run on this node.
     pub directory: Directory,
-    /// The state of `default`, which has the catalogue.
+    /// The state of `default`, which holds the keyspace catalogue.
     pub present: Arc<Present>,
     /// This node.
     pub node: NodeId,
-    /// What host names mean.
+    /// Resolves host names to keyspaces and nodes.
     pub names: Arc<dyn Names>,
 }
 
-/// A keyspace as it is here.
+/// The state of one keyspace on this node.
 pub(super) struct Other {
-    /// None has a higher one if the catalogue does not know it.
+    /// The keyspace's number; `u64::MAX` if the catalogue does not have it, so that it sorts last.
     number: u64,
     pub(super) name: String,
     pub(super) entry: Entry,
@@ -44,7 +45,8 @@ pub(super) struct Other {
 pub(super) struct HostNameError(String);
 
 impl Others {
-    /// Checks that the host name of a new keyspace is no node's: clients of `default` would land in it.
+    /// Checks that the host name of a new keyspace does not belong to a node, because clients of `default` would end up
+    /// in that keyspace.
     pub(super) fn check_new_name(&self, name: &str) -> Result<(), HostNameError> {
         match self.names.domain().map(|domain| format!("{name}.{domain}")) {
             Some(host) if self.names.is_node(&host) => Err(HostNameError(host)),
@@ -52,7 +54,7 @@ impl Others {
         }
     }
 
-    /// The reverse: the reason if one of these members of the cluster would get the host name of a keyspace.
+    /// The reverse check: returns an error message if one of `members` would get the host name of a keyspace.
     pub(crate) fn namesake(&self, members: &[Member]) -> Option<String> {
         let domain = self.names.domain()?;
         self.directory.all().keys().find_map(|name| {
@@ -60,14 +62,14 @@ impl Others {
             let member = members.iter().find(|member| is_called(member, &host, Some(domain)))?;
             (!self.names.is_node(&host)).then(|| {
                 format!(
-                    "{host} means the keyspace {name}, so clients of node {} would land there: give the node another name, address or URL",
+                    "{host} is the host name of the keyspace {name}, so clients of node {} would be routed there: give the node another name, address or URL",
                     member.node
                 )
             })
         })
     }
 
-    /// All that are not deleted, in the order of their numbers.
+    /// Returns all keyspaces that are not deleted, ordered by number.
     pub(super) fn list(&self) -> Vec<Other> {
         let known = self.present.keyspaces().unwrap_or_default();
         let mut entries = self.directory.all();
@@ -93,7 +95,7 @@ impl Others {
         others
     }
 
-    /// Adds their metrics to those of `default`.
+    /// Adds the metrics of these keyspaces to `page`, the metrics of `default`.
     pub(super) fn gather(&self, page: &mut Vec<MetricFamily>) {
         let begun = Instant::now();
         let mut others = self.list();
@@ -109,7 +111,7 @@ impl Others {
 }
 
 impl Pages {
-    /// The log's metrics, and at `default` those of the other keyspaces.
+    /// Returns the log's own metrics, plus those of the other keyspaces if the log is `default`.
     pub(super) fn with_others(&self, mut own: Vec<MetricFamily>) -> Vec<MetricFamily> {
         if let Some(others) = &self.others {
             others.gather(&mut own);

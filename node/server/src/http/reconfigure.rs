@@ -1,8 +1,9 @@
 //! `POST /v1/reconfigure`: changes the configuration.
 //!
-//! The page takes a [`ChangeRequest`] as JSON and answers with [`Said`]. The leader checks the change, whichever node gets the
-//! request. Repeating a request is safe, because its epoch names the configuration that it follows (R2). The body must be
-//! declared as JSON, which a foreign web page cannot do without a preflight request.
+//! The route takes a [`ChangeRequest`] as JSON and responds with a [`ChangeResponse`]. The leader validates the change,
+//! whichever node receives the request. Repeating a request is safe, because its epoch identifies the configuration
+//! that it follows (R2). The body must be declared as JSON, which a foreign web page cannot do without a preflight
+//! request.
 
 use std::sync::Arc;
 
@@ -26,21 +27,22 @@ use super::Pages;
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ChangeRequest {
-    /// Members and quorum system, with the epoch after the newest. Blanks around names and regions are ignored.
-    #[serde(deserialize_with = "as_meant")]
+    /// The members and the quorum system, with the epoch after the newest one. White space around names and regions is
+    /// ignored.
+    #[serde(deserialize_with = "deserialize_trimmed")]
     pub configuration: Proposal,
     /// The accepted risks; all others are refused.
     #[serde(default)]
     pub accept: Vec<Risk>,
 }
 
-fn as_meant<'de, D: Deserializer<'de>>(text: D) -> Result<Proposal, D::Error> {
+fn deserialize_trimmed<'de, D: Deserializer<'de>>(text: D) -> Result<Proposal, D::Error> {
     let mut proposal = Proposal::deserialize(text)?;
     proposal.members.iter_mut().for_each(tidy);
     Ok(proposal)
 }
 
-/// The risks that an operator may accept (R5, R7).
+/// The risks of a configuration change that an administrator may accept (R5, R7).
 #[derive(Copy, Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ValueEnum)]
 #[serde(rename_all = "kebab-case")]
 pub enum Risk {
@@ -56,30 +58,31 @@ pub enum Risk {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "outcome", rename_all = "snake_case")]
 pub enum Said {
-    /// It is chosen and takes effect.
+    /// The change was chosen and takes effect.
     Chosen {
-        /// The number of the configuration.
+        /// The epoch of the new configuration.
         epoch: u64,
-        /// The slot in which it was chosen.
+        /// The slot in which the change was chosen.
         slot: u64,
-        /// The first slot that it governs.
+        /// The first slot that the new configuration governs.
         from_slot: u64,
     },
-    /// It is certainly not done.
+    /// The change was rejected, and certainly not made.
     Refused {
-        /// Why.
+        /// The reason, and the next step.
         reason: String,
         /// Whether the same request may succeed a little later.
         again: bool,
     },
-    /// The outcome is unknown: see the status.
+    /// The outcome is unknown. The status shows whether the change was made.
     Unknown {
-        /// Why that is not known.
+        /// The reason why the outcome is unknown.
         reason: String,
     },
 }
 
-/// The accepted risks for the core. Accepting the loss of writes with one disk includes its zone.
+/// Converts the accepted risks for the core. Accepting the loss of writes with one disk implies accepting it with that
+/// disk's zone.
 #[must_use]
 pub fn waivers(accept: &[Risk]) -> Waivers {
     let accepts = |risk| accept.contains(&risk);
@@ -91,7 +94,7 @@ pub fn waivers(accept: &[Risk]) -> Waivers {
 }
 
 impl Said {
-    /// Converts the node's answer.
+    /// Converts the result of the core into a response.
     #[must_use]
     pub fn of(answer: Result<Reconfigured, Failure>, status: &NodeStatus) -> Said {
         match answer {
@@ -127,7 +130,7 @@ impl Said {
     }
 }
 
-/// Whether the reason is temporary.
+/// Returns whether a rejection is temporary.
 fn passes(refusal: Refusal) -> bool {
     match refusal {
         Refusal::NoLeader | Refusal::NoQuorum | Refusal::NotLeader | Refusal::Overloaded => true,
@@ -139,20 +142,23 @@ fn passes(refusal: Refusal) -> bool {
     }
 }
 
-/// The first wire version whose builds know every quorum system (`SystemSpec::is_known_of_old` has those that all know).
+/// The first wire version that supports every kind of quorum system. Older builds support only the basic kinds.
 const KNOWS_ALL_SYSTEMS: u16 = 6;
 
-/// The reason if a member could not read this configuration from the log: its build is older, or unknown. A member stops for
-/// good at an entry that it cannot read, so this is checked before.
+/// Returns an error message if a member's build is too old, or unknown, to read this configuration from the log. This
+/// is checked in advance, because a member stops permanently at an entry that it cannot read.
 fn unread(status: &NodeStatus, wanted: &Configuration) -> Option<String> {
-    // The log has such a system already, so a dead member cannot be kept from reading it, and must be replaceable.
+    // If the log already has such a system, the check protects nobody, and it would keep a dead member from being
+    // replaced.
     let is_in_log = |newest: &ConfigurationStatus| !newest.configuration.system.is_known_of_old();
     if wanted.spec().is_known_of_old() || status.newest().is_some_and(is_in_log) {
         return None;
     }
     let what = format!("systems such as \"{}\"", wanted.spec());
     let reason = builds::check(status, KNOWS_ALL_SYSTEMS, &what).err()?;
-    Some(format!("{reason}. All builds know majority, counts, zones and grids"))
+    Some(format!(
+        "{reason}. All builds support majority, counts, zones and grids"
+    ))
 }
 
 pub(super) async fn reconfigure(State(pages): State<Arc<Pages>>, Json(wish): Json<ChangeRequest>) -> Response {
@@ -163,7 +169,7 @@ pub(super) async fn reconfigure(State(pages): State<Arc<Pages>>, Json(wish): Jso
             Said::Refused { reason, again: false }
         }
         Ok(configuration) => {
-            info!(epoch = %configuration.epoch(), system = %configuration.spec(), accept = ?wish.accept, "an operator asks for a new configuration");
+            info!(epoch = %configuration.epoch(), system = %configuration.spec(), accept = ?wish.accept, "configuration change requested");
             let asked = pages
                 .requests
                 .reconfigure(configuration, waivers(&wish.accept), pages.request_timeout);
@@ -176,7 +182,7 @@ pub(super) async fn reconfigure(State(pages): State<Arc<Pages>>, Json(wish): Jso
             again: false,
         },
     };
-    info!(?said, "answered the operator");
+    info!(outcome = ?said, "configuration change request finished");
     (said.code(), Json(said)).into_response()
 }
 
@@ -267,7 +273,7 @@ mod tests {
         let member = |node: u64, region: &str| serde_json::json!({ "node": node, "name": format!("n{node}"), "region": region, "address": format!(" http://h:{node}/") });
         let members = [member(1, "eu"), member(2, "eu "), member(3, "\u{a0}eu")];
         let wish = serde_json::json!({ "configuration": { "member": members } });
-        let wish: ChangeRequest = serde_json::from_value(wish).expect("a wish");
+        let wish: ChangeRequest = serde_json::from_value(wish).expect("a valid request");
         let members = wish.configuration.members;
         assert!(
             members

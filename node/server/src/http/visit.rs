@@ -1,6 +1,7 @@
-//! The pages of one keyspace at the port for operators: `/keyspaces/orders/readyz`, or `/readyz` at the host name of `orders`.
+//! Dispatches admin requests to keyspaces: `/keyspaces/orders/readyz`, or `/readyz` at the host name of `orders`.
 //!
-//! The keyspace is chosen before any router sees the request, because a router adds the parts of its path to the request.
+//! The keyspace is chosen before any router sees the request, because a router would add its own path parameters to the
+//! request.
 
 use std::sync::Arc;
 
@@ -15,23 +16,24 @@ use tonic::codegen::Service as _;
 
 use super::Directory;
 
-/// Pages for probes and scrapers, which the host name alone takes to a keyspace.
+/// The routes for probes and scrapers, for which the host name alone selects a keyspace.
 const PROBES: [&str; 4] = ["livez", "readyz", "health", "metrics"];
 
-/// Commands read and change a log here. They do not pass on the host name with a change, so they must use the path.
+/// The routes through which the CLI reads and changes a log. The CLI does not keep the host name when it sends a
+/// change, so these routes must select the keyspace by path.
 const COMMANDS: [&str; 2] = ["/v1/status", "/v1/reconfigure"];
 
-const NO_CALLS: &str = "this is the port for operators (listen.http); the API is at listen.clients, where a host name (listen.domain) \
+const NO_CALLS: &str = "this is the admin port (listen.http); the API is at listen.clients, where a host name (listen.domain) \
     names the keyspace, and at the ports of listen.keyspaces";
 
 struct Guide {
-    /// The pages of the node and of `default`.
+    /// The routes of the node and of `default`.
     own: Router,
     directory: Directory,
     names: Arc<dyn Names>,
 }
 
-/// The node's `own` pages, and those of its keyspaces.
+/// Returns a router that serves the node's `own` routes and those of its keyspaces.
 pub(super) fn router(own: Router, directory: Directory, names: Arc<dyn Names>) -> Router {
     let guide = Guide { own, directory, names };
     Router::new().fallback(visit).with_state(Arc::new(guide))
@@ -52,7 +54,7 @@ async fn visit(State(guide): State<Arc<Guide>>, mut request: Request) -> Respons
     }
 }
 
-/// The keyspace in `/keyspaces/NAME/…`, and the rest.
+/// Splits `/keyspaces/NAME/…` into the keyspace's name and the remaining URI.
 fn by_path(uri: &Uri) -> Option<(String, Uri)> {
     let rest = uri.path().strip_prefix("/keyspaces/")?;
     let (name, page) = rest.split_at(rest.find('/')?);
@@ -69,7 +71,8 @@ impl Guide {
         open.map(|open| open.pages).ok_or_else(|| self.names.refusal(name))
     }
 
-    /// The pages for a path that names no keyspace. Every host name but those of keyspaces may lead to this port.
+    /// Selects the routes for a path that names no keyspace. Any host name that does not belong to a keyspace selects
+    /// the node's own routes.
     fn by_host(&self, request: &Request) -> Result<Router, Refusal> {
         let keyspace = |host: Host| {
             let mut names = host.words().filter_map(|word| before(word, self.names.domain()?));

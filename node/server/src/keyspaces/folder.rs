@@ -1,5 +1,5 @@
-//! The folder of a keyspace on this node: made once for each time that the node becomes a member, and never again (S1 to S3,
-//! [`Keyspace::place`]).
+//! The data directory of a keyspace on this node. It is created exactly once each time the node becomes a member (S1 to
+//! S3, [`Keyspace::place`]).
 
 use std::path::Path;
 
@@ -18,11 +18,9 @@ use super::Roster;
 use crate::group::options::identity;
 use crate::http::Unserved;
 
-/// Finds the folder, or creates it if this node is a new member. `disk` is this node as a member of `default`, and `trusted` is
-/// whether its disk has passed the check of its extent there (A10).
-///
-/// # Errors
-/// Why this node does not take part.
+/// Finds the keyspace's directory, or creates it if this node is a new member. `disk` is this node's identity in
+/// `default`, and `trusted` is whether its disk has passed the watermark check there (A10). The error is the reason why
+/// this node does not serve the keyspace.
 pub(super) fn find(
     settings: &Settings,
     roster: &mut Roster,
@@ -33,7 +31,7 @@ pub(super) fn find(
     let (data_dir, name, node) = (&settings.data_dir, &keyspace.name, disk.node);
     let dir = Record::dir(data_dir, keyspace.number);
     let enrolled = roster.member(keyspace.number);
-    // A record that is damaged, or of an earlier member, says nothing about the folder.
+    // Ignore a record that is damaged or belongs to an earlier incarnation: it says nothing about the directory.
     let record = Record::find(data_dir, keyspace.number).filter(|record| record.member(node) >= enrolled);
     let recorded = record.as_ref().and_then(|record| record.member(node));
     let owner = match (Store::found(&dir), recorded) {
@@ -46,7 +44,7 @@ pub(super) fn find(
             Err(_) if enrolled.is_some() => None,
             Err(error) => {
                 return Err(Unserved::Failed(format!(
-                    "the folder {} does not say who began there ({error}). Run {}, and only then remove that folder",
+                    "the folder {} has no readable owner ({error}). Run {}, and only then remove that folder",
                     dir.display(),
                     readmission(node, name)
                 )));
@@ -60,7 +58,7 @@ pub(super) fn find(
         Place::Continues => match record {
             Some(record) => Ok(record),
             None => {
-                warn!(keyspace = %name, "the record of a keyspace is missing or damaged, and is written anew");
+                warn!(keyspace = %name, "keyspace record missing or damaged, rewriting it");
                 Ok(write_down(settings, roster, record_of(keyspace, node, begun)?)?)
             }
         },
@@ -68,24 +66,24 @@ pub(super) fn find(
             let record = record_of(keyspace, node, Some(member))?;
             make(settings, &record, &dir, member)?;
             let record = write_down(settings, roster, record)?;
-            info!(keyspace = %name, number = keyspace.number, "this node takes part in a keyspace");
+            info!(keyspace = %name, number = keyspace.number, "joined keyspace");
             Ok(record)
         }
         Place::Outside => Err(Unserved::Outside),
         Place::FolderLost => Err(Unserved::Failed(missing(&dir, node, name))),
         Place::DiskReplaced => Err(Unserved::Failed(format!(
-            "this node has another disk than when it became a member, and comes back as another member: {}",
+            "this node's disk was replaced since it became a member, so it must rejoin under a new incarnation: {}",
             readmission(node, name)
         ))),
         Place::Unproven => Err(Unserved::Opening),
     }
 }
 
-/// S2: why a node does not begin anew in an empty folder.
+/// S2: returns the error message for a missing directory, which the node must not recreate empty.
 pub(super) fn missing(dir: &Path, node: NodeId, name: &str) -> String {
     format!(
         "its folder {} is missing, and with it what this node has promised. If a volume is not mounted, mount it. If the folder is \
-         lost, the node comes back as another member: {}",
+         lost, rejoin the node under a new incarnation: {}",
         dir.display(),
         readmission(node, name)
     )
@@ -95,37 +93,37 @@ fn readmission(node: NodeId, name: &str) -> String {
     format!("synod member replace {node} --keyspace {name}")
 }
 
-/// The record of this node as `member`.
+/// Returns the record of this node as `member` of the keyspace.
 fn record_of(keyspace: &Keyspace, node: NodeId, member: Option<MemberId>) -> Result<Record, Failure> {
     let record = Record::of(keyspace, node).filter(|record| record.member(node) == member);
     record.ok_or_else(|| Failure("the log of default does not know its newest members yet".to_owned()))
 }
 
-/// S2: from now on this disk has taken part.
+/// S2: durably records that this disk has joined the keyspace.
 fn write_down(settings: &Settings, roster: &mut Roster, record: Record) -> Result<Record, Failure> {
     let member = record.member(settings.node);
     let enrolled = member.map_or(Ok(()), |member| roster.enrol(record.number(), member));
     enrolled
         .and_then(|()| record.keep(&settings.data_dir))
         .map_err(during(format!(
-            "cannot write down that this node takes part in keyspace {}",
+            "cannot record that this node has joined keyspace {}",
             record.name()
         )))?;
     Ok(record)
 }
 
-/// An empty folder, in the place of what an earlier member of this node has left there.
+/// Creates an empty directory, replacing anything that an earlier incarnation of this node left there.
 fn make(settings: &Settings, record: &Record, dir: &Path, member: MemberId) -> Result<(), Failure> {
     let own = settings
         .of_keyspace(record)
         .map_err(|error| Failure(error.to_string()))?;
     if Store::found(dir) == Content::Something {
-        warn!(keyspace = record.name(), dir = %dir.display(), "this node is another member now: what it had as the one before is removed");
+        warn!(keyspace = record.name(), dir = %dir.display(), "rejoining keyspace under a new incarnation, removing the old data");
         std::fs::remove_dir_all(dir).map_err(during(format!("cannot remove {}", dir.display())))?;
     }
     let space = Reserve::new(dir, settings.reserve_bytes).check(KEYSPACE_BYTES);
-    space.map_err(|error| Failure(format!("{error}. This node takes part as soon as it has the space")))?;
-    Store::create(dir, &identity(&own, member)).map_err(during("cannot make the folder of a keyspace"))
+    space.map_err(|error| Failure(format!("{error}. This node joins as soon as it has the space")))?;
+    Store::create(dir, &identity(&own, member)).map_err(during("cannot create the directory of a keyspace"))
 }
 
 #[cfg(test)]
@@ -140,7 +138,7 @@ mod tests {
 
     const MINIMAL: &str = include_str!("../../../settings/src/minimal.toml");
 
-    /// A new keyspace as the catalogue has it.
+    /// Returns the catalogue entry of a new keyspace.
     fn created(genesis: &Configuration) -> Keyspace {
         let mut machine = Machine::open(MemoryTables::new(), 0).expect("empty tables");
         machine.found(genesis.clone());
@@ -158,7 +156,7 @@ mod tests {
         machine.reader().keyspaces().catalogue["orders"].clone()
     }
 
-    /// A node that has begun in a keyspace.
+    /// A node that has joined a keyspace.
     struct Node {
         _dir: tempfile::TempDir,
         settings: Settings,
@@ -195,7 +193,7 @@ mod tests {
         }
     }
 
-    /// S2: its folder has the promises.
+    /// S2: the directory still has the node's promises.
     #[test]
     fn a_node_that_has_lost_only_the_record_goes_on_with_its_folder() {
         let mut node = Node::new();
@@ -203,7 +201,7 @@ mod tests {
         std::fs::write(&mark, "").expect("it is writable");
         std::fs::remove_file(node.path("keyspaces/1.toml")).expect("it was written");
         assert_eq!(node.find(), record);
-        assert!(mark.exists(), "the folder was made anew");
+        assert!(mark.exists(), "the directory was recreated");
         assert_eq!(Record::find(&node.settings.data_dir, 1), record.ok());
     }
 
@@ -213,12 +211,12 @@ mod tests {
         let (there, away) = (node.path("keyspaces"), node.path("away"));
         std::fs::rename(&there, &away).expect("it was made");
         assert!(node.misses_its_folder());
-        assert!(!there.exists(), "it began anew");
+        assert!(!there.exists(), "the directory was recreated");
         std::fs::rename(&away, &there).expect("it is put back");
         assert!(node.find().is_ok());
     }
 
-    /// A volume that was thought lost is mounted again, over the folder of the later member.
+    /// A volume that was thought lost is mounted again, over the directory of the later incarnation.
     #[test]
     fn the_folder_of_an_earlier_member_does_not_pass_for_that_of_a_later_one() {
         let mut node = Node::new();

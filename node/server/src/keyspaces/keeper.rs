@@ -1,6 +1,8 @@
-//! Serves the keyspaces: those that have a folder here, and those that the catalogue adds.
+//! The keyspace supervisor: starts and stops the keyspaces that have a directory on this node, and those that the
+//! catalogue adds.
 //!
-//! Folders come first: a node serves what it has although the log of `default`, with the catalogue, may be damaged or without a quorum.
+//! Existing directories are opened first. So a node serves the keyspaces that it has even if `default`, which holds the
+//! catalogue, is damaged or has no quorum.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -24,45 +26,46 @@ use super::{Roster, folder};
 use crate::group::{Handles, NodeParts};
 use crate::http::{Directory, Unserved};
 
-/// How often it looks at the catalogue.
+/// How often the supervisor checks the catalogue.
 const ROUND: Duration = Duration::from_millis(200);
 
-/// How often it looks whether `default` has applied its journal.
+/// How often the supervisor checks whether `default` has replayed its journal.
 const NAP: Duration = Duration::from_millis(5);
 
-/// How long a deleted keyspace can be had back.
+/// How long a deleted keyspace can be undeleted.
 const KEPT: Duration = Duration::from_secs(24 * 3600);
 
-/// Keeps the keyspaces of a node.
+/// Starts, stops and erases the keyspaces of a node.
 pub struct Keeper {
     shared: Arc<SharedParts>,
     roster: Roster,
-    /// Those that are served, or are being closed.
+    /// The keyspaces that are running or being closed, by number.
     tasks: BTreeMap<u64, Task>,
-    /// Those that are not served any more, and have a folder still.
+    /// The keyspaces that are no longer served but still have a directory.
     closed: BTreeMap<u64, Record>,
-    /// Keyspaces in which this node does not take part, by number, each with its row in the catalogue at the
-    /// last check, and the time of that check.
+    /// The keyspaces that this node has not joined, by number, each with its catalogue entry at the last check and the
+    /// time of that check.
     without: BTreeMap<u64, (Keyspace, Instant)>,
-    /// The last known catalogue, and this node as a member of each keyspace, according to that catalogue.
+    /// The last catalogue that was seen. The next field has this node's identity in each of its keyspaces.
     known: Arc<Keyspaces>,
     members: BTreeMap<u64, MemberId>,
-    /// Since when this process knows that a keyspace is deleted.
+    /// When this process learned of each keyspace's deletion.
     deleted: BTreeMap<u64, Instant>,
     purging: Option<JoinHandle<()>>,
 }
 
-/// A keyspace that is served until `halt` turns true, or until its log does without this node.
+/// The task that serves a keyspace until `halt` becomes true, or until its log no longer needs this node.
 struct Task {
     record: Record,
     halt: watch::Sender<bool>,
-    /// Whether the catalogue's newest configuration does not have this node.
+    /// Whether this node is missing from the keyspace's newest configuration in the catalogue.
     left_out: watch::Sender<bool>,
     handle: JoinHandle<()>,
 }
 
 impl Keeper {
-    /// Begins to open the keyspaces that have a folder. `default` leads to that log, and `disk` is the node there. Needs the runtime.
+    /// Starts opening the keyspaces that have a directory. `default` has the handles of that log, and `disk` is this
+    /// node's identity in it. Must be called within the tokio runtime.
     #[must_use]
     pub fn new(
         settings: Arc<Settings>,
@@ -103,7 +106,7 @@ impl Keeper {
             let record = match record {
                 Ok(record) => record,
                 Err(reason) => {
-                    error!(%reason, "a keyspace is not served until the catalogue names it");
+                    error!(%reason, "cannot read keyspace record, waiting for the catalogue");
                     continue;
                 }
             };
@@ -119,7 +122,7 @@ impl Keeper {
         }
     }
 
-    /// Runs until `halt` turns true; then every keyspace is closed in order.
+    /// Runs until `halt` becomes true, then closes every keyspace cleanly.
     pub async fn run(mut self, mut halt: watch::Receiver<bool>) {
         tokio::select! {
             _ = halt.wait_for(|halt| *halt) => {}
@@ -129,12 +132,12 @@ impl Keeper {
             task.halt.send_replace(true);
         }
         for task in self.tasks.into_values() {
-            // A panic has been reported.
+            // A panic has already been reported.
             let _ = task.handle.await;
         }
     }
 
-    /// Never ends by itself.
+    /// Reconciles the running keyspaces with the catalogue, forever.
     async fn keep(&mut self) {
         self.complete_roster().await;
         let mut rounds = interval(ROUND);
@@ -149,7 +152,7 @@ impl Keeper {
         }
     }
 
-    /// S2: the roster has every folder that is served, whichever build has made it.
+    /// S2: makes sure that the roster lists every keyspace being served, whichever build created its directory.
     async fn complete_roster(&mut self) {
         let present = self.shared.default.present.clone();
         while !self.roster.is_known() {
@@ -164,12 +167,12 @@ impl Keeper {
             if let Some(member) = task.record.member(self.shared.disk.node)
                 && let Err(error) = block_in_place(|| self.roster.enrol(*number, member))
             {
-                warn!(keyspace = task.record.name(), %error, "the roster of keyspaces could not be written");
+                warn!(keyspace = task.record.name(), %error, "failed to write keyspace roster");
             }
         }
     }
 
-    /// Has readiness wait only for the keyspaces that will vote and serve here soon, and do not yet.
+    /// Makes readiness wait only for the keyspaces that are still starting on this node.
     fn await_the_rest(&self) {
         let (directory, tolerated) = (&self.shared.directory, self.shared.settings.limits.ready_lag);
         directory.awaited().retain(|name| match directory.find(name) {
@@ -179,7 +182,7 @@ impl Keeper {
         });
     }
 
-    /// Applies the catalogue. Long tasks are finished in a later round.
+    /// Brings the running keyspaces in line with the catalogue. Slow steps are finished in a later iteration.
     fn follow(&mut self, known: Arc<Keyspaces>) {
         if !Arc::ptr_eq(&self.known, &known) {
             let node = self.shared.disk.node;
@@ -210,7 +213,7 @@ impl Keeper {
         }
     }
 
-    /// Erases the keyspaces that the catalogue has no more.
+    /// Erases the keyspaces that are no longer in the catalogue.
     fn erase_purged(&mut self, known: &Keyspaces) {
         let there: BTreeSet<u64> = known.catalogue.values().map(|keyspace| keyspace.number).collect();
         let present = self.tasks.keys().chain(self.closed.keys()).copied();
@@ -226,24 +229,26 @@ impl Keeper {
         directory.retain(|name| known.catalogue.contains_key(name) || is_served(name));
     }
 
-    /// Whether its replica runs, and the catalogue has no later incarnation of this node. A replica that the catalogue leaves out ends by itself.
+    /// Returns whether the keyspace's replica is running and the catalogue has no later incarnation of this node. A
+    /// replica that was removed from the configuration stops on its own.
     fn is_served(&self, number: u64) -> bool {
         let is_running = |task: &&Task| !*task.halt.borrow() && !task.handle.is_finished();
         let Some(task) = self.tasks.get(&number).filter(is_running) else {
             return false;
         };
-        // The catalogue may not have heard of the newest members.
+        // The catalogue may lag behind the keyspace's own configuration.
         let known = self.members.get(&number);
         known.is_none_or(|known| task.record.member(known.node) >= Some(*known))
     }
 
-    /// Whether an earlier keyspace of this name is still being closed, and so decides what the directory says of the name.
+    /// Returns whether an earlier keyspace with the same name is still being closed, and so still owns the name's
+    /// entry.
     fn has_namesake(&self, keyspace: &Keyspace) -> bool {
         let mut served = self.tasks.values().map(|task| &task.record);
         served.any(|record| record.name() == keyspace.name && record.number() != keyspace.number)
     }
 
-    /// Finds a place for a keyspace that has none here.
+    /// Finds or creates the directory of a keyspace that is not running on this node, and starts it.
     fn settle(&mut self, keyspace: &Keyspace) {
         let looked = self.without.get(&keyspace.number);
         if looked.is_some_and(|(row, at)| row == keyspace && at.elapsed() < AGAIN) {
@@ -257,7 +262,7 @@ impl Keeper {
                 self.begin(record);
             }
             Err(reason) => {
-                // Whether the disk is whole is known within seconds: until then each round looks again.
+                // The disk is verified within seconds of a start. Until then, check again in every iteration.
                 if trusted {
                     self.without.insert(keyspace.number, (keyspace.clone(), Instant::now()));
                 }
@@ -266,9 +271,11 @@ impl Keeper {
         }
     }
 
-    /// After a day a deleted keyspace cannot be had back: the leader of `default` says so. What fails is tried again in a later round.
+    /// Proposes to purge a keyspace a day after its deletion, if this node leads `default`. A failure is retried in a
+    /// later iteration.
     fn purge(&mut self, number: u64, deleted: u64) {
-        // A clock may be wrong by days. So this node must have known of the deletion for as long, by its own.
+        // A wall clock may be wrong by days. So this process must also have known of the deletion for a day, by its
+        // monotonic clock.
         let known = self.deleted.entry(number).or_insert_with(Instant::now).elapsed();
         let default = &self.shared.default.requests;
         let busy = self.purging.as_ref().is_some_and(|purging| !purging.is_finished());
@@ -283,7 +290,7 @@ impl Keeper {
         let (default, patience) = (default.clone(), self.shared.settings.timing.request_timeout);
         self.purging = Some(tokio::spawn(async move {
             if let Err(failure) = default.propose(command, patience).await {
-                debug!(%failure, number, "a deleted keyspace is not purged yet");
+                debug!(%failure, number, "failed to purge deleted keyspace, will retry");
             }
         }));
     }
@@ -292,7 +299,7 @@ impl Keeper {
         self.shared.directory.refuse(record.name(), Unserved::Opening);
         let (halt, halting) = watch::channel(false);
         let (left_out, is_left_out) = watch::channel(false);
-        // Every line in the log says which keyspace it is about.
+        // The span adds the keyspace's name to every log line.
         let span = info_span!("keyspace", name = record.name());
         let handle = tokio::spawn(serve(self.shared.clone(), record.clone(), halting, is_left_out).instrument(span));
         let (number, task) = (
@@ -308,7 +315,7 @@ impl Keeper {
         self.tasks.insert(number, task);
     }
 
-    /// Has it closed, if it is served; whether it is.
+    /// Tells a keyspace to stop if it is running. Returns whether it has stopped.
     fn end(&mut self, number: u64) -> bool {
         let Some(task) = self.tasks.get(&number) else {
             return true;
@@ -323,7 +330,7 @@ impl Keeper {
         true
     }
 
-    /// The catalogue has it no more: its data go.
+    /// Erases the data of a keyspace that is no longer in the catalogue.
     fn erase(&mut self, number: u64) {
         if !self.end(number) {
             return;
@@ -331,13 +338,14 @@ impl Keeper {
         self.closed.remove(&number);
         let data_dir = &self.shared.settings.data_dir;
         let erased = block_in_place(|| {
-            // The roster first: what cannot be removed is tried again at the next start, not in every round.
+            // Update the roster first, so that a failed removal is retried at the next start instead of in every
+            // iteration.
             self.roster.strike(number)?;
             Record::erase(data_dir, number)
         });
         match erased {
-            Ok(()) => info!(number, "a keyspace that was deleted is erased"),
-            Err(error) => warn!(number, %error, "the data of a deleted keyspace could not be erased"),
+            Ok(()) => info!(number, "erased data of deleted keyspace"),
+            Err(error) => warn!(number, %error, "failed to erase data of deleted keyspace"),
         }
     }
 }

@@ -1,4 +1,5 @@
-//! The node that leads a keyspace has its members follow those of the cluster (S4), and tells the catalogue of them.
+//! The leader of a keyspace keeps its members in sync with those of the cluster (S4), and records them in the
+//! catalogue.
 
 use std::slice;
 use std::time::Duration;
@@ -15,17 +16,17 @@ use tracing::{info, warn};
 use crate::absence::MissingQuorum;
 use crate::group::Handles;
 
-/// How often a leader looks. Each look makes one change at most, and learners may have to catch up before the next.
+/// How often the leader checks. Each check makes at most one change, and learners may have to catch up before the next.
 const ROUND: Duration = Duration::from_secs(1);
 
-/// A keyspace whose members follow those of the cluster.
+/// The task that keeps the members of one keyspace in sync with those of the cluster.
 pub(super) struct Follower {
     /// The number of the keyspace.
     pub(super) number: u64,
     pub(super) requests: Requests,
     /// The keyspace `default`, whose members are those of the cluster.
     pub(super) default: Handles,
-    /// This node as a member of `default`.
+    /// This node's identity in `default`.
     pub(super) disk: MemberId,
     pub(super) patience: Duration,
 }
@@ -55,7 +56,7 @@ enum MemberSyncError {
 }
 
 impl Follower {
-    /// Has this node refuse an administrator's change that the keyspace's leader would undo.
+    /// Makes this node reject a manual change that the keyspace's leader would undo.
     pub(super) fn filter_manual_changes(&self) {
         let (number, present, default) = (self.number, self.default.present.clone(), self.default.requests.clone());
         self.requests.filter_changes(Box::new(move |newest, next| {
@@ -65,11 +66,11 @@ impl Follower {
         }));
     }
 
-    /// Never ends by itself.
+    /// Runs forever.
     pub(super) async fn run(self) {
         let mut rounds = interval(ROUND);
         rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        // The epochs at which there was nothing to change, and the last reason why nothing could be.
+        // The epochs at which there was nothing to change, and the last error that was logged.
         let (mut settled, mut told) = (None, String::new());
         loop {
             rounds.tick().await;
@@ -83,19 +84,19 @@ impl Follower {
                 Ok(done) => settled = epochs.filter(|_| done),
                 Err(reason) if reason.to_string() == told => {}
                 Err(reason) => {
-                    warn!(%reason, "the members of a keyspace do not follow those of the cluster yet");
+                    warn!(%reason, "cannot sync keyspace members with the cluster yet");
                     told = reason.to_string();
                 }
             }
         }
     }
 
-    /// Makes the next change; whether there is none left.
+    /// Makes the next change. Returns whether the members are in sync.
     async fn step(&self, own: &NodeStatus, cluster: &NodeStatus) -> Result<bool, MemberSyncError> {
         let newest = |status: &NodeStatus| Configuration::new(status.newest()?.configuration.clone()).ok();
         let lacks_this = |members: Configuration| members.index_of(self.disk.node, self.disk.incarnation).is_none();
         if cluster.may_stop.is_some() || newest(cluster).is_some_and(lacks_this) {
-            // This node was removed, and hears no more of the cluster: its catalogue is an old one.
+            // This node was removed and gets no more updates from the cluster, so its catalogue is stale.
             leave_to_another(&self.requests).await;
             return Ok(false);
         }
@@ -105,7 +106,7 @@ impl Follower {
             return Ok(false);
         };
         if row.newest().is_none_or(|known| known.epoch() < present.epoch()) {
-            // New members begin when they find themselves in the catalogue.
+            // New members start once they find themselves in the catalogue.
             let change = KeyspaceChange::introduce(self.number, present);
             return self.propose(&self.default.requests, change).await.map(|()| false);
         }
@@ -128,16 +129,16 @@ impl Follower {
             .map_err(MemberSyncError::InvalidConfiguration)?;
         let (epoch, members) = (next.epoch(), next.members().len());
         self.check_quorums(&row.name, &present, &next).await?;
-        // S4: behind the look at the present configuration.
+        // S4: this must come after reading the current configuration.
         let (waivers, cluster) = (Waivers::taken_by(&cluster), cluster.epoch());
         self.propose(&self.requests, KeyspaceChange::Follow { cluster }).await?;
         self.requests.reconfigure(next, waivers, self.patience).await?;
-        info!(%epoch, members, %cluster, "the members of a keyspace follow those of the cluster");
+        info!(%epoch, members, %cluster, "keyspace members changed to match the cluster");
         Ok(false)
     }
 
-    /// V7: checks that the members that vote now hold the quorums of `next`. A new disk starts in the keyspace only after the change, so it counts
-    /// if it votes in `default` already.
+    /// V7: checks that the members that vote now form the quorums of `next`. A node with a new disk starts in the
+    /// keyspace only after the change, so it counts if it already votes in `default`.
     async fn check_quorums(
         &self,
         name: &str,
@@ -167,7 +168,7 @@ impl Follower {
     }
 }
 
-/// A member that is as the cluster wants it in `newest`, and that the keyspace would change back after `next`.
+/// Returns a member that matches the cluster in `newest`, and that the keyspace would change back after `next`.
 fn undone_member(
     row: &Keyspace,
     newest: &Configuration,

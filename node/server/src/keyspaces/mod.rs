@@ -1,22 +1,23 @@
 //! # Keyspaces: many logs on one node
 //!
-//! A keyspace is an etcd of its own: a log with its own leader and home, keys, leases, users and watches. The keyspaces of a node share
-//! its connections to peers, ports, certificates, clock and disk, and nothing else. Each has its own [group](crate::group), folder and
-//! registry of metrics. So every log has the same guarantees, and a failed one does not stop the others.
+//! A keyspace behaves like a separate etcd: it is a log with its own leader, home region, keys, leases, users and
+//! watches. The keyspaces of a node share only its peer connections, ports, certificates, clock and disk. Each has its
+//! own [group](crate::group), directory and metrics registry. So every log has the same guarantees, and a failed log
+//! does not stop the others.
 //!
 //! ```text
-//! default's state ── catalogue ─▶ Keeper ─▶ a task for each ─▶ Group
-//! peers ── frames ─▶ Switch ───────────────────────────────────▲
-//! clients ── a name or a port ─▶ Directory ── Open ────────────┘
+//! default's state ── catalogue ─▶ KeyspaceSupervisor ─▶ one task each ─▶ Group
+//! peers ── frames ─▶ FrameRouter ──────────────────────────────────────────▲
+//! clients ── host name or port ─▶ KeyspaceDirectory ── OpenKeyspace ───────┘
 //! ```
 //!
-//! * [`Switch`](crate::group::Switch): takes the frames of peers to their log
-//! * `folder`: when a node may begin, and where
-//! * [`Roster`]: where it has begun
-//! * `keeper`: serves what the catalogue has, and the folders that are there; `serving` is one of them at work
-//! * `members`: has the members of a keyspace follow those of the cluster
-//! * [`Directory`](crate::http::Directory): filled here; in it both ports find a keyspace by its name
-//! * `names`: the keyspace that a client means
+//! * [`FrameRouter`](crate::group::FrameRouter): routes frames from peers to their log
+//! * `data_dir`: decides when a node may join a keyspace, and creates its directory
+//! * [`KeyspaceRoster`]: the keyspaces that this disk has joined
+//! * `supervisor`: starts and stops keyspaces; `serving` runs one of them
+//! * `members`: keeps the members of a keyspace in sync with those of the cluster
+//! * [`KeyspaceDirectory`](crate::http::KeyspaceDirectory): filled by this module; both ports look keyspaces up in it
+//! * `names`: resolves host names and ports to keyspaces
 
 mod folder;
 mod keeper;

@@ -1,4 +1,4 @@
-//! What the names of hosts and the ports of a node stand for, and what a client is told about a keyspace that is not served.
+//! Resolves host names and ports to keyspaces, and builds the errors for keyspaces that this node does not serve.
 
 use std::sync::Arc;
 
@@ -10,19 +10,19 @@ use settings::Settings;
 
 use crate::http::{Directory, Unserved, is_called};
 
-/// The keyspaces and nodes that this node has heard of.
+/// Resolves names using the keyspaces and nodes that this node knows.
 pub struct Lookup {
     domain: Option<String>,
     ports: Vec<(String, u16)>,
     directory: Directory,
-    /// The state of `default`, which has the catalogue.
+    /// The state of `default`, which holds the keyspace catalogue.
     present: Arc<Present>,
-    /// The log of `default`, which has the members.
+    /// The log of `default`, whose status has the members.
     requests: Requests,
 }
 
 impl Lookup {
-    /// `present` and `requests` are those of `default`.
+    /// Creates the resolver. `present` and `requests` belong to `default`.
     #[must_use]
     pub fn new(settings: &Settings, directory: Directory, present: Arc<Present>, requests: Requests) -> Lookup {
         let ports = settings.keyspace_ports.iter();
@@ -35,8 +35,9 @@ impl Lookup {
         }
     }
 
-    /// A node that was removed reads the catalogue no more, so it would serve a deleted keyspace for ever. It still votes, because a
-    /// keyspace may need that to follow the cluster.
+    /// Returns whether this node was removed from the cluster. Such a node serves no clients: it gets no more catalogue
+    /// updates, so it would serve a deleted keyspace forever. It still votes, because a keyspace may need that to
+    /// complete its own membership change.
     fn is_removed(&self) -> bool {
         self.requests.status().may_stop.is_some()
     }
@@ -62,11 +63,12 @@ impl Names for Lookup {
     }
 
     fn lacks(&self, name: &str) -> bool {
-        // The catalogue of a node that is behind, or was removed, is an old one.
+        // The catalogue is stale on a node that is behind or was removed.
         self.requests.status().is_current() && !self.present.is_away() && !self.has(name)
     }
 
-    /// Founders that have left count, too, because Go's clients name their first endpoint at every node.
+    /// Initial members that have left count too, because Go clients send the name of their first endpoint to every
+    /// node.
     fn is_node(&self, word: &str) -> bool {
         let status = self.requests.status();
         let configurations = status.configurations.iter().map(|one| &one.configuration);
@@ -86,16 +88,16 @@ impl Names for Lookup {
     fn refusal(&self, name: &str) -> Refusal {
         match self.directory.find(name) {
             Some(Err(Unserved::Deleted)) => Refusal::gone(&format!(
-                "the keyspace {name} is deleted; until it is erased, synod keyspace undelete {name} brings it back"
+                "the keyspace {name} is deleted; until it is erased, synod keyspace undelete {name} restores it"
             )),
             Some(Err(reason)) => Refusal::unserved(&format!(
-                "this node does not serve the keyspace {name}, ask another: {reason}"
+                "this node does not serve the keyspace {name}, try another node: {reason}"
             )),
             None if self.lacks(name) => Refusal::gone(&format!(
                 "there is no keyspace \"{name}\" in this cluster; synod keyspace list shows all"
             )),
             _ if self.is_removed() => Refusal::unserved(&format!(
-                "this node does not serve the keyspace {name}, ask another: it was removed from the cluster"
+                "this node does not serve the keyspace {name}, try another node: it was removed from the cluster"
             )),
             None | Some(Ok(_)) => Refusal::unserved(&format!("this node does not serve the keyspace {name} yet")),
         }

@@ -1,15 +1,15 @@
-//! S2: the keyspaces in which this disk has begun, and as which member.
+//! S2: the roster, which records the keyspaces that this disk has joined, and under which incarnation.
 //!
-//! The roster lies in the journal's folder of `default`, without which the node does not start. So it is there when `keyspaces/` is not: a
-//! mount that is missing, a copy without it.
+//! The roster is stored in the journal directory of `default`, without which the node does not start. So it is still
+//! there when `keyspaces/` is missing, for example because a volume is not mounted or a copy omitted it.
 //!
 //! ```text
 //! NUMBER INCARNATION      a line for each keyspace
 //! crc32c CHECKSUM         of all lines before
 //! ```
 //!
-//! Builds up to 3a7ed714 kept no roster. A node without a sound one assumes the worst: it has begun in every keyspace that named it as
-//! a member when it stopped.
+//! Builds up to 3a7ed714 kept no roster. A node without a valid roster assumes the worst: that it has joined every
+//! keyspace that listed it as a member when it stopped.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
@@ -33,19 +33,19 @@ type Begun = BTreeMap<u64, Incarnation>;
 pub struct Roster {
     folder: PathBuf,
     node: NodeId,
-    /// Nothing until it is [made anew](Roster::assume_the_worst).
+    /// `None` until a missing roster has been [rebuilt](KeyspaceRoster::rebuild).
     begun: Option<Begun>,
     /// The last slot of `default` that the node may have applied before it stopped.
     last: Slot,
 }
 
 impl Roster {
-    /// Reads the roster of `node`, whose `store` of `default` is open and not at work yet.
+    /// Reads the roster of `node`. `store` is its store of `default`, which is open but not running yet.
     #[must_use]
     pub fn open(data_dir: &Path, node: NodeId, store: &Store) -> Roster {
         let folder = data_dir.join(FOLDER);
         let begun = read(data_dir).unwrap_or_else(|reason| {
-            warn!(%reason, "the roster of keyspaces is made anew");
+            warn!(%reason, "keyspace roster unusable, rebuilding it");
             None
         });
         let recovered = &store.recovered;
@@ -60,7 +60,8 @@ impl Roster {
         roster
     }
 
-    /// The numbers of the keyspaces in which the stopped node of this folder has begun; none without a sound roster.
+    /// Returns the numbers of the keyspaces that the stopped node in `data_dir` has joined; none if there is no valid
+    /// roster.
     #[must_use]
     pub fn numbers_in(data_dir: &Path) -> BTreeSet<u64> {
         read(data_dir)
@@ -70,12 +71,13 @@ impl Roster {
             .collect()
     }
 
-    /// Whether it was read or made anew. Until then the node must begin in no keyspace.
+    /// Returns whether the roster was read or rebuilt. Until then the node must not join any keyspace.
     pub(super) fn is_known(&self) -> bool {
         self.begun.is_some()
     }
 
-    /// Makes an unknown roster anew from the catalogue as of the slot `applied`, if that has all that the node knew when it stopped.
+    /// Rebuilds a missing roster from the catalogue as of the slot `applied`, provided that it includes everything that
+    /// the node knew when it stopped.
     pub(super) fn assume_the_worst(&mut self, applied: Slot, known: &Keyspaces) {
         if self.is_known() || applied < self.last {
             return;
@@ -86,13 +88,13 @@ impl Roster {
         });
         let begun: Begun = begun.collect();
         if let Err(error) = self.write(&begun) {
-            // The next start assumes the worst again.
-            warn!(%error, "the roster of keyspaces could not be written");
+            // The next start will rebuild the roster again.
+            warn!(%error, "failed to write keyspace roster");
         }
         self.begun = Some(begun);
     }
 
-    /// The newest member as which this disk has begun in a keyspace.
+    /// Returns the newest identity under which this disk has joined a keyspace.
     pub(super) fn member(&self, number: u64) -> Option<MemberId> {
         let (node, incarnation) = (self.node, *self.begun.as_ref()?.get(&number)?);
         Some(MemberId { node, incarnation })
@@ -102,7 +104,7 @@ impl Roster {
         self.begun.iter().flat_map(|begun| begun.keys().copied())
     }
 
-    /// Writes down, durably, that this disk begins in a keyspace.
+    /// Durably records that this disk joins a keyspace.
     pub(super) fn enrol(&mut self, number: u64, member: MemberId) -> io::Result<()> {
         if self.member(number) >= Some(member) {
             return Ok(());
@@ -110,13 +112,16 @@ impl Roster {
         self.change(|begun| begun.insert(number, member.incarnation))
     }
 
-    /// Forgets a keyspace that is purged: no other ever gets its number.
+    /// Removes a purged keyspace. Its number is never reused.
     pub(super) fn strike(&mut self, number: u64) -> io::Result<()> {
         self.change(|begun| begun.remove(&number))
     }
 
     fn change(&mut self, change: impl FnOnce(&mut Begun) -> Option<Incarnation>) -> io::Result<()> {
-        let mut begun = self.begun.clone().expect("the keeper waits until the roster is known");
+        let mut begun = self
+            .begun
+            .clone()
+            .expect("the supervisor waits until the roster is known");
         change(&mut begun);
         self.write(&begun)?;
         self.begun = Some(begun);
@@ -130,7 +135,7 @@ impl Roster {
 
 #[cfg(test)]
 impl Roster {
-    /// That of a new node.
+    /// Returns the roster of a new node.
     pub(super) fn empty(data_dir: &Path, node: NodeId) -> Roster {
         let (folder, begun) = (data_dir.join(FOLDER), Some(Begun::new()));
         std::fs::create_dir_all(&folder).expect("it is writable");

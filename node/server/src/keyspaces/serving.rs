@@ -1,4 +1,4 @@
-//! One keyspace at work on this node.
+//! Runs one keyspace on this node.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,32 +22,32 @@ use super::members::Follower;
 use crate::group::{Group, Handles, NodeParts, disk};
 use crate::http::{Directory, Open, Unserved};
 
-/// Pause before a keyspace that could not start, or has failed, is started again.
+/// The delay before restarting a keyspace that has failed or could not start.
 pub(super) const AGAIN: Duration = Duration::from_secs(5);
 
-/// How often a keyspace looks whether this node was removed.
+/// How often a keyspace checks whether this node was removed from the cluster.
 const LOOK: Duration = Duration::from_secs(1);
 
-/// The services for clients and operators of a log. `stop` turns true when it is about to stop.
+/// Builds the client and admin services of a log. The channel becomes true when the log is about to stop.
 pub(super) type Offer = dyn Fn(&Settings, Handles, Registry, &watch::Receiver<bool>) -> Open + Send + Sync;
 
 /// The parts that all keyspaces of this node share.
 pub(super) struct SharedParts {
-    /// The node's own.
+    /// The node's settings.
     pub(super) settings: Arc<Settings>,
     pub(super) node: NodeParts,
-    /// The keyspace `default`.
+    /// The handles of the keyspace `default`.
     pub(super) default: Handles,
-    /// This node as a member of `default`.
+    /// This node's identity in `default`.
     pub(super) disk: MemberId,
     pub(super) directory: Directory,
     pub(super) offer: Box<Offer>,
-    /// Has [`OPENED_AT_ONCE`] permits.
+    /// Limits how many keyspaces are opened concurrently.
     pub(super) openings: Semaphore,
 }
 
-/// Serves one keyspace until `halt` turns true, or until its log does without this node. It begins again when it fails. `left_out` says whether the
-/// catalogue's newest configuration lacks this node.
+/// Serves one keyspace, and restarts it after failures. Returns when `halt` becomes true, or when the log no longer
+/// needs this node. `left_out` tells whether this node is missing from the newest configuration in the catalogue.
 pub(super) async fn serve(
     shared: Arc<SharedParts>,
     record: Record,
@@ -95,9 +95,11 @@ pub(super) async fn serve(
     }
 }
 
-/// Offers the replica to clients while this node is a member. Resolves when the node is left out, and its log has told it that it may stop.
+/// Serves the replica to clients while this node is a member. Resolves once the node is removed and its log has
+/// reported that it may stop.
 ///
-/// R6: the catalogue hears of a change as soon as it is chosen. Until the previous configuration is retired, its members are needed for elections.
+/// R6: the catalogue learns of a change as soon as it is chosen. But until the previous configuration is retired, its
+/// members are needed for elections.
 async fn offer_until_retired(directory: &Directory, name: &str, open: Open, mut left_out: watch::Receiver<bool>) {
     loop {
         let is_left_out = *left_out.borrow_and_update();
@@ -116,7 +118,8 @@ async fn offer_until_retired(directory: &Directory, name: &str, open: Open, mut 
 }
 
 impl SharedParts {
-    /// A node that was removed takes no new clients ([`Lookup`](super::Lookup)); this ends its present ones. Never ends by itself.
+    /// Disconnects the current clients once this node is removed from the cluster;
+    /// [`KeyspaceResolver`](super::KeyspaceResolver) rejects new ones. Never resolves.
     async fn dismiss_clients_once_removed(&self, shut: watch::Sender<bool>) {
         while self.default.requests.status().may_stop.is_none() {
             sleep(LOOK).await;
@@ -125,7 +128,7 @@ impl SharedParts {
         std::future::pending().await
     }
 
-    /// Has the members of a keyspace follow those of the cluster.
+    /// Creates the task that keeps a keyspace's members in sync with those of the cluster.
     fn follower(&self, number: u64, open: &Open) -> Follower {
         Follower {
             number,
@@ -141,9 +144,9 @@ struct Serving {
     open: Open,
     group: Group,
     node: NodeParts,
-    /// Turns true when its clients are to go.
+    /// Set to true when the keyspace's clients must disconnect.
     shut: watch::Sender<bool>,
-    /// Turns true when it is about to stop.
+    /// Set to true when the keyspace is about to stop.
     stop: watch::Sender<bool>,
 }
 
@@ -172,7 +175,7 @@ fn open(shared: &SharedParts, record: &Record) -> Result<Serving, Failure> {
     let found = |hooks| disk::open(&settings, me, false, hooks, &registry);
     let group = Group::begin(node, settings.clone(), me, &registry, found)?;
     let open = (shared.offer)(&settings, group.handles.clone(), registry, &stopping);
-    info!(number = record.number(), "a keyspace is served");
+    info!(number = record.number(), "keyspace opened");
     Ok(Serving {
         open,
         group,
@@ -183,7 +186,7 @@ fn open(shared: &SharedParts, record: &Record) -> Result<Serving, Failure> {
 }
 
 impl Serving {
-    /// Resolves when it fails, or when `halt` turns true and another node leads.
+    /// Resolves when the keyspace fails, or after `halt` has become true and leadership was transferred.
     async fn run(&mut self, halt: &mut watch::Receiver<bool>) -> Result<(), Failure> {
         let (requests, mut draining) = (self.open.requests.clone(), self.node.draining.clone());
         let drained = async {
@@ -195,7 +198,7 @@ impl Serving {
         };
         let (node, shut) = (self.node.shut.clone(), self.shut.clone());
         let emptied = async {
-            // Its clients go with those of the node; the log itself works on.
+            // The keyspace's clients are disconnected together with the node's, but the log keeps running.
             stopped(node).await;
             shut.send_replace(true);
             std::future::pending::<()>().await;

@@ -1,4 +1,4 @@
-//! The node with the empty disk.
+//! The joining side of self-join: a node with an empty disk.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -22,16 +22,17 @@ use crate::group::Switch;
 use crate::group::options::identity;
 use crate::{options, peer_port};
 
-/// After this time the process ends: its supervisor shows the reason, and starts it with the settings of that time.
+/// How long the node tries to join before it exits. Its supervisor then shows the error, and restarts it with the
+/// current settings.
 const ADMISSION_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Pause between two rounds of calls.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Time for telling callers that the port closes.
+/// How long to wait for callers to be told that the port is closing.
 const CLOSE_TIMEOUT: Duration = Duration::from_millis(100);
 
-/// Why the cluster does not admit this node.
+/// The reason why the cluster does not admit this node.
 #[derive(Debug, thiserror::Error)]
 enum AdmissionError {
     #[error("{0}")]
@@ -43,12 +44,12 @@ enum AdmissionError {
     )]
     Timeout {
         me: NodeId,
-        /// The last answer of each peer.
+        /// The last response or error of each peer.
         reasons: BTreeMap<NodeId, String>,
     },
 }
 
-/// Why no data directory can be created. An identity would be wasted on it.
+/// The reason why the data directory cannot be created. It is checked first, so that no identity is wasted.
 #[derive(Debug, thiserror::Error)]
 enum DirectoryError {
     #[error("{0} is a symbolic link to nothing. If its volume is not mounted, mount it")]
@@ -59,8 +60,8 @@ enum DirectoryError {
     Unwritable(PathBuf, io::Error),
 }
 
-/// Gets an identity and creates the data directory, if the disk is empty and the settings say so. `may_bootstrap` says whether the node may
-/// begin as an initial member; so does the result.
+/// Gets an identity and creates the data directory, if the disk is empty and self-join is enabled. `may_bootstrap` is
+/// whether the node may start as an initial member; the result is whether it still may.
 pub(crate) fn enter(settings: &mut Settings, may_bootstrap: bool) -> Result<bool, Failure> {
     let is_empty = matches!(Store::found(&settings.data_dir), Content::Nothing | Content::HalfMade);
     let Some(self_join) = settings.self_join.clone().filter(|_| is_empty) else {
@@ -74,7 +75,8 @@ pub(crate) fn enter(settings: &mut Settings, may_bootstrap: bool) -> Result<bool
         return Ok(may_bootstrap);
     }
     check_writable(&settings.data_dir).map_err(during("cannot create the data directory"))?;
-    // Ending a runtime of its own releases the port for peers at once, even while calls to silent peers are still closing.
+    // Use a separate runtime: shutting it down releases the peer port at once, even while calls to unresponsive peers
+    // are still closing.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(during("cannot start the runtime"))?;
     let admission = runtime.block_on(async {
@@ -88,15 +90,16 @@ pub(crate) fn enter(settings: &mut Settings, may_bootstrap: bool) -> Result<bool
     });
     runtime.shutdown_background();
     let Some(admission) = admission? else { return Ok(true) };
-    let checked = |proposal| Configuration::new(proposal).map_err(during("the answer of a peer"));
+    let checked = |proposal| Configuration::new(proposal).map_err(during("invalid response from a peer"));
     settings.genesis = checked(admission.genesis)?;
     settings.introduced = Some(checked(admission.introduced)?);
-    info!(incarnation = %options::me(settings)?.incarnation, "this node has got a new identity");
+    info!(incarnation = %options::me(settings)?.incarnation, "self-join succeeded, this node has got a new identity");
     create_data_directory(settings, promotion::is_due(settings, admission.is_new))?;
     Ok(false)
 }
 
-/// `None`: this node is to bootstrap. `newcomer` describes it if it is no initial member.
+/// Requests admission from the peers. Returns `None` if this node should bootstrap instead. `newcomer` describes the
+/// node if it is not an initial member.
 async fn ask_peers(
     settings: &Settings,
     transport: &Transport,
@@ -113,7 +116,7 @@ async fn ask_peers(
         }
     }
     let me = initial.or(newcomer).expect("a node is an initial member or a new one");
-    info!(node = %me.node, "the disk is empty: asking the other nodes for a new identity");
+    info!(node = %me.node, "data directory is empty, requesting a new identity from peers");
     let admission = ask_for_admission(&caller, &settings.genesis, me).await;
     admission.map(Some).map_err(during(format!(
         "there is no data in {}, and the cluster does not admit this node",
@@ -159,7 +162,8 @@ async fn ask_for_admission(caller: &Caller, genesis: &Configuration, me: Member)
     let question = Question::Admit(me);
     let mut reasons: BTreeMap<NodeId, String> = BTreeMap::new();
     while begun.elapsed() < ADMISSION_TIMEOUT && !peers.is_empty() {
-        // The first question finds the peers that answer, nearest first. Two must never work on the second at once.
+        // The first request finds the peers that respond, nearest first. The admission request goes to one at a time,
+        // because two peers must never work on it at once.
         let mut found = caller.ask_all(&peers, &Question::HasRun);
         while let Some(Ok((peer, first))) = found.join_next().await {
             let answer = match first {
@@ -170,11 +174,11 @@ async fn ask_for_admission(caller: &Caller, genesis: &Configuration, me: Member)
                 Ok(Answer::Admitted(admission)) => return Ok(*admission),
                 Ok(Answer::Never(reason)) => return Err(AdmissionError::Refused(reason)),
                 Ok(Answer::Later(reason)) => reason,
-                Ok(_) => "it has answered another question".to_owned(),
+                Ok(_) => "unexpected response".to_owned(),
                 Err(error) => error.to_string(),
             };
             if reasons.insert(peer.node, reason.clone()).as_ref() != Some(&reason) {
-                warn!(peer = %peer.node, %reason, "this node is not admitted yet");
+                warn!(peer = %peer.node, %reason, "self-join not admitted yet, retrying");
             }
         }
         sleep(RETRY_INTERVAL).await;

@@ -1,8 +1,9 @@
-//! Whether an initial member that starts on an empty disk with `--bootstrap` has run before.
+//! Determines whether an initial member that starts on an empty disk with `--bootstrap` has run before.
 //!
-//! Silence is no answer: the peers that remember the node may be down or cut off. So the node bootstraps only when the members that say "never"
-//! hold a quorum of both phases together with it. A cluster cannot work with fewer, so the wait does not delay its first write. Meanwhile the node
-//! gives the same answer to the other initial members, which wait in the same way.
+//! Silence proves nothing, because the peers that remember the node may be down or partitioned. So the node bootstraps
+//! only when it forms a quorum of both phases with the members that have no record of it. A cluster cannot work with
+//! fewer members, so this wait does not delay its first write. Meanwhile the node gives the same response to the other
+//! initial members, which wait in the same way.
 
 use std::collections::BTreeSet;
 use std::slice;
@@ -28,14 +29,14 @@ pub(super) async fn has_run_before(settings: &Settings, caller: &Caller, calls: 
     }
 }
 
-/// This disk is empty, so it has no record of any other node.
+/// Responds to other initial members that they have not run. This disk is empty, so it has no record of any node.
 async fn answer_never(mut calls: mpsc::Receiver<Call>) -> std::convert::Infallible {
     while let Some(call) = calls.recv().await {
         let answer = match serde_json::from_slice(&call.question) {
             Ok(Question::HasRun) => Answer::HasRun(false),
-            _ => Answer::Later("it waits for the bootstrap of the cluster".to_owned()),
+            _ => Answer::Later("that node is waiting for the cluster to bootstrap".to_owned()),
         };
-        let _ = (call.answer).send(serde_json::to_vec(&answer).expect("an answer is plain data"));
+        let _ = (call.answer).send(serde_json::to_vec(&answer).expect("a response always serializes"));
     }
     std::future::pending().await
 }
@@ -46,7 +47,8 @@ async fn ask_until_known(genesis: &Configuration, me: NodeId, caller: &Caller) -
     let mut reported = Vec::new();
     loop {
         let mut reasons = Vec::new();
-        // The round is completed even if a quorum has answered, because a single member that remembers this node decides.
+        // Wait for all responses even after a quorum has responded, because a single member that remembers this node
+        // decides.
         let mut answers = caller.ask_all(&peers, &Question::HasRun);
         while let Some(answer) = answers.join_next().await {
             let Ok((peer, answer)) = answer else { continue };
@@ -54,7 +56,7 @@ async fn ask_until_known(genesis: &Configuration, me: NodeId, caller: &Caller) -
                 Ok(Answer::HasRun(true)) => return true,
                 Ok(Answer::HasRun(false)) => _ = never.insert(peer.node),
                 Ok(Answer::Later(reason)) => reasons.push(format!("node {}: {reason}", peer.node)),
-                Ok(other) => reasons.push(format!("node {}: unexpected answer {other:?}", peer.node)),
+                Ok(other) => reasons.push(format!("node {}: unexpected response {other:?}", peer.node)),
                 Err(error) => reasons.push(format!("node {}: {error}", peer.node)),
             }
         }

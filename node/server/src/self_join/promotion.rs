@@ -1,4 +1,4 @@
-//! A new member makes itself a voter: once, so that an administrator may demote it.
+//! A new member promotes itself to a voter. It does so only once, so that an administrator can demote it later.
 
 use std::path::{Path, PathBuf};
 use std::slice;
@@ -17,7 +17,7 @@ use tracing::{info, warn};
 
 use crate::absence::{Logs, MissingQuorum};
 
-/// The file in the data directory of a node that has not been a voter yet, and is to become one.
+/// The marker file in the data directory of a node that has never been a voter and should become one.
 pub(super) const MARKER: &str = "promotion";
 
 /// Pause between two attempts.
@@ -26,7 +26,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// Timeout for the change.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Why this node is still a learner.
+/// The reason why this node is still a learner.
 #[derive(Debug, thiserror::Error)]
 enum PromotionError {
     #[error("it has not learned of its admission yet")]
@@ -54,7 +54,8 @@ enum Harm {
     DecisiveRegion(String),
 }
 
-/// Whether a node that has just been admitted is to promote itself. `is_new` is the sponsor's word, if its build tells.
+/// Returns whether a node that has just been admitted should promote itself. `is_new` comes from the join handler, if
+/// its build reports it.
 ///
 /// A learner that has run before stays one, because an administrator may have demoted it. So does one that is a learner in the settings.
 pub(super) fn is_due(settings: &Settings, is_new: Option<bool>) -> bool {
@@ -70,7 +71,8 @@ pub(super) fn is_due(settings: &Settings, is_new: Option<bool>) -> bool {
     is_new
 }
 
-/// The role after the promotion. An initial member that was removed and has come back gets the one in the settings.
+/// Returns the role after the promotion. An initial member that was removed and has rejoined gets the role from the
+/// settings.
 pub(super) fn target_role(settings: &Settings) -> Role {
     let initial = settings.genesis.member(settings.node).map(|member| member.role);
     initial.filter(|role| role.votes()).unwrap_or(Role::Voter)
@@ -82,26 +84,31 @@ pub(super) fn write_marker(data_dir: &Path) -> std::io::Result<()> {
     keep_text(data_dir, MARKER, text)
 }
 
-/// Ends when this node votes, or at once if it is not to.
+/// Retries the promotion until this node is a voter. Returns at once if there is no marker file.
 pub(super) async fn run(logs: Logs, data_dir: PathBuf, role: Role) {
     let (marker, mut reported) = (data_dir.join(MARKER), String::new());
     while marker.exists() {
         sleep(RETRY_INTERVAL).await;
         match attempt(&logs, role).await {
             Ok(()) => match std::fs::remove_file(&marker) {
-                Ok(()) => return info!("this node is a voter"),
-                Err(error) => return warn!(%error, file = %marker.display(), "this node is a voter: remove that file"),
+                Ok(()) => return info!("this node was promoted to voter"),
+                Err(error) => {
+                    return warn!(%error, file = %marker.display(), "promoted to voter, but failed to remove the marker file; remove it manually");
+                }
             },
             Err(error) if error.to_string() == reported => {}
             Err(error) => {
                 reported = error.to_string();
-                warn!(reason = reported, "this node stays a learner for now");
+                warn!(
+                    reason = reported,
+                    "promotion to voter postponed, this node stays a learner for now"
+                );
             }
         }
     }
 }
 
-/// Succeeds if this node has a vote now.
+/// Tries the promotion once. Succeeds if this node is a voter now.
 async fn attempt(logs: &Logs, role: Role) -> Result<(), PromotionError> {
     let status = logs.default.status();
     let present = status.governing().pop().filter(|_| !status.is_joining());
@@ -122,7 +129,8 @@ async fn attempt(logs: &Logs, role: Role) -> Result<(), PromotionError> {
     Ok(())
 }
 
-/// V7: while a voter is unavailable, the log must not come to depend on this node. If all voters vote it may, or one voter could never become two.
+/// V7: while a voter is unavailable, the log must not come to depend on this node. If all voters are available it may,
+/// because otherwise a single voter could never grow to two.
 fn check_dispensable(default: &Hearing, next: &Configuration, me: NodeId) -> Result<(), MissingQuorum> {
     let after = Voters::new(slice::from_ref(next), |node| default.hears(node));
     if after.unavailable().is_empty() {
@@ -131,7 +139,8 @@ fn check_dispensable(default: &Hearing, next: &Configuration, me: NodeId) -> Res
     MissingQuorum::check(&default.log, &after.without(me))
 }
 
-/// The configuration in which this node has a vote, unless that is worse in any way. The leader checks the rest (R5, R7).
+/// Returns the configuration in which this node is a voter, unless that is worse in any way. The leader checks the rest
+/// (R5, R7).
 fn promoted(present: &Configuration, node: NodeId, role: Role) -> Result<Configuration, Harm> {
     let mut proposal = present.proposal().clone();
     let me = proposal.members.iter_mut().filter(|member| member.node == node);
@@ -157,7 +166,8 @@ fn promoted(present: &Configuration, node: NodeId, role: Role) -> Result<Configu
 mod tests {
     use super::*;
 
-    /// A member for each letter, which names its region; the last is the learner.
+    /// Returns a configuration with one member per letter of `regions`, which names its region. The last member is a
+    /// learner.
     fn with_learner(system: &str, regions: &str) -> (Configuration, NodeId) {
         let mut text = format!("system = \"{system}\"\n");
         for (node, region) in (1..).zip(regions.chars()) {

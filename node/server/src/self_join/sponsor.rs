@@ -1,4 +1,4 @@
-//! The node that answers an applicant, and makes the change for it.
+//! The serving side of self-join: handles a join request, and makes the membership change for it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -17,7 +17,8 @@ use crate::absence::{Logs, MissingQuorum};
 use crate::calls::{Admission, Answer};
 use crate::http::Others;
 
-/// A node that has been replaced so often within [`REPLACEMENT_WINDOW`] has a fault that a new identity does not repair.
+/// The maximum number of replacements within [`REPLACEMENT_WINDOW`]. A node that needs more has a fault that a new
+/// identity does not repair.
 const MAX_REPLACEMENTS: usize = 3;
 const REPLACEMENT_WINDOW: Duration = Duration::from_secs(24 * 3600);
 
@@ -27,15 +28,15 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Timeout for the change of members.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Timeout for the whole answer.
+/// The timeout for handling a whole request.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Why an applicant is not admitted now. Asking again may help.
+/// The reason why a joining node is not admitted now. A retry may succeed.
 #[derive(Debug, thiserror::Error)]
 enum Postponement {
-    #[error("it is starting")]
+    #[error("that node is starting")]
     Starting,
-    #[error("no leader of {0} answers it")]
+    #[error("that node reaches no leader of {0}")]
     NoLeader(String),
     #[error("a process of node {0} runs, or has stopped only just now")]
     StillRunning(NodeId),
@@ -52,7 +53,7 @@ enum Postponement {
     Change(#[from] Failure),
 }
 
-/// Why an applicant is not admitted until an administrator acts.
+/// The reason why a joining node is not admitted until an administrator acts.
 #[derive(Debug, thiserror::Error)]
 enum Rejection {
     #[error("its settings are those of node {node} in {region}, and its certificate is that of {certificate}")]
@@ -63,14 +64,14 @@ enum Rejection {
     },
     #[error("the certificate of {name} is that of node {node}, which is {owner}: give it one with a free number")]
     NumberTaken { name: String, node: NodeId, owner: String },
-    #[error("{0} is no member yet, and does not know its address: set self_join.address")]
+    #[error("{0} is not a member yet, and does not know its address: set self_join.address")]
     NoAddress(String),
     #[error("{0}")]
     InvalidMembers(Faults),
     #[error("{0}")]
     HostNameTaken(String),
     #[error(
-        "{0} has got {MAX_REPLACEMENTS} new identities within a day. See to it that its disk keeps its data, then: synod member replace {0}"
+        "{0} has got {MAX_REPLACEMENTS} new identities within a day. Make sure that its disk keeps its data, then: synod member replace {0}"
     )]
     TooOften(String),
 }
@@ -87,13 +88,13 @@ impl From<Rejection> for Answer {
     }
 }
 
-/// Admits applicants, one after the other.
+/// Admits joining nodes, one at a time.
 pub(crate) struct Sponsor {
     logs: Logs,
     /// Knows the host names of keyspaces.
     others: Others,
     history: Mutex<MemberHistory>,
-    /// Held while an applicant is judged.
+    /// Held while a join request is handled.
     admitting: tokio::sync::Mutex<()>,
 }
 
@@ -107,7 +108,7 @@ impl Sponsor {
         }
     }
 
-    /// Keeps the history of the members. Ends with the runtime.
+    /// Keeps the member history up to date. Runs until the runtime shuts down.
     pub(super) async fn watch_members(self: Arc<Self>) {
         loop {
             drop(self.updated_history());
@@ -121,7 +122,7 @@ impl Sponsor {
         history
     }
 
-    /// Answers an applicant that has called with the certificate of `from`.
+    /// Handles a join request from a node that has called with the certificate of `from`.
     pub(crate) async fn admit(&self, from: &Identity, applicant: Member) -> Answer {
         if (applicant.node, &applicant.region) != (from.node, &from.region) {
             return Answer::from(Rejection::WrongCertificate {
@@ -142,7 +143,8 @@ impl Sponsor {
         let (node, name) = (applicant.node, applicant.name.clone());
         let hearings = self.logs.hear_all().await;
         let status = self.logs.default.status();
-        // The change follows the configuration that the leader was asked about, or is void (R2).
+        // The change builds on the configuration whose voters were polled. If that is outdated, the change is void
+        // (R2).
         let (Some(present), Some(genesis)) = (hearings[0].configurations.last(), status.genesis.clone()) else {
             return Err(Postponement::Starting.into());
         };
@@ -165,7 +167,7 @@ impl Sponsor {
         let introduced = next.proposal().clone();
         let changed = self.logs.default.reconfigure(next, Waivers::NONE, CHANGE_TIMEOUT).await;
         let changed = changed.map_err(Postponement::Change)?;
-        warn!(%node, name, epoch = %changed.epoch, "a node with an empty disk has asked for a new identity, and got it");
+        warn!(%node, name, epoch = %changed.epoch, "self-join: assigned a new identity to a node with an empty disk");
         Ok(Admission {
             genesis,
             introduced,
@@ -174,8 +176,9 @@ impl Sponsor {
     }
 }
 
-/// V7: checks that no log needs the node's earlier disk, which may only be unmounted, nor its new one, which may never start. The first hearing is
-/// that of `default`, where the change needs the promises of a phase 1 quorum (R3), also if it only adds a learner.
+/// V7: checks that no log needs the node's earlier disk, which may only be unmounted, or its new one, which may never
+/// start. The first poll is that of `default`, where the change needs a phase 1 quorum (R3) even if it only adds a
+/// learner.
 fn check_dispensable(node: NodeId, hearings: &[Hearing], status: &NodeStatus) -> Result<(), Postponement> {
     for (index, hearing) in hearings.iter().enumerate() {
         let voters = hearing.voters();
@@ -183,7 +186,7 @@ fn check_dispensable(node: NodeId, hearings: &[Hearing], status: &NodeStatus) ->
         if hearing.hears(node) {
             return Err(Postponement::StillRunning(node));
         }
-        // V6: a node on leave may stop at any moment.
+        // V6: a node in maintenance may stop at any moment.
         let on_leave = status.members.iter().filter(|member| member.on_leave);
         let voters = on_leave.fold(voters, |voters, member| voters.without(NodeId(member.node)));
         let had_vote = voters.unavailable().iter().any(|member| member.node == node);
@@ -196,7 +199,8 @@ fn check_dispensable(node: NodeId, hearings: &[Hearing], status: &NodeStatus) ->
     Ok(())
 }
 
-/// The configuration in which the applicant has a new incarnation: with its present role, or as a new learner.
+/// Returns the configuration in which the joining node has a new incarnation: with its current role, or as a new
+/// learner.
 fn with(present: &Configuration, applicant: Member) -> Result<Configuration, Rejection> {
     let node = applicant.node;
     let mut proposal = present.proposal().clone();
@@ -220,10 +224,10 @@ fn with(present: &Configuration, applicant: Member) -> Result<Configuration, Rej
     present.followed_by(proposal).map_err(Rejection::InvalidMembers)
 }
 
-/// What this process has seen of the members, whoever has changed them.
+/// The membership changes that this process has observed, whoever made them.
 #[derive(Default)]
 struct MemberHistory {
-    /// The members at the last update; none while this node catches up, because it learns of old changes then.
+    /// The members at the last update. Empty while this node catches up, because it sees old changes then.
     members: Vec<MemberId>,
     replacements: BTreeMap<NodeId, Vec<Instant>>,
     /// The members that have run under any incarnation.
@@ -260,7 +264,7 @@ impl MemberHistory {
 mod tests {
     use super::*;
 
-    /// A log of five voters, whose leader hears these.
+    /// Returns the poll of a log with five voters, of which those in `heard` respond.
     fn hearing(log: &str, system: &str, heard: &[u64]) -> Hearing {
         let mut text = format!("system = \"{system}\"\n");
         for node in 1..=5 {

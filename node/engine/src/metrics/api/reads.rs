@@ -1,10 +1,10 @@
-//! Long reads.
+//! Metrics for large reads.
 
 use prometheus::{IntGauge, Registry};
 
 use crate::metrics::{gauge, gauges};
 
-/// Counts long reads. Cheap to clone.
+/// Counts large reads. Cheap to clone.
 #[derive(Clone)]
 pub struct ReadMetrics {
     waiting: IntGauge,
@@ -12,7 +12,7 @@ pub struct ReadMetrics {
     answers: IntGauge,
 }
 
-/// A running long read, until this is dropped.
+/// A guard that counts a large read as waiting or running until it is dropped.
 pub struct LongRead {
     metrics: ReadMetrics,
     begun: bool,
@@ -25,7 +25,7 @@ impl ReadMetrics {
         let reads = gauges(
             registry,
             "synod_large_reads",
-            "Reads of many keys, and transactions and hashes that read much: those that wait for a thread, and those that have one.",
+            "Large ranges, transactions and hashes, by state: waiting for a thread, or running.",
             &["state"],
         );
         ReadMetrics {
@@ -34,18 +34,18 @@ impl ReadMetrics {
             answers: gauge(
                 registry,
                 "synod_answers_bytes",
-                "Bytes of answers to ranges that clients have not taken yet.",
+                "Bytes of range responses that clients have not received yet.",
             ),
         }
     }
 
-    /// Bytes of outgoing answers.
+    /// Returns the gauge of response bytes that clients have not received yet.
     #[must_use]
     pub fn answers(&self) -> IntGauge {
         self.answers.clone()
     }
 
-    /// A read waits for a thread.
+    /// Counts a read that waits for a thread.
     #[must_use]
     pub fn enter(&self) -> LongRead {
         self.waiting.inc();
@@ -57,7 +57,7 @@ impl ReadMetrics {
 }
 
 impl LongRead {
-    /// The read has got a thread.
+    /// Counts the read as running, because it now has a thread.
     pub fn begin(&mut self) {
         self.metrics.waiting.dec();
         self.metrics.running.inc();

@@ -1,4 +1,4 @@
-//! Calls with streams that clients keep open.
+//! Metrics for long-lived client streams.
 
 use prometheus::{IntCounter, Registry};
 
@@ -11,7 +11,7 @@ pub struct StreamMetrics {
     keep_alives: [IntCounter; 2],
 }
 
-/// A stream that is open until this is dropped.
+/// A guard that counts a stream as open until it is dropped.
 pub struct OpenStream {
     closed: IntCounter,
 }
@@ -23,7 +23,7 @@ impl StreamMetrics {
         let streams = counters(
             registry,
             "synod_client_streams_total",
-            "Streams of clients that opened and that closed, by call; the difference is open.",
+            "Client streams opened and closed, by call; the difference is the number of open streams.",
             &["call", "change"],
         );
         let both = |call| ["opened", "closed"].map(|change| streams.with_label_values(&[call, change]));
@@ -33,13 +33,13 @@ impl StreamMetrics {
         }
     }
 
-    /// A client watches.
+    /// Counts a new watch stream.
     #[must_use]
     pub fn watch(&self) -> OpenStream {
         open(&self.watches)
     }
 
-    /// A client keeps leases alive.
+    /// Counts a new lease keep-alive stream.
     #[must_use]
     pub fn keep_alive(&self) -> OpenStream {
         open(&self.keep_alives)

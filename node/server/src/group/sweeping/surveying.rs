@@ -9,11 +9,11 @@ use engine::guard::StateGuard;
 use storage::machine::Surveyor;
 use storage::tables::{RocksTables, TablesError};
 
-/// Interval of checks for something to count: it grows while there is nothing.
+/// The bounds of the interval at which the thread checks for uncounted keys. The interval grows while there are none.
 const ROUND: Duration = Duration::from_millis(200);
 const LONGEST_ROUND: Duration = Duration::from_secs(1);
 
-/// Starts it. Dropping it ends what is being counted.
+/// Starts the thread. Dropping the handle stops it.
 pub(in crate::group) fn start(mut surveyor: Surveyor<RocksTables>, guard: StateGuard) -> Result<Worker, Failure> {
     let run = move |stopped: &Receiver<()>| {
         base::worker::yield_to_others();
@@ -21,12 +21,12 @@ pub(in crate::group) fn start(mut surveyor: Surveyor<RocksTables>, guard: StateG
         while let Err(RecvTimeoutError::Timeout) = stopped.recv_timeout(rest) {
             let begin = Instant::now();
             rest = match surveyor.step(&|| true) {
-                // Other readers have priority.
+                // Pause for as long as the step took, because other readers have priority.
                 Ok(true) => begin.elapsed(),
                 Ok(false) => (rest * 2).clamp(ROUND, LONGEST_ROUND),
                 Err(TablesError::Closing) => return,
                 Err(error) => {
-                    guard.met("the keys cannot be counted", &error);
+                    guard.met("cannot count keys", &error);
                     return;
                 }
             };

@@ -1,4 +1,5 @@
-//! Long computations: one question at a time, on a thread with a lower priority than votes and clients.
+//! Runs the console's expensive computations one at a time, on a thread with a lower priority than consensus and client
+//! requests.
 
 use std::sync::Arc;
 use std::thread;
@@ -6,19 +7,19 @@ use std::thread;
 use base::worker::yield_to_others;
 use tokio::sync::{Semaphore, oneshot};
 
-/// Maximum number of questions, including the running one; further ones are refused.
+/// The maximum number of queued computations, including the running one. Further ones are rejected.
 const WAITING: usize = 8;
 
-/// The thread that computes answers, and its queue.
+/// The queue of computations.
 pub(super) struct ComputeQueue {
     places: Arc<Semaphore>,
     turn: Arc<Semaphore>,
 }
 
-/// Why there is no answer.
+/// The reason why a computation has no result.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
 pub(super) enum Unanswered {
-    /// Too many others wait.
+    /// The queue is full.
     Full,
     /// The computation failed; the log has the reason.
     Broken,
@@ -84,7 +85,7 @@ mod tests {
                 queue.run(work).await
             });
         }
-        // Further questions are refused at once.
+        // The computations beyond the limit are rejected at once.
         for _ in 0..3 {
             let refused = asked.join_next().await.expect("asked").expect("no panic");
             assert_eq!(refused, Err(Unanswered::Full));

@@ -1,4 +1,4 @@
-//! The files of the page, embedded in the program.
+//! The static files of the console, embedded in the binary.
 
 use axum::Router;
 use axum::extract::Path;
@@ -11,7 +11,7 @@ const STYLE: &str = "text/css; charset=utf-8";
 const SCRIPT: &str = "text/javascript; charset=utf-8";
 const PICTURE: &str = "image/svg+xml";
 
-/// Name, type and text.
+/// The name, content type and content of each file.
 const FILES: [(&str, &str, &str); 22] = [
     ("", HTML, include_str!("page/index.html")),
     ("base.css", STYLE, include_str!("page/base.css")),
@@ -37,7 +37,8 @@ const FILES: [(&str, &str, &str); 22] = [
     ("words.js", SCRIPT, include_str!("page/words.js")),
 ];
 
-/// The browser connects only to this node, runs only these files, and does not show the page in frames of others.
+/// The content security policy: the browser connects only to this node, runs only these files, and does not let other
+/// sites frame the page.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; base-uri 'none'; \
                       form-action 'none'; frame-ancestors 'none'";
 
@@ -58,7 +59,7 @@ fn file(name: &str) -> Response {
                 (header::CONTENT_SECURITY_POLICY, POLICY),
                 (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
                 (header::REFERRER_POLICY, "no-referrer"),
-                // So that browsers load the new page after an upgrade.
+                // Disable caching, so that browsers load the new page after an upgrade.
                 (header::CACHE_CONTROL, "no-cache"),
             ];
             (headers, *text).into_response()

@@ -1,7 +1,8 @@
-//! Keys for operators: reading calls of the API for clients, with the same access control as changes.
+//! The console's key browser: the read-only calls of the client API, behind admin authentication.
 //!
-//! Operators are on the node's machine, or have the operators' token. While users are switched on they must also log in as a
-//! user, and see only the keys of that user. `?keyspace=NAME` selects a keyspace, which has its own users.
+//! An administrator connects from the node's own machine, or has the admin token. If authentication is enabled, the
+//! administrator must also log in as a user, and sees only the keys that this user may read. `?keyspace=NAME` selects a
+//! keyspace, which has its own users.
 
 use std::sync::Arc;
 
@@ -20,7 +21,7 @@ use crate::http::{Pages, operators};
 const CALLS: [&str; 2] = ["/v3/kv/range", "/v3/auth/authenticate"];
 
 pub(super) fn router(pages: &Arc<Pages>) -> Router<Arc<Pages>> {
-    let refuse = async || (StatusCode::NOT_FOUND, "the console only reads\n");
+    let refuse = async || (StatusCode::NOT_FOUND, "the console is read-only\n");
     let mut router = Router::new().route("/console/v3/{*call}", any(refuse));
     for call in CALLS {
         let pass = async move |State(pages): State<Arc<Pages>>, Query(place): Query<CallQuery>, request: Request| {
@@ -31,15 +32,16 @@ pub(super) fn router(pages: &Arc<Pages>) -> Router<Arc<Pages>> {
     router.route_layer(middleware::from_fn_with_state(pages.clone(), operators::admit))
 }
 
-/// The query of a call.
+/// The query parameters of a call.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct CallQuery {
-    /// `default` without one.
+    /// The keyspace; `default` if omitted.
     keyspace: Option<String>,
 }
 
-/// Passes a call to the gateway of its keyspace. The operators' token is removed, because the API would read it as a user's token.
+/// Forwards a call to the JSON gateway of its keyspace. The admin token is removed first, because the API would take it
+/// for a user's token.
 async fn pass_on(pages: &Pages, place: CallQuery, call: &'static str, mut request: Request) -> Response {
     let other = place.keyspace.filter(|name| name != DEFAULT).zip(pages.others.as_ref());
     let mut calls = match other.map(|(name, others)| others.directory.open(&name)) {

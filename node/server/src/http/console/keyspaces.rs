@@ -1,4 +1,4 @@
-//! The keyspaces as the node sees them that was asked.
+//! The console's list of keyspaces, as this node sees them.
 
 use client::survey::live::Live;
 use client::survey::now::Now;
@@ -8,34 +8,34 @@ use settings::keyspace::DEFAULT;
 
 use crate::http::Pages;
 
-/// A keyspace.
+/// One row of the list of keyspaces.
 #[derive(Default, Serialize)]
 pub(super) struct Keyspace {
     name: String,
-    /// The region where it is at home; empty if it is led from anywhere.
+    /// The home region; empty if the keyspace has none.
     home: String,
     /// The leader's name.
     leader: Option<String>,
     led_from: Option<String>,
     system: String,
-    /// Of all clients.
+    /// The write rate of all clients.
     writes_per_second: f64,
     store_bytes: u64,
-    /// What keeps clients from writing.
+    /// The reason why clients cannot write, if any.
     no_writes: Option<&'static str>,
-    /// How far it is, while it follows a live etcd.
+    /// The progress of a migration from a live etcd.
     take_over: Option<String>,
-    /// For each reason not to vote, the members that have it.
+    /// The members that do not vote, grouped by reason.
     abstentions: Vec<String>,
-    /// As in the page's `now`; null if it is not known.
+    /// The fault tolerance, in the same form as in the cluster's `now`; null if it is unknown.
     may_still_be_lost: Value,
-    /// Why this node does not serve it.
+    /// The reason why this node does not serve the keyspace.
     unserved: Option<String>,
-    /// Whether this node is a member, and does not serve it.
+    /// Whether this node is a member of the keyspace but does not serve it.
     failed: bool,
 }
 
-/// All of them, `default` first; none if it is the only one. May take a while.
+/// Returns all keyspaces, `default` first, or nothing if `default` is the only one. This may be slow.
 pub(super) fn list(pages: &Pages) -> Vec<Keyspace> {
     let others = pages.others.as_ref().map(|others| others.list()).unwrap_or_default();
     if others.is_empty() {

@@ -1,14 +1,14 @@
-//! The console: a page for operators, and its API.
+//! The console: a web page for administrators, and its API.
 //!
-//! The page is a few files in `page/`, which are part of the program. It connects only to its node, and is read-only: for a
-//! change of the cluster it shows the command to run.
+//! The page consists of the files in `page/`, which are embedded in the binary. It connects only to its own node and is
+//! read-only: for a change to the cluster it shows the command to run.
 //!
 //! | path | content | |
 //! |---|---|---|
 //! | `/console/` | the page | [`files`] |
 //! | `GET /v1/cluster` | the state of the cluster, from the status of its nodes | [`view`], [`peers`], [`keyspaces`] |
 //! | `POST /v1/what-if` | the effect of losing nodes, or of another quorum system | [`what_if`], [`compute`] |
-//! | `POST /console/v3/kv/range`, `/console/v3/auth/authenticate` | keys of every keyspace, for operators | [`keys`] |
+//! | `POST /console/v3/kv/range`, `/console/v3/auth/authenticate` | the keys of any keyspace, for administrators | [`keys`] |
 
 mod compute;
 mod files;
@@ -28,7 +28,7 @@ use super::Pages;
 use compute::ComputeQueue;
 use peers::Peers;
 
-/// The parts that only the console needs.
+/// The state that only the console needs.
 pub struct Console {
     calls: Router,
     peers: Peers,
@@ -36,7 +36,8 @@ pub struct Console {
 }
 
 impl Console {
-    /// `calls` is the JSON gateway. `alone`: this node cannot read the HTTP ports of others.
+    /// Creates the state. `calls` is the JSON gateway. `alone` means that this node cannot read the admin ports of its
+    /// peers.
     #[must_use]
     pub fn new(calls: Router, alone: bool) -> Console {
         Console {

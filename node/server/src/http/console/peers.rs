@@ -1,7 +1,8 @@
-//! The status of the other nodes.
+//! Fetches the status of the other nodes for the console.
 //!
-//! A node measures only its own round trips, and only a leader knows the voters of its commits. So the node reads `/v1/status` of the others, at
-//! the addresses that commands use ([`client::survey::around`]). Every open console causes such requests, so answers are cached for a second.
+//! A node measures only its own round-trip times, and only the leader knows the voters of its commits. So this node
+//! reads `/v1/status` from its peers, at the same addresses that the CLI uses. Every open console causes such requests,
+//! so the responses are cached for a second.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -13,35 +14,36 @@ use engine::metrics::LastCommit;
 use quorum::{Member, NodeId};
 use status::{NodeStatus, Summary};
 
-/// Time for which answers are cached.
+/// How long the responses are cached.
 const FRESH: Duration = Duration::from_secs(1);
-/// Timeout for a page that has answered before.
+/// The timeout for one status request.
 const PATIENCE: Duration = Duration::from_secs(2);
-/// Pause before a page that was not found is tried again.
+/// The delay before searching again for an admin port that was not found.
 const PAUSE: Duration = Duration::from_secs(30);
-/// Failures in a row after which a page that has answered before is looked for again: its node may have moved.
+/// The number of consecutive failures after which a known admin port is searched for again, because its node may have
+/// moved.
 const FAILURES: u32 = 3;
 
-/// The status from a node's page.
+/// The response of a node's `/v1/status`.
 #[derive(Clone, Debug)]
 pub(super) struct Page {
-    /// Its address, `host:port`.
+    /// The address of the node's admin port, as `host:port`.
     pub(super) endpoint: String,
     pub(super) status: NodeStatus,
     pub(super) recent: Summary,
     pub(super) last_commit: Option<LastCommit>,
 }
 
-/// The address of a member's page.
+/// What is known about the address of a member's admin port.
 #[derive(Clone, Debug)]
 enum PageAddress {
-    /// With the failures since its last answer.
+    /// The address, and the number of failures since its last response.
     At(String, u32),
     NotFound(Instant),
 }
 
 impl PageAddress {
-    /// After the page was asked for.
+    /// Returns the new value after a request that returned `page`.
     fn after(before: Option<PageAddress>, page: Option<&Page>) -> PageAddress {
         match (page, before) {
             (Some(page), _) => PageAddress::At(page.endpoint.clone(), 0),
@@ -56,9 +58,9 @@ impl PageAddress {
 type Places = Arc<Mutex<BTreeMap<NodeId, PageAddress>>>;
 type PeerPages = Arc<Vec<Page>>;
 
-/// The pages of other nodes.
+/// The cached status of the other nodes.
 pub(super) struct Peers {
-    /// The other nodes cannot be asked.
+    /// Whether this node cannot read the admin ports of its peers.
     alone: bool,
     places: Places,
     answers: Arc<tokio::sync::Mutex<Option<(Instant, PeerPages)>>>,
@@ -73,7 +75,7 @@ impl Peers {
         }
     }
 
-    /// The status of all connected nodes; `endpoint` is this node's own.
+    /// Returns the status of all connected peers. `endpoint` is the address of this node's admin port.
     pub(super) async fn ask(&self, own: &Arc<NodeStatus>, endpoint: String) -> PeerPages {
         if self.alone {
             return PeerPages::default();
@@ -85,7 +87,7 @@ impl Peers {
             return known.clone();
         }
         let (own, places) = (own.clone(), self.places.clone());
-        // It continues if the client disconnects, so that the next client need not start again.
+        // Spawn a task that continues if the client disconnects, so that the next client need not start over.
         let asked = tokio::spawn(async move {
             let asked = tokio::task::spawn_blocking(move || ask_all(&own, &endpoint, &places)).await;
             let asked = PeerPages::new(asked.unwrap_or_default());
@@ -116,7 +118,7 @@ fn ask_all(own: &NodeStatus, endpoint: &str, places: &Places) -> Vec<Page> {
                     .cloned();
                 let candidates = match &place {
                     Some(PageAddress::NotFound(since)) if since.elapsed() < PAUSE => return None,
-                    // The page has answered before, so it may only be slow.
+                    // This address has responded before, so the node may only be slow.
                     Some(PageAddress::At(known, failures)) if *failures < FAILURES => vec![known.clone()],
                     _ => guesses(endpoint, me, member),
                 };
@@ -139,7 +141,7 @@ fn ask_all(own: &NodeStatus, endpoint: &str, places: &Places) -> Vec<Page> {
     })
 }
 
-/// The page at `endpoint`, if it belongs to this node of this cluster.
+/// Fetches the status at `endpoint`, and returns it if it belongs to this node of this cluster.
 fn read(endpoint: &str, cluster: u64, node: NodeId) -> Option<Page> {
     let page = parse(endpoint, &get(endpoint, "/v1/status", PATIENCE).ok()?)?;
     (page.status.cluster_id == cluster && page.status.node == node.0).then_some(page)
@@ -169,7 +171,7 @@ mod tests {
 
     use super::*;
 
-    /// The status page of a node whose build does not tell the last commit.
+    /// Returns the status JSON of a node whose build does not report the last commit.
     fn text(node: u64) -> String {
         let status = NodeStatus {
             node,
@@ -187,7 +189,7 @@ mod tests {
         text.to_string()
     }
 
-    /// Serves it on a port of its own.
+    /// Serves that status on a new loopback port.
     fn serve(node: u64) -> u16 {
         let listener = TcpListener::bind("127.0.0.1:0").expect("loopback has ports");
         let port = listener.local_addr().expect("it is bound").port();
@@ -215,10 +217,10 @@ mod tests {
 
     #[test]
     fn a_page_that_has_moved_is_found_again() {
-        // Another node has got the old address.
+        // Another node now has the old address.
         let (old, new) = (serve(3), serve(2));
         let mut members = "system = \"majority\"\n".to_owned();
-        // A page has the port after that for peers.
+        // The admin port is the one after the peer port.
         for (node, port) in [(1, 10), (2, new - 1)] {
             members += &format!(
                 "[[member]]\nnode = {node}\nname = \"n{node}\"\nregion = \"r\"\naddress = \"127.0.0.1:{port}\"\n"

@@ -1,4 +1,4 @@
-//! For each keyspace and region: what reads at every node save, and what writes pay.
+//! The trade-off of local reads for each keyspace and region: how much faster reads get, and how much slower writes.
 
 use quorum::everywhere::Trade;
 use quorum::latency::RoundTrips;
@@ -7,19 +7,19 @@ use settings::keyspace::DEFAULT;
 
 use crate::http::Pages;
 
-/// The reads of a keyspace.
+/// The read mode of a keyspace, and its predicted latencies.
 #[derive(Serialize)]
 pub(super) struct Reads {
     keyspace: String,
-    /// Whether every node serves them.
+    /// Whether local reads are enabled.
     everywhere: bool,
-    /// Of all clients; the predictions are for this rate.
+    /// The write rate of all clients, for which the latencies are predicted.
     writes_per_second: f64,
-    /// In microseconds; none without a leader.
+    /// The latencies by region in microseconds; empty without a leader.
     regions: Vec<Trade>,
 }
 
-/// Those of all keyspaces that this node serves, `default` first.
+/// Returns the predictions for all keyspaces that this node serves, `default` first.
 pub(super) fn list(pages: &Pages, round_trips: &RoundTrips) -> Vec<Reads> {
     let others = pages.others.as_ref().map(|others| others.list()).unwrap_or_default();
     let others = others

@@ -20,34 +20,39 @@ use super::peers::Page;
 use super::reads::{self, Reads};
 use crate::http::Pages;
 
-/// The cluster.
+/// The response of `/v1/cluster`.
 #[derive(Serialize)]
 struct View {
     cluster: String,
-    /// The node that answers.
+    /// The node that responds.
     node: u64,
     /// Whether writes and elections work, the losses that the cluster can still survive, and the nodes that are down.
     now: Value,
-    /// Why writes do not work.
+    /// The reason why writes do not work, if any.
     no_writes: Option<&'static str>,
-    /// The quorum system in force.
+    /// The raised alarms, if nothing else stops writes.
+    blocking_alarms: Vec<String>,
+    /// Whether a restore or a migration into `default` has not finished.
+    restoring: bool,
+    /// The current quorum system.
     system: String,
-    /// The next one, during a change.
+    /// The next quorum system, during a configuration change.
     next_system: Option<String>,
     epoch: u64,
     leader: Option<u64>,
     last_commit: Option<LastCommit>,
     regions: Vec<String>,
-    /// In milliseconds, in the order of `regions`; within a region, between two of its nodes.
+    /// The round-trip times in milliseconds, in the order of `regions`. Within a region, it is the time between two of
+    /// its nodes.
     round_trips_ms: Vec<Vec<Option<f64>>>,
     members: Vec<Seen>,
-    /// `default` and the others; none if there are no others.
+    /// All keyspaces, or nothing if `default` is the only one.
     keyspaces: Vec<Keyspace>,
-    /// Of `default` and the others.
+    /// The read latencies of all keyspaces.
     reads: Vec<Reads>,
 }
 
-/// A member, from the configuration and from its own status.
+/// A member, described by the configuration and by its own status.
 #[derive(Serialize)]
 struct Seen {
     node: u64,
@@ -56,7 +61,7 @@ struct Seen {
     zone: String,
     part: Part,
     up: bool,
-    /// Why it does not vote, although it is up.
+    /// The reason why the member does not vote although it is up.
     abstains: Option<String>,
     on_leave: bool,
     page: Option<OwnStatus>,
@@ -69,7 +74,7 @@ struct OwnStatus {
     role: Role,
     version: String,
     uptime_seconds: u64,
-    /// Slots that are chosen and that it has not applied.
+    /// The number of chosen slots that the node has not applied.
     lag: u64,
     catching_up: Option<CatchingUp>,
     draining: bool,
@@ -80,7 +85,7 @@ struct OwnStatus {
     commit_ms: Option<Quantiles>,
 }
 
-/// The status of all reached nodes, this one first.
+/// The status of all reachable nodes, starting with this one.
 pub(super) struct Scene {
     pub(super) live: Live,
     pages: Vec<Page>,
@@ -109,7 +114,7 @@ impl Scene {
         Ok(Scene { live, pages: told })
     }
 
-    /// The regions of the members, in their order.
+    /// Returns the regions of the members, in the order of the members.
     pub(super) fn regions(&self) -> Vec<String> {
         let mut regions: Vec<String> = Vec::new();
         for member in self.live.newest().members() {
@@ -120,7 +125,7 @@ impl Scene {
         regions
     }
 
-    /// The shortest round trip that was measured between two nodes of each pair of regions, in microseconds.
+    /// Returns the shortest measured round-trip time between the nodes of each pair of regions, in microseconds.
     pub(super) fn round_trips(&self, regions: &[String]) -> Vec<Vec<Option<u64>>> {
         let (members, measured) = (self.live.newest().members(), self.live.round_trips());
         let shortest = |from: &String, to: &String| {
@@ -128,7 +133,7 @@ impl Scene {
             let pairs = pairs.filter(|(a, b)| a.region == *from && b.region == *to && a.node != b.node);
             let pairs: Vec<(&Member, &Member)> = pairs.collect();
             if pairs.is_empty() {
-                // A single node in its region has no round trip there.
+                // A region with a single node has no round trip within it.
                 return Some(0);
             }
             pairs.iter().filter_map(|(a, b)| measured.between(a, b)).min()
@@ -137,14 +142,14 @@ impl Scene {
         regions.iter().map(row).collect()
     }
 
-    /// The reads of `default`, if every node serves them.
+    /// Returns the planner's model of local reads, if they are enabled for `default`.
     pub(super) fn everywhere(&self) -> Option<Everywhere> {
         let Page { status, recent, .. } = &self.pages[0];
         let planned = status.reads.planned(recent.writes_per_second, None);
         status.reads.everywhere.then_some(planned)
     }
 
-    /// The leader, according to the nodes with the highest ballot.
+    /// Returns the leader, according to the nodes with the highest ballot.
     pub(super) fn leader(&self) -> Option<NodeId> {
         let statuses = self.pages.iter().map(|page| &page.status);
         let newest = statuses
@@ -175,12 +180,18 @@ impl Scene {
                 .pages
                 .iter()
                 .find(|page| page.status.node == member.node.0)
-                .map(told),
+                .map(own_status),
         });
         View {
             cluster: own.cluster.clone(),
             node: own.node,
             no_writes: now.no_writes,
+            blocking_alarms: if own.commits() && !own.restoring && !own.handed_back {
+                own.alarms.clone()
+            } else {
+                Vec::new()
+            },
+            restoring: own.restoring,
             system: own.quorum_system.clone(),
             next_system: own.is_changing().then(|| self.live.newest().spec().to_string()),
             epoch: own.epoch,
@@ -202,7 +213,7 @@ impl Scene {
     }
 }
 
-fn told(page: &Page) -> OwnStatus {
+fn own_status(page: &Page) -> OwnStatus {
     let status = &page.status;
     OwnStatus {
         endpoint: page.endpoint.clone(),
@@ -225,7 +236,7 @@ pub(super) async fn cluster(State(pages): State<Arc<Pages>>) -> Response {
         Ok(scene) => scene,
         Err(reason) => return (StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")).into_response(),
     };
-    // The survivable losses of a large system take long to compute.
+    // Computing the fault tolerance of a large quorum system is slow.
     let asked = pages.clone();
     let view = move || scene.view(&asked);
     match pages.console.compute.run(view).await {

@@ -1,7 +1,8 @@
 //! `POST /v1/what-if`: the effect of losing nodes, and the cost of other quorum systems, computed by the planner.
 //!
-//! It uses the round trips that the nodes have measured. A time that depends on an unknown round trip is `null`: each time
-//! is computed with 0 and with infinity for unknown ones, and is known only if both results are equal.
+//! The planner uses the round-trip times that the nodes have measured. A latency that depends on an unknown round trip
+//! is `null`: each latency is computed twice, with zero and with infinity for the unknown round trips, and counts as
+//! known only if both results are equal.
 
 use std::sync::Arc;
 
@@ -23,17 +24,17 @@ const SYSTEMS: usize = 12;
 const LONGEST: usize = 4096;
 /// Maximum number of voters for the planner: with more it takes too long.
 const PLANNED: usize = 15;
-/// A round trip in microseconds, longer than any real one.
+/// The stand-in for an infinite round-trip time, in microseconds.
 const FOR_EVER: u64 = 1 << 40;
 
-/// A request of the console.
+/// The request of `/v1/what-if`.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct WhatIf {
-    /// The nodes that are left out.
+    /// The nodes that are assumed to have failed.
     #[serde(default)]
     gone: Vec<u64>,
-    /// Quorum systems to compare with the present one.
+    /// The quorum systems to compare with the current one.
     #[serde(default)]
     systems: Vec<String>,
     /// Whether to add the planner's recommendations.
@@ -41,25 +42,25 @@ pub(super) struct WhatIf {
     best: bool,
 }
 
-/// The present system first, then the requested ones, then the planner's.
+/// The response: the current quorum system first, then the requested ones, then the planner's.
 #[derive(Serialize)]
 struct Comparison {
     systems: Vec<Row>,
-    /// Why the planner has no recommendation.
+    /// The reason why the planner has no recommendation.
     no_plan: Option<String>,
 }
 
 #[derive(Serialize)]
 struct Row {
     system: String,
-    /// Its fault; the other fields are then empty.
+    /// The reason why the system is invalid. The other fields are then empty.
     fault: Option<String>,
     told: Option<OutageTimes>,
-    /// The leader's region that the planner recommends.
+    /// The leader that the planner recommends for this system.
     best_leader: Option<u64>,
 }
 
-/// An [`Outage`] in which times may be unknown. Microseconds.
+/// An [`Outage`] whose latencies may be unknown. All times are in microseconds.
 #[derive(Serialize)]
 struct OutageTimes {
     writes: bool,
@@ -82,7 +83,7 @@ struct Wait {
 
 pub(super) async fn answer(State(pages): State<Arc<Pages>>, Json(question): Json<WhatIf>) -> Response {
     if question.systems.len() > SYSTEMS || question.systems.iter().any(|system| system.len() > LONGEST) {
-        let reason = format!("at most {SYSTEMS} systems are compared, of {LONGEST} bytes each\n");
+        let reason = format!("at most {SYSTEMS} systems can be compared, of at most {LONGEST} bytes each\n");
         return (StatusCode::BAD_REQUEST, reason).into_response();
     }
     let scene = match Scene::look(&pages).await {
@@ -142,12 +143,13 @@ fn answered(scene: &Scene, question: &WhatIf) -> Comparison {
     Comparison { systems: rows, no_plan }
 }
 
-/// The cluster for the planner: with the minimum, and with the maximum, for unknown round trips.
+/// The cluster as two inputs for the planner: one with the minimum and one with the maximum for unknown round-trip
+/// times.
 struct Layout {
     least: Wish,
     most: Wish,
     leader: Option<NodeId>,
-    /// Two regions without a measured distance.
+    /// A pair of regions without a measured round-trip time, if any.
     unknown: Option<(String, String)>,
 }
 
@@ -208,7 +210,7 @@ impl Layout {
         }
     }
 
-    /// The best systems and leaders for the cluster.
+    /// Returns the best quorum systems and leaders for the cluster.
     fn plan(&self) -> Result<Vec<(SystemSpec, NodeId)>, PlanError> {
         if let Some((from, to)) = &self.unknown {
             return Err(PlanError::UnknownRoundTrip(from.clone(), to.clone()));

@@ -1,8 +1,9 @@
-//! The end of a keyspace: deleted, perhaps undeleted, and purged.
+//! Deletes, undeletes and purges keyspaces.
 //!
-//! Its own log is sealed first, and then the catalogue has nodes close it. So members that are cut off cannot go on alone. A log without
-//! a quorum cannot be sealed. Its members then serve it until they read the catalogue, and what they acknowledge until then is lost with
-//! the keyspace. It never reaches a later one of the same name, which has another number, folder and log.
+//! A deletion first seals the keyspace's own log, and then marks it in the catalogue, which makes the nodes close it.
+//! The seal keeps partitioned members from continuing alone. A log without a quorum cannot be sealed: its members serve
+//! it until they read the catalogue, and the writes that they acknowledge meanwhile are lost with the keyspace. Such
+//! writes never reach a later keyspace of the same name, which has its own number, directory and log.
 
 use std::time::Duration;
 
@@ -17,11 +18,11 @@ use tracing::warn;
 use super::refused::lacks_quorum;
 use super::{Desk, Refused, Risk, row_in};
 
-/// How often it is looked whether a keyspace is served again.
+/// How often an undelete checks whether the keyspace is served again.
 const NAP: Duration = Duration::from_millis(50);
 
 impl Desk {
-    /// Returns a warning if its log is not sealed.
+    /// Deletes a keyspace. Returns a warning if its log could not be sealed.
     pub(super) async fn delete(&self, name: &str, accept: &[Risk]) -> Result<Option<String>, Refused> {
         let known = self.current().await?;
         let row = row_in(&known, name)?;
@@ -36,18 +37,19 @@ impl Desk {
         let entered = self.enter(KeyspaceChange::Delete { number, at }).await;
         entered.map_err(|refused| Refused {
             reason: format!(
-                "{}. Until then {name} may take no writes; `synod keyspace undelete {name}` opens it again",
+                "{}. Until then {name} may reject writes; `synod keyspace undelete {name}` opens it again",
                 refused.reason
             ),
             ..refused
         })?;
         if warning.is_some() {
-            warn!(keyspace = name, "a keyspace is deleted without its quorum");
+            warn!(keyspace = name, "keyspace deleted without a quorum");
         }
         Ok(warning)
     }
 
-    /// Has its log take no more writes. If this node finds no quorum for that, returns the refusal that an operator may overrule.
+    /// Seals the log, so that it accepts no more writes. If there is no quorum for that, returns the rejection, which
+    /// an administrator may override.
     async fn seal(&self, row: &Keyspace) -> Result<Option<Refused>, Refused> {
         let log = match self.log_of(row) {
             Ok(log) => log,
@@ -60,7 +62,8 @@ impl Desk {
         }
     }
 
-    /// The warning, if the risk of a deletion without a seal is accepted: now, or with the quorum system.
+    /// Returns a warning if the risk of deleting without a seal is accepted, either in this request or earlier with the
+    /// quorum system.
     fn accept_unsealed(&self, row: &Keyspace, accept: &[Risk]) -> Option<String> {
         let name = &row.name;
         let cause = if accept.contains(&Risk::LostWrites) {
@@ -72,7 +75,7 @@ impl Desk {
             )
         };
         Some(format!(
-            "{cause}. Members that are cut off may serve it until they hear of the deletion, and their writes are lost: keep clients \
+            "{cause}. Members that are cut off may serve it until they learn of the deletion, and their writes are lost: keep clients \
              away from them. To save what is left, before it is erased: synod recover --keyspace {name} (see its --help)"
         ))
     }
@@ -91,7 +94,7 @@ impl Desk {
                 Err(Refused { again: true, .. }) if Instant::now() < deadline => sleep(NAP).await,
                 Err(Refused { again: true, reason }) => {
                     return Err(Refused::for_now(format!(
-                        "{name} is there again, but may take no writes until this command is repeated with success: {reason}"
+                        "{name} is undeleted, but may reject writes until this command is repeated successfully: {reason}"
                     )));
                 }
                 done => return done,
@@ -99,7 +102,7 @@ impl Desk {
         }
     }
 
-    /// Returns a remark if there is nothing to purge.
+    /// Erases a deleted keyspace. Returns a remark if there is nothing to purge.
     pub(super) async fn purge(&self, name: &str) -> Result<Option<String>, Refused> {
         let known = self.current().await?;
         if name != DEFAULT && !known.catalogue.contains_key(name) {
@@ -118,7 +121,8 @@ impl Desk {
     }
 }
 
-/// A region that commits alone in this keyspace, and of which this node reaches no voter. `cluster` is its status in `default`.
+/// Returns a region that can commit alone in this keyspace, and in which this node reaches no voter. `cluster` is this
+/// node's status in `default`.
 fn lost_with_region(row: &Keyspace, cluster: &NodeStatus) -> Option<String> {
     let newest = row.newest()?;
     let is_away = |index: u8| {

@@ -1,4 +1,4 @@
-//! Gives a keyspace a home: its first, or another.
+//! Creates keyspaces, and moves them to another home region.
 
 use std::hash::{BuildHasher, RandomState};
 
@@ -28,7 +28,8 @@ impl Desk {
         }
     }
 
-    /// Makes all checks of a creation; returns the new row of the catalogue, unless the keyspace exists.
+    /// Validates the creation of a keyspace. Returns its new catalogue entry, or `None` if the same keyspace already
+    /// exists.
     pub(super) async fn plan_creation(
         &self,
         name: String,
@@ -38,7 +39,7 @@ impl Desk {
     ) -> Result<Option<Keyspace>, Refused> {
         check_name(&name).map_err(Refused::for_good)?;
         proposal.epoch = if for_restore { FOR_RESTORE } else { Epoch(1) };
-        // These URLs lead to `default`. Each node tells clients the present one of this keyspace.
+        // These URLs belong to `default`. Each node gives clients the current URL of this keyspace itself.
         proposal.members.iter_mut().for_each(|member| member.client_url.clear());
         let genesis = Configuration::new(proposal).map_err(Refused::for_good)?;
         let known = self.current().await?;
@@ -52,14 +53,14 @@ impl Desk {
         let status = self.pages.requests.status();
         check_members(genesis.members(), members_of(&status)?)?;
         check_home(genesis.members(), &home)?;
-        // With the room that a start needs to open all keyspaces again.
+        // Leave enough resources for a restart, which opens several keyspaces at once.
         admits_keyspaces(OPENED_AT_ONCE, 0).map_err(Refused::for_good)?;
         admit_keyspace(&status, &genesis).map_err(Refused::for_good)?;
         let id = RandomState::new().hash_one(&name);
         Ok(Some(Keyspace::new(name, id, home, genesis)))
     }
 
-    /// Needs no quorum of `default`, unless that is the one to move.
+    /// Moves a keyspace to another home region. This needs a quorum of that keyspace only.
     pub(super) async fn move_home(&self, name: &str, home: String) -> Result<(), Refused> {
         if name == DEFAULT {
             self.check_builds(&self.known())?;
@@ -69,7 +70,7 @@ impl Desk {
         self.write(name, &log, KeyspaceChange::Home { region: home }).await
     }
 
-    /// Checks that a keyspace is the requested one, as it was created or as it is now.
+    /// Checks that an existing keyspace matches the request, either as it was created or as it is now.
     fn check_same(&self, row: &Keyspace, home: &str, wanted: &Configuration) -> Result<(), Refused> {
         let name = &row.name;
         if row.deleted.is_some() {
@@ -78,7 +79,7 @@ impl Desk {
         let shown = self.show(row, None);
         if home != row.home && home != shown.home {
             return Err(Refused::for_good(format!(
-                "{name} exists already, at home in {}. Take another name, or move it: synod keyspace move {name} --home {home}",
+                "{name} already exists, with the home region {}. Choose another name, or move it: synod keyspace move {name} --home {home}",
                 shown.home
             )));
         }
@@ -87,14 +88,15 @@ impl Desk {
             return Ok(());
         }
         Err(Refused::for_good(format!(
-            "{name} exists already, with the quorum system {}. Take another name, or change it: \
+            "{name} already exists, with the quorum system {}. Choose another name, or change it: \
              synod quorum apply --keyspace {name} --system '{}'",
             shown.quorum_system,
             wanted.spec()
         )))
     }
 
-    /// All members must know keyspaces before the log of `default` tells of any. After that, one that is away is no obstacle.
+    /// Checks that all members support keyspaces before the first one is recorded in `default`. After that, a member
+    /// that is down does not matter.
     fn check_builds(&self, known: &Keyspaces) -> Result<(), Refused> {
         if *known != Keyspaces::default() {
             return Ok(());
@@ -103,26 +105,26 @@ impl Desk {
     }
 }
 
-/// The members of the newest configuration.
+/// Returns the members of the newest configuration.
 fn members_of(status: &NodeStatus) -> Result<&[Member], Refused> {
     let members = status.newest().map(|newest| &newest.configuration.members[..]);
-    members.ok_or_else(|| Refused::for_now("this node is starting, and knows no members yet: ask again"))
+    members.ok_or_else(|| Refused::for_now("this node is starting and does not know the members yet: try again"))
 }
 
-/// The members are the cluster's, on the disks of today.
+/// Checks that `members` are members of the cluster, with their current incarnations.
 fn check_members(members: &[Member], cluster: &[Member]) -> Result<(), Refused> {
     let life = |member: &Member| (member.node, member.incarnation);
     let is_stranger = |member: &&Member| cluster.iter().all(|known| life(known) != life(member));
     match members.iter().find(is_stranger) {
         None => Ok(()),
         Some(stranger) => Err(Refused::for_good(format!(
-            "{} (node {}) is no member of this cluster as it is now: see `synod member list`, and repeat the command",
+            "{} (node {}) is not a current member of this cluster: see `synod member list`, and repeat the command",
             stranger.name, stranger.node
         ))),
     }
 }
 
-/// One of the members can lead at home.
+/// Checks that a member in the region `home` may lead.
 fn check_home(members: &[Member], home: &str) -> Result<(), Refused> {
     let leaders = members.iter().filter(|member| member.role.leads());
     let mut regions: Vec<&str> = leaders.map(|member| member.region.as_str()).collect();
@@ -132,7 +134,7 @@ fn check_home(members: &[Member], home: &str) -> Result<(), Refused> {
     regions.sort_unstable();
     regions.dedup();
     Err(Refused::for_good(format!(
-        "no member that may lead is in \"{home}\": take one of {} for --home",
+        "no member that may lead is in \"{home}\": choose one of {} for --home",
         regions.join(", ")
     )))
 }

@@ -1,9 +1,9 @@
-//! Keyspaces, for operators.
+//! The admin routes for keyspaces.
 //!
-//! * `GET /v1/keyspaces`: which there are, and how each is ([`KeyspaceStatus`](status::KeyspaceStatus))
-//! * `POST /v1/keyspaces`: a [`KeyspaceRequest`]; twice is once. `home` creates and moves, `reads` places reads, `limit` limits writes,
-//!   `deletion` deletes, undeletes and purges
-//! * `refused`: why not, and the next step
+//! * `GET /v1/keyspaces` lists the keyspaces and their state ([`KeyspaceStatus`](status::KeyspaceStatus)).
+//! * `POST /v1/keyspaces` takes an idempotent [`KeyspaceRequest`]. `home` creates and moves, `reads` switches local
+//!   reads, `limit` sets write rate limits, and `deletion` deletes, undeletes and purges.
+//! * `error` builds the error responses.
 
 mod deletion;
 mod home;
@@ -37,98 +37,98 @@ use settings::keyspace::DEFAULT;
 use super::{Directory, LookupError, Pages, Unserved, operators};
 use refused::Refused;
 
-/// What these pages show and change.
+/// The sources of the keyspace routes.
 pub struct Catalogue {
-    /// The keyspaces that run here.
+    /// The keyspaces that run on this node.
     pub directory: Directory,
-    /// The state of `default`, which has the catalogue.
+    /// The state of `default`, which holds the keyspace catalogue.
     pub present: Arc<Present>,
 }
 
-/// An operator's request about a keyspace.
+/// An administrator's request to change a keyspace.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum KeyspaceRequest {
     /// Creates a keyspace.
     Create {
-        /// Its name.
+        /// The name of the keyspace.
         name: String,
-        /// The region where it is led.
+        /// The home region, in which the keyspace is led.
         home: String,
-        /// Its first members and quorum system; the members are some of the cluster's, or all.
+        /// The initial members and quorum system. The members are some or all of the cluster's.
         configuration: Proposal,
-        /// Whether it refuses clients until a backup is restored into it.
+        /// Whether the keyspace rejects clients until a backup is restored into it.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         for_restore: bool,
     },
-    /// Checks that [`KeyspaceRequest::Create`] would be granted, and changes nothing.
+    /// A dry run of [`KeyspaceRequest::Create`].
     CheckCreate {
-        /// Its name.
+        /// The name of the keyspace.
         name: String,
-        /// The region where it would be led.
+        /// The home region.
         home: String,
-        /// Its first members and quorum system.
+        /// The initial members and quorum system.
         configuration: Proposal,
     },
-    /// Moves the home of a keyspace to another region.
+    /// Moves a keyspace to another home region.
     Move {
-        /// Its name.
+        /// The name of the keyspace.
         name: String,
-        /// The region.
+        /// The new home region.
         home: String,
     },
-    /// Has the linearizable reads of a keyspace served at every node, or at its leader.
+    /// Enables or disables local reads, with which every node serves linearizable reads itself.
     Reads {
-        /// Its name.
+        /// The name of the keyspace.
         name: String,
-        /// Whether at every node.
+        /// Whether local reads are enabled.
         everywhere: bool,
-        /// For how long a write may wait then, so that several show together.
+        /// How long a write may be delayed with local reads, so that several writes become visible together.
         #[serde(default)]
         write_within_ms: u64,
-        /// Only checks that it would be granted.
+        /// Whether to only validate the request.
         #[serde(default)]
         dry_run: bool,
     },
-    /// Limits the writes of a keyspace.
+    /// Sets the write rate limit of a keyspace.
     Limit {
-        /// Its name.
+        /// The name of the keyspace.
         name: String,
-        /// Writes a second; without it there is no limit.
+        /// The limit in writes per second; `None` removes the limit.
         #[serde(default)]
         writes: Option<NonZeroU32>,
     },
-    /// Deletes a keyspace: at once for clients, and for good a day later.
+    /// Deletes a keyspace. Clients lose access at once, and the data is erased a day later.
     Delete {
-        /// Its name.
+        /// The name of the keyspace.
         name: String,
         /// The accepted risks.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         accept: Vec<Risk>,
     },
-    /// Brings a deleted keyspace back.
+    /// Restores a deleted keyspace.
     Undelete {
-        /// Its name.
+        /// The name of the keyspace.
         name: String,
     },
     /// Erases a deleted keyspace now, and frees its name.
     Purge {
-        /// Its name.
+        /// The name of the keyspace.
         name: String,
     },
 }
 
-/// The risks of a deletion that an operator may accept.
+/// The risks of a deletion that an administrator may accept.
 #[derive(Copy, Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ValueEnum)]
 #[serde(rename_all = "kebab-case")]
 pub enum Risk {
-    /// It has no quorum here: members that are cut off may go on acknowledging writes, which are lost
+    /// The keyspace has no quorum here, so partitioned members may keep acknowledging writes that will be lost
     LostWrites,
 }
 
-/// What a request works with.
+/// The state of the keyspace routes.
 struct Desk {
-    /// Those of `default`.
+    /// The admin state of `default`.
     pages: Arc<Pages>,
     catalogue: Catalogue,
 }
@@ -143,7 +143,7 @@ pub(super) fn router(pages: Arc<Pages>, catalogue: Catalogue) -> Router {
 }
 
 async fn change(State(desk): State<Arc<Desk>>, Json(wish): Json<KeyspaceRequest>) -> Response {
-    info!(?wish, "an operator wants something of a keyspace");
+    info!(request = ?wish, "keyspace change requested");
     let done = match wish {
         KeyspaceRequest::Create {
             name,
@@ -179,20 +179,20 @@ async fn change(State(desk): State<Arc<Desk>>, Json(wish): Json<KeyspaceRequest>
 }
 
 impl Desk {
-    /// The catalogue as this node has it, which may be an old one.
+    /// Returns this node's copy of the catalogue, which may be stale.
     fn known(&self) -> Arc<Keyspaces> {
         self.catalogue.present.keyspaces().unwrap_or_default()
     }
 
-    /// The catalogue with every change that was acknowledged so far.
+    /// Returns the catalogue after a linearizable read, so with every acknowledged change.
     async fn current(&self) -> Result<Arc<Keyspaces>, Refused> {
         let barrier = self.pages.requests.read_barrier(self.pages.request_timeout).await;
         barrier.map_err(|failure| Refused::by_log(DEFAULT, failure))?;
         let known = self.catalogue.present.keyspaces();
-        known.ok_or_else(|| Refused::for_now("this node is taking over a peer's state: ask again"))
+        known.ok_or_else(|| Refused::for_now("this node is installing a snapshot: try again"))
     }
 
-    /// The log of a keyspace on this node.
+    /// Returns the request handle of a keyspace's log on this node.
     fn log_of(&self, row: &Keyspace) -> Result<Requests, LookupError> {
         let reason = match self.catalogue.directory.find(&row.name) {
             Some(Ok(open)) if open.requests.status().cluster_id == row.id => return Ok(open.requests),
@@ -206,7 +206,7 @@ impl Desk {
         })
     }
 
-    /// The log of `default` on this node, or of a keyspace that is not deleted.
+    /// Returns the request handle of `default`, or of a keyspace that is not deleted.
     fn log_named(&self, name: &str) -> Result<Requests, Refused> {
         if name == DEFAULT {
             return Ok(self.pages.requests.clone());
@@ -219,7 +219,8 @@ impl Desk {
         self.log_of(row).map_err(|reason| Refused::unserved(name, &reason))
     }
 
-    /// [`builds::check`] for the members of a log, and for those of the cluster, which become members of every keyspace.
+    /// Checks the wire versions of a log's members, and of the cluster's members, which become members of every
+    /// keyspace.
     fn check_all_builds(&self, log: &Requests, since: u16, what: &str) -> Result<(), VersionError> {
         let statuses = [log.status(), self.pages.requests.status()];
         statuses
@@ -227,26 +228,26 @@ impl Desk {
             .try_for_each(|status| builds::check(status, since, what))
     }
 
-    /// The inner error is the objection of the state machine.
+    /// Proposes a change. The inner error is a rejection by the state machine.
     async fn propose(&self, log: &Requests, change: KeyspaceChange) -> Result<Result<(), KvError>, Failure> {
         let command = Command::Keyspace(change).encode();
         let applied = log.propose(command, self.pages.request_timeout).await?;
         Ok(applied.result.map(drop))
     }
 
-    /// Changes what the log of the keyspace `name` says.
+    /// Proposes a change to `log`, the log of the keyspace `name`.
     async fn write(&self, name: &str, log: &Requests, change: KeyspaceChange) -> Result<(), Refused> {
         let answer = self.propose(log, change).await;
         Ok(answer.map_err(|failure| Refused::by_log(name, failure))??)
     }
 
-    /// Changes the catalogue.
+    /// Proposes a change to the catalogue.
     async fn enter(&self, change: KeyspaceChange) -> Result<(), Refused> {
         self.write(DEFAULT, &self.pages.requests, change).await
     }
 }
 
-/// The row of a further keyspace.
+/// Returns the catalogue entry of a keyspace other than `default`.
 fn row_in<'k>(known: &'k Keyspaces, name: &str) -> Result<&'k Keyspace, Refused> {
     if name == DEFAULT {
         return Err(Refused::default_stays());

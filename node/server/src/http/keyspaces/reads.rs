@@ -1,4 +1,4 @@
-//! Has a keyspace read at every node, or at its leader.
+//! Enables and disables local reads for a keyspace.
 
 use std::time::Duration;
 
@@ -7,11 +7,12 @@ use transport::wire::READS_EVERYWHERE_SINCE;
 
 use super::{Desk, Refused};
 
-/// A write may wait for others for this part of its timeout at most.
+/// `write_within` may be at most the request timeout divided by this number.
 const PART_OF_TIMEOUT: u32 = 3;
 
 impl Desk {
-    /// With `write_within` at every node. Needs no quorum of `default`, unless that is the one to change.
+    /// Enables local reads with `write_within`, or disables them with `None`. This needs a quorum of that keyspace
+    /// only.
     pub(super) async fn place_reads(
         &self,
         name: &str,
@@ -22,14 +23,14 @@ impl Desk {
         let longest = self.pages.request_timeout / PART_OF_TIMEOUT;
         if write_within.is_some_and(|wait| wait > longest) {
             return Err(Refused::for_good(format!(
-                "writes would time out: --write-within may be {}ms at most, a third of timing.request_timeout",
+                "writes would time out: --max-write-delay may be {}ms at most, a third of timing.request_timeout",
                 longest.as_millis()
             )));
         }
-        let upgraded = self.check_all_builds(&log, READS_EVERYWHERE_SINCE, "reads at every node");
+        let upgraded = self.check_all_builds(&log, READS_EVERYWHERE_SINCE, "local reads");
         match (upgraded, write_within) {
             (Err(reason), Some(_)) if !log.status().reads.everywhere => Err(Refused::for_now(reason)),
-            // It is read at its leader, and an older build could not read the entry that says so.
+            // Local reads are already disabled, and an older build could not read the entry that disables them.
             (Err(_), None) if !log.status().reads.everywhere => Ok(()),
             _ if dry_run => Ok(()),
             _ => {

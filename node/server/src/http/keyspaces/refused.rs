@@ -1,4 +1,4 @@
-//! Why a wish is not granted, and the next step.
+//! The error responses of the keyspace routes, each with the next step.
 
 use axum::Json;
 use axum::http::StatusCode;
@@ -12,23 +12,23 @@ use tracing::info;
 
 use crate::http::LookupError;
 
-/// A refusal.
+/// The rejection of a keyspace request.
 pub(super) struct Refused {
-    /// Whether the same wish may be granted a little later, or by another node.
+    /// Whether the same request may succeed later or on another node.
     pub(super) again: bool,
     pub(super) reason: String,
 }
 
-/// The next steps for a keyspace whose log has no quorum.
+/// Returns the next steps for a keyspace whose log has no quorum.
 #[must_use]
 pub fn without_quorum(name: &str) -> String {
     format!(
-        "`synod status --keyspace {name}` shows the members that are missing: bring them back. If its quorum is lost for good, \
+        "`synod status --keyspace {name}` shows the members that are missing: bring them back. If its quorum is permanently lost, \
          `synod keyspace delete {name} --accept-risk lost-writes` gives it up, and `synod recover --keyspace {name}` then saves what is left"
     )
 }
 
-/// Whether a log has failed for want of a quorum.
+/// Returns whether a request has failed for lack of a quorum.
 pub(super) fn lacks_quorum(failure: Failure) -> bool {
     matches!(
         failure,
@@ -53,38 +53,38 @@ impl Refused {
 
     pub(super) fn unknown(name: &str) -> Refused {
         Refused::for_good(format!(
-            "there is no keyspace \"{name}\" in this cluster: `synod keyspace list` shows all, `synod keyspace create` makes one"
+            "there is no keyspace \"{name}\" in this cluster: `synod keyspace list` shows all, `synod keyspace create` creates one"
         ))
     }
 
     pub(super) fn default_stays() -> Refused {
         Refused::for_good(
-            "the keyspace default is always there, because it has the list of all others. `etcdctl del --prefix ''` removes its keys",
+            "the keyspace default cannot be deleted, because it stores the list of all others. `etcdctl del --prefix ''` removes its keys",
         )
     }
 
     pub(super) fn deleted(name: &str) -> Refused {
         Refused::for_good(format!(
-            "{name} is deleted, and keeps its name and its data for a day. `synod keyspace undelete {name}` has it back; \
+            "{name} is deleted, and keeps its name and its data for a day. `synod keyspace undelete {name}` restores it; \
              `synod keyspace purge {name}` erases it now, and frees the name"
         ))
     }
 
-    /// This node does not serve the keyspace.
+    /// Returns the error for a keyspace that this node does not serve.
     pub(super) fn unserved(name: &str, reason: &LookupError) -> Refused {
         Refused::for_now(format!(
-            "{reason}. Ask another node (--endpoint). If none can do it: {}",
+            "{reason}. Try another node (--endpoints). If all fail: {}",
             without_quorum(name)
         ))
     }
 
-    /// The log of this keyspace has not done what was asked.
+    /// Returns the error for a request that failed in the log of the keyspace `name`.
     pub(super) fn by_log(name: &str, failure: Failure) -> Refused {
         Refused::for_now(if !lacks_quorum(failure) {
-            format!("{failure}. Repeat the command, or ask another node (--endpoint)")
+            format!("{failure}. Repeat the command, or try another node (--endpoints)")
         } else if name == DEFAULT {
             format!(
-                "the keyspace default, which has the list of keyspaces, has no quorum ({failure}). \
+                "the keyspace default, which stores the list of keyspaces, has no quorum ({failure}). \
                  `synod status` shows the members that are missing: bring them back, and repeat the command"
             )
         } else {
@@ -93,11 +93,11 @@ impl Refused {
     }
 }
 
-/// Each wish is checked before it is proposed, so the state machine objects only to one that another has overtaken.
+/// Each request is validated before it is proposed, so the state machine rejects it only after a concurrent change.
 impl From<KvError> for Refused {
     fn from(objection: KvError) -> Refused {
         Refused::for_good(format!(
-            "another operator has changed this keyspace meanwhile ({objection}): see `synod keyspace list`"
+            "another administrator has changed this keyspace meanwhile ({objection}): see `synod keyspace list`"
         ))
     }
 }
@@ -105,7 +105,7 @@ impl From<KvError> for Refused {
 impl IntoResponse for Refused {
     fn into_response(self) -> Response {
         let Refused { again, reason } = self;
-        info!(%reason, "it is refused");
+        info!(%reason, "keyspace change rejected");
         let code = if again {
             StatusCode::SERVICE_UNAVAILABLE
         } else {

@@ -27,7 +27,7 @@ pub(super) async fn list(State(desk): State<Arc<Desk>>) -> Json<Vec<KeyspaceStat
 }
 
 impl Desk {
-    /// `cluster` is the configuration of `default`.
+    /// Returns the status of a keyspace. `cluster` is the configuration of `default`.
     pub(super) fn show(&self, row: &Keyspace, cluster: Option<&Configuration>) -> KeyspaceStatus {
         let newest = row.newest();
         let here = match self.log_of(row) {
@@ -53,7 +53,7 @@ impl Desk {
     }
 }
 
-/// Adds the changes that make its members those of the cluster.
+/// Adds the pending changes that will align the keyspace's members with those of the cluster.
 fn note_changes(shown: &mut KeyspaceStatus, row: &Keyspace, newest: &Configuration, cluster: &Configuration) {
     let leaving = newest.members().iter();
     let leaving = leaving.filter(|member| cluster.member(member.node).is_none());
@@ -63,7 +63,7 @@ fn note_changes(shown: &mut KeyspaceStatus, row: &Keyspace, newest: &Configurati
         Ok(wanted) => wanted,
         Err(_) => return block(shown, newest, "does not fit the members of the cluster"),
     };
-    // S4: its leader accepts only the risks that the cluster has.
+    // S4: the keyspace's leader accepts only those risks that the cluster itself has accepted.
     let new_risk = wanted
         .obstacles(newest)
         .into_iter()

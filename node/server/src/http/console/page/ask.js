@@ -1,48 +1,48 @@
-// Questions to the node that served this page; the page asks no other one.
+// Requests to the node that served this page. The page contacts no other node.
 
-/** How long the node may take. */
-const PATIENCE = 10_000;
+/** The timeout for a request, in milliseconds. */
+const REQUEST_TIMEOUT = 10_000;
 
-/** The operators' token, and a user's token for each keyspace; kept until the page is closed. */
-const said = { operator: null, users: new Map() };
+/** The admin token, and a user's token for each keyspace. They are kept until the page is closed. */
+const tokens = { admin: null, users: new Map() };
 
-/** The node refused. `door` is the login that it requires, "operator" or "user", if that is the reason. */
-export class Refused extends Error {
-  constructor(code, text, door) {
+/** An error response. If the node requires a login, `login` is its kind: "admin" or "user". */
+export class ResponseError extends Error {
+  constructor(code, text, login) {
     super(text);
     this.code = code;
-    this.door = door;
+    this.login = login;
   }
 }
 
-export function sayOperator(token) {
-  said.operator = token;
+export function setAdminToken(token) {
+  tokens.admin = token;
 }
 
-export function sayUser(keyspace, token) {
-  said.users.set(keyspace, token);
+export function setUserToken(keyspace, token) {
+  tokens.users.set(keyspace, token);
 }
 
 export const get = (path) => ask(path, {});
 
-export const post = (path, question) =>
-  ask(path, { method: "POST", headers: { "Content-Type": "application/json" }, body: JSON.stringify(question) });
+export const post = (path, body) =>
+  ask(path, { method: "POST", headers: { "Content-Type": "application/json" }, body: JSON.stringify(body) });
 
-/** One of the calls that clients make too. */
-export function call(keyspace, path, question) {
+/** Calls the etcd API of a keyspace through the admin port. */
+export function call(keyspace, path, body) {
   const headers = { "Content-Type": "application/json" };
-  if (said.operator) headers.Authorization = `Bearer ${said.operator}`;
-  if (said.users.has(keyspace)) headers["Grpc-Metadata-Token"] = said.users.get(keyspace);
-  return ask(`/console/v3/${path}?${new URLSearchParams({ keyspace })}`, { method: "POST", headers, body: JSON.stringify(question) });
+  if (tokens.admin) headers.Authorization = `Bearer ${tokens.admin}`;
+  if (tokens.users.has(keyspace)) headers["Grpc-Metadata-Token"] = tokens.users.get(keyspace);
+  return ask(`/console/v3/${path}?${new URLSearchParams({ keyspace })}`, { method: "POST", headers, body: JSON.stringify(body) });
 }
 
 async function ask(path, options) {
-  const answer = await fetch(path, { ...options, signal: AbortSignal.timeout(PATIENCE) });
-  const text = await answer.text();
-  const json = answer.headers.get("Content-Type")?.startsWith("application/json");
-  if (answer.ok && json) return JSON.parse(text);
-  if (!json) throw new Refused(answer.status, text.trim(), answer.status === 401 ? "operator" : null);
+  const response = await fetch(path, { ...options, signal: AbortSignal.timeout(REQUEST_TIMEOUT) });
+  const text = await response.text();
+  const json = response.headers.get("Content-Type")?.startsWith("application/json");
+  if (response.ok && json) return JSON.parse(text);
+  if (!json) throw new ResponseError(response.status, text.trim(), response.status === 401 ? "admin" : null);
   const { message = text } = JSON.parse(text);
-  const nameless = answer.status === 401 || /user name is empty|invalid auth token/.test(message);
-  throw new Refused(answer.status, message, nameless ? "user" : null);
+  const needsLogin = response.status === 401 || /user name is empty|invalid auth token/.test(message);
+  throw new ResponseError(response.status, message, needsLogin ? "user" : null);
 }

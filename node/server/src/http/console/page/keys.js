@@ -1,17 +1,17 @@
-// The keys of a keyspace, by their first letters.
+// The key browser: lists the keys of a keyspace by prefix.
 
 import { call } from "./ask.js";
 import { behind, fromBase64, shown, toBase64, typed } from "./bytes.js";
 import { draw, html } from "./dom.js";
-import { askAt } from "./login.js";
+import { showLogin } from "./login.js";
 import { hideVersions, showVersions } from "./versions.js";
 import { count } from "./words.js";
 
 const PAGE = 50;
 
-const parts = Object.fromEntries(["browse", "keyspace", "prefix", "door", "keys", "versions"].map((id) => [id, document.getElementById(id)]));
+const parts = Object.fromEntries(["browse", "keyspace", "prefix", "login", "keys", "versions"].map((id) => [id, document.getElementById(id)]));
 
-/** A page of keys from `from` on, as this node has them. */
+/** Reads a page of keys starting at `from`, with a serializable read. */
 function page(keyspace, from, end) {
   return call(keyspace, "kv/range", { key: toBase64(from), range_end: toBase64(end), limit: String(PAGE), keys_only: true, serializable: true });
 }
@@ -31,7 +31,7 @@ async function guarded(keyspace, act) {
   try {
     await act();
   } catch (error) {
-    if (keyspace === parts.keyspace.value) askAt(parts.door, keyspace, error, () => guarded(keyspace, act));
+    if (keyspace === parts.keyspace.value) showLogin(parts.login, keyspace, error, () => guarded(keyspace, act));
   }
 }
 
@@ -53,12 +53,12 @@ async function browse(keyspace) {
   };
   hideVersions(parts.versions);
   parts.keys.replaceChildren(list);
-  // No key is empty: a range begins with the first one that there can be.
+  // A key cannot be empty, so an empty prefix starts at the smallest possible key.
   const all = await more(prefix.length ? prefix : Uint8Array.of(0));
   // Another search may have begun meanwhile.
   if (!list.isConnected) return;
-  parts.door.replaceChildren();
-  list.before(html("p", { class: "quiet", role: "status" }, all ? count(all, "key") : "No key begins with this text."));
+  parts.login.replaceChildren();
+  list.before(html("p", { class: "quiet", role: "status" }, all ? count(all, "key") : "No key has this prefix."));
 }
 
 function search() {
@@ -66,14 +66,14 @@ function search() {
   guarded(keyspace, () => browse(keyspace));
 }
 
-/** Removes all that belongs to the keyspace that was chosen before. */
+/** Clears everything that belongs to the previously selected keyspace. */
 function clear() {
   hideVersions(parts.versions);
   parts.keys.replaceChildren();
-  parts.door.replaceChildren();
+  parts.login.replaceChildren();
 }
 
-/** Offers a choice once there are other keyspaces than `default`. */
+/** Shows the keyspace selector once there are keyspaces other than `default`. */
 export function offerKeyspaces({ keyspaces }) {
   const names = keyspaces.length ? keyspaces.map((keyspace) => keyspace.name) : ["default"];
   const chosen = parts.keyspace.value;

@@ -1,9 +1,9 @@
-// Where each keyspace is led, whether writes work there, and what it survives.
+// The table of keyspaces: the leader of each, whether writes work, and its fault tolerance.
 
 import { draw, html } from "./dom.js";
 import { capital, rate, size, spare } from "./words.js";
 
-/** The number of any further nodes and regions that both phases survive. */
+/** Returns how many more nodes and regions can fail without either phase losing its quorum. */
 export function least({ phase1, phase2 }) {
   const of = (kind) => Math.max(0, Math.min(phase1[kind] ?? 0, phase2[kind] ?? 0));
   return { nodes: of("node"), regions: of("region") };
@@ -35,15 +35,15 @@ function row(keyspace) {
     html("th", { scope: "row" }, html("a", { href: page }, name), html("small", null, keyspace.system)),
     cell("state", text, kind),
     cell("home", home || "–"),
-    cell("led from", led_from ?? "–", away ? "warn" : null),
+    cell("leader region", led_from ?? "–", away ? "warn" : null),
     cell("leader", leader ?? "–"),
     cell("writes", keyspace.unserved ? "–" : rate(keyspace.writes_per_second)),
     cell("data", keyspace.unserved ? "–" : size(keyspace.store_bytes)),
-    cell("survives losing", left, worry),
+    cell("tolerates losing", left, worry),
   );
 }
 
-const HEADS = ["keyspace", "state", "home", "led from", "leader", "writes", "data", "survives losing"];
+const HEADS = ["keyspace", "state", "home", "leader region", "leader", "writes", "data", "tolerates losing"];
 
 /** Hidden while there is only `default`. */
 export function showKeyspaces(section, root, { keyspaces }) {

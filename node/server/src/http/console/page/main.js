@@ -13,19 +13,19 @@ import { showSilence, showVerdict } from "./verdict.js";
 import { showWaits } from "./waits.js";
 import { votes } from "./words.js";
 
-/** Between two questions how the cluster is. */
-const PAUSE = 2000;
+/** How often the cluster's state is fetched, in milliseconds. */
+const POLL_INTERVAL = 2000;
 
 const element = (id) => document.getElementById(id);
 
-/** How the cluster is, and when the node said so. */
+/** The last response of `/v1/cluster`, and when it arrived. */
 let view = null;
 let heard = 0;
-/** The numbers of the nodes that the user has left out. */
+/** The numbers of the nodes whose failure the user is simulating. */
 const gone = new Set();
-/** Systems to compare with, and whether the planner's are wanted. */
+/** The quorum systems to compare, and whether to add the planner's recommendations. */
 const wanted = { systems: [], best: false };
-/** The node's answer to that, the question that it belongs to, and the time of a commit with all nodes up. */
+/** The last response of `/v1/what-if`, the request that it belongs to, and the latencies with all nodes up. */
 let answer = null;
 let asked = "";
 let before = null;
@@ -34,7 +34,7 @@ function show() {
   const told = answer?.systems[0]?.told;
   const scene = { view, gone, told, before, answer };
   const name = view.members.find((member) => member.node === view.node)?.name;
-  draw(element("asked"), [view.cluster, name], () => [html("b", null, view.cluster), ` as ${name ?? "this node"} sees it`]);
+  draw(element("asked"), [view.cluster, name], () => [html("b", null, view.cluster), ` as seen from ${name ?? "this node"}`]);
   showMap(element("chart"), element("legend"), scene, leaveOut);
   showOutage(element("outage"), scene, () => leaveOut([]));
   showWaits(element("waits"), scene);
@@ -45,7 +45,7 @@ function show() {
   offerKeyspaces(view);
 }
 
-/** Leaves members out, or takes them back in; none: takes all back in. */
+/** Toggles the simulated failure of these members. An empty list restores all members. */
 function leaveOut(members) {
   const back = members.every((member) => gone.has(member.node));
   if (!members.length) gone.clear();
@@ -56,10 +56,10 @@ function leaveOut(members) {
   askWhatIf();
 }
 
-/** Distances as they matter: a tenth more or less is the same. */
+/** Rounds a round-trip time, so that changes of about a tenth cause no new request. */
 const about = (trip) => trip && Math.round(Math.log(trip) * 10);
 
-/** Asks for the effects of losing nodes, if they may have changed. */
+/** Fetches the effects of the simulated failures, if they may have changed. */
 async function askWhatIf() {
   const down = view.members.filter((member) => !votes(member)).map((member) => member.node);
   const question = { gone: [...new Set([...gone, ...down])], ...wanted };
@@ -75,12 +75,12 @@ async function askWhatIf() {
     if (!gone.size) before = said.systems[0].told;
     show();
   } catch {
-    // The next turn asks again.
+    // The next poll retries.
     asked = "";
   }
 }
 
-async function look() {
+async function poll() {
   try {
     view = await get("/v1/cluster");
   } catch (error) {
@@ -107,6 +107,6 @@ element("best").addEventListener("click", () => {
 new ResizeObserver(() => view && show()).observe(element("chart"));
 
 for (;;) {
-  if (!document.hidden) await look().catch(reportError);
-  await new Promise((resolve) => setTimeout(resolve, PAUSE));
+  if (!document.hidden) await poll().catch(reportError);
+  await new Promise((resolve) => setTimeout(resolve, POLL_INTERVAL));
 }

@@ -1,16 +1,16 @@
-// The map: regions as far apart as they answer each other, and the quorum that the last commit used.
+// The map: regions placed at distances that reflect their round-trip times, and the quorum that the last commit used.
 
 import { draw, html, svg } from "./dom.js";
 import { places } from "./places.js";
 import { absence, count, millis, votes } from "./words.js";
 
 const DOT = 11;
-/** With more regions than this, only the leader's links are drawn, and their round trips stand beside the regions' names. */
+/** With more regions than this, only the leader's links are drawn, and their round trips are shown next to the region names. */
 const CROWDED = 3;
-/** Room for a name between two regions. */
+/** The space for a label between two regions. */
 const GAP = 40;
 
-/** How far a region's nodes stand from its middle. */
+/** Returns the distance of a region's nodes from its centre. */
 const ring = (nodes) => (nodes < 2 ? 0 : Math.max(DOT * 1.7, (nodes * DOT * 2.7) / (2 * Math.PI)));
 
 function layout(view, width) {
@@ -39,7 +39,7 @@ function layout(view, width) {
   return { regions, height };
 }
 
-/** Pushes regions apart that would stand on each other, or on a name. */
+/** Pushes regions apart that would overlap each other or a label. */
 function part(regions, { left, right, top, bottom }) {
   const within = (value, from, to) => Math.min(Math.max(value, from), Math.max(from, to));
   for (let round = 0; round < 80; round += 1) {
@@ -56,13 +56,13 @@ function part(regions, { left, right, top, bottom }) {
   }
 }
 
-/** The voters and the leader: as it was at the last commit, or as it would be without the nodes that are left out. */
+/** The voters and the leader: as it was at the last commit, or as it would be with the simulated failures. */
 function quorum(view, gone, told) {
   if (gone.size || view.no_writes) return { leader: told?.leader, voters: told?.quorum ?? [] };
   return { leader: view.leader, voters: view.last_commit?.voters ?? told?.quorum ?? [] };
 }
 
-/** Something to click, or to press with the keyboard. */
+/** An SVG button that works with the mouse and the keyboard. */
 function button(act, label, pressed, stay, ...children) {
   const key = (event) => {
     if (event.key !== "Enter" && event.key !== " ") return;
@@ -93,8 +93,8 @@ function ways(view, regions, { leader, voters }) {
 function node(member, { leader, voters }, gone, act) {
   const away = gone.has(member.node);
   const kinds = [member.part, !votes(member) && "down", away && "away", voters.includes(member.node) && "voted", member.node === leader && "leads"];
-  const state = !votes(member) ? absence(member) : member.node === leader ? "leads" : member.part === "learner" ? "learns, and does not vote" : "follows";
-  const label = `${member.name}, ${away ? "left out: take it back in" : `${state}: leave it out`}`;
+  const state = !votes(member) ? absence(member) : member.node === leader ? "leader" : member.part === "learner" ? "learner" : "follower";
+  const label = `${member.name}, ${away ? "simulated failure: restore" : `${state}: simulate failure`}`;
   const cross = (!votes(member) || away) && svg("path", { class: "cross", d: `M${member.x - 4} ${member.y - 4}l8 8m0-8l-8 8` });
   return button(
     () => act([member]), label, away, `node-${member.node}`,
@@ -105,7 +105,7 @@ function node(member, { leader, voters }, gone, act) {
   );
 }
 
-/** How far a region is from the leader's, where the map has no room to say it on the way. */
+/** Returns the round-trip time to the leader's region, for maps that are too crowded to label the links. */
 function distance(view, regions, name, leader) {
   const home = view.members.find((member) => member.node === leader)?.region;
   const [a, b] = [home, name].map((region) => view.regions.indexOf(region));
@@ -122,14 +122,14 @@ function title({ name, x, y, radius, above }, far, width) {
 
 function region({ name, members, x, y, radius }, gone, act) {
   const away = members.every((member) => gone.has(member.node));
-  const label = `Region ${name}, ${count(members.length, "node")}${away ? ", left out: take it back in" : ": leave it out"}`;
+  const label = `Region ${name}, ${count(members.length, "node")}${away ? ", simulated failure: restore" : ": simulate failure"}`;
   return button(
     () => act(members), label, away, `region-${name}`,
     svg("circle", { class: away ? "region away" : "region", cx: x, cy: y, r: radius }),
   );
 }
 
-const KINDS = [["voted", "voted for the last commit"], ["leads", "leads"], ["", "not waited for"], ["down", "does not answer, or does not vote"], ["away", "left out"]];
+const KINDS = [["voted", "voted for the last commit"], ["leads", "leader"], ["", "not waited for"], ["down", "does not respond, or does not vote"], ["away", "simulated failure"]];
 
 function legend(view, gone) {
   const shown = KINDS.filter(([kind]) => (kind === "down" ? !view.members.every(votes) : kind === "away" ? gone.size > 0 : true));
@@ -137,7 +137,7 @@ function legend(view, gone) {
   return words;
 }
 
-/** `act` is told which members are left out, or taken back in. */
+/** Draws the map. `act` is called with the members whose simulated failure is toggled. */
 export function showMap(root, below, { view, gone, told }, act) {
   const width = Math.floor(root.clientWidth);
   if (!width) return;

@@ -6,19 +6,19 @@ import { absence, count, rate, size, span, votes } from "./words.js";
 /** The state of a node in a few words. */
 function notes(member) {
   const { page } = member;
-  if (!votes(member)) return ["bad", absence(member) + (member.on_leave ? ", on leave" : "")];
-  if (member.on_leave && !page?.draining) return ["warn", "on leave: may stop"];
-  if (!page) return ["", "works; its page cannot be read from here"];
+  if (!votes(member)) return ["bad", absence(member) + (member.on_leave ? ", in maintenance" : "")];
+  if (member.on_leave && !page?.draining) return ["warn", "in maintenance: may stop"];
+  if (!page) return ["", "up; its admin port is not reachable from here"];
   if (page.catching_up) return ["warn", `catching up, ${page.catching_up.percent} %`];
-  if (page.draining) return ["warn", "about to stop"];
-  if (page.handing_over) return ["warn", "hands leadership over"];
+  if (page.draining) return ["warn", "draining"];
+  if (page.handing_over) return ["warn", "transferring leadership"];
   if (page.lag > 1000) return ["warn", `${count(page.lag, "slot")} behind`];
-  return ["good", "works"];
+  return ["good", "up"];
 }
 
-function does(view, member) {
-  if (member.node === view.leader) return "leads";
-  return { voter: "follows", acceptor: "votes, never leads", learner: "learns, does not vote" }[member.part];
+function role(view, member) {
+  if (member.node === view.leader) return "leader";
+  return { voter: "follower", acceptor: "acceptor (never leads)", learner: "learner (does not vote)" }[member.part];
 }
 
 function row(view, member) {
@@ -29,26 +29,26 @@ function row(view, member) {
     "tr", null,
     html("th", { scope: "row" }, member.name, html("small", null, `${member.region}${member.zone === member.region ? "" : `, ${member.zone}`}`)),
     html("td", { "data-name": "state", class: kind }, text),
-    cell("does", does(view, member)),
+    cell("role", role(view, member)),
     cell("requests", page ? rate(page.requests_per_second) : "–"),
     cell("data", page ? size(page.store_bytes) : "–"),
     cell("disk free", page?.disk.total_bytes ? size(page.disk.free_bytes) : "–"),
-    cell("up for", page ? span(page.uptime_seconds) : "–"),
+    cell("uptime", page ? span(page.uptime_seconds) : "–"),
     cell("version", page?.version ?? "–"),
   );
 }
 
-const HEADS = ["node", "state", "does", "requests", "data", "disk free", "up for", "version"];
+const HEADS = ["node", "state", "role", "requests", "data", "disk free", "uptime", "version"];
 const COMMANDS = [
-  ["Before a node is stopped, on its machine", "synod drain --leave 5m"],
-  ["To list the nodes that may be away", "synod absence"],
-  ["To let another node lead", "synod move-leader"],
+  ["To drain a node before stopping it, on its machine", "synod drain --wait 5m"],
+  ["To list the nodes in maintenance", "synod maintenance"],
+  ["To transfer leadership", "synod move-leader"],
   ["To list the members, and to see how to change them", "synod member list"],
 ];
 
 export function showNodes(root, view) {
   if (!root.hasChildNodes()) {
-    // The commands never change: they can be selected while the table does.
+    // Draw the commands only once, so that a text selection survives updates of the table.
     const commands = COMMANDS.flatMap(([purpose, line]) => [html("p", { class: "quiet" }, purpose), command(line)]);
     root.append(
       html("div", { class: "wide", tabindex: 0, role: "region", "aria-label": "Nodes" }),

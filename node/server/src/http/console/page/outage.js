@@ -1,9 +1,9 @@
-// What stops, and what works, without the nodes that are left out.
+// The effect of the simulated failures: what stops, and what keeps working.
 
 import { draw, html } from "./dom.js";
 import { capital, list, micros, spare } from "./words.js";
 
-/** Whole regions by their name, other nodes by theirs. */
+/** Lists the failed nodes, naming a whole region instead of its nodes. */
 function names(view, gone) {
   const whole = view.regions.filter((region) => view.members.filter((member) => member.region === region).every((member) => gone.has(member.node)));
   const single = view.members.filter((member) => gone.has(member.node) && !whole.includes(member.region));
@@ -37,7 +37,7 @@ export function showOutage(root, { view, gone, told, before }, back) {
       "div", { class: "card outage" },
       html("h2", null, `Without ${names(view, gone)}`),
       ...said.map(([kind, text]) => html("p", { class: kind || null }, text)),
-      html("button", { type: "button", click: back, "data-stay": "back" }, "Bring everything back"),
+      html("button", { type: "button", click: back, "data-stay": "back" }, "Reset simulation"),
     );
   });
 }

@@ -1,13 +1,13 @@
-// Where regions stand on the map: the sooner they answer each other, the nearer.
+// Places the regions on the map: the shorter their round-trip time, the closer they are.
 
 const ROUNDS = 200;
-/** Regions beside each other are still two, as a part of the longest distance. */
+/** The minimum distance between two regions, as a fraction of the longest distance. */
 const LEAST = 0.45;
 /** A distance that has changed by less leaves the map as it is. */
 const SAME = 0.2;
 
 let kept = { wanted: [], places: [] };
-/** Distances as they were known last: a node that is gone stays where it was. */
+/** The last known distances, so that a node that is down keeps its position. */
 let last = [];
 
 /** A place for each region, `[x, y]` from 0 to 1 each, from round trips that may be unknown. */
@@ -26,7 +26,7 @@ function distances(trips) {
   return trips.map((row, a) => row.map((trip, b) => (a === b ? 0 : way(trip))));
 }
 
-/** Each point goes, again and again, to where the others want it on average, itself included. */
+/** Repeatedly moves each point to the average of the positions that its distances to all points suggest. */
 function spread(wanted) {
   const turn = (index) => (2 * Math.PI * index) / wanted.length;
   let points = wanted.map((_, index) => [-Math.cos(turn(index)), -Math.sin(turn(index))]);
@@ -42,7 +42,7 @@ function spread(wanted) {
   return points;
 }
 
-/** The longest way lies flat, and the first region stands on the left, above the middle. */
+/** Rotates the layout so that the longest link is horizontal and the first region is in the upper left. */
 function turned(points) {
   const middle = [0, 1].map((axis) => points.reduce((sum, point) => sum + point[axis], 0) / points.length);
   const centred = points.map(([x, y]) => [x - middle[0], y - middle[1]]);

@@ -1,26 +1,26 @@
-// What reads at every node save in each region, and what writes pay for them.
+// The trade-off of local reads in each region: faster reads against slower writes.
 
 import { draw, html } from "./dom.js";
 import { micros, rate } from "./words.js";
 
-/** The waits as they are, and in small print as they would be the other way. */
+/** The current latencies, and in small print those of the other read mode. */
 function waits(region, everywhere, trade) {
   const ways = [trade?.at_leader, trade?.everywhere];
   const [now, other] = everywhere ? ways.reverse() : ways;
   const told = (way) => `read ${micros(way?.read)}, write ${micros(way?.write)}`;
-  return html("td", { "data-name": region }, told(now), html("small", null, everywhere ? "at the leader:" : "everywhere:"), html("small", null, told(other)));
+  return html("td", { "data-name": region }, told(now), html("small", null, everywhere ? "at the leader:" : "with local reads:"), html("small", null, told(other)));
 }
 
 function row({ keyspace, everywhere, writes_per_second, regions: trades }, regions) {
   return html(
     "tr", null,
     html("th", { scope: "row" }, keyspace, html("small", null, `writes: ${rate(writes_per_second)}`)),
-    html("td", { "data-name": "read" }, everywhere ? "everywhere" : "at the leader"),
+    html("td", { "data-name": "read" }, everywhere ? "local" : "at the leader"),
     ...regions.map((region) => waits(region, everywhere, trades.find((trade) => trade.region === region))),
   );
 }
 
-/** Hidden in a single region, unless a keyspace is read everywhere all the same. */
+/** Hidden in a single region, unless a keyspace has local reads enabled. */
 export function showReads(section, root, { reads, regions }) {
   section.hidden = regions.length < 2 && !reads.some((keyspace) => keyspace.everywhere);
   const rows = reads.map((keyspace) => row(keyspace, regions));

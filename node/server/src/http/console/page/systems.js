@@ -1,16 +1,16 @@
-// Quorum systems side by side: the time of a write from each region, and the losses that each survives.
+// Quorum systems side by side: the write latency from each region, and the failures that each system tolerates.
 
 import { command, draw, html } from "./dom.js";
 import { count, micros, quoted } from "./words.js";
 
-/** 1 region, 2 nodes. */
+/** Formats tolerated failures, as in "1 region, 2 nodes". */
 function losses(may) {
   if (!may) return "–";
   const parts = [may.regions && count(may.regions, "region"), may.zones && may.zones !== may.regions && may.zones !== may.nodes && count(may.zones, "zone"), may.nodes && count(may.nodes, "node")];
   return parts.filter(Boolean).join(", ") || "nothing";
 }
 
-const COLUMNS = ["an election takes", "writes survive losing", "elections survive losing"];
+const COLUMNS = ["election time", "writes tolerate losing", "elections tolerate losing"];
 
 const cell = (name, text, kind) => html("td", { "data-name": name, class: kind }, text);
 
@@ -22,15 +22,15 @@ function healthy(view, regions, row, first) {
   const { told } = row;
   const write = (region) => {
     const wait = told.clients.find((client) => client.region === region);
-    return cell(`a write from ${region}`, told.writes ? (wait ? micros(wait.write) : "–") : "stops", told.writes ? "time" : "bad");
+    return cell(`write from ${region}`, told.writes ? (wait ? micros(wait.write) : "–") : "stops", told.writes ? "time" : "bad");
   };
   return html(
     "tr", { class: first ? "now" : null },
-    html("th", { scope: "row" }, row.system, first ? html("small", null, "as it is now") : null),
+    html("th", { scope: "row" }, row.system, first ? html("small", null, "current") : null),
     ...regions.map(write),
-    cell("an election takes", told.elections ? micros(told.election) : "impossible", told.elections ? "time" : "bad"),
-    cell("writes survive losing", losses(told.committing)),
-    cell("elections survive losing", losses(told.electing)),
+    cell("election time", told.elections ? micros(told.election) : "impossible", told.elections ? "time" : "bad"),
+    cell("writes tolerate losing", losses(told.committing)),
+    cell("elections tolerate losing", losses(told.electing)),
   );
 }
 
@@ -52,7 +52,7 @@ function head(first, regions) {
   const tall = (text) => html("th", { scope: "col", rowspan: 2 }, text);
   return html(
     "thead", null,
-    html("tr", null, tall(first), html("th", { scope: "colgroup", colspan: regions.length, class: "from" }, "a write takes, from"), ...COLUMNS.map(tall)),
+    html("tr", null, tall(first), html("th", { scope: "colgroup", colspan: regions.length, class: "from" }, "write latency from"), ...COLUMNS.map(tall)),
     html("tr", null, ...regions.map((region) => html("th", { scope: "col" }, region))),
   );
 }
@@ -69,7 +69,7 @@ export function showSystems(root, { view, gone, answer }) {
         "div", { class: "wide", tabindex: 0, role: "region", "aria-label": "Quorum systems" },
         html("table", { class: "systems" }, head(gone.size ? "without these nodes" : "quorum system", regions), html("tbody", null, rows)),
       ),
-      answer.no_plan && html("p", { class: "warn" }, `The planner cannot help: ${answer.no_plan}`),
+      answer.no_plan && html("p", { class: "warn" }, `The planner has no recommendation: ${answer.no_plan}`),
       ...others.map((row) => details(view, row)),
     ];
   });

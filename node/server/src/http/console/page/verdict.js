@@ -1,4 +1,4 @@
-// Is the cluster healthy, and what may still be lost: one sentence, with its reasons.
+// The health summary: whether the cluster works and how many more failures it tolerates, with the reasons.
 
 import { draw, html } from "./dom.js";
 import { least } from "./keyspaces.js";
@@ -6,8 +6,8 @@ import { absence, capital, count, list, span, spare, votes } from "./words.js";
 
 const names = (members) => list(members.map((member) => member.name));
 
-/** How bad it is, in a sentence, and what that means. */
-export function judge(view) {
+/** Returns the severity, a headline and an explanation. */
+export function assessHealth(view) {
   const others = view.members.filter((member) => member.node !== view.node);
   const away = view.members.filter((member) => !votes(member));
   const reasons = away.map((member) => `${member.name} ${absence(member)}.`).join(" ");
@@ -17,20 +17,14 @@ export function judge(view) {
   if (others.length && !reached.length) {
     return {
       level: "bad",
-      title: "This node is cut off.",
+      title: "This node is isolated.",
       text: `It reaches none of the other ${count(others.length, "node")}, so it cannot tell whether they work. Open the console of another node, and check the network of this one.`,
     };
   }
-  if (view.no_writes?.startsWith("alarm ")) return alarm(view.no_writes);
+  if (view.no_writes && view.blocking_alarms.length) return alarm(view);
   if (view.no_writes) {
-    const why = {
-      "no leader": elections ? "There is no leader at the moment. An election should take a few seconds." : "There is no leader, and too few nodes answer to elect one.",
-      "the leader reaches too few": "The leader reaches too few nodes to commit anything.",
-      "too few nodes vote": "Too few nodes vote.",
-      "a backup is being restored": "A backup is being restored. If that has stopped, repeat its command.",
-      "the disks are full": "The disks are full. Nodes accept writes again when there is free space.",
-    }[view.no_writes];
-    return { level: "bad", title: "Writes have stopped.", text: `${why} ${reasons} Acknowledged data is kept.` };
+    const text = [`${capital(view.no_writes)}.`, advice(view), reasons, "Acknowledged data is safe."].filter(Boolean).join(" ");
+    return { level: "bad", title: "Writes have stopped.", text };
   }
   const stopped = view.keyspaces.filter((keyspace) => keyspace.no_writes);
   if (stopped.length) {
@@ -44,7 +38,7 @@ export function judge(view) {
       text: `If the leader fails now, writes stop until ${names(away) || "more nodes"} ${away.length === 1 ? "is" : "are"} back. ${reasons}`,
     };
   }
-  const may = more ? `${capital(more)}, may still be lost.`.replace(/^(Any \d+ \w+), may/, "$1 may") : "No further node may be lost.";
+  const may = more ? `${capital(more)}, can still fail.`.replace(/^(Any \d+ \w+), can/, "$1 can") : "No further failure is tolerated.";
   if (away.length) return { level: "warn", title: `Writes work without ${names(away)}.`, text: `${may} ${reasons}` };
   const weakened = view.keyspaces.filter((keyspace) => keyspace.abstentions.length || keyspace.failed);
   if (weakened.length) {
@@ -52,22 +46,29 @@ export function judge(view) {
     return { level: "warn", title: `Not every node votes in ${list(weakened.map((keyspace) => keyspace.name))}.`, text: `${why.join(" ")} The keyspace default works.` };
   }
   if (!more) return { level: "warn", title: "Writes work.", text: "But the loss of a single node may stop them." };
-  return { level: "good", title: "All is well.", text: may };
+  return { level: "good", title: "The cluster is healthy.", text: may };
 }
 
-/** What an alarm that is up for all nodes means, and how it ends. */
-function alarm(reason) {
-  if (!reason.includes("NOSPACE")) {
-    return { level: "bad", title: "Writes have stopped.", text: `${capital(reason)}. Compare them (etcdctl endpoint hashkv) before you lower it.` };
+/** Returns what to expect or to do while writes do not work, if there is anything to add to the reason. */
+function advice(view) {
+  if (view.members.some((member) => member.page?.disk.enough === false)) return "A node with a full disk accepts writes again when space is freed.";
+  if (view.leader === null) return view.now.elections ? "An election should take a few seconds." : "Too few nodes are available to elect a leader.";
+  return view.restoring ? "If the restore has stopped, repeat its command." : "";
+}
+
+/** Explains a cluster-wide alarm, and how to clear it. */
+function alarm({ no_writes: reason, blocking_alarms: alarms }) {
+  if (alarms.includes("CORRUPT")) {
+    return { level: "bad", title: "Writes have stopped.", text: `${capital(reason)}. Compare them (etcdctl endpoint hashkv) before you disarm the alarm.` };
   }
   return {
     level: "bad",
-    title: "Clients can add nothing.",
+    title: "Clients cannot add data.",
     text: `${capital(reason)}. Keys can be read and deleted. Delete some or raise the quota, compact, and then run: etcdctl alarm disarm`,
   };
 }
 
-/** The losses that each phase survives, as a small table. */
+/** The failures that each phase tolerates, as a small table. */
 function table({ phase1, phase2 }) {
   const cell = (value) => html("td", { class: value === 0 ? "warn" : null }, String(value ?? "?"));
   const cells = (phase) => (phase.node === -1 ? [html("td", { class: "bad", colspan: 3 }, "impossible")] : [phase.node, phase.zone, phase.region].map(cell));
@@ -75,7 +76,7 @@ function table({ phase1, phase2 }) {
   return html(
     "table",
     { class: "spare" },
-    html("caption", null, "Losses that the cluster still survives"),
+    html("caption", null, "Further failures tolerated"),
     html("thead", null, html("tr", null, html("td"), ...["nodes", "zones", "regions"].map((name) => html("th", { scope: "col" }, name)))),
     html("tbody", null, row("for writes", phase2), row("for elections", phase1)),
   );
@@ -85,7 +86,7 @@ function elsewhere(view) {
   const pages = (view?.members ?? []).filter((member) => member.page && member.node !== view.node);
   if (!pages.length) return null;
   const links = pages.map((member) => html("a", { href: `${location.protocol}//${member.page.endpoint}/console/` }, member.name));
-  return html("p", null, "Ask another node: ", ...links.flatMap((link, index) => (index ? [", ", link] : [link])));
+  return html("p", null, "Try another node: ", ...links.flatMap((link, index) => (index ? [", ", link] : [link])));
 }
 
 function change(view) {
@@ -93,7 +94,7 @@ function change(view) {
 }
 
 export function showVerdict(root, view) {
-  const { level, title, text } = judge(view);
+  const { level, title, text } = assessHealth(view);
   document.title = `${level === "good" ? "" : "● "}${view.cluster} – Synod`;
   draw(root, [level, title, text, view.now.may_still_be_lost, view.next_system], () => [
     html("div", { class: `say ${level}` }, html("h1", null, title), html("p", null, text), change(view), level === "bad" && elsewhere(view)),
@@ -101,10 +102,10 @@ export function showVerdict(root, view) {
   ]);
 }
 
-/** The node itself does not answer: `view` is its last answer, `seconds` ago. */
+/** Shows that the node does not respond. `view` is its last response, from `seconds` ago. */
 export function showSilence(root, view, seconds, reason) {
-  const title = reason ? "This node has no answer yet." : "This node does not answer.";
-  const text = reason ?? `${view ? `What you see below is ${span(Math.round(seconds / 5) * 5)} old. ` : ""}Check that it runs, and that the network reaches it. This page tries again.`;
+  const title = reason ? "This node is not ready yet." : "This node does not respond.";
+  const text = reason ?? `${view ? `The data below is ${span(Math.round(seconds / 5) * 5)} old. ` : ""}Check that it runs, and that the network reaches it. This page keeps retrying.`;
   document.title = "● Synod";
   draw(root, [title, text], () => html("div", { class: "say bad" }, html("h1", null, title), html("p", null, text), elsewhere(view)));
 }

@@ -7,10 +7,10 @@ import { size } from "./words.js";
 
 /** Versions that are shown at a time. */
 const SHOWN = 6;
-/** Letters of a value that are shown. */
-const LONGEST = 20_000;
+/** The maximum number of characters shown of a value. */
+const MAX_CHARACTERS = 20_000;
 
-/** The key as it was at a revision; 0 is now. Nothing if it was not there, or is compacted. */
+/** Reads a key at a revision, where 0 is the latest. Returns undefined if it did not exist or is compacted. */
 async function at(keyspace, key, revision) {
   try {
     const { kvs = [] } = await call(keyspace, "kv/range", { key: toBase64(key), revision: String(revision), serializable: true });
@@ -33,7 +33,7 @@ async function versions(keyspace, key, from) {
   return found;
 }
 
-/** The text, with the part marked that the version before did not have. */
+/** Returns the text with the part highlighted that differs from the previous version. */
 function changed(text, before) {
   if (before === undefined) return [text];
   const most = Math.min(text.length, before.length);
@@ -47,20 +47,20 @@ function changed(text, before) {
 
 function column(kv, older) {
   const bytes = fromBase64(kv.value);
-  const text = (one) => shown(fromBase64(one.value)).slice(0, LONGEST);
+  const text = (one) => shown(fromBase64(one.value)).slice(0, MAX_CHARACTERS);
   const whole = text(kv);
   return html(
     "article", null,
     html("h4", null, `Version ${kv.version}`, html("small", null, `revision ${kv.mod_revision}, ${size(bytes.length)}${kv.lease && kv.lease !== "0" ? ", with a lease" : ""}`)),
     html("pre", null, ...(whole ? changed(whole, older && text(older)) : [html("i", null, "empty")])),
-    whole.length === LONGEST ? html("p", { class: "quiet" }, "The rest is not shown.") : null,
+    whole.length === MAX_CHARACTERS ? html("p", { class: "quiet" }, "The rest is not shown.") : null,
   );
 }
 
 /** The key that was opened last. */
 let opened;
 
-/** Empties the pane. An answer that is still on its way is not shown. */
+/** Empties the pane. A response that is still in flight is ignored. */
 export function hideVersions(root) {
   opened = undefined;
   root.replaceChildren();

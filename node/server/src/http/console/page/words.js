@@ -1,4 +1,4 @@
-// Numbers and names in short words.
+// Formats numbers and names for display.
 
 /** 0.42 ms, 7.1 ms, 71 ms, 1.2 s; unknown is a question mark. */
 export function millis(value) {
@@ -53,8 +53,8 @@ export const capital = (text) => text.charAt(0).toUpperCase() + text.slice(1);
 /** Whether a member counts in quorums now, if its role lets it. */
 export const votes = (member) => member.up && !member.abstains;
 
-/** Why a member does not. */
-export const absence = (member) => (member.up ? `does not vote: ${member.abstains}` : "does not answer");
+/** Returns why a member does not count in quorums. */
+export const absence = (member) => (member.up ? `does not vote: ${member.abstains}` : "does not respond");
 
-/** A word for a shell. */
+/** Quotes a word for a shell. */
 export const quoted = (text) => (/^[\w./:-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`);
