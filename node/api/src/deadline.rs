@@ -1,14 +1,14 @@
-//! Deadlines of requests.
+//! Request deadlines, from the `grpc-timeout` header.
 
 use std::time::Duration;
 
 use http::HeaderMap;
 use tonic::metadata::MetadataMap;
 
-/// No request can be answered in a shorter time: a smaller limit counts as passed.
+/// No request can be served faster than this, so a shorter timeout counts as expired.
 const SHORTEST: Duration = Duration::from_micros(10);
 
-/// Whether the client's deadline has passed.
+/// Returns whether the client's deadline has already expired.
 pub(super) fn is_over(headers: &HeaderMap) -> bool {
     let limit = headers
         .get("grpc-timeout")
@@ -16,12 +16,12 @@ pub(super) fn is_over(headers: &HeaderMap) -> bool {
     limit.is_some_and(|limit| limit < SHORTEST)
 }
 
-/// The time for the work: the client's limit, less the time that the answer needs to reach the client.
+/// Returns the time available for a request: the [client's timeout](client_timeout), capped at `default`.
 pub(super) fn of(metadata: &MetadataMap, default: Duration) -> Duration {
     own(metadata).map_or(default, |limit| limit.min(default))
 }
 
-/// The time for the work from the client's limit alone, if it has one.
+/// Returns the client's timeout, if it set one, minus a margin for the response to reach the client.
 pub(super) fn own(metadata: &MetadataMap) -> Option<Duration> {
     let limit = metadata
         .get("grpc-timeout")
@@ -32,7 +32,7 @@ pub(super) fn own(metadata: &MetadataMap) -> Option<Duration> {
     Some(limit - margin)
 }
 
-/// gRPC's wire form: up to eight digits and a unit.
+/// Parses gRPC's timeout format: up to eight digits and a unit.
 fn parse(text: &str) -> Option<Duration> {
     let (digits, unit) = text.split_at_checked(text.len().checked_sub(1)?)?;
     if digits.is_empty() || digits.len() > 8 || !digits.bytes().all(|byte| byte.is_ascii_digit()) {
@@ -61,7 +61,7 @@ mod tests {
     }
 
     #[test]
-    fn the_answer_leaves_before_the_client_gives_up() {
+    fn the_server_times_out_before_the_client() {
         assert_eq!(of(&MetadataMap::new(), Duration::from_secs(7)), Duration::from_secs(7));
         assert_eq!(with("5S"), Duration::from_millis(4700));
         assert_eq!(with("500m"), Duration::from_millis(450));
@@ -71,7 +71,7 @@ mod tests {
     }
 
     #[test]
-    fn a_limit_that_is_over_is_seen() {
+    fn an_expired_timeout_is_detected() {
         for (limit, over) in [("0S", true), ("1n", true), ("9u", true), ("1m", false), ("x", false)] {
             let mut headers = HeaderMap::new();
             headers.insert("grpc-timeout", limit.parse().expect("ASCII"));
@@ -81,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_timeout_is_ignored() {
+    fn a_malformed_timeout_is_ignored() {
         for text in ["", "S", "5", "5x", "123456789S", "-5S", "+5S", "5 S"] {
             assert_eq!(with(text), Duration::from_secs(7), "{text}");
         }

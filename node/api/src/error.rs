@@ -1,8 +1,8 @@
-//! etcd's errors.
+//! Converts internal errors to etcd's gRPC errors.
 //!
-//! clientv3 and similar libraries recognise errors by their text, so texts are exactly etcd's wherever etcd has one.
-//! Clients retry reads on UNAVAILABLE; for writes the text decides: "request timed out" means perhaps done, "no leader"
-//! and "too many requests" mean not done.
+//! clientv3 and similar libraries recognise errors by their text, so each text is exactly etcd's wherever etcd has one.
+//! Clients retry reads on UNAVAILABLE. For writes, the text matters: "request timed out" means that the write may have
+//! been applied, while "no leader" and "too many requests" mean that it was not.
 
 use std::error::Error;
 use std::sync::Arc;
@@ -13,9 +13,12 @@ use status::NodeStatus;
 use storage::machine::KvError;
 use tonic::{Code, Status};
 
-use crate::reads::store::Unread;
+use crate::store::Unread;
 
-/// An error of the state machine or of the checks before it.
+/// The only server error after which etcd's Go client retries even a write, at its next endpoint.
+pub(crate) const ELSEWHERE: &str = "there is no connection available";
+
+/// Converts an error of the state machine or of request validation.
 #[must_use]
 pub fn of_kv(error: KvError) -> Status {
     let code = match error {
@@ -53,15 +56,15 @@ pub fn of_kv(error: KvError) -> Status {
     status
 }
 
-/// Whether a request of this node was refused for this reason.
+/// Returns whether `status` was created from the error `reason` on this node.
 pub(super) fn is(status: &Status, reason: KvError) -> bool {
-    let verdict = status.source().and_then(|source| source.downcast_ref());
-    verdict == Some(&reason)
+    let cause = status.source().and_then(|source| source.downcast_ref());
+    cause == Some(&reason)
 }
 
-/// A request without a result from the cluster.
+/// Converts the failure of a request that got no result from the cluster.
 ///
-/// If the core only reports a timeout, the node's status has the reason.
+/// If the core reports only a timeout, the node's status determines the more specific message.
 #[must_use]
 pub fn of_failure(failure: Failure, status: &NodeStatus) -> Status {
     let unavailable = |text: &str| Status::unavailable(text);
@@ -87,7 +90,7 @@ pub fn of_failure(failure: Failure, status: &NodeStatus) -> Status {
     }
 }
 
-/// A read that was not confirmed in time. A read has no effect, so the text may name the reason.
+/// Converts the failure of a read barrier. A read has no side effects, so a timeout can be reported by its cause.
 #[must_use]
 pub fn of_read_failure(failure: Failure, status: &NodeStatus) -> Status {
     match failure {
@@ -98,7 +101,7 @@ pub fn of_read_failure(failure: Failure, status: &NodeStatus) -> Status {
     }
 }
 
-/// A refused or failed hand-over.
+/// Converts a rejected or failed leadership transfer.
 pub(super) fn of_stayed(stayed: Stayed) -> Status {
     match stayed {
         Stayed::Refused(Stays::NotLeader) => Status::failed_precondition("etcdserver: not leader"),
@@ -107,11 +110,11 @@ pub(super) fn of_stayed(stayed: Stayed) -> Status {
         }
         Stayed::TimedOut => Status::unavailable("etcdserver: request timed out"),
         Stayed::Unasked => Status::resource_exhausted("etcdserver: too many requests"),
-        Stayed::Refused(reason) => Status::unavailable(format!("synod: leadership was not handed over: {reason}")),
+        Stayed::Refused(reason) => Status::unavailable(format!("synod: leadership transfer failed: {reason}")),
     }
 }
 
-/// An error of reading this node's state.
+/// Converts an error from reading this node's state.
 pub(super) fn of_unread(unread: Unread, status: &NodeStatus) -> Status {
     match unread {
         Unread::Refused(error) => of_kv(error),
@@ -119,14 +122,14 @@ pub(super) fn of_unread(unread: Unread, status: &NodeStatus) -> Status {
     }
 }
 
-/// This node has lost its state, or never had one, and has not fetched it yet.
+/// Returns the error for a node that has lost its state, or never had one, and has not fetched it yet.
 pub(super) fn without_state() -> Status {
     Status::unavailable(
-        "synod: this member has no state to show yet: it is reading its journal, or fetching the state from another member",
+        "synod: this member has no state to read yet: it is replaying its journal, or fetching a snapshot from another member",
     )
 }
 
-/// A call of the API that this node does not serve.
+/// Returns the error for an API call that this node does not serve.
 pub(super) fn not_served(what: &str) -> Status {
     Status::unimplemented(format!("synod: {what} is not served yet"))
 }
@@ -142,12 +145,12 @@ mod tests {
             healthy: true,
             ..NodeStatus::default()
         };
-        let lonely = NodeStatus {
+        let no_quorum = NodeStatus {
             leader: Some(1),
             healthy: false,
             ..NodeStatus::default()
         };
-        let headless = NodeStatus::default();
+        let no_leader = NodeStatus::default();
         let table = [
             (
                 of_kv(KvError::EmptyKey),
@@ -205,22 +208,22 @@ mod tests {
                 "etcdserver: request timed out",
             ),
             (
-                of_failure(Failure::Unknown(Doubt::TimedOut), &headless),
+                of_failure(Failure::Unknown(Doubt::TimedOut), &no_leader),
                 Code::Unavailable,
                 "etcdserver: request timed out, possibly due to previous leader failure",
             ),
             (
-                of_failure(Failure::Unknown(Doubt::TimedOut), &lonely),
+                of_failure(Failure::Unknown(Doubt::TimedOut), &no_quorum),
                 Code::Unavailable,
                 "etcdserver: request timed out, possibly due to connection lost",
             ),
             (
-                of_read_failure(Failure::Unknown(Doubt::TimedOut), &headless),
+                of_read_failure(Failure::Unknown(Doubt::TimedOut), &no_leader),
                 Code::Unavailable,
                 "etcdserver: no leader",
             ),
             (
-                of_read_failure(Failure::Unknown(Doubt::TimedOut), &lonely),
+                of_read_failure(Failure::Unknown(Doubt::TimedOut), &no_quorum),
                 Code::Unavailable,
                 "etcdserver: no quorum",
             ),

@@ -1,31 +1,41 @@
-//! # `api`: etcd's v3 gRPC API over one node.
+//! # `api`: etcd's v3 gRPC API on one node.
 //!
 //! ```text
 //! serve ─▶ fast_path ─┬─────────────────────────▶ kv ────────────────▶ convert ─▶ Requests (writes, read barriers)
 //!                     └─▶ connection ─▶ dispatch ─▶ kv │ lease │ watch │ … ─┘ └─────▶ AppliedState (reads of local state)
 //! ```
 //!
+//! Each module imports only those below it in this table.
+//!
 //! | module | job |
 //! |---|---|
-//! | [`listen`] | accepts connections at a port, with or without TLS |
-//! | [`edge`] | turns their bytes into calls |
-//! | [`services`] | answers the calls |
-//! | [`reads`] | reads the state for them |
+//! | [`mod@serve`] | serves clients on a port; start here |
+//! | [`listen`] | accepts connections, with or without TLS |
+//! | [`edge`] | turns the bytes of a connection into service calls |
+//! | [`services`] | implements the calls |
+//! | [`reads`] | schedules reads of the state |
+//! | [`error`] | converts errors to those of etcd |
+//! | [`store`], [`context`], [`deadline`], [`descriptors`] | shared types and helpers |
 //!
-//! A write is checked, encoded and proposed; the node's applier answers. A linearizable read first asks how new the local
-//! state must be, then reads it here: any node serves it, and no read goes through the log. A serializable read is
-//! served from local state at once. Long reads run on [separate threads](reads::reading), so that no other client waits for
-//! them. A transaction that writes nothing is a read, too, and serializable if all its ranges are.
+//! A write is validated, encoded and proposed, and the node's applier provides the result. A linearizable read first
+//! asks the cluster how recent the local state must be, and then reads that state. Any node can serve it, and no read
+//! goes through the log. A serializable read is served from the local state immediately. Long reads run on [separate
+//! threads](reads::scheduling), so that they do not delay other clients. A transaction without writes is also a read,
+//! and is serializable if all of its ranges are.
 //!
-//! Every request ends within its client's deadline, with etcd's error code and text, because client libraries recognise
-//! errors by their text ([`error`]).
+//! Every request completes within its client's deadline. Errors have etcd's code and text, because client libraries
+//! recognise errors by their text ([`error`]).
 
+mod context;
 mod deadline;
+mod descriptors;
 mod edge;
 pub mod error;
 pub mod listen;
 mod reads;
+mod serve;
 mod services;
+mod store;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -34,20 +44,21 @@ use axum::Router;
 use storage::machine::{Limits, Revision};
 use tokio::sync::{Notify, Semaphore};
 
-pub use edge::callers::Callers;
+pub use context::CertificateName;
 pub use edge::entrance::{Names, OnlyDefault};
 #[cfg(any(test, feature = "fuzzing"))]
 pub use edge::fast_path::fuzz;
 use edge::intake::Intake;
-pub use edge::serve::{Served, serve, serve_one};
+pub use edge::served::Served;
 use reads::budget::ResponseBudget;
 use reads::readers::Readers;
 use reads::short_reads::ShortReads;
-pub use reads::store::{AppliedState, Unread};
-pub use services::auth::CertificateName;
+pub use serve::{serve, serve_one};
 pub use services::backup_page::backup_page;
+pub use services::callers::Callers;
 pub use services::client_url::Further;
 pub use services::watch;
+pub use store::{AppliedState, Unread};
 
 use engine::leases::Leases;
 use engine::metrics::ApiMetrics;
@@ -65,27 +76,27 @@ use services::auth::{Passwords, Rights};
 /// The version of etcd whose behaviour this API follows; clients parse it to detect features.
 pub const ETCD_VERSION: &str = "3.5.30";
 
-/// The services' common part. Cheap to clone.
+/// The API of one keyspace, which implements the gRPC services. Cheap to clone.
 #[derive(Clone)]
 pub struct Api {
     inner: Arc<Inner>,
     /// `None` if watches are not served.
     watches: Option<watch::Watches>,
-    /// How long a login lasts.
+    /// How long an authentication token is valid.
     token_life: Duration,
-    /// Admits the calls of `KV`.
+    /// Throttles the KV calls of this keyspace.
     share: Share,
-    /// Warns of slow calls.
+    /// Logs slow calls.
     slow_requests: Option<Arc<SlowRequests>>,
-    /// Slots that the node may lag behind and still be ready.
+    /// The number of slots that the node may lag behind and still be ready.
     ready_lag: u64,
-    /// At `default`: the other keyspaces that must be open before the node is ready.
+    /// For `default` only: the other keyspaces that must be open before the node is ready.
     awaited: Option<Awaited>,
-    /// The origins whose web pages may call.
+    /// The origins that may make cross-origin requests.
     origins: Arc<Origins>,
-    /// How clients call this keyspace, unless it is `default`.
+    /// How clients address this keyspace; `None` for `default`.
     further: Option<Arc<Further>>,
-    /// The rights under which the present request was allowed; nothing while users are switched off.
+    /// The auth revision at which the current request was authorized; `None` while authentication is disabled.
     rights: Option<Rights>,
 }
 
@@ -98,55 +109,55 @@ struct Inner {
     metrics: ApiMetrics,
     readers: Readers,
     short_reads: Arc<ShortReads>,
-    /// The bound for outgoing answers.
+    /// The memory limit for outgoing responses.
     budget: Arc<ResponseBudget>,
-    /// The bound for incoming requests.
+    /// The memory limit for incoming requests.
     intake: Arc<Intake>,
     leases: Leases,
-    /// Turns true when the state is back where it was before this node started.
+    /// Becomes true when the state has caught up to where it was before this node started.
     restored: tokio::sync::watch::Receiver<bool>,
-    /// When this API was opened.
+    /// When this API was created.
     begun: Instant,
-    /// When a leader with a quorum was last known; nothing before the first.
+    /// The last time a leader with a quorum was known, if ever.
     led: tokio::sync::watch::Sender<Option<Instant>>,
-    /// Notified while there has been no leader for long: streams that require one end.
+    /// Notified while there has been no leader for too long. Closes the streams that require a leader.
     leaderless: Notify,
-    /// Notified when the keyspace sends its clients back to etcd: all streams end.
+    /// Notified when the keyspace's migration is rolled back to etcd. Closes all streams.
     handed_back: Notify,
-    /// Turns true when this node was removed: its state becomes stale, so all streams end.
+    /// Becomes true when this node is removed from the cluster. Closes all streams, because the state becomes stale.
     removed: tokio::sync::watch::Sender<bool>,
     passwords: Passwords,
     callers: Callers,
     /// Permits for streamed snapshots; each uses a thread and keeps old files on disk.
     snapshots: Arc<Semaphore>,
-    /// The permit for an etcd backup: one at a time, because each takes room on the disk.
+    /// The single permit for a backup in etcd's format. Only one runs at a time, because each needs disk space.
     backups: Arc<Semaphore>,
 }
 
-/// Maximum number of snapshots that are streamed at the same time.
+/// The maximum number of snapshots that are streamed concurrently.
 const SNAPSHOTS: usize = 2;
 
-/// etcd's JSON gateway alone, for another port, which checks its clients itself.
+/// Returns only the JSON gateway, for another port that authorizes its clients itself.
 pub fn json_calls(api: Api) -> Router {
     edge::gateway::router(edge::dispatch::Dispatch::new(api))
 }
 
-/// etcd's checks of health, each as a page of its own, for another port.
+/// Returns the routes of etcd's individual health checks, for another port.
 pub fn single_checks(api: Api) -> Router {
     services::health_page::single_checks(api)
 }
 
-/// The numbers that every response carries.
+/// The ids in the header of every response.
 #[derive(Copy, Clone, Debug)]
 pub struct Identity {
-    /// The cluster's.
+    /// The cluster id.
     pub cluster: u64,
-    /// This node's.
+    /// This node's member id.
     pub member: u64,
 }
 
 impl Api {
-    /// The API of one node. A request whose client sets no deadline gets `default_deadline`.
+    /// Creates the API. `default_deadline` applies to requests whose client sets no deadline.
     #[must_use]
     pub fn new(
         requests: Requests,
@@ -193,31 +204,31 @@ impl Api {
         }
     }
 
-    /// Sets the validity of tokens.
+    /// Sets how long authentication tokens are valid.
     #[must_use]
     pub fn with_token_life(self, token_life: Duration) -> Api {
         Api { token_life, ..self }
     }
 
-    /// Sets the share of its keyspace; without it, no call waits for a turn.
+    /// Sets the keyspace's share of the node. Without a share, calls are never throttled.
     #[must_use]
     pub fn with_share(self, share: Share) -> Api {
         Api { share, ..self }
     }
 
-    /// Has it warn of slow calls.
+    /// Enables logging of slow calls.
     #[must_use]
     pub fn with_slow_requests(self, slow_requests: Arc<SlowRequests>) -> Api {
         let slow_requests = Some(slow_requests);
         Api { slow_requests, ..self }
     }
 
-    /// Begins to measure a call of so many bytes.
+    /// Starts timing a call with a request of `bytes` bytes.
     pub(crate) fn timer(&self, method: &'static str, bytes: usize) -> RequestTimer<'_> {
         RequestTimer::start(self.slow_requests.as_deref(), &self.inner.requests, method, bytes)
     }
 
-    /// Sets the lag from which on the node is not ready.
+    /// Sets the number of slots that the node may lag behind and still be ready.
     #[must_use]
     pub fn with_ready_lag(self, ready_lag: u64) -> Api {
         Api { ready_lag, ..self }
@@ -229,14 +240,14 @@ impl Api {
         Api { awaited, ..self }
     }
 
-    /// Sets the origins whose web pages may call.
+    /// Sets the origins that may make cross-origin requests.
     #[must_use]
     pub fn with_origins(self, origins: Origins) -> Api {
         let origins = Arc::new(origins);
         Api { origins, ..self }
     }
 
-    /// Makes it the API of another keyspace than `default`.
+    /// Marks this as the API of a keyspace other than `default`, and sets how clients address that keyspace.
     #[must_use]
     pub fn of_keyspace(self, further: Further) -> Api {
         let further = Some(Arc::new(further));

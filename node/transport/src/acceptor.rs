@@ -1,4 +1,4 @@
-//! The listening side: accepts known peers, reads their streams, and passes frames on.
+//! The listening side: accepts peers, reads their streams, and delivers their frames.
 
 use std::{
     sync::{Arc, Mutex, PoisonError},
@@ -25,18 +25,18 @@ use super::{
     wire::{HELLO_LEN, Hello, Kind, WireError},
 };
 
-/// Maximum number of simultaneous handshakes. Further ones wait, and beyond QUIC's own limit are refused.
+/// The maximum number of concurrent handshakes. Further handshakes wait, and are refused beyond QUIC's own limit.
 const HANDSHAKES: usize = 64;
-/// Maximum number of parity datagrams that wait for the reader of one stream. Further ones are dropped.
+/// The maximum number of parity datagrams that are queued for one stream's reader. Further datagrams are dropped.
 const PARITY_WAITING: usize = 1024;
 
-/// The parity for each class, until the class's stream is open.
+/// The receiver of parity datagrams for each class, until that class's stream opens and takes it.
 type Parities = Arc<Mutex<[Option<mpsc::Receiver<Bytes>>; 3]>>;
 
 /// Accepts connections until the endpoint closes.
 pub(super) async fn accept(shared: Arc<Shared>, endpoint: Endpoint, inbound: impl Recipient) {
     let handshakes = Arc::new(Semaphore::new(HANDSHAKES));
-    // While the node reads its disk it does not know its peers yet, so diallers wait.
+    // The node does not know its peers until it has read its disk, so diallers have to wait.
     if shared.acquainted.subscribe().wait_for(|known| *known).await.is_err() {
         return;
     }
@@ -47,7 +47,8 @@ pub(super) async fn accept(shared: Arc<Shared>, endpoint: Endpoint, inbound: imp
         let Some(incoming) = endpoint.accept().await else {
             return;
         };
-        // Once half of the handshakes are in use, a dialler must first prove its address, so forged addresses cannot use them up.
+        // Once half of the handshake permits are in use, require address validation, so that spoofed addresses cannot
+        // exhaust the permits.
         if handshakes.available_permits() < HANDSHAKES / 2 && incoming.may_retry() {
             let _ = incoming.retry();
             continue;
@@ -63,7 +64,7 @@ pub(super) async fn accept(shared: Arc<Shared>, endpoint: Endpoint, inbound: imp
     }
 }
 
-/// Completes the handshake and accepts or refuses the peer.
+/// Completes the handshake, and accepts or rejects the peer.
 async fn admit(shared: &Arc<Shared>, incoming: quinn::Incoming) -> Option<(NodeId, Connection)> {
     let address = incoming.remote_address();
     let connection = match async { incoming.accept()?.await }.await {
@@ -71,13 +72,13 @@ async fn admit(shared: &Arc<Shared>, incoming: quinn::Incoming) -> Option<(NodeI
         Err(error) => {
             match Rejection::from_connection(&error) {
                 Some(rejection) => refuse(shared, None, &rejection, &address),
-                None => debug!(%address, %error, "a handshake was not completed"),
+                None => debug!(%address, %error, "peer handshake failed"),
             }
             return None;
         }
     };
     if *shared.stopping.borrow() {
-        // The list of peers is gone already, so every dialler would be refused as unknown.
+        // The peer list has already been cleared, so every dialler would look unknown.
         connection.close(CLOSE_SHUTDOWN, b"shutting down");
         return None;
     }
@@ -89,7 +90,7 @@ async fn admit(shared: &Arc<Shared>, incoming: quinn::Incoming) -> Option<(NodeI
         }
     };
     if call::is_call(&connection) {
-        tokio::spawn(call::answer(shared.clone(), connection));
+        tokio::spawn(call::serve(shared.clone(), connection));
         return None;
     }
     if shared.settings.calls_only {
@@ -99,22 +100,22 @@ async fn admit(shared: &Arc<Shared>, incoming: quinn::Incoming) -> Option<(NodeI
     match welcome(shared, &connection).await {
         Ok(()) => Some((peer, connection)),
         Err(error) => {
-            debug!(peer = peer.0, %address, %error, "the peer disconnected during the handshake");
+            debug!(peer = peer.0, %address, %error, "peer disconnected during handshake");
             None
         }
     }
 }
 
-/// Reads the peer's identity from its certificate, and decides whether to accept it.
+/// Reads the peer's identity from its certificate, and checks that it is another node of this cluster.
 fn judge(shared: &Shared, connection: &Connection) -> Result<NodeId, Rejection> {
-    let identity = peer_identity(connection).map_err(Rejection::BadCertificate)?;
+    let identity = peer_identity(connection).map_err(|error| Rejection::BadCertificate(error.to_string()))?;
     let own = &shared.settings.identity;
     if identity.cluster != own.cluster {
         return Err(Rejection::WrongCluster(format!("it is {identity} and this is {own}")));
     }
     if identity.node == own.node {
         return Err(Rejection::WrongIdentity(format!(
-            "it carries the certificate of {identity}, which is this node"
+            "it presents the certificate of {identity}, which is this node"
         )));
     }
     Ok(identity.node)
@@ -137,12 +138,12 @@ fn refuse(shared: &Shared, connection: Option<&Connection>, rejection: &Rejectio
     shared.metrics.rejected(rejection);
     let reason = rejection.reason();
     match shared.repeats.admit(&format!("refused {reason}"), Instant::now()) {
-        Some(suppressed) => warn!(%address, reason, suppressed, "refused a peer: {rejection}"),
-        None => debug!(%address, reason, "refused a peer: {rejection}"),
+        Some(suppressed) => warn!(%address, reason, suppressed, error = %rejection, "peer connection rejected"),
+        None => debug!(%address, reason, error = %rejection, "peer connection rejected"),
     }
 }
 
-/// Reads a peer's streams until its connection ends.
+/// Reads a peer's streams until its connection closes.
 async fn serve(shared: Arc<Shared>, peer: NodeId, connection: Connection, inbound: impl Recipient) {
     if let Some(before) = shared.receive(peer, &connection) {
         before.close(CLOSE_REPLACED, b"replaced by a newer connection");
@@ -178,10 +179,10 @@ async fn serve(shared: Arc<Shared>, peer: NodeId, connection: Connection, inboun
             Err(error) => break error,
         }
     };
-    // Readers end when the stream ends.
+    // Close the parity channels. Each reader exits at the end of its stream.
     drop(parity);
-    debug!(peer = peer.0, %error, "the connection from the peer ended");
-    // Complete frames are still delivered.
+    debug!(peer = peer.0, %error, "inbound peer connection closed");
+    // Wait for the readers, so that complete frames are still delivered.
     while readers.join_next().await.is_some() {}
     shared.part(peer, &connection);
 }
@@ -193,11 +194,11 @@ struct Reader {
     connection: Connection,
 }
 
-/// Why a stream is no longer read.
+/// Why reading from a stream stopped.
 enum End {
     Garbage(WireError),
     Rejected(Rejection),
-    /// The connection ended, or the driver did.
+    /// The connection was closed, or the receiver of the frames has shut down.
     Over,
 }
 
@@ -233,7 +234,7 @@ impl Reader {
                 self.shared.metrics.decode_error(&error);
                 let peer = self.peer.0;
                 if let Some(suppressed) = self.shared.repeats.admit(&format!("garbage {peer}"), Instant::now()) {
-                    warn!(peer, suppressed, "closing the connection from the peer: {error}");
+                    warn!(peer, suppressed, %error, "peer sent invalid data, closing connection");
                 }
                 self.connection.close(CLOSE_GARBAGE, error.to_string().as_bytes());
             }
@@ -257,14 +258,14 @@ impl Reader {
         };
         if hello.from != self.peer {
             let text = format!(
-                "its certificate is node {}'s but it calls itself {}",
+                "its certificate is for node {}, but it claims to be node {}",
                 self.peer.0, hello.from.0
             );
             return Err(End::Rejected(Rejection::WrongIdentity(text)));
         }
         self.shared.check_cluster(hello.cluster_id).map_err(End::Rejected)?;
         let parity = parities.lock().unwrap_or_else(PoisonError::into_inner)[class.index()].take();
-        // A second stream of one class.
+        // The receiver is gone if the peer has already opened a stream of this class.
         let parity = parity.ok_or(WireError::Kind(bytes[6]))?;
         if let Some(link) = self.shared.link(self.peer) {
             link.peer_is_alive(hello.incarnation);

@@ -1,11 +1,11 @@
-//! Pauses between attempts to dial a peer.
+//! Delays between attempts to dial a peer.
 
 use std::{
     hash::{BuildHasher, RandomState},
     time::{Duration, Instant},
 };
 
-/// Pauses that double with every failure, each within ±50 % of its middle so that peers do not dial in step.
+/// Exponential backoff with ±50 % jitter, so that peers do not dial in lockstep.
 #[derive(Debug)]
 pub(super) struct Backoff {
     min: Duration,
@@ -41,7 +41,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pauses_double_up_to_the_longest() {
+    fn delays_double_up_to_the_maximum() {
         let ms = Duration::from_millis;
         let mut backoff = Backoff::new(ms(50), ms(2000));
         for middle in [50, 100, 200, 400, 800, 1600, 2000, 2000] {

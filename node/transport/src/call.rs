@@ -1,13 +1,18 @@
-//! Calls: one question and its answer, from a node that has a certificate of the cluster and nothing else.
+//! Calls: a single request and response between nodes, for a caller that has only a certificate of the cluster.
 //!
-//! A node with an empty disk knows neither its incarnation nor the cluster's number. So a call has a connection of its own, under
-//! another application protocol: the caller becomes no peer or guest, and displaces none.
+//! A node with an empty disk knows neither its incarnation nor the cluster id. A call therefore uses its own connection
+//! with a different ALPN protocol. The caller does not become a peer or a guest, and does not replace an existing
+//! connection.
 
+use std::io;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use quinn::crypto::rustls::HandshakeData;
-use quinn::{ClientConfig, Connection, Endpoint, TransportConfig};
+use quinn::{
+    ClientConfig, ConnectError, Connection, ConnectionError, Endpoint, ReadToEndError, TransportConfig, WriteError,
+};
 use tokio::net::lookup_host;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
@@ -17,33 +22,93 @@ use super::identity::server_name;
 use super::link::peer_identity;
 use super::quic::{CLOSE_REFUSED, CLOSE_SHUTDOWN};
 use super::refusal::Rejection;
-use super::{Credentials, Identity, PeerAddress, Transport};
+use super::{Credentials, Identity, IdentityError, PeerAddress, Transport, TransportError};
 
-/// The application protocol of calls.
+/// The ALPN protocol of calls.
 pub(super) const ALPN: &[u8] = b"synod-call";
 
-/// Maximum size of a question or an answer.
+/// The maximum size of a request or a response.
 const LONGEST: usize = 1 << 20;
-/// Maximum number of calls that wait for their answer.
+/// The maximum number of incoming calls that are queued.
 const WAITING: usize = 16;
-/// Timeout for the name's lookup and the handshake, and for the question.
+/// The timeout for name resolution plus the handshake, and for receiving the request.
 const PROMPT: Duration = Duration::from_secs(3);
-/// Interval of keep-alives while the caller waits.
+/// The keep-alive interval while the caller waits for the response.
 const KEEP_ALIVE: Duration = Duration::from_secs(1);
 
-/// A call as it arrives.
+/// An incoming call.
 #[derive(Debug)]
 pub struct Call {
     /// The caller, from its certificate.
     pub from: Identity,
-    /// Its question.
+    /// The request.
     pub question: Vec<u8>,
-    /// Takes the answer; closed when the caller has hung up.
+    /// The channel for the response. It is closed when the caller disconnects.
     pub answer: oneshot::Sender<Vec<u8>>,
 }
 
+/// Why a call failed. The callee sends the message of its own error to the caller when it closes the connection.
+#[derive(Debug, thiserror::Error)]
+pub enum PeerCallError {
+    /// This node's transport has shut down.
+    #[error("this node is stopping")]
+    Stopping,
+    /// This node's credentials cannot be used.
+    #[error(transparent)]
+    Credentials(#[from] TransportError),
+    /// The local socket failed.
+    #[error(transparent)]
+    Socket(io::Error),
+    /// The peer's host name cannot be resolved.
+    #[error("its address does not resolve: {0}")]
+    Resolve(io::Error),
+    /// The peer has only IPv6 addresses, and this local address is IPv4.
+    #[error("none of its addresses can be reached from {0}")]
+    NoAddress(SocketAddr),
+    /// The connection attempt could not be started.
+    #[error(transparent)]
+    Connect(#[from] ConnectError),
+    /// The other side did not respond in time.
+    #[error("it does not answer")]
+    Timeout,
+    /// The handshake failed.
+    #[error("it runs an older version, or a certificate was rejected ({0})")]
+    Handshake(ConnectionError),
+    /// The peer rejected the call.
+    #[error(transparent)]
+    Rejected(Rejection),
+    /// The callee does not accept calls yet.
+    #[error("it is starting")]
+    Starting,
+    /// The callee has too many pending calls.
+    #[error("it is busy")]
+    Busy,
+    /// The callee dropped the call without a response.
+    #[error("it dropped the request")]
+    Dropped,
+    /// The caller's certificate does not identify a node.
+    #[error(transparent)]
+    Identity(#[from] IdentityError),
+    /// The connection was lost.
+    #[error(transparent)]
+    Connection(#[from] ConnectionError),
+    /// A message could not be sent.
+    #[error(transparent)]
+    Write(#[from] WriteError),
+    /// A message could not be received.
+    #[error(transparent)]
+    Read(#[from] ReadToEndError),
+}
+
+// TEMPORARY
+impl From<PeerCallError> for String {
+    fn from(error: PeerCallError) -> String {
+        error.to_string()
+    }
+}
+
 impl Transport {
-    /// From now on calls come out here; before, they are refused.
+    /// Starts accepting calls, and returns the channel that receives them. Until then, calls are rejected.
     pub fn take_calls(&self) -> mpsc::Receiver<Call> {
         let (sender, calls) = mpsc::channel(WAITING);
         self.shared.calls.send_replace(Some(sender));
@@ -51,19 +116,18 @@ impl Transport {
     }
 }
 
-/// Asks a peer, from the socket of `transport`: firewalls and relays expect no other. It waits for as long as the peer is connected.
+/// Sends a request to a peer and returns the response. Waits for as long as the peer stays connected.
 ///
-/// # Errors
-/// A sentence about the peer.
+/// The call uses the socket of `transport`, because firewalls and relays expect no other source address.
 pub async fn call(
     transport: &Transport,
     credentials: &Credentials,
     to: &PeerAddress,
     question: &[u8],
-) -> Result<Vec<u8>, String> {
-    let endpoint = transport.shared.endpoint().ok_or("this node is stopping")?;
+) -> Result<Vec<u8>, PeerCallError> {
+    let endpoint = transport.shared.endpoint().ok_or(PeerCallError::Stopping)?;
     let connection = timeout(PROMPT, dial(&endpoint, credentials, to)).await;
-    let connection = connection.map_err(|_elapsed| "it does not answer".to_owned())??;
+    let connection = connection.map_err(|_elapsed| PeerCallError::Timeout)??;
     let exchange = async {
         send(&connection, question).await?;
         receive(&connection).await
@@ -71,66 +135,67 @@ pub async fn call(
     let answer = exchange.await.map_err(|reason| {
         let closed = connection.close_reason();
         let rejection = closed.as_ref().and_then(Rejection::from_connection);
-        rejection.map_or(reason, text)
+        rejection.map_or(reason, PeerCallError::Rejected)
     });
     connection.close(CLOSE_SHUTDOWN, b"");
     answer
 }
 
-async fn dial(endpoint: &Endpoint, credentials: &Credentials, to: &PeerAddress) -> Result<Connection, String> {
-    let local = endpoint.local_addr().map_err(text)?;
+async fn dial(endpoint: &Endpoint, credentials: &Credentials, to: &PeerAddress) -> Result<Connection, PeerCallError> {
+    let local = endpoint.local_addr().map_err(PeerCallError::Socket)?;
     let found = lookup_host(&to.address).await;
-    let mut found = found.map_err(|error| format!("its address does not resolve: {error}"))?;
+    let mut found = found.map_err(PeerCallError::Resolve)?;
     let address = found.find(|address| address.is_ipv4() || local.is_ipv6());
-    let address = address.ok_or_else(|| format!("none of its addresses can be reached from {local}"))?;
-    let mut config = ClientConfig::new(Arc::new(credentials.client(ALPN).map_err(text)?));
+    let address = address.ok_or(PeerCallError::NoAddress(local))?;
+    let mut config = ClientConfig::new(Arc::new(credentials.client(ALPN)?));
     let mut transport = TransportConfig::default();
     transport.keep_alive_interval(Some(KEEP_ALIVE));
     config.transport_config(Arc::new(transport));
-    let name = server_name(&credentials.identity().map_err(text)?.cluster, to.node);
-    let connected = endpoint.connect_with(config, address, &name).map_err(text)?.await;
-    connected.map_err(|error| format!("it is of an older build, or a certificate does not fit ({error})"))
+    let name = server_name(&credentials.identity()?.cluster, to.node);
+    let connected = endpoint.connect_with(config, address, &name)?.await;
+    connected.map_err(PeerCallError::Handshake)
 }
 
-/// Whether this connection is a call.
+/// Returns whether this connection is a call.
 pub(super) fn is_call(connection: &Connection) -> bool {
     let data = connection.handshake_data();
     let data = data.and_then(|data| data.downcast::<HandshakeData>().ok());
     data.is_some_and(|data| data.protocol.as_deref() == Some(ALPN))
 }
 
-/// Passes the question on, and sends its answer.
-pub(super) async fn answer(shared: Arc<Shared>, connection: Connection) {
+/// Delivers the request of an incoming call, and sends the response.
+pub(super) async fn serve(shared: Arc<Shared>, connection: Connection) {
     let exchange = async {
         let calls = shared.calls.borrow().clone();
-        let calls = calls.ok_or("it is starting")?;
-        let place = calls.try_reserve_owned().map_err(|_full| "it is busy")?;
-        let question = timeout(PROMPT, receive(&connection)).await.map_err(text)??;
+        let calls = calls.ok_or(PeerCallError::Starting)?;
+        let place = calls.try_reserve_owned().map_err(|_full| PeerCallError::Busy)?;
+        let question = timeout(PROMPT, receive(&connection))
+            .await
+            .map_err(|_elapsed| PeerCallError::Timeout)??;
         let (answer, answered) = oneshot::channel();
         let from = peer_identity(&connection)?;
         place.send(Call { from, question, answer });
-        send(&connection, &answered.await.map_err(text)?).await?;
-        // A close would discard what is not yet delivered.
+        send(&connection, &answered.await.map_err(|_closed| PeerCallError::Dropped)?).await?;
+        // Let the caller close the connection. Closing it here would discard data that is not delivered yet.
         let _ = timeout(PROMPT, connection.closed()).await;
-        Ok::<(), String>(())
+        Ok::<(), PeerCallError>(())
     };
     tokio::select! {
         _ = connection.closed() => {}
-        exchanged = exchange => connection.close(CLOSE_REFUSED, exchanged.err().unwrap_or_default().as_bytes()),
+        exchanged = exchange => {
+            let reason = exchanged.err().map(|error| error.to_string()).unwrap_or_default();
+            connection.close(CLOSE_REFUSED, reason.as_bytes());
+        }
     }
 }
 
-async fn send(connection: &Connection, bytes: &[u8]) -> Result<(), String> {
-    let mut stream = connection.open_uni().await.map_err(text)?;
-    stream.write_all(bytes).await.map_err(text)?;
-    stream.finish().map_err(text)
+async fn send(connection: &Connection, bytes: &[u8]) -> Result<(), PeerCallError> {
+    let mut stream = connection.open_uni().await?;
+    stream.write_all(bytes).await?;
+    Ok(stream.finish().map_err(WriteError::from)?)
 }
 
-async fn receive(connection: &Connection) -> Result<Vec<u8>, String> {
-    let mut stream = connection.accept_uni().await.map_err(text)?;
-    stream.read_to_end(LONGEST).await.map_err(text)
-}
-
-fn text(error: impl ToString) -> String {
-    error.to_string()
+async fn receive(connection: &Connection) -> Result<Vec<u8>, PeerCallError> {
+    let mut stream = connection.accept_uni().await?;
+    Ok(stream.read_to_end(LONGEST).await?)
 }

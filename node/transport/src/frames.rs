@@ -16,23 +16,23 @@ use super::{
 pub const HEADER_LEN: usize = 8;
 /// The longest frame any node may send, in bytes of payload.
 pub const MAX_FRAME: usize = 16 << 20;
-/// The bit of a length that marks a frame with packed frames.
+/// The bit in the length field that marks a packed frame, which contains compressed frames.
 const PACKED: u32 = 1 << 31;
 
-/// Pieces up to this long are copied next to their header. QUIC searches the list of written pieces for every
-/// packet, so a few large pieces are far cheaper than many small ones.
+/// Chunks up to this size are copied next to their header. QUIC searches its list of written chunks for every packet,
+/// so a few large chunks are far cheaper than many small ones.
 const COPY_UP_TO: usize = 8 << 10;
-/// Buffer size for one read.
+/// The buffer size for one read.
 const READ_ROOM: usize = 128 << 10;
-/// With less room than this, the decoder allocates more.
+/// The decoder grows its buffer when less than this is free.
 const READ_ROOM_MIN: usize = 16 << 10;
 
-/// The payload of a frame to send, in pieces that need not be copied together.
+/// The payload of an outgoing frame, as a list of chunks that need not be concatenated.
 #[derive(Clone, Debug)]
 pub struct Frame {
-    /// All pieces but the last.
+    /// All chunks except the last.
     pub before: Vec<Bytes>,
-    /// The last piece.
+    /// The last chunk.
     pub last: Bytes,
 }
 
@@ -53,7 +53,7 @@ impl Frame {
     }
 }
 
-/// Turns frames into few large pieces of bytes, ready for one vectored write.
+/// Encodes frames into a few large chunks, ready for one vectored write.
 #[derive(Debug, Default)]
 pub struct Encoder {
     buffer: BytesMut,
@@ -85,7 +85,7 @@ impl Encoder {
         self.buffer.put_slice(bytes);
     }
 
-    /// The pieces of everything pushed since the last [`Encoder::clear`], in order.
+    /// Returns the chunks of everything pushed since the last [`Encoder::clear`], in order.
     pub fn pieces(&mut self) -> &mut [Bytes] {
         self.cut();
         &mut self.pieces
@@ -104,7 +104,7 @@ impl Encoder {
         saved
     }
 
-    /// Forgets the pieces, which have been written.
+    /// Discards the chunks after they have been written.
     pub fn clear(&mut self) {
         self.pieces.clear();
     }
@@ -124,15 +124,15 @@ fn header<'p>(payload: impl Iterator<Item = &'p [u8]> + Clone, bits: u32) -> [u8
     header
 }
 
-/// A decoded header.
+/// A decoded frame header.
 struct Announced {
     length: usize,
-    /// Whether the frame contains packed frames.
+    /// Whether the frame contains compressed frames.
     packed: bool,
 }
 
 impl Announced {
-    /// The header at the front, once it is complete.
+    /// Parses the header at the start of `buffer`, if it is complete.
     fn read(buffer: &[u8]) -> Option<Announced> {
         let length = u32::from_le_bytes(*buffer.first_chunk::<HEADER_LEN>()?.first_chunk()?);
         Some(Announced {
@@ -141,25 +141,25 @@ impl Announced {
         })
     }
 
-    /// Its maximum length, for frames of up to `limit` bytes.
+    /// Returns the maximum length of this frame, given the `limit` for unpacked frames.
     fn limit(&self, limit: usize) -> usize {
         if self.packed { PACKED_MAX } else { limit }
     }
 }
 
-/// Splits a stream of bytes into frames. They are not copied, unless they are packed.
+/// Splits a byte stream into frames. Frames are not copied unless they are packed.
 #[derive(Debug)]
 pub struct Decoder {
     buffer: BytesMut,
-    /// Unpacked frames.
+    /// Decompressed frames that have not been returned yet.
     unpacked: BytesMut,
-    /// Created on demand, because it needs memory, and near peers send no packed frames.
+    /// Created on demand, because it needs memory and nearby peers send no packed frames.
     unpacker: Option<Unpacker>,
     limit: usize,
 }
 
 impl Decoder {
-    /// A decoder that refuses frames longer than `limit` bytes.
+    /// Creates a decoder that rejects frames longer than `limit` bytes.
     pub fn new(limit: usize) -> Self {
         Self {
             buffer: BytesMut::new(),
@@ -169,9 +169,9 @@ impl Decoder {
         }
     }
 
-    /// The buffer to append the next bytes of the stream to, with room for at least 16 KiB.
+    /// Returns the buffer to which the stream's next bytes must be appended. It has at least 16 KiB of spare capacity.
     pub fn room(&mut self) -> &mut BytesMut {
-        // Room for the complete frame, so that a large one is moved at most once.
+        // Reserve space for the whole frame, so that a large frame is moved at most once.
         let wanted = match Announced::read(&self.buffer) {
             Some(next) if next.length <= next.limit(self.limit) => {
                 (HEADER_LEN + next.length).saturating_sub(self.buffer.len())
@@ -185,16 +185,17 @@ impl Decoder {
         &mut self.buffer
     }
 
-    /// The next complete frame, or `None` until more bytes have arrived. After an error the stream cannot be used.
+    /// Returns the next complete frame, or `None` until more bytes have arrived. After an error the stream cannot be
+    /// used.
     pub fn next_frame(&mut self) -> Result<Option<Bytes>, WireError> {
         loop {
             if !self.unpacked.is_empty() {
-                return match cut(&mut self.unpacked, self.limit)? {
+                return match split_frame(&mut self.unpacked, self.limit)? {
                     Some((frame, false)) => Ok(Some(frame)),
                     _ => Err(WireError::Packing),
                 };
             }
-            let Some((payload, packed)) = cut(&mut self.buffer, self.limit)? else {
+            let Some((payload, packed)) = split_frame(&mut self.buffer, self.limit)? else {
                 return Ok(None);
             };
             if !packed {
@@ -207,7 +208,7 @@ impl Decoder {
         }
     }
 
-    /// Checks the end of the stream: an end within a frame is an error.
+    /// Checks that the stream did not end in the middle of a frame.
     pub fn finish(&self) -> Result<(), WireError> {
         if self.buffer.is_empty() {
             Ok(())
@@ -217,8 +218,8 @@ impl Decoder {
     }
 }
 
-/// Takes the first frame, if it is complete; returns whether it contains packed frames.
-fn cut(buffer: &mut BytesMut, limit: usize) -> Result<Option<(Bytes, bool)>, WireError> {
+/// Removes the first frame from `buffer` if it is complete. Returns its payload and whether it is packed.
+fn split_frame(buffer: &mut BytesMut, limit: usize) -> Result<Option<(Bytes, bool)>, WireError> {
     let Some(next) = Announced::read(buffer) else {
         return Ok(None);
     };
@@ -273,7 +274,7 @@ mod tests {
         encoder.pieces().concat()
     }
 
-    /// As to a far peer: this number of frames in each write.
+    /// Encodes frames as for a distant peer, with `in_one` frames per write.
     fn pack_all(frames: &[Bytes], in_one: usize) -> Vec<u8> {
         let (mut encoder, mut packer) = (Encoder::default(), Packer::default());
         let mut bytes = Vec::new();

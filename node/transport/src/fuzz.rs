@@ -1,6 +1,7 @@
 //! The fuzz target for the bytes of a peer's connection.
 //!
-//! The first byte of an input selects the layer. Checksums stop most mutations, so one form of input gets correct ones.
+//! The first byte of an input selects the layer. Checksums would reject most mutations, so one input format has correct
+//! checksums added.
 
 use bytes::Bytes;
 
@@ -10,11 +11,11 @@ use super::parity;
 use super::wire::{HELLO_LEN, Hello, Kind, VERSIONS, WireError};
 use super::{Class, NodeId};
 
-/// A stream as it is: a hello, then frames.
+/// A raw stream: a hello, followed by frames.
 const RAW_STREAM: u8 = 0;
 /// Frames without checksums: whether it is packed u8 | length u8 | payload.
 const FRAME_LIST: u8 = 1;
-/// Pieces of a stream and parity datagrams.
+/// Chunks of a stream, mixed with parity datagrams.
 const PARITY: u8 = 2;
 /// The lowest first byte that this module ignores.
 pub const FIRST_UNUSED_SELECTOR: u8 = 3;
@@ -43,7 +44,7 @@ pub fn run(input: &[u8]) {
     }
 }
 
-/// The result does not depend on the size of reads.
+/// Checks that the result does not depend on the size of reads.
 fn check_frames(stream: &[u8]) {
     assert_eq!(decode(stream, 7), decode(stream, usize::MAX));
 }
@@ -72,7 +73,7 @@ fn with_checksums(mut list: &[u8]) -> Vec<u8> {
     stream
 }
 
-/// The first inputs: what a sender writes, with and without compression and parity.
+/// Returns the seed corpus: a sender's output, with and without compression and parity.
 #[must_use]
 pub fn seeds() -> Vec<Vec<u8>> {
     let hello = Hello {

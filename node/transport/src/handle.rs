@@ -1,4 +1,4 @@
-//! The handle for the rest of the node, and the shared data of its tasks.
+//! The transport's public handle, and the state that its tasks share.
 
 use std::{
     collections::BTreeMap,
@@ -18,7 +18,7 @@ use tokio::{
 use tracing::info;
 
 use super::{
-    Call, Class, Credentials, PeerAddress, Recipient, TransportError, TransportSettings, acceptor,
+    Call, Class, Credentials, CredentialsError, PeerAddress, Recipient, TransportError, TransportSettings, acceptor,
     frames::Frame,
     link::Link,
     metrics::Metrics,
@@ -37,7 +37,7 @@ pub struct Transport {
     pub(super) shared: Arc<Shared>,
 }
 
-/// The shared data of the handle and all tasks.
+/// The state that the handle and all tasks share.
 #[derive(Debug)]
 pub(super) struct Shared {
     pub(super) settings: TransportSettings,
@@ -47,15 +47,15 @@ pub(super) struct Shared {
     pub(super) metrics: Metrics,
     pub(super) repeats: Repeats,
     pub(super) stopping: watch::Sender<bool>,
-    /// Whether the peers are known; before that, peers and other nodes cannot be distinguished.
+    /// Whether the set of peers is known. Until then, peers cannot be distinguished from other nodes.
     pub(super) acquainted: watch::Sender<bool>,
-    /// The receiver of calls, if this node takes any.
+    /// The channel for incoming calls, once this node accepts them.
     pub(super) calls: watch::Sender<Option<mpsc::Sender<Call>>>,
     /// `None` after a shutdown: the socket closes with its last handle.
     endpoint: Mutex<Option<Endpoint>>,
-    /// Written only when members change; read for every frame, for a few instructions.
+    /// The link to each peer. Write-locked only when peers change, and read-locked briefly for every frame.
     links: RwLock<BTreeMap<NodeId, Running>>,
-    /// The connections peers have dialled to us, the newest of each.
+    /// The latest inbound connection from each peer.
     accepted: Mutex<BTreeMap<NodeId, Connection>>,
 }
 
@@ -66,10 +66,10 @@ struct Running {
 }
 
 impl Transport {
-    /// Binds the socket and dials every peer. Must be called within a tokio runtime. Diallers are neither accepted nor
-    /// refused before the peers are known: from the settings, or by the first [`Transport::set_peers`].
+    /// Binds the socket and dials every peer. Must be called within a tokio runtime. Inbound connections wait until the
+    /// peers are known, either from the settings or from the first [`Transport::set_peers`].
     ///
-    /// Frames from peers go to `inbound`, whose bound is the back-pressure.
+    /// Frames from peers are delivered to `inbound`, whose capacity provides back-pressure.
     pub async fn bind(
         settings: TransportSettings,
         inbound: impl Recipient,
@@ -107,13 +107,13 @@ impl Transport {
         Ok(transport)
     }
 
-    /// The address the transport listens on, with the port it was given.
+    /// Returns the address that the transport listens on, including the assigned port.
     pub fn local_address(&self) -> SocketAddr {
         self.shared.local_address
     }
 
-    /// Replaces the set of peers: dials new ones, and changed addresses from the next attempt on. A removed peer is a guest
-    /// as long as it stays connected. Must be called within the runtime.
+    /// Replaces the set of peers. New peers are dialled, and a changed address applies from the next attempt. A removed
+    /// peer remains a guest while it stays connected. Must be called within the runtime.
     pub fn set_peers(&self, peers: &[PeerAddress]) {
         let mut links = self.shared.links.write().unwrap_or_else(PoisonError::into_inner);
         let accepted = self.shared.accepted();
@@ -151,45 +151,44 @@ impl Transport {
             .is_some_and(|running| running.link.send(class, frame, self.shared.settings.max_frame))
     }
 
-    /// The number of possible losses of messages between this node and the peer: a connection ended, or a queue was full. A message that
-    /// is sent after a change arrives, or the number changes again.
+    /// Returns a counter of possible message losses between this node and the peer, caused by a closed connection or a
+    /// full queue. A message that is sent after the counter changes either arrives, or the counter changes again.
     pub fn breaks(&self, peer: NodeId) -> u64 {
         self.shared.link(peer).map_or(0, |link| link.breaks())
     }
 
-    /// The smoothed round trip of the current connection to a peer; `None` without one.
+    /// Returns the smoothed round trip to a peer, or `None` if it is not connected.
     pub fn round_trip(&self, to: NodeId) -> Option<Duration> {
         self.shared.link(to)?.round_trip()
     }
 
-    /// The wire version of the connection to a peer; `None` without a connection.
+    /// Returns the wire version of the connection to a peer, or `None` if it is not connected.
     pub fn wire_version(&self, to: NodeId) -> Option<u16> {
         self.shared.link(to)?.wire_version()
     }
 
-    /// The wire version of the last connection to a peer; `None` if there was none.
+    /// Returns the wire version of the latest connection to a peer, or `None` if there has been none.
     pub fn last_wire_version(&self, to: NodeId) -> Option<u16> {
         self.shared.link(to)?.last_wire_version()
     }
 
-    /// Whether there is a connection to this peer.
+    /// Returns whether there is a connection to this peer.
     pub fn is_connected(&self, to: NodeId) -> bool {
         self.shared.link(to).is_some_and(|link| link.is_connected())
     }
 
-    /// Uses these credentials for every later connection, and returns their expiry. Existing connections stay.
+    /// Uses these credentials for all new connections, and returns their expiry. Existing connections stay open.
     ///
     /// # Errors
-    /// The certificate is not this node's, has expired, or does not fit its key; then nothing changes.
+    /// Fails without changing anything if the certificate belongs to another node, has expired, or does not match its
+    /// key.
     pub fn renew(&self, credentials: Credentials) -> Result<Expiry, TransportError> {
         let settings = &self.shared.settings;
         settings.check_identity(&credentials)?;
         let expiry = credentials.expiry()?;
         let now = base::clock::since_1970().as_secs();
         if expiry.node.min(expiry.ca) <= i64::try_from(now).unwrap_or(i64::MAX) {
-            return Err(TransportError::Tls(
-                "the certificate, or its authority, has expired".to_owned(),
-            ));
+            return Err(TransportError::Tls(CredentialsError::Expired));
         }
         let (client, server) = (
             quic::client_config(&credentials)?,
@@ -203,7 +202,7 @@ impl Transport {
         Ok(expiry)
     }
 
-    /// Adds the expiry of another certificate to the metrics, in seconds since 1970.
+    /// Exports the expiry of another certificate as a metric. `at` is a Unix timestamp.
     pub fn show_end(&self, certificate: &str, at: i64) {
         self.shared.metrics.ends(certificate, at);
     }
@@ -248,13 +247,14 @@ impl Running {
 }
 
 impl Shared {
-    /// Stores the newest connection that a peer has dialled, and returns the previous one. A node that is no peer becomes a guest.
+    /// Stores a peer's new inbound connection, and returns the previous one. A node that is not a configured peer
+    /// becomes a guest.
     pub(super) fn receive(self: &Arc<Self>, node: NodeId, connection: &Connection) -> Option<Connection> {
         let mut links = self.links.write().unwrap_or_else(PoisonError::into_inner);
         let before = self.accepted().insert(node, connection.clone());
         links.entry(node).or_insert_with(|| {
             let address = connection.remote_address();
-            info!(peer = node.0, %address, "an unknown node of this cluster has connected");
+            info!(peer = node.0, %address, "node connected that is not a known peer");
             Running::begin(Link::new(node, None, self), self)
         });
         if let Some(running) = links.get(&node) {
@@ -263,7 +263,7 @@ impl Shared {
         before
     }
 
-    /// Removes a connection that a peer has dialled, and a guest completely.
+    /// Removes a peer's inbound connection. If the peer is a guest, also removes its link.
     pub(super) fn part(&self, node: NodeId, connection: &Connection) {
         let mut links = self.links.write().unwrap_or_else(PoisonError::into_inner);
         let mut accepted = self.accepted();
@@ -280,28 +280,28 @@ impl Shared {
         }
     }
 
-    /// The socket, until the shutdown.
+    /// Returns the QUIC endpoint, or `None` after shutdown.
     pub(super) fn endpoint(&self) -> Option<Endpoint> {
         self.endpoint.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// The present configuration for dialling.
+    /// Returns the current configuration for dialling.
     pub(super) fn client(&self) -> ClientConfig {
         self.client.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// The link to a peer, if it is one.
+    /// Returns the link to a peer or guest.
     pub(super) fn link(&self, node: NodeId) -> Option<Arc<Link>> {
         let links = self.links.read().unwrap_or_else(PoisonError::into_inner);
         links.get(&node).map(|running| running.link.clone())
     }
 
-    /// The connections peers have dialled to us.
+    /// Locks and returns the inbound connections.
     pub(super) fn accepted(&self) -> MutexGuard<'_, BTreeMap<NodeId, Connection>> {
         self.accepted.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// This node's hello for a stream of this kind.
+    /// Returns this node's hello for a stream of this kind.
     pub(super) fn hello(&self, kind: Kind) -> Hello {
         Hello {
             kind,
@@ -312,14 +312,14 @@ impl Shared {
         }
     }
 
-    /// Refuses the number of another cluster.
+    /// Rejects a cluster id that differs from this node's.
     pub(super) fn check_cluster(&self, cluster_id: u64) -> Result<(), Rejection> {
         let own = self.settings.cluster_id;
         if cluster_id == own {
             return Ok(());
         }
         Err(Rejection::WrongCluster(format!(
-            "its cluster number is {cluster_id:016x} and this one's {own:016x}. If both are to be nodes of one restored cluster, all must \
+            "its cluster id is {cluster_id:016x}, but this node's is {own:016x}. All nodes of a restored cluster must \
              be restored from the same file with the same flags"
         )))
     }

@@ -9,9 +9,49 @@ use std::fmt;
 use quorum::NodeId;
 use x509_parser::{
     certificate::X509Certificate,
+    error::X509Error,
     extensions::GeneralName,
+    nom,
     prelude::{FromDer, ParsedExtension},
 };
+
+/// Why an identity cannot be built, or read from a certificate.
+#[derive(Debug, PartialEq, thiserror::Error)]
+pub enum IdentityError {
+    /// A name is not a valid host name.
+    #[error(
+        "{what} {label:?} cannot be used in a certificate: it must be 1 to 63 letters, digits, -, _ or ., with no - or . at \
+         either end"
+    )]
+    InvalidLabel {
+        /// The kind of name, for example "region".
+        what: String,
+        /// The invalid name.
+        label: String,
+    },
+    /// The SPIFFE URI has an unexpected form.
+    #[error("{0:?} is not of the form spiffe://<cluster>/region/<region>/node/<number>")]
+    MalformedUri(String),
+    /// The peer presented no certificate.
+    #[error("it has no certificate")]
+    NoCertificate,
+    /// The certificate is not valid X.509.
+    #[error("the certificate cannot be parsed: {0}")]
+    InvalidCertificate(nom::Err<X509Error>),
+    /// The certificate has no SPIFFE URI.
+    #[error("the certificate carries no spiffe URI")]
+    NoUri,
+    /// The certificate has several SPIFFE URIs.
+    #[error("the certificate carries more than one spiffe URI")]
+    MultipleUris,
+}
+
+// TEMPORARY
+impl From<IdentityError> for String {
+    fn from(error: IdentityError) -> String {
+        error.to_string()
+    }
+}
 
 /// A node's identity: cluster, number and region.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,8 +65,8 @@ pub struct Identity {
 }
 
 impl Identity {
-    /// Builds an identity, or returns a sentence about a part that is not valid in a certificate.
-    pub fn new(cluster: &str, node: NodeId, region: &str) -> Result<Self, String> {
+    /// Builds an identity. Fails if the cluster name or the region cannot be used in a certificate.
+    pub fn new(cluster: &str, node: NodeId, region: &str) -> Result<Self, IdentityError> {
         check_label("cluster name", cluster)?;
         check_label("region", region)?;
         Ok(Self {
@@ -36,19 +76,19 @@ impl Identity {
         })
     }
 
-    /// The identity as the SPIFFE URI in the certificate.
+    /// Returns the SPIFFE URI that the certificate contains.
     pub fn uri(&self) -> String {
         format!("spiffe://{}/region/{}/node/{}", self.cluster, self.region, self.node.0)
     }
 
-    /// The DNS name the certificate carries and the dialler verifies.
+    /// Returns the DNS name that the certificate contains and the dialler verifies.
     pub fn server_name(&self) -> String {
         server_name(&self.cluster, self.node)
     }
 
-    /// Reads a SPIFFE URI of the form [`Identity::uri`] writes.
-    pub fn from_uri(uri: &str) -> Result<Self, String> {
-        let malformed = || format!("{uri:?} is not of the form spiffe://<cluster>/region/<region>/node/<number>");
+    /// Parses a SPIFFE URI in the format of [`Identity::uri`].
+    pub fn from_uri(uri: &str) -> Result<Self, IdentityError> {
+        let malformed = || IdentityError::MalformedUri(uri.to_owned());
         let path = uri.strip_prefix("spiffe://").ok_or_else(malformed)?;
         let parts: Vec<&str> = path.split('/').collect();
         let [cluster, "region", region, "node", number] = parts[..] else {
@@ -61,10 +101,10 @@ impl Identity {
         Self::new(cluster, NodeId(node), region)
     }
 
-    /// Reads the identity out of a DER certificate: its one `spiffe` URI among the subject's alternative names.
-    pub fn from_certificate(der: &[u8]) -> Result<Self, String> {
-        let (_, certificate) =
-            X509Certificate::from_der(der).map_err(|error| format!("the certificate does not parse: {error}"))?;
+    /// Reads the identity from a DER certificate, which must have exactly one `spiffe` URI among its subject
+    /// alternative names.
+    pub fn from_certificate(der: &[u8]) -> Result<Self, IdentityError> {
+        let (_, certificate) = X509Certificate::from_der(der).map_err(IdentityError::InvalidCertificate)?;
         let mut found = None;
         for extension in certificate.extensions() {
             let ParsedExtension::SubjectAlternativeName(names) = extension.parsed_extension() else {
@@ -76,11 +116,11 @@ impl Identity {
                     continue;
                 }
                 if found.replace(Self::from_uri(uri)?).is_some() {
-                    return Err("the certificate carries more than one spiffe URI".to_owned());
+                    return Err(IdentityError::MultipleUris);
                 }
             }
         }
-        found.ok_or_else(|| "the certificate carries no spiffe URI".to_owned())
+        found.ok_or(IdentityError::NoUri)
     }
 }
 
@@ -94,14 +134,14 @@ impl fmt::Display for Identity {
     }
 }
 
-/// The DNS name under which `node` of `cluster` is known to TLS.
+/// Returns the TLS server name of `node` in `cluster`.
 pub fn server_name(cluster: &str, node: NodeId) -> String {
     format!("node-{}.{cluster}.synod", node.0)
 }
 
-/// Returns a sentence if `label` is not valid in a certificate, which allows 1 to 63 letters, digits, `-`, `_` and `.`
-/// that make a host name: no part between dots is empty, or begins or ends with `-`. `what` is its name in the sentence.
-pub fn check_label(what: &str, label: &str) -> Result<(), String> {
+/// Checks that `label` can be used in a certificate. It must be a host name of 1 to 63 letters, digits, `-`, `_` and
+/// `.`, in which no part between dots is empty or begins or ends with `-`. `what` names the label in the error.
+pub fn check_label(what: &str, label: &str) -> Result<(), IdentityError> {
     let good_part = |part: &str| {
         !part.is_empty()
             && part
@@ -113,10 +153,10 @@ pub fn check_label(what: &str, label: &str) -> Result<(), String> {
     if label.len() <= 63 && label.split('.').all(good_part) {
         return Ok(());
     }
-    Err(format!(
-        "{what} {label:?} cannot stand in a certificate: it must be 1 to 63 letters, digits, -, _ or ., with no - or . at \
-         either end"
-    ))
+    Err(IdentityError::InvalidLabel {
+        what: what.to_owned(),
+        label: label.to_owned(),
+    })
 }
 
 #[cfg(test)]
@@ -124,7 +164,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_uri_reads_back_as_the_identity_that_wrote_it() {
+    fn an_identity_round_trips_through_its_uri() {
         let identity = Identity::new("orders", NodeId(7), "eu-west-1").expect("valid");
         assert_eq!(identity.uri(), "spiffe://orders/region/eu-west-1/node/7");
         assert_eq!(Identity::from_uri(&identity.uri()), Ok(identity));

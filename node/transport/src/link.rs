@@ -1,4 +1,4 @@
-//! The link to one peer: it dials, sends frames while the connection exists, and dials again.
+//! The link to one peer: dials it, sends frames while connected, and reconnects.
 
 use std::{
     io,
@@ -20,7 +20,7 @@ use super::{
     backoff::Backoff,
     frames::Frame,
     handle::Shared,
-    identity::server_name,
+    identity::{IdentityError, server_name},
     metrics::{Drop, PeerMetrics},
     queue::{Push, Queue},
     quic::{self, CLOSE_REFUSED, CLOSE_REPLACED, CLOSE_SHUTDOWN, Order},
@@ -29,46 +29,46 @@ use super::{
     writer::write,
 };
 
-/// After a connection of at least this duration, the next dial starts with the shortest pause again.
+/// The backoff is reset after a connection that lasted at least this long.
 const SETTLED: Duration = Duration::from_secs(2);
-/// Timeout of a dial, from the first datagram until the peer accepts: four of the longest round trips on Earth.
+/// The timeout of a dial, from the first datagram until the peer accepts: four times the longest round trip on Earth.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(2);
-/// Timeout of a dial to a peer that has not answered several times.
+/// The maximum to which the dial timeout grows after repeated failures.
 const DIAL_TIMEOUT_MAX: Duration = Duration::from_secs(6);
-/// Timeout of a name's lookup if another address is known; after each failed dial it is longer by this.
+/// The timeout for name resolution if a fallback address is known. It grows by this amount after each failed dial.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
-/// Interval of updates of the connection's gauges.
+/// How often the connection's gauges are updated.
 const GAUGE_INTERVAL: Duration = Duration::from_secs(1);
-/// Time for frames that were queued before a shutdown.
+/// How long a shutdown waits for queued frames to be sent.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// One peer: its addresses, queues and connection.
+/// The addresses, queues and outbound connection of one peer.
 #[derive(Debug)]
 pub(super) struct Link {
     pub(super) node: NodeId,
     pub(super) metrics: PeerMetrics,
-    /// Its configured address. A guest has none, and is dialled at its source address.
-    told: Mutex<Option<String>>,
+    /// The peer's configured address. A guest has none, and is dialled at its source address.
+    configured: Mutex<Option<String>>,
     pub(super) queues: [Queue; 3],
     connected: AtomicBool,
     dialled: Mutex<Option<Dialled>>,
-    /// The wire version of the last connection; 0: there was none.
+    /// The wire version of the latest connection, or 0 if there has been none.
     spoke: AtomicU16,
-    /// The number of possible losses of messages between the two nodes.
+    /// Counts possible message losses between the two nodes.
     breaks: AtomicU64,
-    /// Ends the pause before the next dial.
+    /// Interrupts the backoff before the next dial.
     retry: Notify,
-    /// The peer was removed.
+    /// Notified when the peer is removed.
     removed: Notify,
 }
 
-/// A connection that the peer has accepted.
+/// An outbound connection that the peer has accepted.
 #[derive(Clone, Debug)]
 struct Dialled {
     connection: Connection,
     /// The incarnation of the peer.
     incarnation: u64,
-    /// The wire version.
+    /// The negotiated wire version.
     version: u16,
 }
 
@@ -87,7 +87,7 @@ enum DialError {
     Lost(ConnectionError),
     #[error("{0}")]
     Rejected(Rejection),
-    #[error("its answer to the handshake is invalid: {0}")]
+    #[error("its handshake response is invalid: {0}")]
     Garbage(WireError),
 }
 
@@ -102,13 +102,13 @@ impl From<ConnectionError> for DialError {
 }
 
 impl Link {
-    /// A peer with the configured address `told`; without one, a guest.
-    pub(super) fn new(node: NodeId, told: Option<&str>, shared: &Shared) -> Self {
+    /// Creates the link to a peer at `configured`, or to a guest if there is no address.
+    pub(super) fn new(node: NodeId, configured: Option<&str>, shared: &Shared) -> Self {
         let settings = &shared.settings;
         Self {
             node,
             metrics: shared.metrics.peer(node),
-            told: Mutex::new(told.map(str::to_owned)),
+            configured: Mutex::new(configured.map(str::to_owned)),
             queues: [settings.control, settings.replication, settings.bulk].map(Queue::new),
             connected: AtomicBool::new(false),
             dialled: Mutex::new(None),
@@ -134,12 +134,12 @@ impl Link {
         false
     }
 
-    /// The number of possible losses of messages between the two nodes. A loss is counted only when messages can get through again.
+    /// Returns the counter of possible message losses. A loss is counted only once messages can get through again.
     pub(super) fn breaks(&self) -> u64 {
         self.breaks.load(Ordering::Acquire)
     }
 
-    /// Counts a loss: one of the two connections is new, or a full queue is empty again.
+    /// Counts a possible loss. Called when either connection is new, or when a full queue has drained.
     pub(super) fn note_break(&self) {
         self.breaks.fetch_add(1, Ordering::AcqRel);
     }
@@ -160,27 +160,27 @@ impl Link {
         Some(self.spoke.load(Ordering::Relaxed)).filter(|version| *version > 0)
     }
 
-    /// Changes the configured address; without one the peer is a guest.
+    /// Changes the configured address. `None` turns the peer into a guest.
     pub(super) fn set_address(&self, address: Option<&str>) {
-        let mut told = self.told.lock().unwrap_or_else(PoisonError::into_inner);
-        if told.as_deref() != address {
-            *told = address.map(str::to_owned);
+        let mut configured = self.configured.lock().unwrap_or_else(PoisonError::into_inner);
+        if configured.as_deref() != address {
+            *configured = address.map(str::to_owned);
             self.retry.notify_one();
         }
     }
 
-    /// Whether the peer is a guest.
+    /// Returns whether the peer is a guest.
     pub(super) fn is_guest(&self) -> bool {
-        self.told.lock().unwrap_or_else(PoisonError::into_inner).is_none()
+        self.configured.lock().unwrap_or_else(PoisonError::into_inner).is_none()
     }
 
-    /// Ends the link's task.
+    /// Stops the link's task.
     pub(super) fn remove(&self) {
         self.removed.notify_one();
     }
 
-    /// The peer has just dialled with this incarnation. So it is up, and a connection to an earlier incarnation is
-    /// dead, which QUIC would detect only after its idle timeout.
+    /// Handles an inbound connection from this incarnation of the peer. The peer is evidently up, and any connection to
+    /// an earlier incarnation is dead, which QUIC would detect only after its idle timeout.
     pub(super) fn peer_is_alive(&self, incarnation: u64) {
         match &*self.dialled() {
             Some(dialled) if dialled.incarnation == incarnation => return,
@@ -206,18 +206,18 @@ impl Link {
     async fn stay_connected(self: &Arc<Self>, shared: &Arc<Shared>) {
         let mut stopping = shared.stopping.subscribe();
         let mut backoff = Backoff::new(shared.settings.backoff_min, shared.settings.backoff_max);
-        // Failed dials since the last good connection.
-        let mut vain = 0;
+        // The number of dials since the last stable connection.
+        let mut attempts = 0;
         // The address at which the peer accepted the last dial.
         let mut reached = None;
-        // What the last connection has seen of the path.
+        // Whether the last connection saw packet reordering.
         let mut order = Order::Kept;
         loop {
             let result = tokio::select! {
-                result = self.dial(shared, reached, order, vain, backoff.failures) => result,
+                result = self.dial(shared, reached, order, attempts, backoff.failures) => result,
                 _ = stopping.wait_for(|stopping| *stopping) => return,
             };
-            vain += 1;
+            attempts += 1;
             match result {
                 Ok(dialled) => {
                     let since = Instant::now();
@@ -227,46 +227,52 @@ impl Link {
                     order = Order::seen_by(connection.congestion_state());
                     if since.elapsed() >= SETTLED {
                         backoff.reset();
-                        vain = 0;
+                        attempts = 0;
                     }
                 }
                 Err(error) => self.report(shared, &error),
             }
             tokio::select! {
                 () = tokio::time::sleep(backoff.next()) => {}
-                // If the peer dials this node, it can be dialled at once.
+                // An inbound connection shows that the peer is up, so dial immediately.
                 () = self.retry.notified() => {}
                 _ = stopping.wait_for(|stopping| *stopping) => return,
             }
         }
     }
 
-    /// One of the peer's addresses: the configured one first, then its source address, because it may have moved while this
-    /// node was down. Both sides use one socket for all connections, so the source address works even through a NAT. While the
-    /// configured one does not resolve, the address at which the peer accepted the last dial takes its place.
-    async fn address(&self, shared: &Shared, reached: Option<SocketAddr>, vain: u32) -> Result<SocketAddr, DialError> {
+    /// Selects the address for the next dial. Attempts rotate through the configured addresses and then the peer's
+    /// source address, because the peer may have moved while this node was down. Each node uses one socket for all
+    /// connections, so the source address works even through a NAT. If the configured name does not resolve, the
+    /// address of the last successful dial replaces it.
+    async fn address(
+        &self,
+        shared: &Shared,
+        reached: Option<SocketAddr>,
+        attempts: u32,
+    ) -> Result<SocketAddr, DialError> {
         let local = shared.local_address;
-        let told = self.told.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let configured = self.configured.lock().unwrap_or_else(PoisonError::into_inner).clone();
         let seen = shared.accepted().get(&self.node).map(Connection::remote_address);
         let mut found: Vec<SocketAddr> = Vec::new();
-        if let Some(told) = told {
+        if let Some(configured) = configured {
             let is_known = reached.or(seen).is_some();
             let limit = if is_known {
-                LOOKUP_TIMEOUT * (vain + 1)
+                LOOKUP_TIMEOUT * (attempts + 1)
             } else {
                 Duration::MAX
             };
-            match timeout(limit, lookup_host(&told)).await {
+            match timeout(limit, lookup_host(&configured)).await {
                 Ok(Ok(addresses)) => found.extend(addresses),
                 Ok(Err(error)) if !is_known => return Err(DialError::Resolve(error)),
-                // A peer that is connected shows where it is now.
+                // If the peer is connected, its source address is more current than that of the last dial.
                 _ => found.extend(reached.filter(|_| seen.is_none())),
             }
         }
         found.extend(seen);
         found.retain(|address| address.is_ipv4() || local.is_ipv6());
         found
-            .get(vain as usize % found.len().max(1))
+            .get(attempts as usize % found.len().max(1))
             .copied()
             .ok_or(DialError::NoAddress(local))
     }
@@ -276,10 +282,10 @@ impl Link {
         shared: &Shared,
         reached: Option<SocketAddr>,
         order: Order,
-        vain: u32,
+        attempts: u32,
         failures: u32,
     ) -> Result<Dialled, DialError> {
-        let address = self.address(shared, reached, vain).await?;
+        let address = self.address(shared, reached, attempts).await?;
         let name = server_name(&shared.settings.identity.cluster, self.node);
         let endpoint = shared.endpoint().ok_or(quinn::ConnectError::EndpointStopping)?;
         let config = quic::for_path(shared.client(), &shared.settings, order);
@@ -306,8 +312,8 @@ impl Link {
     /// Checks the peer's identity, and waits until it accepts the connection.
     async fn await_welcome(&self, shared: &Shared, connection: &Connection) -> Result<(Hello, u16), DialError> {
         let wrong = |text: String| DialError::Rejected(Rejection::WrongIdentity(text));
-        let identity =
-            peer_identity(connection).map_err(|text| DialError::Rejected(Rejection::BadCertificate(text)))?;
+        let identity = peer_identity(connection)
+            .map_err(|error| DialError::Rejected(Rejection::BadCertificate(error.to_string())))?;
         if identity.cluster != shared.settings.identity.cluster || identity.node != self.node {
             return Err(wrong(format!("its certificate belongs to {identity}")));
         }
@@ -331,13 +337,14 @@ impl Link {
             return Err(DialError::Garbage(WireError::Kind(bytes[6])));
         }
         if hello.from != self.node {
-            return Err(wrong(format!("it calls itself node {}", hello.from.0)));
+            return Err(wrong(format!("it claims to be node {}", hello.from.0)));
         }
         shared.check_cluster(hello.cluster_id).map_err(DialError::Rejected)?;
         Ok((hello, version))
     }
 
-    /// Sends queued frames over a connection that was dialled for this `order`, until it ends or that proves wrong.
+    /// Sends queued frames until the connection closes, or until reordering shows that `order` was the wrong setting
+    /// for it.
     async fn carry(self: &Arc<Self>, shared: &Shared, dialled: Dialled, order: Order) {
         let connection = dialled.connection.clone();
         let address = connection.remote_address();
@@ -370,8 +377,8 @@ impl Link {
                 _ = tick.tick() => {
                     gauges.read(&connection, &self.metrics);
                     if order == Order::Kept && Order::seen_by(connection.congestion_state()) == Order::Mixed {
-                        info!(peer = self.node.0, "packets to the peer overtake each other; dialling again to wait longer for them");
-                        connection.close(CLOSE_REPLACED, b"packets overtake each other");
+                        info!(peer = self.node.0, "packet reordering detected, reconnecting to peer with a longer loss timeout");
+                        connection.close(CLOSE_REPLACED, b"packet reordering detected");
                         self.metrics.reconnects.inc();
                         return self.disconnect();
                     }
@@ -407,7 +414,7 @@ impl Link {
         Ok(streams)
     }
 
-    /// Drops the connection and its waiting frames.
+    /// Drops the connection and all queued frames.
     fn disconnect(&self) {
         self.connected.store(false, Ordering::Release);
         *self.dialled() = None;
@@ -425,7 +432,7 @@ impl Link {
             shared.metrics.rejected(&rejection);
         }
         if let Some(suppressed) = shared.repeats.admit(&format!("lost {}", self.node.0), Instant::now()) {
-            warn!(peer = self.node.0, %error, suppressed, "the connection to the peer ended; dialling again");
+            warn!(peer = self.node.0, %error, suppressed, "connection to peer lost, reconnecting");
         }
     }
 
@@ -447,9 +454,9 @@ impl Link {
         {
             Some(suppressed) => warn!(
                 peer = self.node.0,
-                reason, suppressed, "cannot connect to the peer: {error}"
+                reason, suppressed, %error, "cannot connect to peer"
             ),
-            None => debug!(peer = self.node.0, reason, "cannot connect to the peer: {error}"),
+            None => debug!(peer = self.node.0, reason, %error, "cannot connect to peer"),
         }
     }
 
@@ -458,13 +465,13 @@ impl Link {
     }
 }
 
-/// The identity in the certificate of the node at the other end.
-pub(super) fn peer_identity(connection: &Connection) -> Result<Identity, String> {
+/// Returns the identity in the certificate of the node at the other end.
+pub(super) fn peer_identity(connection: &Connection) -> Result<Identity, IdentityError> {
     let chain = connection
         .peer_identity()
         .and_then(|any| any.downcast::<Vec<rustls_pki_types::CertificateDer<'static>>>().ok())
-        .ok_or("it has no certificate")?;
-    let leaf = chain.first().ok_or("its certificate chain is empty")?;
+        .ok_or(IdentityError::NoCertificate)?;
+    let leaf = chain.first().ok_or(IdentityError::NoCertificate)?;
     Identity::from_certificate(leaf)
 }
 

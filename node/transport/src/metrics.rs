@@ -9,8 +9,8 @@ use quorum::NodeId;
 
 use super::{Class, refusal::Rejection, wire::WireError};
 
-/// Upper bounds in seconds, dense where round trips between regions lie. One of them is the threshold of etcd's alert, so that shorter
-/// round trips do not fire it.
+/// The bucket bounds in seconds, dense in the range of round trips between regions. One bound equals the threshold of
+/// etcd's alert, so that shorter round trips do not trigger the alert.
 const ROUND_TRIPS: [f64; 20] = [
     0.000_2, 0.000_5, 0.001, 0.002, 0.005, 0.01, 0.02, 0.03, 0.04, 0.06, 0.08, 0.1, 0.125, 0.15, 0.2, 0.25, 0.3, 0.4,
     0.5, 1.0,
@@ -23,7 +23,7 @@ pub(super) enum Drop {
     Full,
     /// There is no connection.
     Disconnected,
-    /// The frame is longer than any frame may be.
+    /// The frame exceeds the maximum frame size.
     TooLong,
 }
 
@@ -97,7 +97,7 @@ impl Metrics {
             sent: counter(
                 registry,
                 "synod_peer_sent_bytes_total",
-                "Bytes handed to QUIC for the peer, compressed where that pays, with frame headers and parity for lossy links.",
+                "Bytes handed to QUIC for the peer, after compression, including frame headers and parity for lossy links.",
                 &["peer", "class"],
             )?,
             received: counter(
@@ -109,7 +109,7 @@ impl Metrics {
             restored: counter(
                 registry,
                 "synod_peer_restored_bytes_total",
-                "Bytes from the peer that were lost on the way and restored from parity.",
+                "Bytes from the peer that were lost in transit and restored from parity.",
                 &["peer"],
             )?,
             saved: counter(
@@ -133,7 +133,7 @@ impl Metrics {
             rejections: counter(
                 registry,
                 "synod_peer_rejections_total",
-                "Connections refused, by this node or to it.",
+                "Peer connections rejected, by this node or by the peer.",
                 &["reason"],
             )?,
             decode_errors: counter(
@@ -175,7 +175,7 @@ impl Metrics {
         self.expiry.with_label_values(&[certificate]).set(at);
     }
 
-    /// Removes the gauges of a node that is no peer any more. Its counters stay.
+    /// Removes the gauges of a former peer. Its counters are kept.
     pub(super) fn forget(&self, peer: NodeId) {
         let peer = peer.0.to_string();
         // The series may not exist.

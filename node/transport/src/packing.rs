@@ -1,8 +1,8 @@
-//! Compression of frames between regions, where bytes are slow and cost money.
+//! Compresses frames between regions, where bandwidth is limited and costs money.
 //!
-//! Frames that are written together become one packed frame. All packed frames of a stream are parts of one DEFLATE stream, so a value
-//! similar to earlier ones takes few bytes, even if it is sent alone. If little is saved, the next frames are sent uncompressed, and later
-//! compression is tried again.
+//! Frames that are written together become one packed frame. All packed frames of a stream belong to one DEFLATE
+//! stream, so a value that resembles earlier ones needs few bytes, even if it is sent alone. If compression saves
+//! little, it is paused for a while and then tried again.
 
 use std::time::Duration;
 
@@ -12,21 +12,22 @@ use flate2::{Compress, Compression, Decompress, FlushCompress, FlushDecompress};
 /// Frames on paths with a shorter round trip are not compressed.
 pub(super) const FAR: Duration = Duration::from_millis(5);
 
-/// Fewer bytes than this are not worth compressing, and more would block the thread for too long.
+/// The size range that is compressed. Less is not worth compressing, and more would block the thread for too long.
 const PLAIN_MIN: usize = 256;
 const PLAIN_MAX: usize = 2 << 20;
-/// The maximum length of the result for incompressible data.
+/// The maximum size of the compressed output, which incompressible data may reach.
 pub(super) const PACKED_MAX: usize = PLAIN_MAX + PLAIN_MAX / 8;
 
-/// After a trial that saved too little, this number of bytes is sent uncompressed; more after each further one.
+/// The number of bytes that are sent uncompressed after compression saved too little. It doubles after each further
+/// failure, up to the maximum.
 const REST_MIN: usize = 64 << 10;
 const REST_MAX: usize = 4 << 20;
 
-/// The sender's side of one stream.
+/// The compressor of one stream.
 #[derive(Debug)]
 pub struct Packer {
     stream: Compress,
-    /// Number of uncompressed bytes until the next trial, and the number after the last one.
+    /// The number of bytes left until compression is tried again, and the length of the current pause.
     resting: usize,
     rest: usize,
 }
@@ -42,8 +43,8 @@ impl Default for Packer {
 }
 
 impl Packer {
-    /// Compresses frames before they are written, if that seems useful. The result must be written, because the receiver needs the
-    /// complete stream.
+    /// Compresses frames, or returns `None` if that is unlikely to help. The caller must send the result, because the
+    /// receiver needs the complete DEFLATE stream.
     pub fn pack(&mut self, pieces: &[Bytes]) -> Option<Vec<u8>> {
         let plain: usize = pieces.iter().map(Bytes::len).sum();
         if self.resting > 0 || !(PLAIN_MIN..=PLAIN_MAX).contains(&plain) {
@@ -59,7 +60,7 @@ impl Packer {
             };
             self.append(piece, &mut packed, flush);
         }
-        // It must save at least an eighth.
+        // Pause unless compression saved at least an eighth.
         self.rest = if packed.len() <= plain - plain / 8 {
             0
         } else {
@@ -75,7 +76,7 @@ impl Packer {
             let taken = (self.stream.total_in() - begun) as usize;
             let status = self.stream.compress_vec(&piece[taken..], packed, flush);
             status.expect("the stream is never ended");
-            // If room is left in the output, the compressor has no more data.
+            // If the output buffer is not full, the compressor has no more data.
             if packed.len() < packed.capacity() {
                 return;
             }
@@ -84,7 +85,7 @@ impl Packer {
     }
 }
 
-/// The receiver's side of one stream.
+/// The decompressor of one stream.
 #[derive(Debug)]
 pub(super) struct Unpacker(Decompress);
 
@@ -95,7 +96,7 @@ impl Default for Unpacker {
 }
 
 impl Unpacker {
-    /// The uncompressed data; `None` if they are invalid.
+    /// Decompresses a packed frame. Returns `None` if the data is invalid or too large.
     pub(super) fn unpack(&mut self, packed: &[u8]) -> Option<Vec<u8>> {
         let begun = self.0.total_in();
         let mut plain = Vec::with_capacity((packed.len() * 4).clamp(4 << 10, PLAIN_MAX + 1));
@@ -122,7 +123,7 @@ mod tests {
 
     use super::*;
 
-    /// Random bytes.
+    /// Returns pseudo-random bytes.
     fn noise(length: usize, seed: u64) -> Bytes {
         let mut state = seed | 1;
         let next = |_| {
@@ -138,7 +139,7 @@ mod tests {
         #![proptest_config(ProptestConfig::with_cases(100))]
 
         #[test]
-        fn whatever_is_packed_comes_back(writes in vec(vec((0..70_000usize, any::<bool>(), any::<u64>()), 1..5), 1..12)) {
+        fn packed_data_round_trips(writes in vec(vec((0..70_000usize, any::<bool>(), any::<u64>()), 1..5), 1..12)) {
             let (mut packer, mut unpacker) = (Packer::default(), Unpacker::default());
             for write in writes {
                 let piece = |(length, plain, seed): (usize, bool, u64)| match plain {
@@ -153,19 +154,19 @@ mod tests {
         }
 
         #[test]
-        fn foreign_bytes_never_unpack_to_more_than_a_sender_packs(bytes in vec(any::<u8>(), 0..4000)) {
+        fn arbitrary_input_never_unpacks_beyond_the_limit(bytes in vec(any::<u8>(), 0..4000)) {
             let plain = Unpacker::default().unpack(&bytes);
             prop_assert!(plain.is_none_or(|plain| plain.len() <= PLAIN_MAX));
         }
     }
 
     #[test]
-    fn a_value_like_an_earlier_one_takes_a_tenth() {
+    fn a_repeated_value_compresses_to_a_tenth() {
         let mut packer = Packer::default();
         let value = [noise(1000, 1)];
         let first = packer.pack(&value).expect("the first is tried");
         assert!(first.len() >= 1000);
-        // It saved nothing, so the next ones are not compressed.
+        // Compression saved nothing, so it is paused.
         let rested = (0..100).take_while(|_| packer.pack(&value).is_none()).count();
         assert_eq!(rested, REST_MIN.div_ceil(1000));
         let again = packer.pack(&value).expect("still worth it");
@@ -173,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bomb_does_not_unpack() {
+    fn a_decompression_bomb_is_rejected() {
         let mut stream = Compress::new(Compression::fast(), false);
         let mut bomb = Vec::with_capacity(1 << 20);
         let plain = vec![0; 64 << 20];

@@ -1,18 +1,50 @@
 //! Reads certificates and keys from PEM files.
-//!
-//! Errors are the end of a sentence that begins with the file's name.
 
 use std::sync::Arc;
 
 use rustls::RootCertStore;
 use rustls::crypto::CryptoProvider;
-use rustls::server::WebPkiClientVerifier;
+use rustls::server::{VerifierBuilderError, WebPkiClientVerifier};
 use rustls_pki_types::pem::{Error, PemObject};
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 use x509_parser::certificate::X509Certificate;
+use x509_parser::error::X509Error;
+use x509_parser::nom;
 use x509_parser::prelude::FromDer;
 
-/// The cryptography provider for TLS.
+/// Why the content of a PEM file cannot be used. The caller adds the file's name to the message.
+#[derive(Debug, thiserror::Error)]
+pub enum PemError {
+    /// The file is not valid PEM.
+    #[error(transparent)]
+    Malformed(#[from] Error),
+    /// The file contains no item of the expected kind.
+    #[error("it holds no PEM {0}")]
+    NotFound(String),
+    /// The private key is encrypted.
+    #[error(
+        "the key is protected by a passphrase, which is not supported; remove it with `openssl pkey -in FILE -out NEW`"
+    )]
+    EncryptedKey,
+    /// A certificate is not valid X.509.
+    #[error("the certificate cannot be parsed: {0}")]
+    InvalidCertificate(nom::Err<X509Error>),
+    /// A certificate cannot be used as a trust anchor.
+    #[error(transparent)]
+    InvalidCa(rustls::Error),
+    /// No verifier can be built from the CA certificates.
+    #[error(transparent)]
+    Verifier(VerifierBuilderError),
+}
+
+// TEMPORARY
+impl From<PemError> for String {
+    fn from(error: PemError) -> String {
+        error.to_string()
+    }
+}
+
+/// Returns the cryptography provider for TLS.
 pub fn provider() -> Arc<CryptoProvider> {
     #[expect(
         deprecated,
@@ -21,46 +53,45 @@ pub fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }
 
-/// All certificates of a file; there is at least one. `what` names the expected content for errors.
-pub fn certificates(what: &str, pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, String> {
+/// Parses all certificates of a file, which must contain at least one. `what` names the expected content in errors.
+pub fn certificates(what: &str, pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, PemError> {
     let certificates = CertificateDer::pem_slice_iter(pem).collect::<Result<Vec<_>, _>>();
-    match certificates.map_err(|error| error.to_string())? {
-        empty if empty.is_empty() => Err(format!("it holds no PEM {what}")),
+    match certificates? {
+        empty if empty.is_empty() => Err(PemError::NotFound(what.to_owned())),
         certificates => Ok(certificates),
     }
 }
 
-/// The private key of a file.
-pub fn private_key(pem: &[u8]) -> Result<PrivateKeyDer<'static>, String> {
+/// Parses the private key of a file.
+pub fn private_key(pem: &[u8]) -> Result<PrivateKeyDer<'static>, PemError> {
     PrivateKeyDer::from_pem_slice(pem).map_err(|error| {
         let text = String::from_utf8_lossy(pem);
-        // Newer files have this in the label, older ones in a header.
+        // PKCS #8 files have this word in the label, and older formats have it in a header.
         if text.contains("ENCRYPTED") {
-            return "the key is protected by a passphrase, which a node cannot type; `openssl pkey -in FILE -out NEW` removes it".to_owned();
+            return PemError::EncryptedKey;
         }
         match error {
-            Error::NoItemsFound => "it holds no PEM private key".to_owned(),
-            other => other.to_string(),
+            Error::NoItemsFound => PemError::NotFound("private key".to_owned()),
+            other => other.into(),
         }
     })
 }
 
-/// The expiry of a certificate, in seconds since 1970.
-pub fn end(certificate: &CertificateDer<'_>) -> Result<i64, String> {
-    let (_, certificate) =
-        X509Certificate::from_der(certificate).map_err(|error| format!("the certificate does not parse: {error}"))?;
+/// Returns the expiry of a certificate as a Unix timestamp.
+pub fn expiry(certificate: &CertificateDer<'_>) -> Result<i64, PemError> {
+    let (_, certificate) = X509Certificate::from_der(certificate).map_err(PemError::InvalidCertificate)?;
     Ok(certificate.validity().not_after.timestamp())
 }
 
-/// The expiry of a certificate's authority: the latest of all authorities that match, because one may have been renewed with its old key.
-/// If none matches, the latest of all. There is at least one.
+/// Returns the expiry of the CA that issued `chain`. A CA may have been renewed with the same key, so the latest
+/// matching CA certificate counts. If none matches, the latest of all counts. `cas` must not be empty.
 pub(crate) fn authority_end(
-    authorities: &[CertificateDer<'static>],
+    cas: &[CertificateDer<'static>],
     chain: &[CertificateDer<'static>],
-) -> Result<i64, String> {
+) -> Result<i64, PemError> {
     let (mut own, mut any) = (None, i64::MIN);
-    for authority in authorities {
-        let end = end(authority)?;
+    for authority in cas {
+        let end = expiry(authority)?;
         any = any.max(end);
         if vouches(authority, chain) {
             own = own.max(Some(end));
@@ -69,7 +100,7 @@ pub(crate) fn authority_end(
     Ok(own.unwrap_or(any))
 }
 
-/// Whether a node's chain of certificates leads to this authority.
+/// Returns whether a node's certificate chain leads to this CA.
 fn vouches(authority: &CertificateDer<'static>, chain: &[CertificateDer<'static>]) -> bool {
     let Some((leaf, between)) = chain.split_first() else {
         return false;
@@ -77,16 +108,16 @@ fn vouches(authority: &CertificateDer<'static>, chain: &[CertificateDer<'static>
     let roots = roots(std::slice::from_ref(authority)).map(Arc::new);
     let verifier = roots.and_then(|roots| {
         let builder = WebPkiClientVerifier::builder_with_provider(roots, provider());
-        builder.build().map_err(|error| error.to_string())
+        builder.build().map_err(PemError::Verifier)
     });
     verifier.is_ok_and(|verifier| verifier.verify_client_cert(leaf, between, UnixTime::now()).is_ok())
 }
 
-/// The trusted authorities.
-pub fn roots(authorities: &[CertificateDer<'static>]) -> Result<RootCertStore, String> {
+/// Builds a trust store from CA certificates.
+pub fn roots(cas: &[CertificateDer<'static>]) -> Result<RootCertStore, PemError> {
     let mut roots = RootCertStore::empty();
-    for authority in authorities {
-        roots.add(authority.clone()).map_err(|error| error.to_string())?;
+    for authority in cas {
+        roots.add(authority.clone()).map_err(PemError::InvalidCa)?;
     }
     Ok(roots)
 }
@@ -100,23 +131,27 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_with_a_passphrase_is_called_that() {
+    fn an_encrypted_key_is_reported_as_such() {
         let keys = [
             "-----BEGIN ENCRYPTED PRIVATE KEY-----\nMIHjME4GCSqGSIb3DQEFDTBB\n-----END ENCRYPTED PRIVATE KEY-----\n",
             "-----BEGIN EC PRIVATE KEY-----\nProc-Type: 4,ENCRYPTED\nDEK-Info: AES-256-CBC,00\n\nMIHj\n-----END EC PRIVATE KEY-----\n",
         ];
         for key in keys {
             let reason = private_key(key.as_bytes()).expect_err("it needs a passphrase");
-            assert!(reason.contains("passphrase"), "{reason}");
+            assert!(matches!(reason, PemError::EncryptedKey), "{reason}");
         }
-        assert_eq!(private_key(b"").expect_err("nothing"), "it holds no PEM private key");
         assert_eq!(
-            certificates("certificate", b"x").expect_err("nothing"),
+            private_key(b"").expect_err("nothing").to_string(),
+            "it holds no PEM private key"
+        );
+        assert_eq!(
+            certificates("certificate", b"x").expect_err("nothing").to_string(),
             "it holds no PEM certificate"
         );
     }
 
-    /// An authority with this name and key, or a certificate issued by it, valid until the first of January of `year`.
+    /// Returns a CA certificate with this name and key or, if `by` is set, a certificate issued by that CA. It expires
+    /// on 1 January of `year`.
     fn made(name: &str, key: &KeyPair, year: i32, by: Option<(&str, &KeyPair)>) -> CertificateDer<'static> {
         let authority = |name: &str| {
             let mut params = CertificateParams::default();
@@ -138,12 +173,12 @@ mod tests {
     }
 
     #[test]
-    fn an_authority_ends_when_the_one_does_that_has_issued_the_certificate() {
+    fn the_ca_expiry_is_that_of_the_issuing_ca() {
         let key = || KeyPair::generate().expect("a key");
         let (old, new, own) = (key(), key(), key());
         let chain = [made("node", &own, 2090, Some(("c", &new)))];
-        let year = |year| end(&made("c", &old, year, None)).expect("an end");
-        // Both have the same name, like the authorities of one cluster.
+        let year = |year| expiry(&made("c", &old, year, None)).expect("an end");
+        // Both CAs have the same name, as successive CAs of one cluster do.
         let expired = made("c", &old, 2021, None);
         let (good, longest) = (made("c", &new, 2095, None), made("c", &old, 2099, None));
         for others in [
@@ -153,11 +188,11 @@ mod tests {
             vec![made("c", &new, 2021, None)],
         ] {
             let all = [others, vec![good.clone()]].concat();
-            assert_eq!(authority_end(&all, &chain), Ok(year(2095)));
+            assert_eq!(authority_end(&all, &chain).ok(), Some(year(2095)));
         }
         assert_eq!(
-            authority_end(&[expired, longest], &chain),
-            Ok(year(2099)),
+            authority_end(&[expired, longest], &chain).ok(),
+            Some(year(2099)),
             "none has issued it"
         );
     }

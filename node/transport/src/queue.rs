@@ -31,7 +31,8 @@ struct State {
     frames: VecDeque<Frame>,
     bytes: usize,
     phase: Phase,
-    /// The queue was full: no frame is accepted until it is empty, so that repeated frames keep their order.
+    /// Set when the queue overflows. No frame is accepted until the queue is empty, so that resent frames keep their
+    /// order.
     overrun: bool,
     writer_sleeps: bool,
 }
@@ -55,7 +56,8 @@ impl Queue {
         }
     }
 
-    /// Appends a frame if there is room for it. An empty queue has room for any frame, or a large one would never be sent.
+    /// Appends a frame if it fits. An empty queue accepts any frame, because a large frame could otherwise never be
+    /// sent.
     pub(super) fn push(&self, frame: impl Into<Frame>) -> Push {
         let frame = frame.into();
         let mut state = self.lock();
@@ -78,12 +80,12 @@ impl Queue {
         Push::Queued
     }
 
-    /// Accepts frames, because there is a connection.
+    /// Starts accepting frames, once there is a connection.
     pub(super) fn open(&self) {
         self.lock().phase = Phase::Open;
     }
 
-    /// Accepts no more frames; [`Queue::drain`] ends once the queue is empty.
+    /// Stops accepting frames. [`FrameQueue::drain`] returns false once the queue is empty.
     pub(super) fn finish(&self) {
         let mut state = self.lock();
         if state.phase == Phase::Open {
@@ -93,14 +95,14 @@ impl Queue {
         self.ready.notify_one();
     }
 
-    /// Accepts no more frames and drops the queued ones; returns their number.
+    /// Stops accepting frames, drops the queued ones, and returns their number.
     pub(super) fn close(&self) -> usize {
         let dropped = std::mem::take(&mut *self.lock());
         self.ready.notify_one();
         dropped.frames.len()
     }
 
-    /// Whether the queue was full, and has room again.
+    /// Returns true once after an overflow, when the queue is empty again.
     pub(super) fn recovers(&self) -> bool {
         let mut state = self.lock();
         state.frames.is_empty() && std::mem::take(&mut state.overrun)
@@ -128,7 +130,7 @@ impl Queue {
                 state.writer_sleeps = true;
             }
             self.ready.notified().await;
-            // Several logs may speak at the same moment: their frames share packets.
+            // Several logs may send at the same moment. Yield, so that their frames can share packets.
             tokio::task::yield_now().await;
         }
     }
@@ -162,7 +164,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_frame_above_the_bound_goes_alone() {
+    async fn an_empty_queue_accepts_an_oversized_frame() {
         let queue = queue();
         assert_eq!(queue.push(Bytes::from_static(b"12345678901")), Push::Queued);
         assert_eq!(queue.push(Bytes::from_static(b"1")), Push::Full);
@@ -186,7 +188,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_closed_queue_takes_and_gives_nothing() {
+    async fn a_closed_queue_accepts_and_returns_no_frames() {
         let queue = queue();
         assert_eq!(queue.push(Bytes::from_static(b"1")), Push::Queued);
         assert_eq!(queue.close(), 1);
@@ -197,7 +199,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_finishing_queue_gives_what_it_has() {
+    async fn a_draining_queue_returns_its_remaining_frames() {
         let queue = queue();
         assert_eq!(queue.push(Bytes::from_static(b"1")), Push::Queued);
         queue.finish();

@@ -33,19 +33,19 @@ const INITIAL_CUBIC_WINDOW: u64 = 2 << 20;
 const PARITY_BUFFER: usize = 1 << 20;
 /// The kernel's buffers: with the default of 208 KiB, bursts lose thousands of packets a second.
 const SOCKET_BUFFER: usize = 4 << 20;
-/// Upper bound of MTU discovery, for networks with jumbo frames. Never above 6500: with segmentation offload, ten segments then pass
-/// 64 KiB and sends fail silently.
+/// The upper bound of MTU discovery, for networks with jumbo frames. It must stay below 6500: with segmentation
+/// offload, ten larger segments would exceed 64 KiB, and sends would fail silently.
 const MTU_UPPER_BOUND: u16 = 6000;
-/// The assumed round trip before the first measurement. It determines when a lost first datagram is sent again: so a
-/// peer that starts while it is being dialled is reached within a second.
+/// The assumed round trip before the first measurement. It determines when a lost first datagram is retransmitted, so
+/// that a peer that starts while it is being dialled is reached within a second.
 const INITIAL_RTT: Duration = Duration::from_millis(100);
 
-/// A packet is lost if one that is so many packets later has arrived: the receiver drops it then, because it could be a duplicate. QUIC's
-/// default of three would take every jitter for loss.
+/// A packet counts as lost once a packet with a number this much higher has arrived. Beyond that distance, the receiver
+/// would drop it as a possible duplicate anyway. QUIC's default of three would mistake any jitter for loss.
 const OVERTAKEN_BY: u32 = 129;
 
-/// How well a path keeps the order of packets. Before [`OVERTAKEN_BY`], loss is told by time, as TCP's RACK does (RFC 8985). The time is
-/// fixed for a connection, so a link dials again when it finds that its path mixes packets.
+/// Whether a path reorders packets. Below [`PACKET_THRESHOLD`], loss is detected by time, as in TCP's RACK (RFC 8985).
+/// The time threshold is fixed per connection, so a link reconnects when it detects reordering.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Order {
     Kept,
@@ -53,7 +53,7 @@ pub(super) enum Order {
 }
 
 impl Order {
-    /// The order that a connection's control has seen.
+    /// Returns the ordering that a connection's congestion controller has observed.
     pub(super) fn seen_by(control: Box<dyn Controller>) -> Order {
         if is_disordered(control) {
             Order::Mixed
@@ -62,7 +62,8 @@ impl Order {
         }
     }
 
-    /// Round trips after which a packet that was overtaken is lost. A longer time delays the repetition of really lost ones.
+    /// Returns the number of round trips after which an overtaken packet counts as lost. A higher value delays the
+    /// retransmission of packets that are really lost.
     fn lost_after(self) -> f32 {
         match self {
             Order::Kept => 9.0 / 8.0,
@@ -71,9 +72,9 @@ impl Order {
     }
 }
 
-/// Close codes, so that the other side can name the reason.
+/// The node is shutting down. Close codes let the other side report why a connection was closed.
 pub(super) const CLOSE_SHUTDOWN: VarInt = VarInt::from_u32(0);
-/// The peer was refused; the reason text says why.
+/// The peer was rejected, and the reason text says why.
 pub(super) const CLOSE_REFUSED: VarInt = VarInt::from_u32(1);
 /// The peer sent invalid bytes.
 pub(super) const CLOSE_GARBAGE: VarInt = VarInt::from_u32(2);
@@ -90,20 +91,20 @@ pub(super) fn endpoint(settings: &TransportSettings) -> Result<Endpoint, Transpo
     let mut config = EndpointConfig::default();
     config
         .max_udp_payload_size(MTU_UPPER_BOUND)
-        .expect("the bound is a size that QUIC knows");
+        .expect("the bound is a valid UDP payload size");
     Endpoint::new(config, Some(server), socket, Arc::new(TokioRuntime)).map_err(|source| TransportError::Listen {
         address: settings.listen,
         source,
     })
 }
 
-/// The certificates for dialling; [`for_path`] adds the rest.
+/// Returns the TLS part of the configuration for dialling. [`with_transport_config`] adds the rest.
 pub(super) fn client_config(credentials: &Credentials) -> Result<ClientConfig, TransportError> {
     let crypto: QuicClientConfig = credentials.client(super::tls::ALPN)?;
     Ok(ClientConfig::new(Arc::new(crypto)))
 }
 
-/// `config` for a path with this order.
+/// Adds the transport settings for a path with this packet ordering to `config`.
 pub(super) fn for_path(mut config: ClientConfig, settings: &TransportSettings, order: Order) -> ClientConfig {
     let mut transport = transport_config(settings.idle_timeout, settings.congestion, order);
     // Only the dialler sends keep-alives. If both did, a path that is cut in one direction would look alive to the
@@ -113,7 +114,7 @@ pub(super) fn for_path(mut config: ClientConfig, settings: &TransportSettings, o
     config
 }
 
-/// The configuration for accepting.
+/// Returns the configuration for accepting connections.
 pub(super) fn server_config(
     settings: &TransportSettings,
     credentials: &Credentials,
@@ -125,13 +126,13 @@ pub(super) fn server_config(
         settings.congestion,
         Order::Kept,
     )));
-    // Handshakes in flight, from any host that can reach the port.
+    // Limit the pending handshakes, which any host that can reach the port can start.
     config.max_incoming(256);
     Ok(config)
 }
 
 fn transport_config(idle_timeout: Duration, congestion: Congestion, order: Order) -> quinn::TransportConfig {
-    let idle = IdleTimeout::try_from(idle_timeout).expect("settings bound the idle time-out to ten minutes");
+    let idle = IdleTimeout::try_from(idle_timeout).expect("settings bound the idle timeout to ten minutes");
     let control: Arc<dyn ControllerFactory + Send + Sync> = match congestion {
         Congestion::Rate => Arc::new(RateConfig {
             initial_window: INITIAL_WINDOW,
@@ -146,7 +147,8 @@ fn transport_config(idle_timeout: Duration, congestion: Congestion, order: Order
     mtu.upper_bound(MTU_UPPER_BOUND);
     let mut acks = AckFrequencyConfig::default();
     acks.ack_eliciting_threshold(VarInt::from_u32(UNACKNOWLEDGED));
-    // Only with 1 is a late packet acknowledged at once. Otherwise its acknowledgement may wait until it counts as lost.
+    // Only a threshold of 1 makes the peer acknowledge a late packet immediately. Otherwise the acknowledgement could
+    // be delayed until the packet counts as lost.
     acks.reordering_threshold(VarInt::from_u32(1));
 
     let mut config = quinn::TransportConfig::default();
@@ -184,7 +186,7 @@ fn bind(address: SocketAddr) -> io::Result<UdpSocket> {
             receive,
             send,
             wanted = SOCKET_BUFFER,
-            "the kernel gives the peer socket smaller buffers than wanted; raise net.core.rmem_max and wmem_max"
+            "peer socket buffers are smaller than requested; raise net.core.rmem_max and wmem_max"
         );
     }
     socket.set_nonblocking(true)?;

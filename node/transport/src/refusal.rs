@@ -1,4 +1,4 @@
-//! Reasons for refused connections, and the limit of their log lines.
+//! The reasons for rejected connections, and a rate limit for logging them.
 
 use std::{
     collections::BTreeMap,
@@ -18,11 +18,11 @@ mod alert {
     pub(super) const ALL: std::ops::Range<u64> = 0x100..0x200;
 }
 
-/// Why a connection was refused, by this node or by the peer.
+/// Why a connection was rejected, by this node or by the peer.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Rejection {
-    /// The certificate was not issued by a trusted authority.
-    #[error("its certificate comes from an authority this node does not trust ({0})")]
+    /// The certificate was not issued by a trusted CA.
+    #[error("its certificate was issued by a CA that this node does not trust ({0})")]
     UnknownCa(String),
     /// The certificate is no longer, or not yet, valid.
     #[error("its certificate is not valid at this time ({0})")]
@@ -30,8 +30,8 @@ pub enum Rejection {
     /// The peer's certificate is missing or invalid.
     #[error("its certificate cannot be accepted ({0})")]
     BadCertificate(String),
-    /// The peer is another node than expected, or names another node than its certificate.
-    #[error("it is another node than expected: {0}")]
+    /// The peer is not the expected node, or claims a different node id than its certificate has.
+    #[error("it is not the expected node: {0}")]
     WrongIdentity(String),
     /// The peer belongs to another cluster.
     #[error("it belongs to another cluster: {0}")]
@@ -39,10 +39,10 @@ pub enum Rejection {
     /// The peer has no wire version in common with this node.
     #[error("{0}")]
     WireVersion(String),
-    /// The peer has refused this node for another reason.
-    #[error("the peer refuses this node: {0}")]
+    /// The peer has rejected this node for another reason.
+    #[error("the peer rejected this node: {0}")]
     RefusedByPeer(String),
-    /// The handshake failed in another way.
+    /// The handshake failed for another reason.
     #[error("the handshake failed: {0}")]
     Handshake(String),
 }
@@ -60,7 +60,7 @@ impl Rejection {
         "handshake",
     ];
 
-    /// The value of the label `reason` in `synod_peer_rejections_total`.
+    /// Returns the value of the label `reason` in `synod_peer_rejections_total`.
     pub const fn reason(&self) -> &'static str {
         match self {
             Rejection::UnknownCa(_) => "unknown_ca",
@@ -74,7 +74,7 @@ impl Rejection {
         }
     }
 
-    /// Converts the error of a connection to a refusal; `None` if the network or the peer is down.
+    /// Converts a connection error to a rejection. Returns `None` if the network or the peer is merely down.
     pub fn from_connection(error: &ConnectionError) -> Option<Self> {
         match error {
             ConnectionError::TransportError(error) => {
@@ -82,7 +82,7 @@ impl Rejection {
                 Some(match code {
                     alert::UNKNOWN_CA | alert::DECRYPT_ERROR => Self::UnknownCa(text),
                     alert::CERTIFICATE_EXPIRED => Self::Expired(text),
-                    // For a valid certificate of the own authority, this is the only possible error.
+                    // A name mismatch is the only possible error for a valid certificate from the trusted CA.
                     alert::BAD_CERTIFICATE if text.contains("not valid for name") => Self::WrongIdentity(text),
                     alert::BAD_CERTIFICATE | alert::CERTIFICATE_REQUIRED => Self::BadCertificate(text),
                     _ => Self::Handshake(error.to_string()),
@@ -100,9 +100,9 @@ impl Rejection {
     }
 }
 
-/// Logs the first of many equal lines at once, and later ones at growing intervals.
+/// Rate-limits repeated log lines: the first is logged immediately, and later ones at growing intervals.
 ///
-/// Keys are few (reasons and known peers); other hosts cannot add any.
+/// The number of keys is small (reasons and known peers), and other hosts cannot add any.
 #[derive(Debug, Default)]
 pub(super) struct Repeats {
     seen: Mutex<BTreeMap<String, Repeat>>,
@@ -119,7 +119,8 @@ impl Repeats {
     const FIRST: Duration = Duration::from_secs(1);
     const LONGEST: Duration = Duration::from_secs(60);
 
-    /// Whether to log now: `Some(number of lines suppressed since the last)`, or `None` to stay silent.
+    /// Returns the number of lines suppressed since the last one if this line should be logged, or `None` if it should
+    /// be suppressed.
     pub(super) fn admit(&self, key: &str, now: Instant) -> Option<u64> {
         let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
         let Some(repeat) = seen.get_mut(key) else {
@@ -137,7 +138,7 @@ impl Repeats {
             repeat.suppressed += 1;
             return None;
         }
-        // After a long pause the next one is logged at once.
+        // After a long quiet period, start again with the shortest interval.
         let quiet = now.duration_since(repeat.next) > Self::LONGEST;
         repeat.pause = if quiet {
             Self::FIRST

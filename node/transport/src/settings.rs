@@ -5,7 +5,7 @@ use std::{net::SocketAddr, time::Duration};
 use quorum::NodeId;
 
 use super::{
-    Credentials, Identity, TransportError,
+    Credentials, Identity, InvalidSettingError, TransportError,
     frames::MAX_FRAME,
     wire::{self, Versions},
 };
@@ -46,9 +46,9 @@ pub struct TransportSettings {
     pub identity: Identity,
     /// A random number for this process. After a restart, peers detect the new one and dial again at once.
     pub incarnation: u64,
-    /// The cluster's number on the wire. Nodes refuse peers with another one, even if name and authority are equal.
+    /// The cluster id on the wire. Nodes reject peers with a different id, even if the cluster name and the CA match.
     pub cluster_id: u64,
-    /// Certificate, key and authority.
+    /// The certificate, key and CA certificates.
     pub credentials: Credentials,
     /// The other nodes. An entry for this node itself is ignored.
     pub peers: Vec<PeerAddress>,
@@ -58,7 +58,8 @@ pub struct TransportSettings {
     pub replication: QueueLimits,
     /// The limits of a peer's bulk queue.
     pub bulk: QueueLimits,
-    /// Whether only [calls](super::call()) are accepted, so that other nodes do not take this process for a running member.
+    /// Whether only [calls](super::call()) are accepted, so that other nodes do not mistake this process for a running
+    /// member.
     pub calls_only: bool,
     /// The longest frame, in bytes of payload, that is sent or accepted.
     pub max_frame: usize,
@@ -68,17 +69,18 @@ pub struct TransportSettings {
     pub idle_timeout: Duration,
     /// Interval of keep-alives by the dialler. Well below a third of `idle_timeout`.
     pub keep_alive: Duration,
-    /// The shortest pause before dialling again; it doubles with every failure.
+    /// The minimum backoff before dialling again. The backoff doubles with every failure.
     pub backoff_min: Duration,
-    /// The longest pause before dialling again.
+    /// The maximum backoff before dialling again.
     pub backoff_max: Duration,
     /// The supported wire versions: those of this build, except in tests.
     pub speaks: Versions,
 }
 
 impl TransportSettings {
-    /// Settings with the usual limits: 4 Ki frames or 8 MiB of control, 64 Ki or 64 MiB of replication, 4 Ki or 64 MiB
-    /// of bulk frames per peer, frames of up to 16 MiB, dead after 5 s of silence, dialling every 50 ms to 2 s.
+    /// Returns settings with the default limits. Per peer, the control queue holds 4 Ki frames or 8 MiB, the
+    /// replication queue 64 Ki frames or 64 MiB, and the bulk queue 4 Ki frames or 64 MiB. Frames have up to 16 MiB,
+    /// the idle timeout is 5 s, and the backoff is 50 ms to 2 s.
     pub fn new(
         listen: SocketAddr,
         identity: Identity,
@@ -129,32 +131,20 @@ impl TransportSettings {
         })
     }
 
-    /// Checks the ranges and reports the first fault in a sentence.
+    /// Validates the settings, and returns the first error.
     pub(super) fn check(&self) -> Result<(), TransportError> {
-        let fault = |text: String| Err(TransportError::Settings(text));
+        let invalid = |error| Err(TransportError::Settings(error));
         if self.max_frame == 0 || self.max_frame > MAX_FRAME {
-            return fault(format!(
-                "the longest peer frame must be 1 to {} bytes, not {}",
-                MAX_FRAME, self.max_frame
-            ));
+            return invalid(InvalidSettingError::MaxFrame(self.max_frame));
         }
         if self.keep_alive.is_zero() || self.keep_alive * 3 > self.idle_timeout {
-            return fault(format!(
-                "peer keep-alive {:?} must be above zero and at most a third of the idle time-out {:?}",
-                self.keep_alive, self.idle_timeout
-            ));
+            return invalid(InvalidSettingError::KeepAlive(self.keep_alive, self.idle_timeout));
         }
         if self.idle_timeout > Duration::from_secs(600) {
-            return fault(format!(
-                "peer idle time-out {:?} is above ten minutes",
-                self.idle_timeout
-            ));
+            return invalid(InvalidSettingError::IdleTimeout(self.idle_timeout));
         }
         if self.backoff_min.is_zero() || self.backoff_min > self.backoff_max {
-            return fault(format!(
-                "the shortest pause between dials {:?} must be above zero and at most the longest {:?}",
-                self.backoff_min, self.backoff_max
-            ));
+            return invalid(InvalidSettingError::Backoff(self.backoff_min, self.backoff_max));
         }
         for (name, limits) in [
             ("control", self.control),
@@ -162,13 +152,13 @@ impl TransportSettings {
             ("bulk", self.bulk),
         ] {
             if limits.frames == 0 || limits.bytes == 0 {
-                return fault(format!("the {name} queue must hold at least one frame and one byte"));
+                return invalid(InvalidSettingError::QueueLimits(name));
             }
         }
         let mut seen = std::collections::BTreeSet::new();
         for peer in &self.peers {
             if !seen.insert(peer.node) {
-                return fault(format!("peer {} is listed twice", peer.node.0));
+                return invalid(InvalidSettingError::DuplicatePeer(peer.node));
             }
         }
         Ok(())

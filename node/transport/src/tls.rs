@@ -1,7 +1,7 @@
-//! Mutual TLS: credentials from PEM files, and the rustls configurations made of them.
+//! Mutual TLS: loads credentials from PEM files and builds rustls configurations from them.
 //!
-//! TLS 1.3 only, one authority for both directions, the `ring` provider, no session resumption: certificates are
-//! checked for every connection, so a replaced authority takes effect at the next dial.
+//! The transport uses TLS 1.3 only, the same CA for both directions, and the `ring` provider. There is no session
+//! resumption, so certificates are verified for every connection, and a replaced CA takes effect at the next dial.
 
 use std::{
     path::{Path, PathBuf},
@@ -12,13 +12,13 @@ use quinn::crypto::rustls::{QuicClientConfig, QuicServerConfig};
 use rustls::{RootCertStore, client::Resumption, server::WebPkiClientVerifier};
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 
-use super::pem::{self, provider};
-use super::{Identity, TransportError};
+use super::pem::{self, PemError, provider};
+use super::{CredentialsError, Identity, TransportError};
 
-/// The application protocol of both ends; with another one the handshake fails.
+/// The ALPN protocol of peer connections. The handshake fails with any unknown protocol.
 pub(super) const ALPN: &[u8] = b"synod-peer";
 
-/// A node's certificate chain and key, and the authority it trusts for its peers.
+/// A node's certificate chain and key, and the CA certificates that it trusts for its peers.
 #[derive(Debug)]
 pub struct Credentials {
     authorities: Vec<CertificateDer<'static>>,
@@ -37,12 +37,10 @@ impl Clone for Credentials {
 }
 
 impl Credentials {
-    /// Loads credentials from PEM files: one or more authorities, the node's chain (its own certificate first), its
-    /// key. An error names the file and its fault.
+    /// Loads credentials from PEM files: one or more CA certificates, the node's chain (its own certificate first), and
+    /// its key.
     pub fn load(ca: &Path, certificate: &Path, key: &Path) -> Result<Self, TransportError> {
-        let file = |what: &'static str, path: &Path| {
-            std::fs::read(path).map_err(|error| unusable(what, path)(error.to_string()))
-        };
+        let file = |what: &'static str, path: &Path| std::fs::read(path).map_err(unusable(what, path));
         Self::read(
             (ca, &file("CA certificate", ca)?),
             (certificate, &file("certificate", certificate)?),
@@ -50,7 +48,7 @@ impl Credentials {
         )
     }
 
-    /// Credentials from the contents of the files, each with its name for errors.
+    /// Parses credentials from file contents. The paths are used only in errors.
     pub fn read(ca: (&Path, &[u8]), certificate: (&Path, &[u8]), key: (&Path, &[u8])) -> Result<Self, TransportError> {
         Ok(Self {
             authorities: certificates("CA certificate", ca.0, ca.1)?,
@@ -59,24 +57,24 @@ impl Credentials {
         })
     }
 
-    /// The identity the node's own certificate carries.
+    /// Returns the identity in the node's own certificate.
     pub fn identity(&self) -> Result<Identity, TransportError> {
-        Identity::from_certificate(self.leaf()).map_err(TransportError::Tls)
+        Identity::from_certificate(self.leaf()).map_err(tls)
     }
 
-    /// The expiry of the node's certificate and its authority, in seconds since 1970. Other authorities may have expired: while a cluster
-    /// moves from one to the next, both are trusted.
+    /// Returns the expiry of the node's certificate and of the CA that issued it. Other trusted CAs are ignored and may
+    /// have expired, because both the old and the new CA are trusted during a rotation.
     pub fn expiry(&self) -> Result<Expiry, TransportError> {
-        let ca = pem::authority_end(&self.authorities, &self.chain).map_err(TransportError::Tls)?;
-        let node = pem::end(self.leaf()).map_err(TransportError::Tls)?;
+        let ca = pem::authority_end(&self.authorities, &self.chain).map_err(tls)?;
+        let node = pem::expiry(self.leaf()).map_err(tls)?;
         Ok(Expiry { node, ca })
     }
 
-    /// The configuration for accepting peers: their certificate is required.
+    /// Returns the configuration for accepting peers, which must present a certificate.
     pub(super) fn server(&self) -> Result<QuicServerConfig, TransportError> {
         let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(self.roots()?), provider())
             .build()
-            .map_err(|error| TransportError::Tls(error.to_string()))?;
+            .map_err(|error| tls(PemError::Verifier(error)))?;
         let mut config = rustls::ServerConfig::builder_with_provider(provider())
             .with_protocol_versions(&[&rustls::version::TLS13])
             .map_err(tls)?
@@ -85,10 +83,10 @@ impl Credentials {
             .map_err(tls)?;
         config.alpn_protocols = vec![ALPN.to_vec(), super::call::ALPN.to_vec()];
         config.send_tls13_tickets = 0;
-        QuicServerConfig::try_from(config).map_err(|error| TransportError::Tls(error.to_string()))
+        QuicServerConfig::try_from(config).map_err(tls)
     }
 
-    /// The configuration for dialling peers: their certificate must contain the dialled name.
+    /// Returns the configuration for dialling peers, whose certificate must contain the dialled name.
     pub(super) fn client(&self, protocol: &[u8]) -> Result<QuicClientConfig, TransportError> {
         let mut config = rustls::ClientConfig::builder_with_provider(provider())
             .with_protocol_versions(&[&rustls::version::TLS13])
@@ -98,34 +96,40 @@ impl Credentials {
             .map_err(tls)?;
         config.alpn_protocols = vec![protocol.to_vec()];
         config.resumption = Resumption::disabled();
-        QuicClientConfig::try_from(config).map_err(|error| TransportError::Tls(error.to_string()))
+        QuicClientConfig::try_from(config).map_err(tls)
     }
 
     fn leaf(&self) -> &CertificateDer<'static> {
-        self.chain.first().expect("`certificates` refuses a file without any")
+        self.chain
+            .first()
+            .expect("`certificates` rejects a file without certificates")
     }
 
     fn roots(&self) -> Result<RootCertStore, TransportError> {
-        pem::roots(&self.authorities).map_err(TransportError::Tls)
+        pem::roots(&self.authorities).map_err(tls)
     }
 }
 
-/// Expiry of certificates, in seconds since 1970.
+/// When a node's certificates expire, as Unix timestamps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Expiry {
     /// The node's own certificate.
     pub node: i64,
-    /// The authority that has issued it.
+    /// The certificate of the CA that issued it.
     pub ca: i64,
 }
 
-fn tls(error: rustls::Error) -> TransportError {
-    TransportError::Tls(error.to_string())
+fn tls(error: impl Into<CredentialsError>) -> TransportError {
+    TransportError::Tls(error.into())
 }
 
-fn unusable(what: &'static str, path: &Path) -> impl FnOnce(String) -> TransportError {
+fn unusable<E: Into<CredentialsError>>(what: &'static str, path: &Path) -> impl FnOnce(E) -> TransportError {
     let path = PathBuf::from(path);
-    move |reason| TransportError::Pem { what, path, reason }
+    move |reason| TransportError::Pem {
+        what,
+        path,
+        reason: reason.into(),
+    }
 }
 
 fn certificates(what: &'static str, path: &Path, pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, TransportError> {

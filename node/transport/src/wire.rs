@@ -1,13 +1,14 @@
-//! The first bytes of a stream: the sender, the purpose and the wire versions. [Frames](super::frames) follow.
+//! The hello that starts every stream: the sender, the stream's purpose and the supported wire versions.
+//! [Frames](super::frames) follow.
 //!
 //! ```text
 //! hello  = magic "SYND" | oldest u16 | kind u8 | more u8 | cluster id u64 | from node u64 | incarnation u64 | crc32c u32
 //! ```
 //!
-//! All numbers are little-endian. A node supports the wire versions from `oldest` to `oldest + more`, and two nodes use the newest common one,
-//! so that a cluster can be upgraded one node at a time. Magic and `oldest` keep their place in every future version:
-//! so a reader can always report a version that is too new. TLS protects the bytes on the network; the checksum also
-//! detects faults in memory and code up to the decoder.
+//! All numbers are little-endian. A node supports the wire versions from `oldest` to `oldest + more`, and two nodes use
+//! the newest common one, so that a cluster can be upgraded one node at a time. The magic bytes and `oldest` keep their
+//! position in every future version, so a reader can always report a version that is too new. TLS protects the bytes on
+//! the network, and the checksum also detects corruption in memory or by bugs before the decoder.
 
 use std::fmt;
 
@@ -18,25 +19,32 @@ use super::Class;
 
 /// First bytes of every stream.
 pub const MAGIC: [u8; 4] = *b"SYND";
-/// The wire versions of this build. Version 5 added the extent of the receiver's disk, without which a node of this build does not vote (A10);
-/// version 6 questions to the leader about leases (K2); version 7 relayed messages (N6); version 8 packed frames; version 9 keyspaces;
-/// version 10 the roll call, and restores into a keyspace.
+/// The wire versions that this build supports.
+///
+/// | version | added |
+/// |---|---|
+/// | 5 | the watermark of the receiver's disk, without which a node of this build does not vote (A10) |
+/// | 6 | lease requests to the leader (K2) |
+/// | 7 | relayed messages (N6) |
+/// | 8 | packed frames |
+/// | 9 | keyspaces |
+/// | 10 | vote status, and restores into a keyspace |
 pub const VERSIONS: Versions = Versions { oldest: 5, newest: 10 };
 /// The first version with relayed messages.
 pub const RELAYS_SINCE: u16 = 7;
 /// The first version with packed frames.
 pub(super) const PACKS_SINCE: u16 = 8;
-/// The first version of builds that know keyspaces.
+/// The first version with keyspaces.
 pub const KEYSPACES_SINCE: u16 = 9;
-/// The first version of builds that restore a backup through the log.
+/// The first version that can restore a backup through the log.
 pub const COPIES_SINCE: u16 = 10;
-/// The first version of builds that know leaves of absence.
+/// The first version with maintenance permits.
 pub const LEAVES_SINCE: u16 = 10;
-/// The first version of builds that know limits of writes.
+/// The first version with write limits.
 pub const LIMITS_SINCE: u16 = 10;
-/// The first version of builds that read files of values.
+/// The first version that can read value log files.
 pub const VALUE_FILES_SINCE: u16 = 10;
-/// The first version whose builds can read a keyspace at every node.
+/// The first version with local reads on every node of a keyspace.
 pub const READS_EVERYWHERE_SINCE: u16 = 10;
 /// Length of a hello in bytes.
 pub const HELLO_LEN: usize = 36;
@@ -70,16 +78,16 @@ pub enum WireError {
         /// The checksum of the received bytes.
         computed: u32,
     },
-    /// The frame is longer than any frame may be.
+    /// The frame exceeds the maximum frame size.
     #[error("a frame of {length} bytes is above the limit of {limit}")]
     Length {
-        /// The length the header announces.
+        /// The length in the frame's header.
         length: usize,
-        /// The longest allowed.
+        /// The maximum length.
         limit: usize,
     },
     /// The packed data are invalid.
-    #[error("a packed frame holds no whole frames")]
+    #[error("a packed frame does not decompress to complete frames")]
     Packing,
     /// The stream ended in the middle of a frame.
     #[error("the stream ended {0} bytes into a frame")]
@@ -90,7 +98,7 @@ impl WireError {
     /// All values of the label `reason`.
     pub const REASONS: [&'static str; 7] = ["magic", "version", "kind", "checksum", "length", "packing", "truncated"];
 
-    /// The value of the label `reason` in `synod_peer_decode_errors_total`.
+    /// Returns the value of the label `reason` in `synod_peer_decode_errors_total`.
     pub const fn reason(&self) -> &'static str {
         match self {
             WireError::Magic(_) => "magic",
@@ -104,17 +112,17 @@ impl WireError {
     }
 }
 
-/// The wire versions of a node, without gaps.
+/// The contiguous range of wire versions that a node supports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Versions {
-    /// The first of them; at least 1.
+    /// The oldest supported version, which is at least 1.
     pub oldest: u16,
-    /// The last of them; at most 255 more.
+    /// The newest supported version, which is at most 255 above the oldest.
     pub newest: u16,
 }
 
 impl Versions {
-    /// The newest common version.
+    /// Returns the newest version that both ranges contain.
     #[must_use]
     pub fn shared_with(self, other: Versions) -> Option<u16> {
         let newest = self.newest.min(other.newest);
@@ -132,7 +140,7 @@ impl fmt::Display for Versions {
     }
 }
 
-/// What the operator should do about the other version.
+/// Returns the next step for an administrator after a version mismatch.
 fn version_advice(theirs: Versions, ours: Versions) -> &'static str {
     if theirs.oldest > ours.newest {
         "upgrade this node"
@@ -155,18 +163,18 @@ pub enum Kind {
 pub struct Hello {
     /// The purpose of the stream.
     pub kind: Kind,
-    /// The cluster's number.
+    /// The cluster id.
     pub cluster_id: u64,
     /// The sender.
     pub from: NodeId,
-    /// The random number of the sender's process.
+    /// A random number that identifies the sender's process.
     pub incarnation: u64,
     /// The sender's wire versions.
     pub speaks: Versions,
 }
 
 impl Hello {
-    /// The hello's bytes.
+    /// Encodes the hello.
     pub fn encode(&self) -> [u8; HELLO_LEN] {
         let kind = match self.kind {
             Kind::Frames(class) => class.index() as u8,
@@ -186,8 +194,8 @@ impl Hello {
         bytes
     }
 
-    /// Decodes a hello for a node with the versions `ours`; returns it with the common version. Magic and versions are
-    /// checked first, because only they have a fixed place in all versions.
+    /// Decodes a hello for a node that supports the versions `ours`, and returns it with the negotiated version. The
+    /// magic bytes and the versions are checked first, because only they have a fixed position in all versions.
     pub fn decode(bytes: &[u8; HELLO_LEN], ours: Versions) -> Result<(Self, u16), WireError> {
         let mut rest = &bytes[..];
         let mut magic = [0; 4];
@@ -285,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn two_nodes_talk_in_the_newest_version_that_both_speak() {
+    fn two_nodes_negotiate_the_newest_common_version() {
         for (theirs, ours, talked) in [
             (spoken(1, 1), spoken(1, 1), 1),
             (spoken(1, 1), spoken(1, 3), 1),
@@ -317,9 +325,9 @@ mod tests {
         }
     }
 
-    /// The same bytes as from builds before versions were negotiated, for compatibility.
+    /// For compatibility, these bytes must equal those of builds that did not negotiate versions.
     #[test]
-    fn a_node_that_speaks_one_version_says_hello_as_ever() {
+    fn a_hello_with_one_version_keeps_the_original_format() {
         let bytes = hello_of(spoken(1, 1));
         assert_eq!(bytes[..8], *b"SYND\x01\x00\xff\x00");
     }

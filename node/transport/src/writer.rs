@@ -1,4 +1,4 @@
-//! Writes the frames that wait for a peer: one task for each class.
+//! Writes the queued frames for a peer, with one task per class.
 
 use std::{sync::Arc, time::Duration};
 
@@ -18,12 +18,12 @@ use super::{
 /// Approximate size of one write to a stream.
 const WRITE_BYTES: usize = 256 << 10;
 
-/// Writes one class's queue to its stream: all waiting frames in a few large pieces.
+/// Writes one class's queue to its stream, combining all queued frames into a few large chunks.
 pub(super) async fn write(link: Arc<Link>, class: Class, mut stream: SendStream, connection: Connection, packs: bool) {
     let queue = &link.queues[class.index()];
     let mut batch = Vec::new();
     let mut encoder = Encoder::default();
-    let (mut way, mut packer) = (Duration::MAX, None);
+    let (mut min_rtt, mut packer) = (Duration::MAX, None);
     let mut cover = Cover::new(connection.clone(), class, link.metrics.clone(), HELLO_LEN as u64);
     loop {
         tokio::select! {
@@ -35,17 +35,17 @@ pub(super) async fn write(link: Arc<Link>, class: Class, mut stream: SendStream,
             }
         }
         batch.drain(..).for_each(|frame| encoder.push(frame));
-        // The shortest round trip is that of the network; longer ones include busy machines.
-        if way >= FAR {
-            way = connection.stats().path.min_rtt;
+        // Use the minimum round trip, which reflects the network. Longer samples include delays on busy machines.
+        if min_rtt >= FAR {
+            min_rtt = connection.stats().path.min_rtt;
         }
-        if packs && way >= FAR {
+        if packs && min_rtt >= FAR {
             let saved = encoder.pack(packer.get_or_insert_with(Packer::default));
             link.metrics.saved.inc_by(saved as u64);
         }
         let pieces = encoder.pieces();
         let bytes: usize = pieces.iter().map(Bytes::len).sum();
-        cover.writing(pieces);
+        cover.before_write(pieces);
         if stream.write_all_chunks(pieces).await.is_err() {
             // Either the connection has ended, or the peer has stopped this stream, and the connection is useless without it.
             connection.close(CLOSE_GARBAGE, b"a stream was stopped");

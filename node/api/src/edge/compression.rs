@@ -1,4 +1,4 @@
-//! Compressed answers for clients that send compressed requests, as in etcd.
+//! Compresses responses for clients that send compressed requests, as etcd does.
 //!
 //! Long messages are compressed on another thread, so that other calls of the connection do not wait.
 
@@ -18,21 +18,21 @@ use tonic::body::Body;
 const ENCODING: HeaderName = HeaderName::from_static("grpc-encoding");
 const GZIP: HeaderValue = HeaderValue::from_static("gzip");
 
-/// Whether the message is compressed, and its length.
+/// The length of gRPC's message prefix: a compression flag and the message length.
 const PREFIX: usize = 5;
-/// Shorter messages hardly shrink.
+/// Messages below this size are not compressed, because they would hardly shrink.
 const SHORT: usize = 256;
-/// Longer ones are compressed on a blocking thread.
+/// Messages of at least this size are compressed on a blocking thread.
 const LONG: usize = 16 << 10;
-/// Longer ones are sent uncompressed, because a message is compressed as a whole and stays in memory until then.
+/// Messages above this size are not compressed, because compression buffers the whole message in memory.
 const LONGEST: usize = 8 << 20;
 
-/// Whether a request is compressed.
+/// Returns whether the headers announce gzip-compressed messages.
 pub(crate) fn is_used(headers: &HeaderMap) -> bool {
     headers.get(ENCODING) == Some(&GZIP)
 }
 
-/// Compresses the messages of an answer; an answer without messages is an error, and stays as it is.
+/// Compresses the messages of a response. An error response has no messages and is returned unchanged.
 pub(crate) fn compress(mut answer: http::Response<Body>) -> http::Response<Body> {
     if answer.headers().contains_key(Status::GRPC_STATUS) {
         return answer;
@@ -48,18 +48,18 @@ pub(crate) fn compress(mut answer: http::Response<Body>) -> http::Response<Body>
     })
 }
 
-/// An answer whose messages are compressed one by one.
+/// A response body that compresses each message separately.
 struct Compressed {
     plain: Body,
-    /// Received and not yet sent.
+    /// Bytes read from the inner body and not yet sent.
     come: BytesMut,
-    /// Remaining bytes of a message that is sent uncompressed.
+    /// The number of bytes left of the current message, if that message is sent uncompressed.
     passing: usize,
     work: Option<JoinHandle<Bytes>>,
 }
 
 impl Compressed {
-    /// The next bytes to send, or the start of a compression.
+    /// Returns the next bytes to send, or `None` if more input is needed or a compression task was started.
     fn next(&mut self) -> Option<Bytes> {
         if self.passing == 0 {
             let [_, length @ ..] = *self.come.first_chunk::<PREFIX>()?;
@@ -93,7 +93,7 @@ impl hyper::body::Body for Compressed {
                 let done = ready!(Pin::new(work).poll(cx));
                 self.work = None;
                 let done =
-                    done.map_err(|error| Status::internal(format!("synod: the answer was not compressed: {error}")));
+                    done.map_err(|error| Status::internal(format!("synod: failed to compress the response: {error}")));
                 return Poll::Ready(Some(done.map(Frame::data)));
             }
             if let Some(data) = self.next() {
@@ -113,7 +113,7 @@ impl hyper::body::Body for Compressed {
     }
 }
 
-/// A message with its prefix, compressed if that makes it shorter.
+/// Compresses a prefixed message. Returns the original if compression does not make it shorter.
 fn shorter(message: Bytes) -> Bytes {
     let mut encoder = GzEncoder::new(vec![0; PREFIX], Compression::fast());
     let written = encoder.write_all(&message[PREFIX..]).and_then(|()| encoder.finish());
@@ -121,7 +121,7 @@ fn shorter(message: Bytes) -> Bytes {
     if compressed.len() >= message.len() {
         return message;
     }
-    let length = u32::try_from(compressed.len() - PREFIX).expect("it is shorter than the message");
+    let length = u32::try_from(compressed.len() - PREFIX).expect("the compressed message is shorter than the original");
     compressed[0] = 1;
     compressed[1..PREFIX].copy_from_slice(&length.to_be_bytes());
     compressed.into()
@@ -136,7 +136,7 @@ mod tests {
 
     use super::*;
 
-    /// A message with this number of repetitive bytes.
+    /// Returns a prefixed message of `length` compressible bytes.
     fn message(length: usize) -> Vec<u8> {
         let text = (0..length).map(|at| (at % 251 % 7) as u8);
         let prefix = u32::try_from(length).expect("short").to_be_bytes();
@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn messages_arrive_whole_however_they_are_cut() {
+    async fn messages_round_trip_with_any_chunk_size() {
         let lengths = [0, 10, 1000, SHORT, LONG, 100_000, 3, LONGEST + 1, 5000];
         let plain = lengths.map(message).concat();
         for cut in [900, 70_000, usize::MAX] {
@@ -162,13 +162,15 @@ mod tests {
                 let (prefix, after) = rest.split_first_chunk::<PREFIX>().expect("another message");
                 let (text, after) =
                     after.split_at(u32::from_be_bytes([prefix[1], prefix[2], prefix[3], prefix[4]]) as usize);
-                let mut told = Vec::new();
+                let mut decoded = Vec::new();
                 if prefix[0] == 1 {
-                    GzDecoder::new(text).read_to_end(&mut told).expect("it was compressed");
+                    GzDecoder::new(text)
+                        .read_to_end(&mut decoded)
+                        .expect("it was compressed");
                 } else {
-                    told.extend_from_slice(text);
+                    decoded.extend_from_slice(text);
                 }
-                assert!(told == message(length)[PREFIX..], "{length} bytes, cut at {cut}");
+                assert!(decoded == message(length)[PREFIX..], "{length} bytes, cut at {cut}");
                 rest = after;
             }
             assert!(rest.is_empty());

@@ -1,12 +1,12 @@
-//! One client's connection with all its requests, as one task.
+//! Runs a client's HTTP/2 connection and all of its requests in a single task.
 //!
-//! Requests that were chosen in one slot are answered together, and here they leave together: the task is woken once,
-//! finishes them all, and writes their responses in one go. With a task for each request, as HTTP servers usually have
-//! it, each answer costs a wake-up and a system call of its own, which is most of what a small write costs.
+//! Requests that were chosen in the same slot complete together. The task wakes once, finishes all of them, and sends
+//! their responses in one write. With one task per request, as in most HTTP servers, each response would cost its own
+//! wake-up and system call, which is most of the cost of a small write.
 //!
-//! The price is that the requests of one connection share one thread. So long tasks run on other threads.
+//! The drawback is that all requests of a connection share one thread, so long-running work must move to other threads.
 //!
-//! Ordinary calls of KV do not come here: they take the [fast path](super::fast_path).
+//! Ordinary KV calls bypass this module and take the [fast path](super::fast_path).
 
 use std::convert::Infallible;
 use std::pin::Pin;
@@ -28,17 +28,19 @@ use super::http2::Responding;
 
 const STREAM_WINDOW: u32 = 1 << 20;
 const CONNECTION_WINDOW: u32 = 8 << 20;
-/// Requests in flight on one connection; a proxy or a load generator may send everything through one.
+/// The maximum number of concurrent requests on a connection. The limit is high because a proxy or a load generator may
+/// use a single connection.
 pub(crate) const MAX_STREAMS: u32 = 16 << 10;
-/// Maximum number of requests that a client may cancel before the node has begun them; more count as an attack.
+/// The maximum number of requests that a client may cancel before they start. More are treated as a rapid reset attack.
 pub(crate) const MAX_RESET_STREAMS: usize = 1024;
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(30);
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Bytes of all headers of one request. A longer list refuses the request, and only one of several times the length ends the connection.
+/// The maximum total size of a request's headers. A larger request is rejected, and one that is several times larger
+/// closes the connection.
 pub(crate) const MAX_HEADERS: usize = 128 << 10;
 
-/// What answers the requests of a connection.
+/// A service that handles the requests of an HTTP/2 connection.
 pub(crate) trait Responds:
     Service<http::Request<Incoming>, Response = http::Response<Body>, Error = Infallible, Future = Responding>
 {
@@ -51,12 +53,12 @@ impl<C> Responds for C where
 
 type Http<S, C> = http2::Connection<TokioIo<S>, C, Arrivals>;
 
-/// A connection and its requests.
+/// An HTTP/2 connection served by hyper, with its in-flight requests.
 pub(crate) struct Connection<S, C: Responds> {
     http: Pin<Box<Http<S, C>>>,
     arrivals: Arrivals,
     requests: FuturesUnordered<Request>,
-    /// Tells others how many there are.
+    /// The number of in-flight requests, shared with the fast path.
     count: Arc<AtomicUsize>,
 }
 
@@ -86,10 +88,10 @@ where
         }
     }
 
-    /// Serves until the client hangs up, or until `stop` resolves and the requests in flight are done.
+    /// Serves until the client disconnects, or until `stop` resolves and all in-flight requests have completed.
     ///
     /// # Errors
-    /// The connection broke, or the client does not speak HTTP/2.
+    /// Fails if the connection breaks or the client violates HTTP/2.
     pub(crate) async fn serve(mut self, stop: impl Future<Output = ()>) -> hyper::Result<()> {
         tokio::select! {
             biased;
@@ -108,7 +110,7 @@ where
 {
     type Output = hyper::Result<()>;
 
-    /// Writes finished answers, then reads new requests and begins them.
+    /// Writes completed responses, then reads and starts new requests.
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         loop {
             while let Poll::Ready(Some(())) = self.requests.poll_next_unpin(cx) {}
@@ -127,13 +129,13 @@ where
 
 type Request = Pin<Box<dyn Future<Output = ()> + Send>>;
 
-/// Requests that the connection has read and not begun.
+/// An executor that queues the requests that hyper has read, so that the connection's own task can run them.
 #[derive(Clone, Default)]
 struct Arrivals(Arc<Mutex<Vec<Request>>>);
 
 impl Arrivals {
     fn take(&self) -> Vec<Request> {
-        // A list whose holder panicked is still a list.
+        // The vector stays valid if another thread panicked while holding the lock.
         std::mem::take(&mut *self.0.lock().unwrap_or_else(PoisonError::into_inner))
     }
 }

@@ -1,4 +1,4 @@
-//! From a request's path to the service that it names.
+//! Routes a request to the gRPC service that its path names.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -26,29 +26,29 @@ use crate::services::client_url::Called;
 use crate::services::holding::Held;
 use crate::services::open_stream::{needs_leader, says_it_needs_leader};
 
-/// The library accepts messages that are larger than the largest request by this number of bytes. So a request that is
-/// slightly too large gets etcd's error, not the library's.
+/// How far tonic's message limit exceeds the maximum request size. With this margin, a request that is slightly too
+/// large gets etcd's error instead of tonic's.
 const OVERHEAD: usize = 512 << 10;
 
-/// Maximum size of a message where no other limit is set: the library's default.
+/// tonic's default message limit, which applies to the services that set no other.
 const OTHERS: usize = 4 << 20;
 
-/// Bytes of the longest message that any service reads.
+/// Returns the size of the largest message that any service accepts.
 pub(crate) fn longest(limits: Limits) -> usize {
     (limits.max_request_bytes + OVERHEAD).max(OTHERS)
 }
 
-/// Chooses the service by the first part of the path. Some comparisons cost less than a general router.
+/// Selects the gRPC service by the path prefix. A few string comparisons are cheaper than a general-purpose router.
 #[derive(Clone)]
 pub(crate) struct Dispatch {
     pub(super) api: Api,
     open: Services<Api>,
-    /// The services while users are switched on.
+    /// The services that are used while authentication is enabled.
     guarded: Services<Guard>,
     auth: AuthServer<Guard>,
 }
 
-/// All services for which a user may lack the right.
+/// All services that are subject to permission checks.
 #[derive(Clone)]
 struct Services<A> {
     /// The handler behind `kv`, for the fast path.
@@ -63,7 +63,7 @@ struct Services<A> {
 }
 
 impl Dispatch {
-    /// The memory limit for incomplete requests.
+    /// Returns the memory budget for partially received requests.
     pub(crate) fn intake(&self) -> &Arc<Intake> {
         &self.api.inner.intake
     }
@@ -81,7 +81,7 @@ impl Dispatch {
 
 impl<A: Kv + Lease + Cluster + Maintenance + Watch + Lock + Election + Clone> Services<A> {
     fn new(api: A, largest: usize) -> Services<A> {
-        // Requests may be compressed; `compression` compresses the answers.
+        // tonic decompresses requests. Responses are compressed by the `compression` module.
         let handler = Arc::new(api.clone());
         Services {
             kv: KvServer::from_arc(handler.clone())
@@ -133,7 +133,7 @@ impl<A: Kv + Lease + Cluster + Maintenance + Watch + Lock + Election + Clone> Se
 }
 
 impl Dispatch {
-    /// Answers one call, wherever it came from.
+    /// Handles a gRPC call from a client connection or from the JSON gateway.
     pub(crate) fn call<B>(&self, mut request: http::Request<B>) -> BoxFuture<http::Response<Body>, Infallible>
     where
         B: tonic::codegen::Body<Data: Send, Error: Into<StdError> + Send> + Send + 'static,
@@ -165,7 +165,7 @@ impl Dispatch {
         }
     }
 
-    /// Answers a call of KV whose message was read already.
+    /// Handles a KV call whose message the fast path has already decoded.
     pub(crate) fn answer_kv(&self, request: Request<Message>) -> Replying {
         let Some(held) = self.api.hold("/etcdserverpb.KV/", needs_leader(request.metadata())) else {
             return self.answer_kv_now(request);

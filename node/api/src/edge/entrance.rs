@@ -1,8 +1,8 @@
-//! Which keyspace serves a request.
+//! Selects the keyspace that serves a request.
 //!
-//! A client names a keyspace by the port, by the name in its TLS handshake, or by the host in each request. The first two tie the
-//! connection to one keyspace, because the client's certificate was checked for that one. A request is served if all that it names is the
-//! same keyspace, and refused otherwise.
+//! A client selects a keyspace by the port, by the server name in its TLS handshake, or by the host of each request.
+//! The first two bind the whole connection to one keyspace, because the client's certificate was verified for that
+//! keyspace. A request is rejected unless all of these select the same keyspace.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,50 +10,50 @@ use std::time::Duration;
 use settings::keyspace::DEFAULT;
 use tokio::time::{Instant, sleep};
 
-use crate::Served;
-use crate::listen::http::is_address;
-use crate::listen::tls::Handshake;
-use crate::listen::{Host, Refusal, before};
+use super::refusal::Refusal;
+use super::served::Served;
+use crate::context::Handshake;
+use crate::context::host::{Host, before, is_address};
 
-/// For how long a connection waits for a keyspace that its node is opening, and the interval of its looks.
+/// How long a connection waits for a keyspace that the node is still opening, and how often it checks.
 const OPENING: Duration = Duration::from_secs(10);
 const NAP: Duration = Duration::from_millis(20);
 
-/// What a node knows of the keyspaces beside `default`.
+/// Looks up the keyspaces other than `default` on this node.
 pub trait Names: Send + Sync {
-    /// `listen.domain`.
+    /// Returns the setting `listen.domain`.
     fn domain(&self) -> Option<&str>;
 
-    /// The keyspace that has this port of the node for itself.
+    /// Returns the keyspace that `port` is dedicated to, if any.
     fn at_port(&self, port: u16) -> Option<&str>;
 
-    /// Whether clients could name such a keyspace at this node, by host name or by port.
+    /// Returns whether clients can address the keyspace on this node, by host name or by port.
     fn has_address(&self, _name: &str) -> bool {
         self.domain().is_some()
     }
 
-    /// Whether this node has heard of such a keyspace, be it served or not.
+    /// Returns whether this node knows the keyspace, even if it does not serve it.
     fn has(&self, name: &str) -> bool;
 
-    /// Whether this node is up to date, and has heard of no such keyspace.
+    /// Returns whether the keyspace certainly does not exist: this node is up to date and does not know it.
     fn lacks(&self, name: &str) -> bool;
 
-    /// Whether a [word](Host::words) is the host name of a node.
+    /// Returns whether a [word](Host::words) of a host is the host name of a node.
     fn is_node(&self, word: &str) -> bool;
 
-    /// The services of a keyspace, if this node serves it.
+    /// Returns the services of a keyspace, if this node serves it.
     fn served(&self, name: &str) -> Option<Arc<Served>>;
 
-    /// Whether this node has just started, and is still opening a keyspace.
+    /// Returns whether this node has just started and is still opening the keyspace.
     fn is_starting(&self, _name: &str) -> bool {
         false
     }
 
-    /// Why it does not serve a keyspace.
+    /// Returns the reason why this node does not serve the keyspace.
     fn refusal(&self, name: &str) -> Refusal;
 }
 
-/// For a server that has one log.
+/// A resolver for a server that has only the `default` keyspace.
 pub struct OnlyDefault;
 
 impl Names for OnlyDefault {
@@ -86,29 +86,30 @@ impl Names for OnlyDefault {
     }
 }
 
-/// How a connection is tied to its keyspace.
+/// How a connection is bound to its keyspace.
 enum Tie {
-    /// Not at all: each request may name another.
+    /// The connection is not bound, so each request may select a different keyspace.
     None,
-    /// The port is the keyspace's own.
+    /// The port is dedicated to the keyspace.
     Port,
-    /// By this handshake.
+    /// The TLS handshake selected the keyspace.
     Handshake(Handshake),
 }
 
-/// The way by which one connection has come in.
+/// Selects the keyspace for each request of one connection.
 pub(crate) struct Entrance {
     names: Arc<dyn Names>,
-    /// The keyspace of requests that name none.
+    /// The keyspace for requests that do not name one.
     keyspace: String,
     tie: Tie,
 }
 
 impl Entrance {
-    /// For a connection at the port of this keyspace, or else at the common port.
+    /// Creates the selector for a new connection. `port` is the keyspace that the port is dedicated to, or `None` for
+    /// the shared port.
     ///
     /// # Errors
-    /// The handshake was for another keyspace.
+    /// Fails if the TLS handshake was for a different keyspace.
     pub(crate) fn new(
         names: Arc<dyn Names>,
         port: Option<&str>,
@@ -125,7 +126,7 @@ impl Entrance {
         if let Some(named) = entrance.other(handshake.called.iter().map(String::as_bytes))? {
             entrance.keyspace = named;
         }
-        // A file that is named after a node must not let its tenant into `default`.
+        // A keyspace CA file that is named after a node must not give its tenant access to `default`.
         if let Some(tenant) = handshake.tenant.as_ref().filter(|tenant| **tenant != entrance.keyspace) {
             return Err(entrance.names.refusal(tenant));
         }
@@ -135,13 +136,13 @@ impl Entrance {
         Ok(entrance)
     }
 
-    /// The keyspace of requests that name none.
+    /// Returns the keyspace for requests that do not name one.
     pub(crate) fn keyspace(&self) -> &str {
         &self.keyspace
     }
 
-    /// Waits while the starting node opens the keyspace of the connection. gRPC's clients use their other endpoints until this one
-    /// answers, but would not repeat a write that it refuses.
+    /// Waits while a starting node opens the connection's keyspace. Waiting is better than rejecting: gRPC clients use
+    /// their other endpoints until this one responds, but they would not retry a rejected write.
     pub(crate) async fn opened(&self) {
         let end = Instant::now() + OPENING;
         while self.names.is_starting(&self.keyspace) && Instant::now() < end {
@@ -149,15 +150,16 @@ impl Entrance {
         }
     }
 
-    /// The services of a keyspace other than `default`.
+    /// Returns the services of a keyspace other than `default`.
     pub(crate) fn served(&self, name: &str) -> Result<Arc<Served>, Refusal> {
         self.names.served(name).ok_or_else(|| self.names.refusal(name))
     }
 
-    /// The keyspace of a request with these hosts, if it is not [that of the connection](Entrance::keyspace).
+    /// Returns the keyspace that `hosts` select, or `None` if it is [the connection's
+    /// keyspace](KeyspaceSelector::keyspace).
     ///
     /// # Errors
-    /// The request names two keyspaces, or one that this connection is not for.
+    /// Fails if the request names two keyspaces, or if the connection is bound to a different one.
     pub(crate) fn other<'h>(&self, hosts: impl Iterator<Item = &'h [u8]>) -> Result<Option<String>, Refusal> {
         let (mut named, mut hinted) = (None::<String>, None);
         for host in hosts.map(Host::read) {
@@ -165,11 +167,11 @@ impl Entrance {
                 let first = named.get_or_insert_with(|| name.to_owned());
                 if first != name {
                     return Err(Refusal::unclear(&format!(
-                        "this request names two keyspaces, {first} and {name}: give the client endpoints of one only"
+                        "this request names two keyspaces, {first} and {name}: configure the client with the endpoints of only one keyspace"
                     )));
                 }
             }
-            // Go's clients name their first endpoint at all others, also at those that they learn from the list of members.
+            // Go clients send their first endpoint as the host to all endpoints, including those from the member list.
             let is_open = matches!(self.tie, Tie::None) && named.is_none() && self.names.domain().is_some();
             let port = || {
                 host.port()
@@ -181,8 +183,8 @@ impl Entrance {
         let meant = named.as_deref().unwrap_or(&self.keyspace);
         if let Some(hinted) = hinted.filter(|hinted| hinted != meant) {
             return Err(Refusal::misdirected(&format!(
-                "the client's endpoint is one of the keyspace {hinted}, but leads to {meant} here: \
-                 give it only host names of {hinted} (listen.domain), or only its ports (listen.keyspaces)"
+                "the client's endpoint belongs to the keyspace {hinted}, but leads to {meant} on this node: \
+                 configure the client with only host names of {hinted} (listen.domain), or only its ports (listen.keyspaces)"
             )));
         }
         let (own, next) = (&self.keyspace, "connect to the host name or the port of");
@@ -199,22 +201,23 @@ impl Entrance {
         }
     }
 
-    /// The keyspace that one word of a host names.
+    /// Returns the keyspace that one word of a host selects, if any.
     fn meaning<'w>(&self, word: &'w str) -> Option<&'w str> {
         let domain = self.names.domain()?;
         match (before(word, domain), &self.tie) {
             (Some(name), _) if name == DEFAULT || self.names.has(name) => Some(name),
-            // Every other name may lead to a keyspace's port.
+            // On a dedicated port, any other name may be an alias of that port.
             (_, Tie::Port) => None,
             (Some(_), _) if self.names.is_node(word) => Some(DEFAULT),
             (Some(unknown), _) => Some(unknown),
-            // Clients use one connection for all names of the certificate.
+            // Clients reuse one connection for all names in the node's certificate.
             (None, Tie::Handshake(handshake)) if handshake.certifies(word) && !is_address(word) => Some(DEFAULT),
             (None, _) => None,
         }
     }
 
-    /// Whether operators have given this host to the cluster, so that no foreign web page has it.
+    /// Returns whether `host` is a configured name of a keyspace or node. A third-party web page cannot have such a
+    /// host.
     pub(crate) fn is_own(&self, host: &str) -> bool {
         let host = Host::read(host.as_bytes());
         let is_keyspace = |word| {
@@ -229,7 +232,7 @@ impl Entrance {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::listen::authority::mended;
+    use crate::edge::fast_path::authority::mended;
 
     struct Shop;
 
@@ -272,7 +275,7 @@ mod tests {
         }
     }
 
-    /// The keyspace of a request, or the gRPC code of its refusal.
+    /// Returns the keyspace that a request reaches, or the gRPC code of its rejection.
     fn reached(port: Option<&str>, handshake: Option<&Handshake>, hosts: &[&[u8]]) -> String {
         let reached = Entrance::new(Arc::new(Shop), port, handshake).and_then(|entrance| {
             let other = entrance.other(hosts.iter().copied())?;
@@ -285,7 +288,7 @@ mod tests {
     const MISDIRECTED: &str = "FailedPrecondition";
 
     #[test]
-    fn a_host_means_the_same_keyspace_however_it_is_written() {
+    fn every_spelling_of_a_host_selects_the_same_keyspace() {
         for (host, meant) in [
             (&b""[..], DEFAULT),
             (b"10.1.0.1:2379", DEFAULT),
@@ -326,7 +329,7 @@ mod tests {
     }
 
     #[test]
-    fn a_connection_that_is_tied_to_a_keyspace_serves_no_request_for_another() {
+    fn a_connection_that_is_bound_to_a_keyspace_serves_no_request_for_another() {
         let (orders, common) = (Some("orders"), None);
         for (port, called, host, meant) in [
             (orders, None, "10.1.0.1:2479", "orders"),
@@ -365,7 +368,7 @@ mod tests {
     }
 
     #[test]
-    fn an_authority_that_is_named_after_a_node_does_not_open_default() {
+    fn a_keyspace_ca_named_after_a_node_gives_no_access_to_default() {
         let handshake = Handshake {
             tenant: Some("n1".to_owned()),
             ..handshake("n1.synod.example")

@@ -1,6 +1,7 @@
-//! Distinguishes the requests at the port for clients: gRPC calls, and pages.
+//! Separates gRPC calls from plain HTTP requests on the client port.
 //!
-//! Both come over HTTP/2, for `curl https://…/health` speaks that as well. Calls go to [`Dispatch`], pages to their own service.
+//! Both can arrive over HTTP/2, which `curl https://…/health` also uses. gRPC calls go to the [`ServiceRouter`], and
+//! all other requests to the keyspace's HTTP routes.
 
 use std::convert::Infallible;
 use std::future::ready;
@@ -19,12 +20,13 @@ use super::dispatch::Dispatch;
 use super::fast_path::call::{Calls, Message, Reply, Replying};
 use super::fast_path::{Call, Serves};
 use super::intake::{Arrival, larger_than_max};
-use super::serve::Reception;
+use super::served::Reception;
 use super::{compression, reflection};
-use crate::listen::{Guest, Reached, hosts};
-use crate::{CertificateName, deadline};
+use crate::context::host::hosts;
+use crate::context::{CertificateName, Reached};
+use crate::deadline;
 
-/// Serves all that one client sends over HTTP/2.
+/// Handles all requests of one HTTP/2 connection.
 #[derive(Clone)]
 pub(crate) struct Http2Service {
     reception: Reception,
@@ -58,8 +60,7 @@ impl Calls for Http2Service {
             .served(call.host.iter().map(|host| host.as_str().as_bytes()))
         {
             Ok(served) => served,
-            Err(refusal) if matches!(message, Message::Range(_)) => return refuse(refusal.status()),
-            Err(refusal) => return refuse(refusal.status_of_write()),
+            Err(refusal) => return refuse(refusal.into_kv_status(&message)),
         };
         if deadline::is_over(&call.metadata) {
             return refuse(too_late());
@@ -77,26 +78,26 @@ impl Calls for Http2Service {
 
 impl Serves for Http2Service {}
 
-/// The client's deadline has passed, so the request is not executed.
+/// Returns the error for a request whose deadline expired before it could be executed.
 fn too_late() -> Status {
     Status::deadline_exceeded("context deadline exceeded")
 }
 
 impl Http2Service {
-    pub(crate) fn new(reception: Reception, guest: &Guest) -> Http2Service {
+    pub(crate) fn new(reception: Reception, reached: Reached, name: Option<CertificateName>) -> Http2Service {
         Http2Service {
             reception,
-            reached: guest.reached,
-            name: guest.name.clone(),
+            reached,
+            name,
         }
     }
 
-    /// Answers a call that the library has read.
+    /// Handles a gRPC call that hyper has read.
     fn answer(&self, calls: &Dispatch, mut request: http::Request<Incoming>) -> Responding {
         if deadline::is_over(request.headers()) {
             return Responding::refusal(too_late());
         }
-        // Only these services need it, and it costs time.
+        // Inserting an extension costs time, and only these services need the addresses.
         let path = request.uri().path();
         if path.starts_with("/etcdserverpb.Cluster/") || path.starts_with("/etcdserverpb.Auth/") {
             request.extensions_mut().insert(self.reached);
@@ -111,16 +112,16 @@ impl Http2Service {
     }
 }
 
-/// Whether a request is one of gRPC.
+/// Returns whether the request is a gRPC call.
 pub(crate) fn is_call(headers: &HeaderMap) -> bool {
     let kind = headers.get(header::CONTENT_TYPE).map(HeaderValue::as_bytes);
     kind.is_some_and(|kind| kind.starts_with(b"application/grpc"))
 }
 
-/// An answer that is being made.
+/// The future of an HTTP response.
 pub(crate) struct Responding {
     made: BoxFuture<http::Response<Body>, Infallible>,
-    /// Whether its client wants it compressed.
+    /// Whether the response must be compressed.
     compressed: bool,
 }
 
@@ -152,8 +153,8 @@ impl Future for Responding {
     }
 }
 
-/// The library refuses a message that is too large with OUT_OF_RANGE. etcd's clients understand that code as "the revision is
-/// compacted", so it is replaced by etcd's error.
+/// Replaces tonic's OUT_OF_RANGE error for an oversized message with etcd's error, because etcd clients interpret that
+/// code as "the revision is compacted".
 pub(crate) fn as_etcd(headers: &mut HeaderMap) {
     const OUT_OF_RANGE: HeaderValue = HeaderValue::from_static("11");
     const TOO_LARGE: &str = "message length too large";
@@ -170,6 +171,6 @@ pub(crate) fn as_etcd(headers: &mut HeaderMap) {
         .split(|letter: char| !letter.is_ascii_digit())
         .filter(|digits| !digits.is_empty());
     let (size, limit) = (sizes.next().unwrap_or("?"), sizes.next().unwrap_or("?"));
-    // The two headers exist, and a text of ASCII fits into one.
+    // This cannot fail: both headers already exist, and the message is ASCII.
     let _ = larger_than_max(size, limit).add_header(headers);
 }

@@ -1,8 +1,9 @@
-//! A bound for the memory of incoming requests.
+//! Limits the memory used by incoming requests.
 //!
-//! An incomplete message is in memory, clients may send slowly, and none has logged in yet. So the bytes of incomplete messages of all
-//! connections together are limited. A message that does not arrive in one piece waits until there is room for all of it, and must
-//! then arrive within a time limit. A message that arrives in one piece, as most do, needs no room.
+//! A partially received message occupies memory, and its client may be slow and is not authenticated yet. The total
+//! size of such messages is therefore limited across all connections. A message that does not arrive in one chunk first
+//! reserves its full size, and must then arrive within a timeout. Most messages arrive in one chunk and need no
+//! reservation.
 
 use std::fmt::Display;
 use std::pin::Pin;
@@ -18,26 +19,26 @@ use tokio::time::{Sleep, sleep, timeout};
 use tonic::Status;
 use tonic::codegen::StdError;
 
-/// Maximum size of all incomplete messages together.
+/// The maximum total size of all partially received messages.
 const ROOM: usize = 64 << 20;
 
-/// The unit in which they are counted.
+/// The number of bytes that one semaphore permit stands for.
 const UNIT: usize = 1 << 10;
 
-/// Maximum number of messages that wait for room; further ones are refused.
+/// The maximum number of messages that wait for a reservation. Further messages are rejected.
 const WAITING: usize = 2048;
 
-/// Time for which a message may wait for room, and then for its arrival.
+/// How long a message may wait for its reservation, and then how long it may take to arrive.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// gRPC's header of a message: the compression flag, and the length.
+/// The length of gRPC's message prefix: a compression flag and the message length.
 const HEAD: usize = 5;
 
-/// The room for all incomplete messages.
+/// The memory budget for all partially received messages.
 pub(crate) struct Intake {
     room: Arc<Semaphore>,
     places: Semaphore,
-    /// Longer messages are refused by their reader, at their first byte.
+    /// Longer messages need no reservation, because the decoder rejects them as soon as it sees their length.
     longest: usize,
     patience: Duration,
 }
@@ -52,7 +53,7 @@ impl Intake {
         })
     }
 
-    /// Waits until there is room for `bytes` bytes.
+    /// Reserves `bytes` bytes, waiting until they are available.
     async fn enter(&self, bytes: usize) -> Result<OwnedSemaphorePermit, Status> {
         let full = || Status::resource_exhausted("etcdserver: too many requests");
         let units = u32::try_from(bytes.min(ROOM).div_ceil(UNIT)).unwrap_or(u32::MAX);
@@ -64,23 +65,23 @@ impl Intake {
         room.ok().and_then(Result::ok).ok_or_else(full)
     }
 
-    /// Reads a body up to this size. It takes room until the result is dropped.
-    pub(crate) async fn read(&self, body: axum::body::Body, most: usize) -> Result<Whole, Status> {
-        let told = body.size_hint().upper().and_then(|length| usize::try_from(length).ok());
-        let room = self.enter(told.map_or(most, |length| length.min(most))).await?;
+    /// Reads a body of at most `most` bytes. The reservation lasts until the result is dropped.
+    pub(crate) async fn read(&self, body: axum::body::Body, most: usize) -> Result<BufferedBody, Status> {
+        let size_hint = body.size_hint().upper().and_then(|length| usize::try_from(length).ok());
+        let room = self.enter(size_hint.map_or(most, |length| length.min(most))).await?;
         let read = timeout(self.patience, gather(body, most)).await;
-        let bytes = read.map_err(|_elapsed| late(self.patience))??;
-        Ok(Whole { bytes, _room: room })
+        let bytes = read.map_err(|_elapsed| timeout_error(self.patience))??;
+        Ok(BufferedBody { bytes, _room: room })
     }
 
-    /// Maximum length of a message.
+    /// Returns the maximum size of a message.
     pub(crate) fn longest(&self) -> usize {
         self.longest
     }
 }
 
-/// The bytes of a body. One that is too long is also read to its end, but not stored: many clients read no answer before they have sent
-/// everything.
+/// Collects a body. An oversized body is discarded but still read to its end, because many clients do not read the
+/// response until they have sent everything.
 async fn gather(body: axum::body::Body, most: usize) -> Result<Bytes, Status> {
     let mut pieces = body.into_data_stream();
     let (mut whole, mut length) = (BytesMut::new(), 0);
@@ -99,22 +100,24 @@ async fn gather(body: axum::body::Body, most: usize) -> Result<Bytes, Status> {
     Ok(whole.freeze())
 }
 
-/// etcd's error for a message that is far too large.
+/// Returns etcd's error for a message that is far too large.
 pub(crate) fn larger_than_max(length: impl Display, most: impl Display) -> Status {
     Status::resource_exhausted(format!("grpc: received message larger than max ({length} vs. {most})"))
 }
 
-fn late(patience: Duration) -> Status {
-    Status::deadline_exceeded(format!("synod: the request did not arrive whole within {patience:?}"))
+fn timeout_error(patience: Duration) -> Status {
+    Status::deadline_exceeded(format!(
+        "synod: the request was not received completely within {patience:?}"
+    ))
 }
 
-/// A body that was read.
-pub(crate) struct Whole {
+/// A complete request body, together with its reservation.
+pub(crate) struct BufferedBody {
     pub(crate) bytes: Bytes,
     _room: OwnedSemaphorePermit,
 }
 
-/// The body of a call, whose messages take room one after the other.
+/// A gRPC request body that reserves memory for each partially received message.
 pub(crate) struct Arrival<B> {
     body: B,
     intake: Arc<Intake>,
@@ -122,16 +125,16 @@ pub(crate) struct Arrival<B> {
     message: Admission,
 }
 
-/// The state of the message that is arriving.
+/// The reservation state of the message that is being received.
 enum Admission {
-    /// None is incomplete.
+    /// No message is partially received.
     Whole,
-    /// Its first piece has arrived, and waits for room for the whole message.
+    /// The first chunk has arrived and is held back until the whole message's size is reserved.
     Waits(
         Pin<Box<dyn Future<Output = Result<OwnedSemaphorePermit, Status>> + Send>>,
         Frame<Bytes>,
     ),
-    /// It has room, and must be complete by this time.
+    /// The memory is reserved, and the message must be complete before the timer fires.
     Comes {
         end: Pin<Box<Sleep>>,
         _room: OwnedSemaphorePermit,
@@ -160,7 +163,7 @@ impl<B: Body<Data = Bytes, Error: Into<StdError>> + Unpin> Body for Arrival<B> {
             Admission::Waits(room, _) => {
                 let room = ready!(room.as_mut().poll(cx));
                 let Admission::Waits(_, frame) = std::mem::replace(&mut this.message, Admission::Whole) else {
-                    unreachable!("it waited")
+                    unreachable!("the state was matched above")
                 };
                 return Poll::Ready(Some(room.map(|room| {
                     let end = Box::pin(sleep(this.intake.patience));
@@ -171,7 +174,7 @@ impl<B: Body<Data = Bytes, Error: Into<StdError>> + Unpin> Body for Arrival<B> {
             Admission::Comes { end, .. } => {
                 if end.as_mut().poll(cx).is_ready() {
                     this.message = Admission::Whole;
-                    return Poll::Ready(Some(Err(late(this.intake.patience))));
+                    return Poll::Ready(Some(Err(timeout_error(this.intake.patience))));
                 }
             }
         }
@@ -200,18 +203,18 @@ impl<B: Body<Data = Bytes, Error: Into<StdError>> + Unpin> Body for Arrival<B> {
     }
 }
 
-/// The progress of the messages of a call.
+/// Tracks the message boundaries in a gRPC request body.
 #[derive(Default)]
 struct Progress {
     head: [u8; HEAD],
-    /// Bytes of the header so far.
+    /// The number of prefix bytes received so far.
     known: usize,
-    /// Bytes of the message that are missing.
+    /// The number of message bytes that have not arrived yet.
     missing: usize,
 }
 
 impl Progress {
-    /// Records arrived bytes; returns the length of an incomplete message, if there is one.
+    /// Records received bytes. Returns the full length of the last message if that message is incomplete.
     fn take(&mut self, mut data: &[u8]) -> Option<usize> {
         loop {
             if self.known == HEAD {
@@ -265,7 +268,7 @@ mod tests {
         [&[0], &head[..], &vec![7; length]].concat()
     }
 
-    /// These pieces, and then nothing.
+    /// Returns a body that yields `pieces` and then stays pending.
     fn arrival(intake: &Arc<Intake>, pieces: &[&[u8]]) -> Arrival<axum::body::Body> {
         let pieces: Vec<_> = pieces.iter().map(|piece| Bytes::copy_from_slice(piece)).collect();
         let pieces = iter(pieces).map(Ok::<_, std::convert::Infallible>).chain(pending());
@@ -279,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_message_that_has_begun_and_not_ended_is_unfinished() {
+    fn only_a_partially_received_message_is_reported() {
         let two = [message(3), message(0), message(300)].concat();
         for cut in 0..=two.len() {
             let mut progress = Progress::default();
@@ -294,7 +297,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn unfinished_messages_of_all_clients_share_one_room() {
+    async fn partial_messages_of_all_clients_share_one_budget() {
         let intake = intake(4, PATIENCE);
         let large = message(2 * UNIT);
         let (begun, rest) = large.split_at(100);
@@ -305,28 +308,28 @@ mod tests {
         }
         let mut third = arrival(&intake, &[begun, rest]);
         let waits = poll_fn(|cx| Poll::Ready(Pin::new(&mut third).poll_frame(cx).is_pending())).await;
-        assert!(waits, "there is no room for a third");
-        // A complete message needs no room.
+        assert!(waits, "the budget is too small for a third message");
+        // A message that arrives in one chunk needs no reservation.
         let small = message(3 * UNIT);
         assert_eq!(next(&mut arrival(&intake, &[&small])).await.ok(), Some(small.len()));
         assert_eq!(next(&mut first).await.ok(), Some(rest.len()));
         assert_eq!(
             next(&mut third).await.ok(),
             Some(100),
-            "the first is whole and has left"
+            "the first message is complete and has released its reservation"
         );
         drop((second, third));
         assert_eq!(intake.room.available_permits(), 4);
     }
 
     #[tokio::test]
-    async fn a_message_that_never_ends_is_given_up() {
+    async fn an_incomplete_message_times_out() {
         let intake = intake(4, Duration::from_millis(1));
         let begun = &message(4 * UNIT)[..100];
         let mut endless = arrival(&intake, &[begun]);
         assert_eq!(next(&mut endless).await.ok(), Some(100));
         let mut late = arrival(&intake, &[begun]);
-        let refused = next(&mut late).await.expect_err("there is no room");
+        let refused = next(&mut late).await.expect_err("the budget is exhausted");
         assert_eq!(refused.message(), "etcdserver: too many requests");
         let ended = next(&mut endless).await.expect_err("nothing more comes");
         assert_eq!(ended.code(), tonic::Code::DeadlineExceeded);

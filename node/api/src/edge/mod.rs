@@ -1,17 +1,16 @@
-//! The edge: from the bytes of a connection to a call of a service, and back.
+//! The edge: turns the bytes of a connection into service calls, and their results into responses.
 //!
 //! | module | job |
 //! |---|---|
-//! | [`mod@serve`] | serves the connections of a port; begin here |
-//! | [`entrance`] | which keyspace serves a request |
-//! | [`fast_path`] | ordinary calls of KV, straight from the socket |
-//! | [`connection`], [`http2`] | all other requests of a connection, through the libraries |
-//! | [`dispatch`] | from a request's path to its service |
-//! | [`gateway`] | the same calls in JSON |
-//! | [`intake`], [`compression`] | the memory of incoming requests; gzip for answers |
-//! | [`reflection`] | the API's description, for generic tools |
+//! | [`routing`] | the services of a keyspace, and the routing of a connection's requests; start here |
+//! | [`keyspace_selector`], [`rejection`] | selects the keyspace for a request, or rejects the request |
+//! | [`fast_path`] | serves ordinary KV calls directly from the socket |
+//! | [`connection`], [`http2`] | serve all other HTTP/2 requests through hyper and tonic |
+//! | [`dispatch`] | routes a gRPC call to its service |
+//! | [`gateway`] | the JSON gateway |
+//! | [`request_budget`], [`compression`] | the memory limit for incoming requests; gzip for responses |
+//! | [`reflection`] | gRPC reflection and health, for generic tools |
 
-pub(crate) mod callers;
 pub(crate) mod compression;
 pub(crate) mod connection;
 pub(crate) mod dispatch;
@@ -21,4 +20,5 @@ pub(crate) mod gateway;
 pub(crate) mod http2;
 pub(crate) mod intake;
 pub(crate) mod reflection;
-pub(crate) mod serve;
+pub(crate) mod refusal;
+pub(crate) mod served;

@@ -4,21 +4,22 @@ use axum::Router;
 use proto::health::health_server::HealthServer;
 use tonic_reflection::server::Builder;
 
-use super::gateway::described;
 use crate::Api;
 
-/// The prefix of all calls of these services.
+/// The path prefix of these services.
 pub(crate) const PREFIX: &str = "/grpc.";
 
-/// Both services; reflection in its present version, and in the older one that most tools still use.
+/// Returns the routes of both services. Reflection is served as v1 and as v1alpha, which most tools still use.
 pub(crate) fn router(api: Api) -> Router {
-    let builder = || Builder::configure().register_encoded_file_descriptor_set(described());
-    let today = builder().build_v1().expect("the files were compiled with this program");
-    let before = builder()
+    let builder = || Builder::configure().register_encoded_file_descriptor_set(proto::DESCRIBED);
+    let v1 = builder()
+        .build_v1()
+        .expect("the descriptors were generated at build time");
+    let v1alpha = builder()
         .build_v1alpha()
-        .expect("the files were compiled with this program");
+        .expect("the descriptors were generated at build time");
     Router::new()
-        .route_service("/grpc.reflection.v1.ServerReflection/{call}", today)
-        .route_service("/grpc.reflection.v1alpha.ServerReflection/{call}", before)
+        .route_service("/grpc.reflection.v1.ServerReflection/{call}", v1)
+        .route_service("/grpc.reflection.v1alpha.ServerReflection/{call}", v1alpha)
         .route_service("/grpc.health.v1.Health/{call}", HealthServer::new(api))
 }

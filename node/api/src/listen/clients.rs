@@ -1,10 +1,12 @@
-//! The check of clients' certificates.
+//! Verifies client certificates.
 //!
-//! rustls checks them, with additions as in etcd:
+//! rustls does the verification, with these additions for compatibility with etcd:
 //!
-//! * Certificates of X.509 version 1 are accepted, because `openssl x509 -req` makes them by default.
-//! * A certificate that is itself in the file of authorities is accepted. It vouches for others unless it is marked as a client's.
-//! * A list may revoke certificates, and with that of an authority all below it.
+//! * X.509 version 1 certificates are accepted, because `openssl x509 -req` creates them by default.
+//! * A certificate that is itself in the CA file is accepted. It can also issue other certificates, unless it is marked
+//!   as a client certificate.
+//! * A certificate revocation list (CRL) can revoke certificates. Revoking a CA certificate also revokes all
+//!   certificates below it.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -16,7 +18,7 @@ use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, CertificateRevocationListDer, SubjectPublicKeyInfoDer, UnixTime};
-use transport::pem::{self, provider};
+use transport::pem::{self, PemError, provider};
 use x509_parser::asn1_rs::Any;
 use x509_parser::certificate::X509Certificate;
 use x509_parser::oid_registry::{OID_PKCS1_SHA1WITHRSA, OID_SHA1_WITH_RSA};
@@ -24,23 +26,29 @@ use x509_parser::prelude::{ASN1Time, FromDer, X509Version};
 use x509_parser::revocation_list::CertificateRevocationList;
 use x509_parser::x509::SubjectPublicKeyInfo;
 
-/// Certificates by issuer and serial number.
+/// Revoked certificates, identified by issuer and serial number.
 pub(super) type Revoked = BTreeSet<(Vec<u8>, Vec<u8>)>;
 
-/// The certificates that a file revokes: one or more lists in PEM, or one in DER.
-///
-/// # Errors
-/// The end of a sentence that begins with the file's name.
-pub(super) fn revoked(content: &[u8]) -> Result<Revoked, String> {
-    let lists = CertificateRevocationListDer::pem_slice_iter(content).collect::<Result<Vec<_>, _>>();
-    let mut lists = lists.map_err(|error| error.to_string())?;
+/// Why a certificate revocation list could not be loaded.
+#[derive(Debug, thiserror::Error)]
+pub enum CrlError {
+    /// The file is not valid PEM.
+    #[error(transparent)]
+    Pem(#[from] rustls_pki_types::pem::Error),
+    /// The file contains something else.
+    #[error("it holds no revocation list, PEM or DER")]
+    NotFound,
+}
+
+/// Parses a CRL file: one or more lists in PEM format, or one list in DER format.
+pub(super) fn parse_crl(content: &[u8]) -> Result<Revoked, CrlError> {
+    let mut lists = CertificateRevocationListDer::pem_slice_iter(content).collect::<Result<Vec<_>, _>>()?;
     if lists.is_empty() {
         lists.push(CertificateRevocationListDer::from(content.to_vec()));
     }
     let mut revoked = Revoked::new();
     for list in &lists {
-        let (_, list) = CertificateRevocationList::from_der(list)
-            .map_err(|_| "it holds no revocation list, PEM or DER".to_owned())?;
+        let (_, list) = CertificateRevocationList::from_der(list).map_err(|_| CrlError::NotFound)?;
         let issuer = list.issuer().as_raw().to_vec();
         let numbers = list.iter_revoked_certificates().map(|one| one.raw_serial().to_vec());
         revoked.extend(numbers.map(|number| (issuer.clone(), number)));
@@ -48,26 +56,23 @@ pub(super) fn revoked(content: &[u8]) -> Result<Revoked, String> {
     Ok(revoked)
 }
 
-/// Checks clients against these authorities.
-///
-/// # Errors
-/// An authority cannot be used.
+/// Builds a verifier that checks client certificates against these CA certificates.
 pub(super) fn verifier(
-    authorities: Vec<CertificateDer<'static>>,
+    cas: Vec<CertificateDer<'static>>,
     required: bool,
     revoked: Revoked,
-) -> Result<Arc<dyn ClientCertVerifier>, String> {
-    let library = |authorities: &[CertificateDer<'static>]| {
-        let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(pem::roots(authorities)?), provider());
+) -> Result<Arc<dyn ClientCertVerifier>, PemError> {
+    let library = |cas: &[CertificateDer<'static>]| {
+        let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(pem::roots(cas)?), provider());
         let verifier = if required {
             verifier
         } else {
             verifier.allow_unauthenticated()
         };
-        verifier.build().map_err(|error| error.to_string())
+        verifier.build().map_err(PemError::Verifier)
     };
-    let usual = library(&authorities)?;
-    let (listed, fallen) = without_revoked(authorities, &revoked);
+    let usual = library(&cas)?;
+    let (listed, fallen) = without_revoked(cas, &revoked);
     let issuers: Vec<_> = listed.iter().filter(|one| may_issue(one)).cloned().collect();
     Ok(Arc::new(Clients {
         usual,
@@ -82,15 +87,15 @@ pub(super) fn verifier(
 
 #[derive(Debug)]
 struct Clients {
-    /// For all but the check of a chain.
+    /// The rustls verifier for everything except chain verification.
     usual: Arc<dyn ClientCertVerifier>,
-    /// For chains that lead to one of the `issuers`, if there is one.
+    /// The rustls verifier for chains that lead to one of the `issuers`; `None` if there are no issuers.
     chains: Option<Arc<dyn ClientCertVerifier>>,
-    /// The certificates in the file of authorities that are not revoked.
+    /// The certificates in the CA file that are not revoked.
     listed: Vec<CertificateDer<'static>>,
-    /// Those of them that may sign others.
+    /// The subset of `trusted` that may issue other certificates.
     issuers: Vec<CertificateDer<'static>>,
-    /// The revoked ones in that file.
+    /// The certificates in the CA file that are revoked.
     fallen: Vec<CertificateDer<'static>>,
     revoked: Revoked,
     algorithms: WebPkiSupportedAlgorithms,
@@ -108,16 +113,16 @@ fn is_revoked(certificate: &X509Certificate<'_>, revoked: &Revoked) -> bool {
     ))
 }
 
-/// Whether one of these authorities has signed a certificate directly.
-fn is_signed(certificate: &X509Certificate<'_>, authorities: &[CertificateDer<'_>]) -> bool {
-    authorities.iter().flat_map(parsed).any(|authority| {
-        authority.subject().as_raw() == certificate.issuer().as_raw()
-            && certificate.verify_signature(Some(authority.public_key())).is_ok()
+/// Returns whether one of these CAs signed the certificate directly.
+fn is_signed(certificate: &X509Certificate<'_>, cas: &[CertificateDer<'_>]) -> bool {
+    cas.iter().flat_map(parsed).any(|ca| {
+        ca.subject().as_raw() == certificate.issuer().as_raw()
+            && certificate.verify_signature(Some(ca.public_key())).is_ok()
     })
 }
 
-/// Divides certificates into the good ones, and those that are revoked or below a revoked one. An authority may have a new certificate for
-/// its old key, and then those below it stay good.
+/// Splits certificates into valid ones and those that are revoked, directly or through their issuer. If a revoked CA
+/// also has a valid certificate for the same key, the certificates below it stay valid.
 fn without_revoked(
     mut good: Vec<CertificateDer<'static>>,
     revoked: &Revoked,
@@ -135,13 +140,14 @@ fn without_revoked(
     }
 }
 
-/// The library takes every listed certificate for an authority, so a listed client could make itself one with any user's name. A
-/// certificate that says nothing about its use stays an authority, as in released builds.
+/// Returns whether a certificate in the CA file may issue other certificates. rustls treats every trusted certificate
+/// as a CA, so a trusted client could otherwise issue itself a certificate with any user name. For compatibility with
+/// released versions, a certificate that declares no purpose still counts as a CA.
 fn may_issue(certificate: &CertificateDer<'_>) -> bool {
     parsed(certificate).is_ok_and(|certificate| {
-        let says_nothing =
+        let has_no_purpose =
             matches!(certificate.basic_constraints(), Ok(None)) && matches!(certificate.extended_key_usage(), Ok(None));
-        certificate.is_ca() || says_nothing
+        certificate.is_ca() || has_no_purpose
     })
 }
 
@@ -154,7 +160,7 @@ fn verify_time(certificate: &X509Certificate<'_>, now: UnixTime) -> Result<(), C
     }
 }
 
-/// Checks a certificate that is itself in the file of authorities.
+/// Verifies a client certificate that is itself in the CA file.
 fn verify_listed(certificate: &X509Certificate<'_>, now: UnixTime) -> Result<(), CertificateError> {
     let usage = certificate
         .extended_key_usage()
@@ -166,14 +172,15 @@ fn verify_listed(certificate: &X509Certificate<'_>, now: UnixTime) -> Result<(),
 }
 
 impl Clients {
-    /// The key of a certificate of version 1, which the library cannot parse.
+    /// Returns the public key if this is an X.509 version 1 certificate, which rustls cannot parse.
     fn old_key<'a>(certificate: &'a CertificateDer<'_>) -> Option<SubjectPublicKeyInfoDer<'a>> {
         let (_, certificate) = X509Certificate::from_der(certificate).ok()?;
         let key = certificate.public_key().raw;
         (certificate.version() == X509Version::V1).then(|| SubjectPublicKeyInfoDer::from(key.to_vec()))
     }
 
-    /// The library has this for TLS 1.3 only, which has fewer schemes, and one kind of key for each.
+    /// Verifies a TLS 1.2 signature with a raw public key. rustls offers this only for TLS 1.3, where each signature
+    /// scheme has a single key type.
     fn verify_tls12_with(
         &self,
         key: &SubjectPublicKeyInfoDer<'_>,
@@ -201,7 +208,7 @@ impl Clients {
         }
     }
 
-    /// Checks a certificate of version 1, which an authority must have signed directly.
+    /// Verifies an X.509 version 1 certificate, which a CA must have signed directly.
     fn verify_old(&self, certificate: &X509Certificate<'_>, now: UnixTime) -> Result<(), CertificateError> {
         let algorithm = &certificate.signature_algorithm.algorithm;
         if [OID_PKCS1_SHA1WITHRSA, OID_SHA1_WITH_RSA].contains(algorithm) {
@@ -213,23 +220,24 @@ impl Clients {
         verify_time(certificate, now)
     }
 
-    /// Checks a client's certificate against those that are listed and not revoked.
+    /// Verifies a client's certificate chain against the trusted certificates.
     fn verify_chain(
         &self,
-        shown: &CertificateDer<'_>,
-        between: &[CertificateDer<'_>],
+        end_entity: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<(), Error> {
-        match (parsed(shown), &self.chains) {
-            (Ok(certificate), _) if self.listed.iter().any(|one| one[..] == shown[..]) => {
+        match (parsed(end_entity), &self.chains) {
+            (Ok(certificate), _) if self.listed.iter().any(|one| one[..] == end_entity[..]) => {
                 Ok(verify_listed(&certificate, now)?)
             }
             (Ok(certificate), _) if certificate.version() == X509Version::V1 => Ok(self.verify_old(&certificate, now)?),
-            // The library would only say that an authority is no client.
+            // For a self-signed CA certificate, rustls would report only that a CA cannot be a client, which is less
+            // helpful.
             (Ok(certificate), _) if certificate.is_ca() && certificate.subject() == certificate.issuer() => {
                 Err(CertificateError::UnknownIssuer.into())
             }
-            (_, Some(chains)) => chains.verify_client_cert(shown, between, now).map(drop),
+            (_, Some(chains)) => chains.verify_client_cert(end_entity, intermediates, now).map(drop),
             (_, None) => Err(CertificateError::UnknownIssuer.into()),
         }
     }
@@ -250,13 +258,13 @@ impl ClientCertVerifier for Clients {
 
     fn verify_client_cert(
         &self,
-        shown: &CertificateDer<'_>,
-        between: &[CertificateDer<'_>],
+        end_entity: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        let verified = self.verify_chain(shown, between, now);
+        let verified = self.verify_chain(end_entity, intermediates, now);
         if !self.revoked.is_empty() {
-            for certificate in std::iter::once(shown).chain(between) {
+            for certificate in std::iter::once(end_entity).chain(intermediates) {
                 let certificate = parsed(certificate)?;
                 if is_revoked(&certificate, &self.revoked) || verified.is_err() && is_signed(&certificate, &self.fallen)
                 {

@@ -1,27 +1,22 @@
-//! A node's TCP ports: they accept clients and detect their protocol.
+//! Accepts TCP connections and detects their protocol.
 //!
 //! ```text
-//! bind ─▶ accept ─▶ greet ─▶ TLS, if the port has it ([`tls`]) ─▶ HTTP/1.1 │ HTTP/2 ─▶ the port's service
-//!                     └─▶ turned away: a line in the log, a metric, and a sentence to the client where it can read one
+//! bind ─▶ accept ─▶ negotiate ─▶ TLS, if the port uses it ─▶ HTTP/1.1 │ HTTP/2 ─▶ the port's service
+//!                     └─▶ rejected: logged, counted, and explained to the client if possible
 //! ```
 //!
-//! One port accepts all protocols of etcd's clients. The first bytes identify the protocol: TLS, the preface of HTTP/2, or a
-//! request of HTTP/1.1. They must arrive soon, and the number of connections is limited ([`allowance`]).
+//! One port accepts all protocols of etcd's clients. The first bytes identify the protocol: a TLS handshake, the HTTP/2
+//! preface, or an HTTP/1.1 request. These bytes must arrive within a timeout, and the number of connections is limited
+//! ([`allowance`]).
 //!
-//! * [`authority`]: the host names that Go's clients send
-//! * [`http`]: HTTP pages
-//! * [`Refusal`]: why a request is not served, in the form of its protocol
-//! * [`tls`]: the certificates of a port, `clients`: the check of clients' certificates, `tenants`: the authorities of keyspaces
-//! * [`Host`]: the names in the host that a client calls
-//! * [`Doors`]: counts refused connections by reason
-//! * [`ByteCounts`]: counts bytes from and to clients
+//! * [`http`]: serves HTTP/1.1, and rejects connections
+//! * [`tls`]: a port's certificates; `client_verifier` verifies client certificates, and `tenants` loads the CAs of
+//!   keyspaces
+//! * [`RejectionMetrics`]: counts rejected connections by reason
+//! * [`TrafficMetrics`]: counts the bytes from and to clients
 
-pub mod authority;
 mod clients;
-mod host;
-pub(crate) mod hpack;
 pub mod http;
-mod refusal;
 mod socket;
 mod tenants;
 pub mod tls;
@@ -46,48 +41,50 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tracing::{debug, warn};
 
-use crate::{CertificateName, Names, OnlyDefault};
+use crate::context::{CertificateName, Handshake};
+use crate::edge::entrance::{Names, OnlyDefault};
 use ::http::StatusCode;
-use tls::Handshake;
 
-pub use host::{Host, before, hosts, label};
-pub(crate) use refusal::ELSEWHERE;
-pub use refusal::Refusal;
+pub use crate::context::host::{Host, before, hosts, label};
+pub use crate::context::{Reached, stopped};
+pub use crate::edge::refusal::Refusal;
+pub use clients::CrlError;
 pub use socket::Socket;
 pub use tenants::abandon_tenants;
-pub use tls::Tls;
+pub use tls::{Tls, TlsError, TlsLoadError};
 pub use traffic::{ByteCounts, Traffic};
 pub use turned_away::{Doors, TurnedAway, Why};
 
-/// Length of the accept queue: all clients of a cluster may reconnect at the same moment. The system may allow fewer (`net.core.somaxconn`).
+/// The length of the accept queue. It is long because all clients of a cluster may reconnect at once. The kernel may
+/// cap it (`net.core.somaxconn`).
 const BACKLOG: u32 = 4096;
-/// Pause after the system could not accept a connection: there may be too many open files.
+/// The delay before accepting again after an error, or while the limit on open files is nearly reached.
 const PAUSE: Duration = Duration::from_millis(100);
-/// Timeout until the client's protocol is known, including the handshake.
+/// The timeout for the TLS handshake and protocol detection together.
 const GREETING: Duration = Duration::from_secs(10);
-/// Bytes that are read to detect the protocol.
+/// The size of the buffer for protocol detection.
 const FIRST: usize = 1024;
 /// The first byte of a TLS connection.
 const HANDSHAKE: u8 = 0x16;
 
-/// A port, and the clients that it accepts.
+/// A listening port with its configuration.
 pub struct Port {
-    /// Where they connect.
+    /// The listening socket.
     pub listener: TcpListener,
     /// Set if the port requires TLS.
     pub tls: Option<Tls>,
-    /// Counts refused clients.
+    /// Counts rejected connections.
     pub turned_away: TurnedAway,
-    /// Counts the bytes of accepted clients.
+    /// Counts the bytes of accepted connections.
     pub traffic: Traffic,
-    /// The answers to requests for pages.
+    /// The routes for plain HTTP requests.
     pub pages: Router,
-    /// Other keyspaces that clients may name.
+    /// Looks up the other keyspaces that clients may select.
     pub names: Arc<dyn Names>,
 }
 
 impl From<TcpListener> for Port {
-    /// Plain text, no pages and no metric.
+    /// Creates a port without TLS, HTTP routes or metrics.
     fn from(listener: TcpListener) -> Port {
         let elsewhere = "This port serves the etcd API to clients, over gRPC. Pages, probes and metrics are at the port of listen.http.\n";
         Port {
@@ -101,59 +98,49 @@ impl From<TcpListener> for Port {
     }
 }
 
-/// An accepted connection.
+/// An accepted connection whose protocol is known.
 pub struct Guest {
-    /// The connection.
+    /// The connection's socket.
     pub socket: Socket,
-    /// The bytes that were read to detect the protocol.
+    /// The bytes that were already read to detect the protocol.
     pub read: BytesMut,
-    /// Its protocol.
+    /// The detected protocol.
     pub speaks: Speaks,
-    /// Both ends.
+    /// The addresses of both ends.
     pub reached: Reached,
-    /// The user that the other end's certificate names.
+    /// The user name in the client's certificate, if any.
     pub name: Option<CertificateName>,
-    /// Its TLS handshake, if there was one.
+    /// The results of the TLS handshake, if there was one.
     pub handshake: Option<Handshake>,
 }
 
-/// The addresses of both ends of a client's connection.
-#[derive(Copy, Clone, Debug, PartialEq, Eq)]
-pub struct Reached {
-    /// The client's own address, or that of a proxy between.
-    pub from: SocketAddr,
-    /// The address that it has dialled, unless the network translates addresses.
-    pub at: SocketAddr,
-    /// Whether the connection uses TLS.
-    pub encrypted: bool,
-}
-
-/// The two protocols.
+/// The HTTP version of a connection.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub enum Speaks {
-    /// Pages, probes, the JSON gateway.
+    /// HTTP/1.1, used for HTTP pages, probes and the JSON gateway.
     Http1,
-    /// gRPC.
+    /// HTTP/2, used mainly for gRPC.
     Http2,
 }
 
-/// Listens at `address`.
+/// Listens on `address`.
 ///
 /// # Errors
-/// The address is taken, or not this machine's.
+/// Fails if the address is in use or does not belong to this machine.
 pub fn bind(address: SocketAddr) -> io::Result<TcpListener> {
     let socket = if address.is_ipv4() {
         TcpSocket::new_v4()?
     } else {
         TcpSocket::new_v6()?
     };
-    // A restarted node need not wait until the old connections have timed out.
+    // This lets a restarted node bind while its old connections are still in TIME_WAIT.
     socket.set_reuseaddr(true)?;
     socket.bind(address)?;
     socket.listen(BACKLOG)
 }
 
-/// Calls `serve` for each client until `stop` is true; then accepts no more, and ends when the present clients are gone.
+/// Calls `serve` for each client until `stop` becomes true. Then stops accepting, and returns when all connections have
+/// closed.
 pub async fn accept<F>(port: Port, stop: watch::Receiver<bool>, serve: impl Fn(Guest) -> F + Clone + Send + 'static)
 where
     F: Future<Output = ()> + Send,
@@ -167,7 +154,8 @@ where
         names: _,
     } = port;
     let mut connections = JoinSet::new();
-    // The connections when the port became full. Until a tenth of them has ended, so that the log has one line, not one for each client.
+    // The number of connections when the limit was reached. It stays set until a tenth of them have closed, so that the
+    // warning is not repeated for every client.
     let mut full = None;
     let mut stopping = pin!(stopped(stop.clone()));
     loop {
@@ -176,17 +164,17 @@ where
             let connections = *full.insert(connections.len());
             warn!(
                 connections,
-                "no more connections are accepted until some end: the limit of open files is near"
+                "open file limit nearly reached, pausing new connections until some close"
             );
         }
         full = full.filter(|most| !has_room || connections.len() > most - most / 10);
         tokio::select! {
             () = &mut stopping => break,
-            // Files may be closed elsewhere.
+            // Check again later, because other parts of the node may close files.
             () = tokio::time::sleep(PAUSE), if !has_room => {}
             accepted = listener.accept(), if has_room => match accepted {
                 Ok((stream, from)) => {
-                    // Without Nagle's algorithm: answers are written as a whole, so delaying them gains nothing.
+                    // Disable Nagle's algorithm. Responses are written in one piece, so delaying them gains nothing.
                     let _ = stream.set_nodelay(true);
                     let (tls, turned_away, serve) = (tls.clone(), turned_away.clone(), serve.clone());
                     let traffic = traffic.clone();
@@ -194,7 +182,7 @@ where
                     let counted = allowance::OpenFile::count();
                     connections.spawn(async move {
                         let _counted = counted;
-                        // On the heap, so that the memory for the handshake is freed afterwards.
+                        // The future is boxed, so that the memory for the handshake is freed afterwards.
                         let greeting = timeout(GREETING, Box::pin(greet(stream, from, tls.as_ref())));
                         let greeted = tokio::select! {
                             greeted = greeting => greeted,
@@ -209,13 +197,13 @@ where
                                 guest.socket.count(traffic, guest.read.len());
                                 serve(guest).await;
                             }
-                            Err(Turned::Gone(error)) => debug!(client = %from, %error, "a client disconnected before it sent anything"),
+                            Err(Turned::Gone(error)) => debug!(client = %from, %error, "client disconnected before sending a request"),
                             Err(turned) => turned.tell(from, &turned_away),
                         }
                     });
                 }
                 Err(error) => {
-                    warn!(%error, "could not accept a client");
+                    warn!(%error, "failed to accept client connection");
                     tokio::time::sleep(PAUSE).await;
                 }
             },
@@ -226,23 +214,17 @@ where
     while connections.join_next().await.is_some() {}
 }
 
-/// Resolves when the node stops.
-pub async fn stopped(mut stop: watch::Receiver<bool>) {
-    // If the sender is gone, the node stops.
-    let _ = stop.wait_for(|stop| *stop).await;
-}
-
-/// Why a client is refused.
+/// Why a new connection cannot be served.
 enum Turned {
-    /// The connection ended.
+    /// The client disconnected.
     Gone(io::Error),
-    /// The client sent nothing in time.
+    /// The client sent nothing before the timeout.
     Silent,
     /// The TLS handshake failed.
     Handshake(io::Error),
-    /// TLS at a port without.
+    /// The client used TLS on a plain-text port.
     Encrypted,
-    /// No TLS at a port with TLS.
+    /// The client used plain text on a TLS port.
     Plain,
 }
 
@@ -252,23 +234,23 @@ impl Turned {
             Turned::Gone(error) => (Why::Handshake, error.to_string()),
             Turned::Silent => {
                 metrics.count(Why::Silent);
-                return debug!(%client, "a client connected and sent nothing");
+                return debug!(%client, "client timed out before sending a request");
             }
             Turned::Handshake(error) => tls::explain(&error),
-            Turned::Plain => (Why::Plain, "it does not use TLS, and this port requires it".to_owned()),
+            Turned::Plain => (Why::Plain, "the client does not use TLS, and this port requires it".to_owned()),
             Turned::Encrypted => (
                 Why::Encrypted,
-                "it uses TLS, and this port does not: name the endpoint http://, or give the node a certificate for it"
+                "the client uses TLS, and this port does not: use an http:// endpoint, or configure a certificate for this port"
                     .to_owned(),
             ),
         };
         if let Some(before) = metrics.count(why) {
-            warn!(%client, %reason, since_last_line = before, "refused a client's connection");
+            warn!(%client, %reason, since_last_line = before, "client connection rejected");
         }
     }
 }
 
-/// Detects the client's protocol.
+/// Performs the TLS handshake, if any, and detects the client's protocol.
 async fn greet(stream: TcpStream, from: SocketAddr, tls: Option<&Tls>) -> Result<Guest, Turned> {
     let at = stream.local_addr().map_err(Turned::Gone)?;
     let mut first = [0];
@@ -277,14 +259,14 @@ async fn greet(stream: TcpStream, from: SocketAddr, tls: Option<&Tls>) -> Result
     let (mut name, mut handshake) = (None, None);
     let mut socket = match (tls, encrypted) {
         (Some(tls), true) => {
-            let (stream, said) = tls.accept(stream).await.map_err(Turned::Handshake)?;
+            let (stream, result) = tls.accept(stream).await.map_err(Turned::Handshake)?;
             name = tls::name(&stream);
-            handshake = Some(said);
+            handshake = Some(result);
             Socket::tls(stream)
         }
         (None, true) => {
             let mut stream = stream;
-            // Go's clients recognise this answer, and explain it.
+            // Go clients recognise this response and report a helpful error.
             let _ = stream
                 .write_all(
                     b"HTTP/1.1 400 Bad Request\r\nConnection: close\r\n\r\nTLS is not enabled at this port: use http://\n",

@@ -1,10 +1,11 @@
-//! A connection, encrypted or not, and how it ends.
+//! A client socket, with or without TLS, that counts its traffic and closes gracefully.
 
 use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use bytes::{Buf, BytesMut};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::time::{Sleep, sleep};
@@ -12,15 +13,17 @@ use tokio_rustls::server::TlsStream;
 
 use super::Traffic;
 
-/// Timeout for the client to close the connection after this side has.
+/// How long to wait for the client to close the connection after this side has shut down.
 const FAREWELL: Duration = Duration::from_secs(1);
 
-/// What a client is connected with.
+/// A client's TCP connection, with or without TLS.
 pub struct Socket {
     stream: Transport,
-    /// Hears how much is read and written.
+    /// Bytes that reads return before any more are taken from `stream`.
+    unread: BytesMut,
+    /// Counts the bytes read and written.
     traffic: Option<Traffic>,
-    /// Runs from when this side has closed the connection.
+    /// The linger timer, which starts when this side shuts down.
     farewell: Option<Pin<Box<Sleep>>>,
 }
 
@@ -29,7 +32,7 @@ enum Transport {
     Tls(Box<TlsStream<TcpStream>>),
 }
 
-/// Calls a function of the stream, with or without TLS.
+/// Evaluates an expression on the inner stream, with or without TLS.
 macro_rules! either {
     ($socket:expr, $inner:ident => $call:expr) => {
         match &mut $socket.get_mut().stream {
@@ -40,28 +43,35 @@ macro_rules! either {
 }
 
 impl Socket {
-    /// A connection without encryption.
+    /// Wraps an unencrypted connection.
     pub fn plain(stream: TcpStream) -> Socket {
         Socket {
             stream: Transport::Plain(stream),
+            unread: BytesMut::new(),
             traffic: None,
             farewell: None,
         }
     }
 
-    /// A connection after its handshake.
+    /// Wraps a TLS connection after its handshake.
     pub fn tls(stream: TlsStream<TcpStream>) -> Socket {
         Socket {
             stream: Transport::Tls(Box::new(stream)),
+            unread: BytesMut::new(),
             traffic: None,
             farewell: None,
         }
     }
 
-    /// Has `traffic` count the `first` bytes, which were read already, and all that is read and written from now on.
+    /// Starts counting traffic, including the `first` bytes that were already read.
     pub fn count(&mut self, traffic: Traffic, first: usize) {
         traffic.received.inc_by(first as u64);
         self.traffic = Some(traffic);
+    }
+
+    /// Puts back bytes that were already read and counted, so that the next reads return them again.
+    pub(super) fn with_unread(self, unread: BytesMut) -> Socket {
+        Socket { unread, ..self }
     }
 
     fn note_sent(&self, written: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
@@ -74,6 +84,16 @@ impl Socket {
 
 impl AsyncRead for Socket {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        if !self.unread.is_empty() {
+            let length = self.unread.len().min(buffer.remaining());
+            buffer.put_slice(&self.unread[..length]);
+            self.unread.advance(length);
+            if self.unread.is_empty() {
+                // Frees the allocation.
+                self.unread = BytesMut::new();
+            }
+            return Poll::Ready(Ok(()));
+        }
         let before = buffer.filled().len();
         let read = either!(self.as_mut(), inner => Pin::new(inner).poll_read(cx, buffer));
         if let Some(traffic) = &self.traffic {
@@ -109,8 +129,8 @@ impl AsyncWrite for Socket {
         either!(self, inner => Pin::new(inner).poll_flush(cx))
     }
 
-    /// Says that nothing more comes, and reads until the client hangs up too. A socket that is closed with something
-    /// unread in it resets the connection, and the client may lose the answers that it has not read.
+    /// Shuts down the write side, then discards input until the client closes too. Closing a socket with unread input
+    /// resets the connection, and the client could lose responses that it has not read yet.
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         if self.farewell.is_none() {
             ready!(either!(self.as_mut(), inner => Pin::new(inner).poll_shutdown(cx)))?;

@@ -1,7 +1,8 @@
-//! The authorities of single keyspaces (`client_tls.keyspace_ca_dir`): `orders.pem` is that of `orders`.
+//! Loads the CAs of individual keyspaces from `client_tls.keyspace_ca_dir`: `orders.pem` is the CA of `orders`.
 //!
-//! Without its file a keyspace would accept the clients of all others. So a node remembers in its data folder which keyspaces have had an
-//! authority, and accepts no client for one whose file is gone, unreadable or misspelt. Only `orders.none` takes the authority away.
+//! Without its CA file, a keyspace would accept the clients of all other keyspaces. The node therefore records in its
+//! data directory which keyspaces have had a CA, and rejects all clients of such a keyspace if its file is missing,
+//! unreadable or misnamed. Only a file `orders.none` removes the CA.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -14,12 +15,13 @@ use settings::join::keep_text;
 use settings::keyspace::DEFAULT;
 use tracing::warn;
 
-use crate::Names;
+use super::TlsError;
+use crate::edge::entrance::Names;
 
-/// The file in the data folder with the names of the keyspaces that have had an authority, one in each line.
+/// The file in the data directory that lists the keyspaces that have had a CA, one per line.
 const KEPT: &str = "tenants.txt";
 
-/// The folder of authorities, and what the node remembers of it.
+/// The directory of keyspace CAs, and the record of which keyspaces require one.
 #[derive(Debug)]
 pub(super) struct Tenants {
     folder: Folder,
@@ -30,24 +32,23 @@ pub(super) struct Tenants {
 #[derive(Debug)]
 struct Memory {
     locked: BTreeSet<String>,
-    /// Those in the file.
+    /// The keyspaces that are currently listed in [`TENANTS_FILE`].
     kept: BTreeSet<String>,
 }
 
-/// What the folder has at one moment.
+/// The contents of the CA directory at one point in time.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Authorities {
-    /// For each keyspace that needs an authority: its file's content, or why there is none.
+    /// For each keyspace that requires a CA: the content of its file, or the reason why it is unavailable.
     pub(super) authorities: BTreeMap<String, Result<Vec<u8>, String>>,
-    /// A sentence for each file that guards nothing, and for a memory that cannot be written.
+    /// A warning for each file that protects no keyspace, and for a failure to write [`TENANTS_FILE`].
     pub(super) remarks: Vec<String>,
 }
 
 impl Tenants {
-    /// # Errors
-    /// The memory cannot be read.
-    pub(super) fn open(folder: &Folder, data_dir: &Path) -> Result<Tenants, String> {
-        let kept = kept(data_dir)?;
+    /// Loads the list of keyspaces that require a CA from `data_dir`.
+    pub(super) fn open(folder: &Folder, data_dir: &Path) -> Result<Tenants, TlsError> {
+        let kept = read_tenants_file(data_dir)?;
         Ok(Tenants {
             folder: folder.to_owned(),
             data_dir: data_dir.to_owned(),
@@ -58,20 +59,21 @@ impl Tenants {
         })
     }
 
-    /// Reads the folder. Without `names` the node has not opened its disk yet, and writes nothing to it.
-    ///
-    /// # Errors
-    /// The folder cannot be read.
-    pub(super) fn read(&self, names: Option<&dyn Names>) -> Result<Authorities, String> {
-        let files = files(&self.folder).map_err(|error| format!("{}: {error}", self.folder.path.display()))?;
+    /// Reads the CA directory. `names` is `None` before the node has opened its data directory, and nothing is written
+    /// in that case.
+    pub(super) fn read(&self, names: Option<&dyn Names>) -> Result<Authorities, TlsError> {
+        let files = files(&self.folder).map_err(|error| TlsError::Read {
+            path: self.folder.path.clone(),
+            error,
+        })?;
         // The sets stay valid after a panic.
         let mut memory = self.memory.lock().unwrap_or_else(PoisonError::into_inner);
-        let is_lifted = |name: &str| files.contains_key(&format!("{name}.none"));
+        let is_ca_removed = |name: &str| files.contains_key(&format!("{name}.none"));
         let is_erased = |name: &str| name == DEFAULT || names.is_some_and(|names| names.lacks(name));
-        memory.locked.retain(|name| !is_lifted(name) && !is_erased(name));
+        memory.locked.retain(|name| !is_ca_removed(name) && !is_erased(name));
         let mut found = Authorities::default();
         for name in &memory.locked {
-            let reason = format!("{} is gone", self.folder.path.join(format!("{name}.pem")).display());
+            let reason = format!("{} is missing", self.folder.path.join(format!("{name}.pem")).display());
             found.authorities.insert(name.clone(), Err(advice(name, &reason)));
         }
         for (file, readable) in &files {
@@ -82,17 +84,18 @@ impl Tenants {
                 let read = fs::read(readable).map_err(|error| format!("{shown}: {error}"));
                 found.authorities.insert(name.to_owned(), read);
                 memory.locked.insert(name.to_owned());
-            } else if files.contains_key(&right) || is_lifted(name) {
+            } else if files.contains_key(&right) || is_ca_removed(name) {
                 continue;
             } else if is_keyspace && name != DEFAULT {
                 let reason = format!("{shown} is not named {right}");
                 found.authorities.insert(name.to_owned(), Err(advice(name, &reason)));
             }
             if name == DEFAULT {
-                let remark = format!("{shown} does not guard default, whose authority is client_tls.trusted_ca_file");
+                let remark =
+                    format!("{shown} does not apply to the keyspace default, whose CA is client_tls.trusted_ca_file");
                 found.remarks.push(remark);
             } else if !is_keyspace {
-                let remark = format!("{shown} guards nothing: there is no keyspace {name}. Rename it or remove it");
+                let remark = format!("{shown} is unused: there is no keyspace {name}. Rename it or remove it");
                 found.remarks.push(remark);
             }
         }
@@ -103,12 +106,12 @@ impl Tenants {
     }
 }
 
-/// For a node whose settings name no folder: reports the keyspaces that have lost their authority by that, once.
+/// Handles a node without `client_tls.keyspace_ca_dir`: warns once about each keyspace that had its own CA before.
 pub fn abandon_tenants(data_dir: &Path) {
-    for keyspace in kept(data_dir).unwrap_or_default() {
+    for keyspace in read_tenants_file(data_dir).unwrap_or_default() {
         warn!(
             keyspace,
-            "client_tls.keyspace_ca_dir is not set any more: this keyspace has no authority of its own now, and accepts the clients of all others"
+            "client_tls.keyspace_ca_dir is no longer set: this keyspace has lost its own CA and now accepts the clients of all other keyspaces"
         );
     }
     // Most nodes have no such file.
@@ -122,7 +125,7 @@ impl Memory {
             keep_text(data_dir, KEPT, &text).map_err(|error| {
                 let file = data_dir.join(KEPT);
                 format!(
-                    "{}: {error}: after a restart a missing authority would not be noticed",
+                    "{}: {error}: a missing keyspace CA would not be detected after a restart",
                     file.display()
                 )
             })?;
@@ -133,23 +136,22 @@ impl Memory {
 }
 
 fn advice(name: &str, reason: &str) -> String {
-    format!("{reason}. Put its authority into {name}.pem, or make an empty file {name}.none if it is to have none")
+    format!(
+        "{reason}. Put the keyspace's CA certificate into {name}.pem, or create an empty file {name}.none to remove its CA"
+    )
 }
 
-/// The files in a folder, by name. Hidden ones belong to editors and to Kubernetes.
+/// Returns the files of a directory by name. Hidden files are skipped, because editors and Kubernetes create them.
 fn files(folder: &Folder) -> io::Result<BTreeMap<String, PathBuf>> {
     let files = folder.files()?.into_iter();
     Ok(files.filter(|(name, _)| !name.starts_with('.')).collect())
 }
 
-fn kept(data_dir: &Path) -> Result<BTreeSet<String>, String> {
+fn read_tenants_file(data_dir: &Path) -> Result<BTreeSet<String>, TlsError> {
     let file = data_dir.join(KEPT);
     match fs::read_to_string(&file) {
         Ok(text) => Ok(text.split_whitespace().map(str::to_owned).collect()),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(BTreeSet::new()),
-        Err(error) => Err(format!(
-            "{}: {error}. Check that every tenant has its file in client_tls.keyspace_ca_dir, then remove this one",
-            file.display()
-        )),
+        Err(error) => Err(TlsError::TenantList { path: file, error }),
     }
 }

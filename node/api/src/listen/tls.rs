@@ -1,4 +1,4 @@
-//! TLS for clients over TCP: its files, the accepted clients, and the reasons for refusals.
+//! TLS for TCP ports: loads and reloads certificates, performs handshakes, and explains handshake failures.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -18,18 +18,86 @@ use tokio::sync::watch;
 use tokio_rustls::LazyConfigAcceptor;
 use tokio_rustls::server::TlsStream;
 use tracing::{error, info, warn};
-use transport::pem::{self, provider};
+use transport::pem::{self, PemError, provider};
 use x509_parser::certificate::X509Certificate;
 use x509_parser::prelude::{FromDer, GeneralName};
 
 use super::tenants::{Authorities, Tenants};
-use super::{Why, clients, label};
-use crate::{CertificateName, Names};
+use super::{CrlError, Why, clients, label};
+use crate::context::{CertificateName, Handshake};
+use crate::edge::entrance::Names;
 
 /// The protocols of a port, as ALPN names in the order of preference.
 pub type Protocols = &'static [&'static str];
 
-/// The content of all files of a port.
+/// Why the TLS files of a port cannot be used.
+#[derive(Debug, thiserror::Error)]
+pub enum TlsError {
+    /// A file or directory cannot be read.
+    #[error("{}: {error}", path.display())]
+    Read {
+        /// The file or directory.
+        path: PathBuf,
+        /// The cause.
+        error: io::Error,
+    },
+    /// A certificate, key or CA file has invalid content.
+    #[error("{}: {error}", path.display())]
+    Pem {
+        /// The file.
+        path: PathBuf,
+        /// The cause.
+        error: PemError,
+    },
+    /// The certificate revocation list is invalid.
+    #[error("{}: {error}", path.display())]
+    Crl {
+        /// The file.
+        path: PathBuf,
+        /// The cause.
+        error: CrlError,
+    },
+    /// The private key does not match the certificate.
+    #[error("{} is not the key of {}", key.display(), certificate.display())]
+    KeyMismatch {
+        /// The key file.
+        key: PathBuf,
+        /// The certificate file.
+        certificate: PathBuf,
+    },
+    /// rustls rejected the certificate or its key.
+    #[error("{} cannot be used: {error}", path.display())]
+    Certificate {
+        /// The certificate file.
+        path: PathBuf,
+        /// The cause.
+        error: rustls::Error,
+    },
+    /// The list of keyspaces that have their own CA cannot be read from the data directory.
+    #[error(
+        "{}: {error}. Check that every tenant has its CA file in client_tls.keyspace_ca_dir, then remove this file",
+        path.display()
+    )]
+    TenantList {
+        /// The file.
+        path: PathBuf,
+        /// The cause.
+        error: io::Error,
+    },
+}
+
+/// A [`TlsError`] at startup. Its message includes the next step.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}. Correct the file, or its path in the settings")]
+pub struct TlsLoadError(pub TlsError);
+
+/// Returns a function that adds `path` to a [`PemError`].
+fn in_file(path: &Path) -> impl FnOnce(PemError) -> TlsError {
+    let path = path.to_owned();
+    move |error| TlsError::Pem { path, error }
+}
+
+/// The contents of all TLS files of a port.
 #[derive(Clone, PartialEq, Eq)]
 struct Content {
     certificate: Vec<u8>,
@@ -40,8 +108,13 @@ struct Content {
 }
 
 impl Content {
-    fn read(files: &Files, tenants: Option<&Tenants>, names: Option<&dyn Names>) -> Result<Content, String> {
-        let read = |path: &Path| std::fs::read(path).map_err(|error| format!("{}: {error}", path.display()));
+    fn read(files: &Files, tenants: Option<&Tenants>, names: Option<&dyn Names>) -> Result<Content, TlsError> {
+        let read = |path: &Path| {
+            std::fs::read(path).map_err(|error| TlsError::Read {
+                path: path.to_owned(),
+                error,
+            })
+        };
         let read_if = |path: Option<&PathBuf>| path.map_or(Ok(Vec::new()), |path| read(path));
         let authority = files.authority.as_ref();
         Ok(Content {
@@ -54,48 +127,27 @@ impl Content {
     }
 }
 
-/// The TLS configurations for clients, by keyspace.
+/// The rustls configurations of a port: a default one, and one for each keyspace with its own CA.
 struct Accepted {
     usual: Arc<ServerConfig>,
-    /// For keyspaces with an authority of their own; or the fault of that authority.
+    /// For each keyspace with its own CA: the configuration, or the reason why the CA cannot be used.
     keyspaces: BTreeMap<String, Result<Arc<ServerConfig>, String>>,
     /// The host names in the node's certificate.
     certified: Arc<[String]>,
-    /// Its expiry, in seconds since 1970.
+    /// When the node's certificate expires, as a Unix timestamp.
     ends: i64,
 }
 
-/// What a handshake says about the keyspace of a connection.
-#[derive(Clone, Debug)]
-pub struct Handshake {
-    /// The host name that the client has asked for.
-    pub called: Option<String>,
-    /// The keyspace by whose own authority the client was accepted.
-    pub tenant: Option<String>,
-    /// The host names in the node's certificate, in lower case.
-    pub certified: Arc<[String]>,
-}
-
-impl Handshake {
-    /// Whether the node's certificate is good for a host name in lower case.
-    #[must_use]
-    pub fn certifies(&self, host: &str) -> bool {
-        let parent = host.split_once('.').map(|(_, parent)| parent);
-        let covers = |name: &String| name == host || parent.is_some() && name.strip_prefix("*.") == parent;
-        self.certified.iter().any(covers)
-    }
-}
-
-/// How a port knows the keyspace of a client.
+/// How a port determines the keyspace of a client.
 #[derive(Clone, Debug)]
 enum Meaning {
-    /// By the label before this domain in the host name of the handshake.
+    /// By the subdomain of this domain in the handshake's server name.
     Domain(Option<String>),
     /// All clients of the port use this keyspace.
     Keyspace(String),
 }
 
-/// The TLS configuration of a port. Cheap to clone; all clones see renewed files.
+/// The TLS configuration of a port. Cheap to clone; all clones see reloaded files.
 #[derive(Clone)]
 pub struct Tls {
     files: Files,
@@ -103,7 +155,7 @@ pub struct Tls {
     meaning: Meaning,
     tenants: Option<Arc<Tenants>>,
     accepted: Arc<Mutex<Arc<Accepted>>>,
-    /// The files as they were loaded first.
+    /// The file contents that were loaded at startup.
     first: Arc<Content>,
 }
 
@@ -116,25 +168,26 @@ impl fmt::Debug for Tls {
 }
 
 impl Tls {
-    /// Reads the files of a port, if it has TLS. `data_dir` remembers which keyspaces have had an authority.
+    /// Loads the TLS files of a port, or returns `None` if it has none. `data_dir` records which keyspaces have had
+    /// their own CA.
     ///
     /// # Errors
-    /// A file cannot be read or used; the text names it.
-    pub fn load_if(files: Option<&Files>, protocols: Protocols, data_dir: &Path) -> Result<Option<Tls>, String> {
+    /// Fails if a file cannot be read or used.
+    pub fn load_if(files: Option<&Files>, protocols: Protocols, data_dir: &Path) -> Result<Option<Tls>, TlsLoadError> {
         let loaded = files
             .map(|files| Tls::load(files.clone(), protocols, data_dir))
             .transpose();
-        loaded.map_err(|reason| format!("{reason}. Correct the file, or its path in the settings"))
+        loaded.map_err(TlsLoadError)
     }
 
-    fn load(files: Files, protocols: Protocols, data_dir: &Path) -> Result<Tls, String> {
+    fn load(files: Files, protocols: Protocols, data_dir: &Path) -> Result<Tls, TlsError> {
         let tenants = files.keyspaces.as_ref().map(|folder| Tenants::open(folder, data_dir));
         let tenants = tenants.transpose()?.map(Arc::new);
         let first = Content::read(&files, tenants.as_deref(), None)?;
-        let accepted = accepted(&files, protocols, &first)?;
+        let accepted = build_configs(&files, protocols, &first)?;
         if accepted.ends < since_1970().as_secs().cast_signed() {
-            // Its peers still need this node, so it starts.
-            warn!(certificate = %files.certificate.display(), "the certificate for clients has expired: they will refuse it");
+            // The node starts anyway, because its peers still need it.
+            warn!(certificate = %files.certificate.display(), "server certificate has expired, clients will reject it");
         }
         Ok(Tls {
             files,
@@ -146,14 +199,14 @@ impl Tls {
         })
     }
 
-    /// This TLS for a port at which clients name keyspaces as hosts of this domain.
+    /// Configures the port for clients that select a keyspace by a subdomain of `domain`.
     #[must_use]
     pub fn with_domain(self, domain: Option<&str>) -> Tls {
         let meaning = Meaning::Domain(domain.map(str::to_owned));
         Tls { meaning, ..self }
     }
 
-    /// This TLS for a port at which all clients mean this keyspace.
+    /// Returns a copy of this configuration for a port that is dedicated to the keyspace `name`.
     #[must_use]
     pub fn of_keyspace(&self, name: &str) -> Tls {
         let meaning = Meaning::Keyspace(name.to_owned());
@@ -163,42 +216,45 @@ impl Tls {
         }
     }
 
-    /// Uses renewed files for every new connection, until `stop` is true. Files that do not fit together are ignored.
+    /// Reloads the files whenever they change, until `stop` becomes true. New connections use the new files. If the
+    /// files are invalid or do not match, the previous ones stay in use.
     ///
-    /// `told` gets the expiry of a new certificate, in seconds since 1970, and whether all files are as they should be.
+    /// `on_reload` receives the expiry of a newly loaded certificate as a Unix timestamp, and whether all files are
+    /// valid.
     pub async fn follow(
         self,
         port: &'static str,
         names: Arc<dyn Names>,
-        told: impl Fn(Option<i64>, bool) + Send + Sync,
+        on_reload: impl Fn(Option<i64>, bool) + Send + Sync,
         stop: watch::Receiver<bool>,
     ) {
         let take = |accepted: Arc<Accepted>, content: &Content| {
             let remarks = &content.keyspaces.remarks;
-            let (ends, is_sound) = (
+            let (ends, is_valid) = (
                 accepted.ends,
                 remarks.is_empty() && accepted.keyspaces.values().all(Result::is_ok),
             );
             *self.accepted.lock().unwrap_or_else(PoisonError::into_inner) = accepted;
-            told(Some(ends), is_sound);
+            on_reload(Some(ends), is_valid);
             for remark in remarks {
                 warn!("client_tls.keyspace_ca_dir: {remark}");
             }
         };
         take(self.accepted(), &self.first);
-        let renew = |content: Result<Content, String>| match content
-            .and_then(|content| Ok((accepted(&self.files, self.protocols, &content)?, content)))
-        {
+        let renew = |content: Result<Content, String>| match content.and_then(|content| {
+            let accepted = build_configs(&self.files, self.protocols, &content);
+            Ok((accepted.map_err(|error| error.to_string())?, content))
+        }) {
             Ok((accepted, content)) => {
                 take(Arc::new(accepted), &content);
                 info!(
                     port,
-                    "the certificate was renewed, or its authorities have changed: new connections use the new files"
+                    "TLS certificate or CA files reloaded, new connections use the new files"
                 );
             }
             Err(reason) => {
-                told(None, false);
-                warn!(port, %reason, "the certificate's files have changed and cannot be used: the old certificate stays in use");
+                on_reload(None, false);
+                warn!(port, %reason, "failed to reload TLS files, keeping the previous certificate");
             }
         };
         renewed::follow(
@@ -210,10 +266,12 @@ impl Tls {
         .await;
     }
 
+    /// Reads the files on a blocking thread. An error is returned as text, so that it can be compared with the previous one.
     async fn read(&self, names: Arc<dyn Names>) -> Result<Content, String> {
         let (files, tenants) = (self.files.clone(), self.tenants.clone());
         let read = tokio::task::spawn_blocking(move || Content::read(&files, tenants.as_deref(), Some(&*names))).await;
         read.map_err(|panic| panic.to_string())?
+            .map_err(|error| error.to_string())
     }
 
     fn accepted(&self) -> Arc<Accepted> {
@@ -221,10 +279,10 @@ impl Tls {
         self.accepted.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Does the TLS handshake with a client.
+    /// Performs the TLS handshake with a client.
     pub(super) async fn accept(&self, stream: TcpStream) -> io::Result<(TlsStream<TcpStream>, Handshake)> {
-        let greeted = LazyConfigAcceptor::new(Acceptor::default(), stream).await?;
-        let called = greeted.client_hello().server_name().map(str::to_owned);
+        let start = LazyConfigAcceptor::new(Acceptor::default(), stream).await?;
+        let called = start.client_hello().server_name().map(str::to_owned);
         let keyspace = match &self.meaning {
             Meaning::Keyspace(name) => Some(name.clone()),
             Meaning::Domain(domain) => called
@@ -243,40 +301,41 @@ impl Tls {
             tenant,
             certified: accepted.certified.clone(),
         };
-        Ok((greeted.into_stream(config.clone()).await?, handshake))
+        Ok((start.into_stream(config.clone()).await?, handshake))
     }
 }
 
-/// The TLS configurations with these files.
-fn accepted(files: &Files, protocols: Protocols, content: &Content) -> Result<Accepted, String> {
-    let of = |path: &Path| {
-        let path = path.display().to_string();
-        move |reason: String| format!("{path}: {reason}")
-    };
-    let chain = pem::certificates("certificate", &content.certificate).map_err(of(&files.certificate))?;
-    let ends = pem::end(&chain[0]).map_err(of(&files.certificate))?;
+/// Builds the rustls configurations from the file contents.
+fn build_configs(files: &Files, protocols: Protocols, content: &Content) -> Result<Accepted, TlsError> {
+    let chain = pem::certificates("certificate", &content.certificate).map_err(in_file(&files.certificate))?;
+    let ends = pem::expiry(&chain[0]).map_err(in_file(&files.certificate))?;
     let configure = |verifier| configuration(files, protocols, chain.clone(), &content.key, verifier);
     let authority = files.authority.as_ref();
     let revoked = match authority.and_then(|authority| authority.revoked.as_ref()) {
-        Some(file) => clients::revoked(&content.revoked).map_err(of(file))?,
+        Some(file) => clients::parse_crl(&content.revoked).map_err(|error| TlsError::Crl {
+            path: file.clone(),
+            error,
+        })?,
         None => clients::Revoked::new(),
     };
-    let judge = |authorities: &[u8], required| {
+    let build_verifier = |authorities: &[u8], required| {
         let authorities = pem::certificates("CA certificate", authorities)?;
         clients::verifier(authorities, required, revoked.clone())
     };
     let usual = match authority {
         Some(authority) => {
-            let verifier = judge(&content.authority, authority.required);
-            configure(Some(verifier.map_err(of(&authority.file))?))?
+            let verifier = build_verifier(&content.authority, authority.required);
+            configure(Some(verifier.map_err(in_file(&authority.file))?))?
         }
         None => configure(None)?,
     };
     let keyspaces = content.keyspaces.authorities.iter().map(|(name, authorities)| {
-        let verifier = authorities.clone().and_then(|authorities| judge(&authorities, true));
-        let config = verifier.and_then(|verifier| configure(Some(verifier)));
+        let verifier = authorities
+            .clone()
+            .and_then(|authorities| build_verifier(&authorities, true).map_err(|error| error.to_string()));
+        let config = verifier.and_then(|verifier| configure(Some(verifier)).map_err(|error| error.to_string()));
         let config = config.inspect_err(|reason| {
-            error!(keyspace = %name, %reason, "the authority of a keyspace cannot be used: its clients are turned away");
+            error!(keyspace = %name, %reason, "keyspace CA cannot be used, rejecting the keyspace's clients");
         });
         (name.clone(), config)
     });
@@ -288,7 +347,7 @@ fn accepted(files: &Files, protocols: Protocols, content: &Content) -> Result<Ac
     })
 }
 
-/// The host names in a certificate, in lower case.
+/// Returns the DNS names in a certificate, in lower case.
 fn host_names(certificate: &CertificateDer<'_>) -> Option<Vec<String>> {
     let (_, certificate) = X509Certificate::from_der(certificate).ok()?;
     let names = &certificate.subject_alternative_name().ok()??.value.general_names;
@@ -305,17 +364,17 @@ fn configuration(
     chain: Vec<CertificateDer<'static>>,
     key: &[u8],
     verifier: Option<Arc<dyn ClientCertVerifier>>,
-) -> Result<Arc<ServerConfig>, String> {
-    let key = pem::private_key(key).map_err(|reason| format!("{}: {reason}", files.key.display()))?;
+) -> Result<Arc<ServerConfig>, TlsError> {
+    let key = pem::private_key(key).map_err(in_file(&files.key))?;
     let together = |error: rustls::Error| match error {
-        rustls::Error::InconsistentKeys(_) => {
-            format!(
-                "{} is not the key of {}",
-                files.key.display(),
-                files.certificate.display()
-            )
-        }
-        other => format!("{} cannot be used: {other}", files.certificate.display()),
+        rustls::Error::InconsistentKeys(_) => TlsError::KeyMismatch {
+            key: files.key.clone(),
+            certificate: files.certificate.clone(),
+        },
+        error => TlsError::Certificate {
+            path: files.certificate.clone(),
+            error,
+        },
     };
     let versions: &[_] = match files.min_version {
         TlsVersion::Tls12 => &[&TLS13, &TLS12],
@@ -330,13 +389,14 @@ fn configuration(
     };
     let mut config = builder.with_single_cert(chain, key).map_err(together)?;
     config.alpn_protocols = protocols.iter().map(|protocol| protocol.as_bytes().to_vec()).collect();
-    // There is no session resumption, so renewed, revoked and expired certificates take effect with the next connection.
+    // Session resumption is disabled, so that renewed, revoked and expired certificates take effect with the next
+    // connection.
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.send_tls13_tickets = 0;
     Ok(Arc::new(config))
 }
 
-/// The user in a client's certificate, if it has one: its common name, as in etcd.
+/// Returns the user name in the client's certificate, if any. As in etcd, this is the common name.
 pub(super) fn name(stream: &TlsStream<TcpStream>) -> Option<CertificateName> {
     let shown = stream.get_ref().1.peer_certificates()?.first()?;
     let (_, certificate) = X509Certificate::from_der(shown).ok()?;
@@ -344,41 +404,46 @@ pub(super) fn name(stream: &TlsStream<TcpStream>) -> Option<CertificateName> {
     (!name.is_empty()).then(|| CertificateName(name.to_owned()))
 }
 
-/// The reason for a failed handshake, for the log.
+/// Classifies a failed handshake and describes it for the log.
 pub(super) fn explain(error: &io::Error) -> (Why, String) {
     let known = error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>());
     let Some(known) = known else {
-        return (Why::Handshake, format!("the handshake did not end: {error}"));
+        return (Why::Handshake, format!("the TLS handshake did not complete: {error}"));
     };
     let of_client = |reason: &str| (Why::Certificate, reason.to_owned());
     match known {
-        rustls::Error::NoCertificatesPresented => of_client("it shows no certificate, and this port requires one"),
+        rustls::Error::NoCertificatesPresented => {
+            of_client("the client sent no certificate, and this port requires one")
+        }
         rustls::Error::InvalidCertificate(reason) => match reason {
             CertificateError::Expired | CertificateError::ExpiredContext { .. } => {
-                of_client("its certificate has expired")
+                of_client("the client's certificate has expired")
             }
             CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => {
-                of_client("its certificate is not valid yet: is a clock wrong?")
+                of_client("the client's certificate is not valid yet: is a clock wrong?")
             }
             CertificateError::Revoked => {
-                of_client("its certificate was revoked, or that of its authority (client_crl_file)")
+                of_client("the client's certificate or its CA certificate was revoked (client_crl_file)")
             }
             CertificateError::UnknownIssuer => {
-                of_client("its certificate is of an authority that this port does not know (trusted_ca_file)")
+                of_client("the client's certificate was issued by a CA that this port does not trust (trusted_ca_file)")
             }
             CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. } => {
-                of_client("its certificate is not meant for clients (extended key usage)")
+                of_client("the client's certificate is not valid for client authentication (extended key usage)")
             }
-            other => (Why::Certificate, format!("its certificate cannot be accepted: {other}")),
+            other => (
+                Why::Certificate,
+                format!("the client's certificate cannot be accepted: {other}"),
+            ),
         },
         rustls::Error::AlertReceived(alert) => {
             let reason = match alert {
-                AlertDescription::UnknownCA => "it does not know the authority of this node's certificate",
-                AlertDescription::CertificateExpired => "it finds this node's certificate expired",
+                AlertDescription::UnknownCA => "the client does not trust the CA of this node's certificate",
+                AlertDescription::CertificateExpired => "the client reports that this node's certificate has expired",
                 AlertDescription::BadCertificate | AlertDescription::CertificateUnknown => {
-                    "it does not accept this node's certificate: does the certificate have the name or address that the client dials?"
+                    "the client does not accept this node's certificate: does the certificate have the name or address that the client dials?"
                 }
-                _ => return (Why::Handshake, format!("the client gave up: {known}")),
+                _ => return (Why::Handshake, format!("the client aborted the TLS handshake: {known}")),
             };
             (Why::Distrusted, reason.to_owned())
         }
@@ -388,8 +453,8 @@ pub(super) fn explain(error: &io::Error) -> (Why, String) {
             | PeerIncompatible::Tls12NotOfferedOrEnabled,
         ) => (
             Why::Handshake,
-            "it offers no version of TLS that this port accepts (min_version)".to_owned(),
+            "the client offers no TLS version that this port accepts (min_version)".to_owned(),
         ),
-        other => (Why::Handshake, format!("no handshake: {other}")),
+        other => (Why::Handshake, format!("the TLS handshake failed: {other}")),
     }
 }

@@ -1,8 +1,8 @@
-//! Bytes from and to clients.
+//! Metrics for the bytes from and to clients.
 
 use prometheus::{IntCounter, IntCounterVec, Opts, Registry};
 
-/// Counts bytes for all ports of a node.
+/// The byte counters for all ports of a node.
 pub struct ByteCounts(IntCounterVec);
 
 impl ByteCounts {
@@ -19,11 +19,11 @@ impl ByteCounts {
         let names = ["port", "direction"];
         let counter = IntCounterVec::new(options, &names).expect("the names are constants that are valid");
         let registered = registry.register(Box::new(counter.clone()));
-        registered.expect("a node has one such metric");
+        registered.expect("the metric is registered only once");
         ByteCounts(counter)
     }
 
-    /// Counts them at one port.
+    /// Returns the counters for one port.
     #[must_use]
     pub fn at(&self, port: &str) -> Traffic {
         Traffic {
@@ -33,7 +33,7 @@ impl ByteCounts {
     }
 }
 
-/// Counts bytes at one port. Cheap to clone.
+/// The byte counters for one port. Cheap to clone.
 #[derive(Clone)]
 pub struct Traffic {
     pub(super) received: IntCounter,
@@ -41,7 +41,7 @@ pub struct Traffic {
 }
 
 impl Traffic {
-    /// Without a metric: for ports of tests.
+    /// Returns counters that are not exported, for tests.
     #[must_use]
     pub fn uncounted() -> Traffic {
         ByteCounts::new(&Registry::new()).at("test")

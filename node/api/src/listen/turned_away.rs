@@ -1,35 +1,35 @@
-//! Counts of refused clients.
+//! Counts rejected connections, and limits how often they are logged.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use prometheus::{IntCounter, IntCounterVec, Opts, Registry};
 
-/// Maximum number of log lines about refused clients of a port
+/// The maximum number of rejections that a port logs per [`LOG_WINDOW`].
 const LINES: u32 = 10;
-/// within this time.
+/// The time window of the log's rate limit.
 const QUIET: Duration = Duration::from_secs(10);
 
-/// Why a client was refused.
+/// Why a connection was rejected.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub enum Why {
-    /// Its certificate is missing, has expired, or is of another authority.
+    /// The client's certificate is missing, expired, or issued by an untrusted CA.
     Certificate,
-    /// It does not accept the node's certificate.
+    /// The client does not trust the node's certificate.
     Distrusted,
-    /// Another fault of TLS.
+    /// The TLS handshake failed for another reason.
     Handshake,
-    /// Plain text at a port with TLS.
+    /// The client used plain text on a TLS port.
     Plain,
-    /// TLS at a port without.
+    /// The client used TLS on a plain-text port.
     Encrypted,
-    /// It sent nothing in time.
+    /// The client sent nothing before the timeout.
     Silent,
 }
 
 const REASONS: [&str; 6] = ["certificate", "distrusted", "handshake", "plain_text", "tls", "silent"];
 
-/// Counts them for all ports of a node.
+/// The counters of rejected connections for all ports of a node.
 #[derive(Clone)]
 pub struct Doors(IntCounterVec);
 
@@ -42,29 +42,29 @@ impl Doors {
     pub fn new(registry: &Registry) -> Doors {
         let options = Opts::new(
             "synod_connections_refused_total",
-            "TCP connections refused before a request, by port and reason: a bad certificate of the client, distrust of the node's certificate, another fault of TLS, plain text at a TLS port or the reverse, silence.",
+            "TCP connections refused before a request, by port and reason: invalid client certificate, node certificate not trusted, other TLS error, plain text on a TLS port or the reverse, timeout.",
         );
         let counter = IntCounterVec::new(options, &["port", "reason"]).expect("the names are constants that are valid");
         let registered = registry.register(Box::new(counter.clone()));
-        registered.expect("a node has one such metric");
+        registered.expect("the metric is registered only once");
         Doors(counter)
     }
 
-    /// Counts them at one port.
+    /// Returns the counter for one port.
     #[must_use]
     pub fn at(&self, port: &str) -> TurnedAway {
         TurnedAway {
             counters: Arc::new(REASONS.map(|reason| self.0.with_label_values(&[port, reason]))),
-            told: Arc::default(),
+            log_window: Arc::default(),
         }
     }
 }
 
-/// Counts them at one port. Cheap to clone.
+/// Counts the rejected connections of one port. Cheap to clone.
 #[derive(Clone)]
 pub struct TurnedAway {
     counters: Arc<[IntCounter; 6]>,
-    told: Arc<Mutex<Logged>>,
+    log_window: Arc<Mutex<Logged>>,
 }
 
 #[derive(Default)]
@@ -75,25 +75,26 @@ struct Logged {
 }
 
 impl TurnedAway {
-    /// Without a metric: for ports of tests.
+    /// Returns a counter that is not exported, for tests.
     #[must_use]
     pub fn uncounted() -> TurnedAway {
         Doors::new(&Registry::new()).at("test")
     }
 
-    /// Counts one. If another line in the log is due, returns the number since the last one.
+    /// Counts a rejection. If it should be logged, returns the number of rejections that were suppressed since the last
+    /// log line.
     pub fn count(&self, why: Why) -> Option<u64> {
         self.counters[why as usize].inc();
-        let mut told = self.told.lock().unwrap_or_else(PoisonError::into_inner);
-        let quiet = told.first.map_or(QUIET, |first| first.elapsed());
+        let mut log_window = self.log_window.lock().unwrap_or_else(PoisonError::into_inner);
+        let quiet = log_window.first.map_or(QUIET, |first| first.elapsed());
         if quiet >= QUIET {
-            (told.lines, told.first) = (0, Some(Instant::now()));
+            (log_window.lines, log_window.first) = (0, Some(Instant::now()));
         }
-        if told.lines == LINES {
-            told.since += 1;
+        if log_window.lines == LINES {
+            log_window.since += 1;
             return None;
         }
-        told.lines += 1;
-        Some(std::mem::take(&mut told.since))
+        log_window.lines += 1;
+        Some(std::mem::take(&mut log_window.since))
     }
 }

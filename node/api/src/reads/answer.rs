@@ -1,7 +1,8 @@
-//! The answer to a range, written as it goes over the wire while the keys are found.
+//! Encodes a range response in wire format while its keys are being read.
 //!
-//! A range may be as large as the store. Its keys are copied once, from where they are stored into pieces of the message; the pieces
-//! leave one by one and are given back one by one, so an answer takes its own size, and less and less of it while the client reads.
+//! A range can be as large as the store. Its keys are copied only once, from storage into the chunks of the message.
+//! Each chunk is freed as soon as it is sent, so a response needs only its own size in memory, and less as the client
+//! reads.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -18,39 +19,39 @@ use tonic::{Response, Status};
 
 use super::budget::{GivenUp, ResponseBudget, Unsent};
 
-/// Room for what comes before the keys: the message's length, the field of a stream's message, and the header.
+/// The space reserved before the keys: the gRPC prefix, the wrapper field of a streamed response, and the header.
 const FRONT: usize = 5 + 6 + 2 + 4 * 11;
-/// Room for what comes behind them: whether there are more, and the count.
+/// The space reserved after the keys, for the fields `more` and `count`.
 const BACK: usize = 2 + 11;
 
-/// Bytes of the first piece, unless the first key needs more, and of the largest ones: a client on a slow link must take one in time, or it
-/// counts as gone.
+/// The size of the first chunk, unless the first key needs more, and the maximum size of later chunks. A client on a
+/// slow link must be able to read one chunk before it counts as stalled.
 const FIRST: usize = 1 << 10;
 const LARGEST: usize = 256 << 10;
 
-/// The message that carries an answer.
+/// The message type that carries the response.
 #[derive(Copy, Clone, PartialEq, Eq)]
 pub(crate) enum Framing {
     /// A `RangeResponse`.
     Unary,
-    /// A `RangeStreamResponse`, whose only field is that.
+    /// A `RangeStreamResponse`, whose only field is a `RangeResponse`.
     Streamed,
 }
 
-/// The keys of an answer.
+/// Encodes the key-value pairs of a range response into chunks.
 pub(crate) struct Keys {
     full: Vec<Bytes>,
     open: BytesMut,
-    /// Bytes of the keys.
+    /// The encoded size of the key-value pairs so far.
     bytes: usize,
-    /// Bytes after which it takes no more.
+    /// The size above which no more pairs are accepted.
     most: usize,
     is_over: bool,
     framing: Framing,
 }
 
 impl Keys {
-    /// An answer that takes no more once it has more than `most` bytes.
+    /// Creates an encoder that stops accepting pairs when they would exceed `most` bytes.
     pub(crate) fn new(most: usize) -> Keys {
         Keys {
             full: Vec::new(),
@@ -62,12 +63,12 @@ impl Keys {
         }
     }
 
-    /// Whether it took no more.
+    /// Returns whether the encoder has rejected a pair because of its size limit.
     pub(crate) fn is_over(&self) -> bool {
         self.is_over
     }
 
-    /// Has room for so many bytes in one piece.
+    /// Ensures that the current chunk has space for `bytes` more bytes.
     fn reserve(&mut self, bytes: usize) {
         if self.open.capacity() - self.open.len() >= bytes + BACK {
             return;
@@ -77,18 +78,18 @@ impl Keys {
             self.open.put_bytes(0, FRONT);
             return;
         }
-        // Pieces grow with the answer: few for a large one, and little room unused in a small one.
+        // Chunks grow with the response, so that a large response needs few chunks and a small one wastes little space.
         let next = BytesMut::with_capacity((2 * self.bytes).clamp(FIRST, LARGEST).max(bytes + BACK));
         let full = std::mem::replace(&mut self.open, next);
         self.full.push(full.freeze());
     }
 
-    /// Sets the message that carries it.
+    /// Sets the message type that carries the response.
     pub(crate) fn framed(self, framing: Framing) -> Keys {
         Keys { framing, ..self }
     }
 
-    /// The whole message, on its way.
+    /// Completes the message, charges it to `budget`, and attaches it to an otherwise empty response.
     pub(crate) fn send(
         mut self,
         header: &ResponseHeader,
@@ -100,12 +101,13 @@ impl Keys {
             encode_key(3, WireType::Varint, &mut self.open);
             self.open.put_u8(1);
         }
-        number(4, summary.count, &mut self.open);
+        encode_int_field(4, summary.count, &mut self.open);
         self.full.push(self.open.freeze());
 
         let mut front = BytesMut::with_capacity(FRONT);
         front.put_bytes(0, 5);
-        let too_large = || Status::out_of_range("synod: the answer is larger than a message can be: ask with a limit");
+        let too_large =
+            || Status::out_of_range("synod: the response exceeds the maximum message size: set a limit on the range");
         if self.framing == Framing::Streamed {
             let behind_header = self.full.iter().map(Bytes::len).sum::<usize>() - FRONT;
             let inner = 1 + encoded_len_varint(header.encoded_len() as u64) + header.encoded_len() + behind_header;
@@ -114,7 +116,7 @@ impl Keys {
         }
         encode_key(1, WireType::LengthDelimited, &mut front);
         encode_varint(header.encoded_len() as u64, &mut front);
-        header.encode(&mut front).expect("there is room for it");
+        header.encode(&mut front).expect("the buffer grows as needed");
         let unused = FRONT - front.len();
         let length = self.full.iter().map(Bytes::len).sum::<usize>() - unused - 5;
         let length = u32::try_from(length).map_err(|_| too_large())?;
@@ -161,12 +163,12 @@ impl Page for Keys {
         let to = &mut self.open;
         encode_key(2, WireType::LengthDelimited, to);
         encode_varint(length as u64, to);
-        slice(1, found.key, to);
+        encode_bytes_field(1, found.key, to);
         for (tag, value) in &numbers[..3] {
-            number(*tag, *value, to);
+            encode_int_field(*tag, *value, to);
         }
-        slice(5, found.value, to);
-        number(6, found.lease, to);
+        encode_bytes_field(5, found.value, to);
+        encode_int_field(6, found.lease, to);
         true
     }
 
@@ -180,8 +182,8 @@ impl Page for Keys {
     }
 }
 
-/// A field that is left out if it is empty, as protobuf has it.
-fn slice(tag: u32, value: &[u8], to: &mut BytesMut) {
+/// Encodes a bytes field. As in protobuf, an empty value is omitted.
+fn encode_bytes_field(tag: u32, value: &[u8], to: &mut BytesMut) {
     if !value.is_empty() {
         encode_key(tag, WireType::LengthDelimited, to);
         encode_varint(value.len() as u64, to);
@@ -189,19 +191,19 @@ fn slice(tag: u32, value: &[u8], to: &mut BytesMut) {
     }
 }
 
-/// A field with a number, which is left out if it is 0.
-fn number(tag: u32, value: i64, to: &mut BytesMut) {
+/// Encodes an integer field. As in protobuf, 0 is omitted.
+fn encode_int_field(tag: u32, value: i64, to: &mut BytesMut) {
     if value != 0 {
         encode_key(tag, WireType::Varint, to);
         encode_varint(value.cast_unsigned(), to);
     }
 }
 
-/// A message that was written already, on its way through a library that would write it again.
+/// A response extension that carries an already encoded message past tonic, which would otherwise encode it again.
 #[derive(Clone)]
 struct Parcel(Arc<Unsent>);
 
-/// Puts the message that was written into the place of the empty one that came with it.
+/// Replaces the empty body of a response with its pre-encoded message, if it has one.
 pub(crate) fn unpack(mut response: http::Response<tonic::body::Body>) -> http::Response<tonic::body::Body> {
     match response.extensions_mut().remove::<Parcel>() {
         Some(Parcel(unsent)) => response.map(|_| tonic::body::Body::new(Remainder { unsent, ended: false })),
@@ -209,13 +211,13 @@ pub(crate) fn unpack(mut response: http::Response<tonic::body::Body>) -> http::R
     }
 }
 
-/// The pieces of a message that was written already.
+/// Removes and returns the pre-encoded message of a response, if it has one.
 pub(crate) fn packed(response: &mut Response<RangeResponse>) -> Option<Arc<Unsent>> {
     let Parcel(unsent) = response.extensions_mut().remove()?;
     Some(unsent)
 }
 
-/// What is left of a message, and how the call ends.
+/// A response body that sends a pre-encoded message, followed by the trailers.
 struct Remainder {
     unsent: Arc<Unsent>,
     ended: bool,
@@ -240,7 +242,7 @@ impl Body for Remainder {
             Err(GivenUp) => {
                 self.ended = true;
                 Err(Status::unavailable(
-                    "synod: the client did not read the answer, and others wait",
+                    "synod: the response was dropped because the client stopped reading while other reads were waiting for memory",
                 ))
             }
         }))

@@ -1,8 +1,8 @@
-//! The budget for responses: answers on their way to their clients, bounded in bytes.
+//! Limits the memory used by responses that clients have not read yet.
 //!
-//! An answer is in memory until its client has read it, and clients may read slowly. While many bytes are being sent, further large
-//! reads wait, and only one of the largest answers is made at a time. A client that has stopped reading does not block others for
-//! long: when there is no room, its answer is dropped, and its call fails.
+//! A response stays in memory until its client has read it, and clients may be slow. While the budget is exceeded,
+//! further large reads wait. Very large responses are built one at a time. A client that has stopped reading cannot
+//! block others for long: if the budget is exceeded, its response is evicted and its call fails.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -14,34 +14,34 @@ use prometheus::IntGauge;
 use tokio::sync::{Notify, Semaphore, SemaphorePermit};
 use tokio::time::timeout;
 
-/// Above this number of bytes in transit no large answer is begun.
+/// No large read starts while more than this many bytes are unsent.
 const ROOM: usize = 64 << 20;
 
-/// Smaller answers are not counted: the limits of connections bound them.
+/// Smaller responses are never evicted, because the connection limits already bound their memory.
 const SMALL: usize = 4 << 10;
 
-/// Maximum number of reads that wait for room; further ones are refused.
+/// The maximum number of reads that wait for the budget. Further reads are rejected.
 const WAITING: usize = 2048;
 
-/// Too many others wait.
+/// Too many reads are already waiting.
 #[derive(Copy, Clone, Debug)]
 pub(crate) struct Full;
 
-/// After this time without reading, a client loses an answer for which others wait.
+/// A response may be evicted once its client has not read anything for this long.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// All answers in transit.
+/// Tracks the memory of all unsent responses.
 pub(crate) struct ResponseBudget {
     bytes: AtomicUsize,
     relieved: Notify,
     unsent: Mutex<Vec<Weak<Unsent>>>,
-    /// The permit to make an answer of any size.
-    turn: Semaphore,
+    /// The single permit to build a response of unlimited size.
+    unlimited: Semaphore,
     places: Semaphore,
     gauge: IntGauge,
 }
 
-/// The pieces of one answer that are not sent yet.
+/// The unsent chunks of one response.
 pub(crate) struct Unsent {
     budget: Arc<ResponseBudget>,
     held: Mutex<Held>,
@@ -50,7 +50,7 @@ pub(crate) struct Unsent {
 struct Held {
     pieces: VecDeque<Bytes>,
     bytes: usize,
-    /// When the client took the last piece.
+    /// When the client last took a chunk.
     moved: Instant,
     given_up: bool,
 }
@@ -61,13 +61,13 @@ impl ResponseBudget {
             bytes: AtomicUsize::new(0),
             relieved: Notify::new(),
             unsent: Mutex::default(),
-            turn: Semaphore::new(1),
+            unlimited: Semaphore::new(1),
             places: Semaphore::new(WAITING),
             gauge,
         })
     }
 
-    /// Registers an answer.
+    /// Charges a response to the budget.
     pub(crate) fn track(self: &Arc<ResponseBudget>, pieces: Vec<Bytes>) -> Arc<Unsent> {
         let bytes = pieces.iter().map(Bytes::len).sum();
         self.add(bytes);
@@ -94,7 +94,7 @@ impl ResponseBudget {
         self.bytes.load(Ordering::Relaxed) <= ROOM
     }
 
-    /// Resolves when there is room for more, or at once if too many others wait for it.
+    /// Waits until the budget is no longer exceeded. Fails immediately if too many reads are waiting.
     pub(crate) async fn enter(&self) -> Result<(), Full> {
         if self.has_room() {
             return Ok(());
@@ -117,12 +117,12 @@ impl ResponseBudget {
         }
     }
 
-    /// Resolves when an answer of any size may be made, and no other is being made.
-    pub(crate) async fn turn(&self) -> Result<SemaphorePermit<'_>, Full> {
+    /// Waits for the permit to build a response of unlimited size, and then until the budget is no longer exceeded.
+    pub(crate) async fn acquire_unlimited(&self) -> Result<SemaphorePermit<'_>, Full> {
         let _place = self.places.try_acquire().map_err(|_| Full)?;
-        let turn = self.turn.acquire().await.map_err(|_closed| Full)?;
+        let permit = self.unlimited.acquire().await.map_err(|_closed| Full)?;
         self.room().await;
-        Ok(turn)
+        Ok(permit)
     }
 
     fn give_up_stalled(&self) {
@@ -157,12 +157,12 @@ impl ResponseBudget {
     }
 }
 
-/// An answer was dropped: its client read nothing while others waited.
+/// The response was evicted, because its client stopped reading while other reads were waiting.
 #[derive(Copy, Clone, Debug)]
 pub(crate) struct GivenUp;
 
 impl Unsent {
-    /// The next piece, which does not count any more.
+    /// Returns the next chunk and releases its share of the budget.
     pub(crate) fn next(&self) -> Result<Option<Bytes>, GivenUp> {
         let mut held = self.held();
         if held.given_up {

@@ -1,17 +1,14 @@
-//! Reads of this node's state: on which thread they run, and how much memory their answers take.
+//! Reads of this node's state: which thread runs them, and how much memory their responses may use.
 //!
 //! | module | job |
 //! |---|---|
-//! | [`reading`] | chooses the thread; begin here |
-//! | [`short_reads`], [`readers`] | short reads; threads for long ones |
-//! | [`answer`], [`range_stream`] | a range as one message, or in pieces |
-//! | [`budget`] | a bound for answers on their way |
-//! | [`store`] | what the API asks of the state |
+//! | [`scheduling`] | chooses the thread for a read; start here |
+//! | [`short_reads`], [`readers`] | runs short reads; the thread pool for long reads |
+//! | [`range_encoder`] | encodes a range response |
+//! | [`budget`] | the memory limit for unsent responses |
 
 pub(crate) mod answer;
 pub(crate) mod budget;
-pub(crate) mod range_stream;
 pub(crate) mod readers;
 pub(crate) mod reading;
 pub(crate) mod short_reads;
-pub(crate) mod store;

@@ -1,8 +1,9 @@
-//! Threads for long reads.
+//! The thread pool for long reads.
 //!
-//! The cost of a read depends on the keys that it visits, not on those that it returns, and a client may request any range. So every
-//! read that takes longer than a moment runs here: on a few threads with a lower priority than votes and writes, from a bounded
-//! queue, and only while its client waits. When the client disconnects or its deadline passes, the read ends.
+//! The cost of a read depends on the keys that it visits, not on those that it returns, and a client may request any
+//! range. Every read that does not finish almost immediately therefore runs here. The pool has a few threads with a
+//! lower priority than votes and writes, and a bounded queue. A read is cancelled when its client disconnects or its
+//! deadline expires.
 
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -17,26 +18,26 @@ use tokio::sync::oneshot;
 use tokio::time::timeout_at;
 use tracing::error;
 
-/// Number of threads: enough that shorter reads find one while a few long ones run.
+/// The maximum number of threads. It is high enough that shorter reads find a free thread while a few long reads run.
 const THREADS: usize = 8;
 
-/// Maximum number of reads that wait for a thread; further ones are refused.
+/// The maximum number of reads that wait for a thread. Further reads are rejected.
 const WAITING: usize = 2048;
 
-/// The threads, and the reads that wait for them. Threads start when they are needed.
+/// A thread pool with a queue of reads. Threads are started on demand.
 pub(crate) struct Readers {
     pool: Arc<Pool>,
     metrics: ApiMetrics,
 }
 
-/// Why a read was not done.
+/// Why a read did not complete.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Unserved {
-    /// Too many others wait.
+    /// The queue is full.
     Full,
-    /// Its deadline has passed.
+    /// The deadline expired.
     Late,
-    /// It failed; the log has the reason.
+    /// The read panicked. The log has the details.
     Broken,
 }
 
@@ -66,8 +67,8 @@ impl Readers {
         }
     }
 
-    /// Runs `read` on one of the threads, until `until` at most. `read` gets a function that returns whether to continue, and returns
-    /// nothing if it was stopped.
+    /// Runs `read` on the pool, with the deadline `until`. `read` receives a function that reports whether to continue,
+    /// and returns `None` if it was cancelled.
     pub(crate) async fn read<T: Send + 'static>(
         &self,
         until: Option<Instant>,
@@ -98,7 +99,7 @@ impl Readers {
 }
 
 impl Drop for Readers {
-    /// After this, no read keeps the state open.
+    /// Joins all threads, so that no read keeps the state open afterwards.
     fn drop(&mut self) {
         let mut queue = self.pool.queue();
         queue.closed = true;
@@ -107,7 +108,7 @@ impl Drop for Readers {
         self.pool.called.notify_all();
         drop(waiting);
         for thread in threads {
-            // A panic was caught and reported.
+            // Panics in reads were already caught and logged.
             let _ = thread.join();
         }
     }
@@ -132,10 +133,10 @@ impl Pool {
             match thread {
                 Ok(thread) => queue.threads.push(thread),
                 Err(error) if queue.threads.is_empty() => {
-                    error!(%error, "cannot start a thread for large reads");
+                    error!(%error, "failed to start a reader thread");
                     return Err(Unserved::Full);
                 }
-                // The existing threads take it.
+                // One of the existing threads will run the read.
                 Err(_) => {}
             }
         }
@@ -151,9 +152,9 @@ impl Pool {
         while !queue.closed {
             if let Some(read) = queue.waiting.pop_front() {
                 drop(queue);
-                // The waiting client gets an error, and the thread takes the next read.
+                // After a panic, the waiting client gets an error and the thread continues with the next read.
                 if catch_unwind(AssertUnwindSafe(read)).is_err() {
-                    error!("a read for a client failed");
+                    error!("client read panicked");
                 }
                 queue = self.queue();
             } else {
@@ -200,7 +201,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn reads_end_with_their_time_and_with_their_client() {
+    async fn reads_are_cancelled_by_deadline_and_by_disconnect() {
         let readers = Arc::new(readers());
         let endless = |wanted: Wanted<'_>| {
             while wanted() {
@@ -210,25 +211,25 @@ mod tests {
         };
         let soon = Instant::now() + Duration::from_millis(5);
         assert_eq!(readers.read(Some(soon), endless).await, Err(Unserved::Late));
-        let (told, ended) = oneshot::channel();
+        let (done, ended) = oneshot::channel();
         let asking = readers.clone();
         let (begun, began) = oneshot::channel();
         let client = tokio::spawn(async move {
             let read = move |wanted: Wanted<'_>| {
                 begun.send(()).expect("the test waits");
                 let found = endless(wanted);
-                told.send(()).expect("the test waits");
+                done.send(()).expect("the test waits");
                 found
             };
             asking.read(None, read).await
         });
         began.await.expect("it has begun");
         client.abort();
-        ended.await.expect("a read whose client is gone ends");
+        ended.await.expect("the read is cancelled when its client disconnects");
     }
 
     #[tokio::test]
-    async fn a_full_room_is_an_answer_and_a_broken_read_breaks_no_other() {
+    async fn a_full_queue_rejects_reads_and_a_panic_affects_no_other_read() {
         let readers = Arc::new(readers());
         let held = occupy(&readers).await;
         let mut waiting = Vec::new();

@@ -1,14 +1,15 @@
-//! The choice of threads for reads.
+//! Chooses the thread for a read.
 //!
-//! Most reads visit a few keys, and run on the thread that has received them: a hand-over would cost more, unless [the disk is
-//! slow](super::short_reads). The number of visited keys is not known beforehand, so every read begins there, unless it requests a long page.
-//! After some tenths of a millisecond it gives up, and begins again on a [thread for long reads](super::readers). There it also waits until
-//! [outgoing answers](super::budget) leave room for its own.
+//! Most reads visit only a few keys and run inline, on the thread that received them. Switching threads would cost
+//! more, unless [the disk is slow](super::short_reads). The number of visited keys is not known in advance, so every
+//! read starts inline, unless it requests a long page. After a fraction of a millisecond, the read is abandoned and
+//! restarted on the [reader pool](super::readers). A range first waits until the [response budget](super::budget) has
+//! capacity.
 //!
 //! ```text
-//! a glance ─┬─▶ found: answered
-//!           └─▶ room ─▶ a reader's thread ─┬─▶ found: answered
-//!                                          └─▶ a very large answer ─▶ its turn ─▶ a reader's thread ─▶ answered
+//! inline ─┬─▶ done
+//!         └─▶ wait for budget ─▶ reader pool ─┬─▶ done
+//!                                             └─▶ very large ─▶ wait for the permit ─▶ reader pool ─▶ done
 //! ```
 
 use std::sync::Arc;
@@ -28,32 +29,32 @@ use super::readers::Unserved;
 use crate::error::{of_failure, of_read_failure, of_unread};
 use crate::{Api, AppliedState, Unread, deadline};
 
-/// Maximum size of answers that are made in parallel; larger ones are made one at a time.
+/// The maximum size of responses that are built concurrently. Larger responses are built one at a time.
 const LARGE: usize = 8 << 20;
 
-/// Maximum length of a page that is tried on the receiving thread.
+/// A range with a larger limit than this is not tried inline.
 const SHORT: i64 = 200;
 
-/// The client's deadline, if it has one. Reads have no other time limit.
-pub(crate) fn until(metadata: &MetadataMap) -> Option<Instant> {
+/// Returns the client's deadline, if it set one. Reads have no other time limit.
+pub(crate) fn read_deadline(metadata: &MetadataMap) -> Option<Instant> {
     deadline::own(metadata).and_then(|limit| Instant::now().checked_add(limit))
 }
 
-/// Runs other long tasks than clients' reads on a blocking thread.
+/// Runs long work other than a client's read on a blocking thread.
 pub(crate) async fn aside<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, Status> {
     tokio::task::spawn_blocking(work)
         .await
-        .map_err(|error| Status::internal(format!("synod: it failed: {error}")))
+        .map_err(|error| Status::internal(format!("synod: a background task failed: {error}")))
 }
 
 impl Api {
-    /// Answers a range, once local state is new enough.
+    /// Reads a range and encodes the response. The caller must ensure that the local state is recent enough.
     pub(crate) async fn answer(&self, range: Range, until: Option<Instant>) -> Result<Response<RangeResponse>, Status> {
         self.answer_as(Framing::Unary, range, until).await
     }
 
-    /// [`Api::answer`] in the message of either call.
-    pub(super) async fn answer_as(
+    /// Like [`Api::read_range`], but for either message type.
+    pub(crate) async fn answer_as(
         &self,
         framing: Framing,
         range: Range,
@@ -61,7 +62,8 @@ impl Api {
     ) -> Result<Response<RangeResponse>, Status> {
         let budget = &self.inner.budget;
         let range = Arc::new(range);
-        // A single key is always read here, because that is quickest. A long page would be read twice.
+        // A single key is always read inline, because that is fastest. A long page is not tried inline, because it
+        // would be read twice.
         if range.range_end.is_empty() || range.limit <= SHORT && budget.has_room() {
             let range = range.clone();
             let read = move |store: &dyn AppliedState, wanted: Wanted<'_>| {
@@ -69,8 +71,8 @@ impl Api {
                 let found = store.range(&range, &mut answer, wanted)?;
                 Ok(found.map(|(summary, revision)| (answer, summary, revision)))
             };
-            let (glance, _) = self.glance(until, read).await?;
-            if let Some((answer, summary, revision)) = glance.map_err(|unread| self.unread(unread))? {
+            let (result, _) = self.glance(until, read).await?;
+            if let Some((answer, summary, revision)) = result.map_err(|unread| self.unread(unread))? {
                 return answer.framed(framing).send(&self.header(revision), summary, budget);
             }
         }
@@ -78,7 +80,7 @@ impl Api {
         let (answer, summary, revision) = match self.page(&range, LARGE, until).await? {
             Some(page) => page,
             None => {
-                let _turn = self.in_time(until, budget.turn()).await?;
+                let _turn = self.in_time(until, budget.acquire_unlimited()).await?;
                 let page = self.page(&range, usize::MAX, until).await?;
                 let (answer, summary, revision) = page.ok_or_else(|| Status::internal("synod: the read failed"))?;
                 return answer.framed(framing).send(&self.header(revision), summary, budget);
@@ -87,7 +89,7 @@ impl Api {
         answer.framed(framing).send(&self.header(revision), summary, budget)
     }
 
-    /// Reads a range on a thread for long reads; returns nothing if the answer would have more than `most` bytes.
+    /// Reads a range on the reader pool. Returns `None` if the response would exceed `most` bytes.
     async fn page(
         &self,
         range: &Arc<Range>,
@@ -107,20 +109,21 @@ impl Api {
         self.read_much(until, read).await
     }
 
-    /// Quick reads run here, all others on threads for long reads.
+    /// Runs a read inline if it is quick, and on the reader pool otherwise.
     pub(crate) async fn read<T: Send + 'static>(
         &self,
         until: Option<Instant>,
         read: impl Fn(&dyn AppliedState, Wanted<'_>) -> Result<Option<T>, Unread> + Send + 'static,
     ) -> Result<T, Status> {
-        let (glance, read) = self.glance(until, read).await?;
-        match glance.map_err(|unread| self.unread(unread))? {
+        let (result, read) = self.glance(until, read).await?;
+        match result.map_err(|unread| self.unread(unread))? {
             Some(found) => Ok(found),
             None => self.read_much(until, read).await,
         }
     }
 
-    /// Tries a quick read; returns `read` if it takes longer.
+    /// Tries a read with a short time limit. Also returns `read`, so that the caller can run it again if it took too
+    /// long.
     async fn glance<T, R>(&self, until: Option<Instant>, read: R) -> Result<(Result<Option<T>, Unread>, R), Status>
     where
         T: Send + 'static,
@@ -132,11 +135,11 @@ impl Api {
             return Ok((found, read));
         }
         let store = self.inner.store.clone();
-        let glance = move || (read(&*store, &|| false), read);
-        self.in_time(until, short_reads.elsewhere(glance)).await?
+        let attempt = move || (read(&*store, &|| false), read);
+        self.in_time(until, short_reads.elsewhere(attempt)).await?
     }
 
-    /// Runs a long read as long as the client waits, and until `until` at most.
+    /// Runs a read on the reader pool, until it completes, the client disconnects or `until` is reached.
     pub(crate) async fn read_much<T: Send + 'static>(
         &self,
         until: Option<Instant>,
@@ -152,7 +155,7 @@ impl Api {
         }
     }
 
-    /// Waits for room, as long as the client waits.
+    /// Waits for `room` until the deadline `until`.
     async fn in_time<T>(
         &self,
         until: Option<Instant>,

@@ -1,7 +1,8 @@
-//! Short reads run on the thread that has received them or, while the disk is slow, on blocking threads.
+//! Runs short reads inline or, while the disk is slow, on blocking threads.
 //!
-//! A read from memory costs less than a hand-over to another thread. But while a read waits 10 ms for a disk, votes and all other clients of its
-//! thread wait, too. So after a read that was slow because of the disk, the next ones run on other threads, until many in a row were quick.
+//! A read from memory costs less than a switch to another thread. But while an inline read waits 10 ms for the disk,
+//! votes and all other clients on its thread wait too. After a read that was slow because of the disk, later reads are
+//! therefore offloaded until many in a row were fast.
 
 use std::cell::Cell;
 use std::sync::Arc;
@@ -14,21 +15,21 @@ use tonic::Status;
 use super::budget::Full;
 use super::reading::aside;
 
-/// Duration from which on a read counts as slow.
+/// A read that takes at least this long counts as slow.
 const SLOW: Duration = Duration::from_millis(2);
 
-/// After this number of quick reads in a row, the next ones run on the receiving threads again.
+/// After this many fast reads in a row, reads run inline again.
 const QUICK: u32 = 1000;
 
-/// Maximum number of short reads that wait for the disk at the same time.
+/// The maximum number of offloaded reads that run concurrently.
 const THREADS: usize = 32;
 
-/// Maximum number of short reads that wait for a thread; further ones are refused.
+/// The maximum number of short reads that wait for a thread. Further reads are rejected.
 const WAITING: usize = 2048;
 
-/// The recent durations of short reads, and permits for those that may wait for the disk.
+/// Tracks whether short reads are fast, and limits how many are offloaded.
 pub(crate) struct ShortReads {
-    /// Number of further quick reads until the disk counts as quick; 0 if it does.
+    /// The number of fast reads that are still needed before reads run inline again; 0 while they do.
     missing: AtomicU32,
     threads: Arc<Semaphore>,
     places: Semaphore,
@@ -43,12 +44,12 @@ impl ShortReads {
         })
     }
 
-    /// Whether the next one may run on a thread that must not block.
+    /// Returns whether the next read may run on a thread that must not block.
     pub(crate) fn are_quick(&self) -> bool {
         self.missing.load(Ordering::Relaxed) == 0
     }
 
-    /// Runs a short read here, and records its duration.
+    /// Runs a short read on the current thread, and records its duration.
     pub(crate) fn here<T>(&self, read: impl FnOnce() -> T) -> T {
         let begun = Instant::now();
         let found = read();
@@ -78,7 +79,7 @@ impl ShortReads {
             self.missing.store(QUICK, Ordering::Relaxed);
         } else if !self.are_quick() {
             let one_less = |missing: u32| missing.checked_sub(1);
-            // Another thread may have changed the number meanwhile.
+            // This fails if another thread has already counted down to 0.
             let _ = self
                 .missing
                 .fetch_update(Ordering::Relaxed, Ordering::Relaxed, one_less);
@@ -86,9 +87,9 @@ impl ShortReads {
     }
 }
 
-/// Whether this thread has read from a disk since the last call; true if the system does not report it.
+/// Returns whether this thread has read from disk since the last call, or true if the OS does not report it.
 ///
-/// On a busy machine reads are slow as well, but another thread would not be quicker.
+/// Reads are also slow when the CPU is busy, but offloading them would not help in that case.
 fn has_read_from_disk() -> bool {
     thread_local! {
         static KNOWN: Cell<u64> = const { Cell::new(0) };
@@ -96,7 +97,7 @@ fn has_read_from_disk() -> bool {
     bytes_from_disk().is_none_or(|bytes| KNOWN.replace(bytes) != bytes)
 }
 
-/// Bytes that the system has read from disks for this thread.
+/// Returns the number of bytes that the OS has read from disk for this thread.
 fn bytes_from_disk() -> Option<u64> {
     let counts = std::fs::read_to_string("/proc/thread-self/io").ok()?;
     let bytes = counts.lines().find_map(|line| line.strip_prefix("read_bytes: "))?;
@@ -110,7 +111,7 @@ mod tests {
     const INSTANT: Duration = Duration::from_micros(20);
 
     #[test]
-    fn a_read_that_waited_for_the_disk_sends_the_next_ones_elsewhere_until_enough_were_quick() {
+    fn after_a_slow_disk_read_reads_are_offloaded_until_enough_were_fast() {
         let reads = ShortReads::new();
         assert!(reads.are_quick());
         reads.note(SLOW, || true);
@@ -130,17 +131,17 @@ mod tests {
     }
 
     #[test]
-    fn a_busy_machine_sends_no_read_elsewhere() {
+    fn a_busy_cpu_does_not_cause_offloading() {
         let reads = ShortReads::new();
         reads.note(100 * SLOW, || false);
         assert!(reads.are_quick());
     }
 
     #[tokio::test]
-    async fn a_short_read_elsewhere_blocks_no_task_here_and_a_full_queue_is_an_answer() {
+    async fn an_offloaded_read_blocks_no_task_and_a_full_queue_rejects_reads() {
         let reads = ShortReads::new();
         let (go, wait) = std::sync::mpsc::sync_channel::<()>(0);
-        // The test has only one other thread: if the read ran there, nothing could release it.
+        // The runtime has only one thread. If the read ran inline, nothing could unblock it.
         let other = reads.clone();
         let waiting = tokio::spawn(async move { other.elsewhere(move || wait.recv()).await });
         while reads.threads.available_permits() == THREADS {

@@ -1,7 +1,7 @@
-//! This member's state as an etcd backup, for clients that know no other format.
+//! Streams this member's state in etcd's backup format, for clients that support no other format.
 //!
-//! Such a file has its rows in the order of revisions, and its first page contains the number of pages. So all rows are sorted on disk,
-//! beside the state, before any are sent.
+//! An etcd backup has its rows in revision order, and its first page contains the total number of pages. All rows are
+//! therefore sorted on disk, next to the state, before any are sent.
 
 use std::io::{self, ErrorKind, Write};
 
@@ -21,20 +21,21 @@ use super::maintenance::{BLOB, origin};
 use crate::error::of_unread;
 use crate::{Api, ETCD_VERSION};
 
-/// Approximate memory for sorting rows.
+/// The approximate amount of memory used for sorting rows.
 const MEMORY: usize = 16 << 20;
 
-/// Whether a client wants Synod's own format. Released builds of Synod do not request it, but are recognised by their gRPC library.
+/// Returns whether the client wants Synod's own format. Released versions of Synod do not request it explicitly, but
+/// are recognised by their user agent.
 pub(crate) fn wants_own(metadata: &MetadataMap) -> bool {
     let agent = metadata.get("user-agent").and_then(|agent| agent.to_str().ok());
     metadata.contains_key(FORMAT) || agent.is_some_and(|agent| agent.starts_with("tonic/"))
 }
 
 impl Api {
-    /// Sorts and sends; it waits for a slow client, and ends if the client is gone.
+    /// Sorts the state and sends the backup. Blocks while the client is slow, and stops if the client disconnects.
     pub(crate) fn stream_backup(&self, sender: &mpsc::Sender<Result<SnapshotResponse, Status>>) {
         let sent = self.sort_backup(sender).and_then(|sorted| match sorted {
-            Some((laid, revision)) => self.send_backup(&laid, revision, sender),
+            Some((layout, revision)) => self.send_backup(&layout, revision, sender),
             None => Ok(()),
         });
         if let Err(status) = sent {
@@ -43,7 +44,8 @@ impl Api {
         }
     }
 
-    /// A backup of the present state, ready to be sent, with its revision; `None` if the client is gone.
+    /// Prepares a backup of the current state, and returns it with its revision. Returns `None` if the client has
+    /// disconnected.
     fn sort_backup(
         &self,
         sender: &mpsc::Sender<Result<SnapshotResponse, Status>>,
@@ -51,68 +53,69 @@ impl Api {
         let status = Api::status(self);
         if !has_room(&status) {
             return Err(Status::resource_exhausted(
-                "synod: this member's disk has too little room to sort an etcd backup: ask another member, or use \
+                "synod: this member has too little disk space to sort an etcd backup: try another member, or use \
                  `synod snapshot save`",
             ));
         }
-        // The state may compress far better than that check assumes.
+        // Enforce the reserve while sorting, because the uncompressed state may be far larger than the check above
+        // assumes.
         let reserve = Reserve::new(self.inner.store.folder(), status.disk.reserve_bytes);
         let mut exporter = Exporter::new(reserve.dir(), MEMORY).keeping(&reserve);
-        let (mut verifier, mut fault) = (Verifier::new(), None);
+        let (mut verifier, mut failure) = (Verifier::new(), None);
         let read = self.inner.store.snapshot(origin(&status), &mut |_, piece| {
             let taken = verifier.take(&piece, &mut |key, value| exporter.row(key, value));
-            fault = taken.err();
-            fault.is_none() && !sender.is_closed()
+            failure = taken.err();
+            failure.is_none() && !sender.is_closed()
         });
         read.map_err(|unread| of_unread(unread, &status))?;
-        if let Some(fault) = fault {
-            return Err(unsorted(&fault));
+        if let Some(error) = failure {
+            return Err(unsorted(&error));
         }
         let Some(summary) = verifier.summary() else {
             return Ok(None);
         };
         let progress = summary.header.progress;
-        let (laid, _) = exporter.finish(progress).map_err(|error| unsorted(&error))?;
-        Ok(Some((laid, progress.revision)))
+        let (layout, _) = exporter.finish(progress).map_err(|error| unsorted(&error))?;
+        Ok(Some((layout, progress.revision)))
     }
 
     fn send_backup(
         &self,
-        laid: &Laid,
+        layout: &Laid,
         revision: Revision,
         sender: &mpsc::Sender<Result<SnapshotResponse, Status>>,
     ) -> Result<(), Status> {
         let mut blobs = Blobs {
             sender,
             header: self.header(revision),
-            left: laid.len(),
+            left: layout.len(),
             blob: BytesMut::new(),
         };
-        match laid.write(&mut blobs).and_then(|()| blobs.flush()) {
+        match layout.write(&mut blobs).and_then(|()| blobs.flush()) {
             Err(error) if error.kind() != ErrorKind::BrokenPipe => Err(unsorted(&error)),
             _ => Ok(()),
         }
     }
 }
 
-/// Whether the disk has room for a copy of the state, beside the reserve. The known size is that of the compressed
-/// state, so twice as much is required.
+/// Returns whether the disk has space for a copy of the state in addition to the reserve. Only the compressed size is
+/// known, so twice that size is required.
 fn has_room(status: &NodeStatus) -> bool {
     let disk = status.disk;
     let room = disk.free_bytes.saturating_sub(disk.reserve_bytes);
     disk.enough && (disk.total_bytes == 0 || room / 2 >= status.store_live_bytes)
 }
 
-/// The error is from the disk, or from damage in the state, which the scrub will find as well.
+/// Converts an error that is caused by the disk or by a corrupt state. The scrub will also find such corruption.
 fn unsorted(error: &dyn std::fmt::Display) -> Status {
-    Status::unavailable(format!("synod: the backup cannot be made: {error}"))
+    Status::unavailable(format!("synod: failed to create the backup: {error}"))
 }
 
-/// Sends the written bytes in messages of one length.
+/// A writer that sends its bytes as `SnapshotResponse` messages of equal size.
 struct Blobs<'s> {
     sender: &'s mpsc::Sender<Result<SnapshotResponse, Status>>,
     header: ResponseHeader,
-    /// Bytes that are not sent yet.
+    /// The number of bytes that have not been sent yet.
     left: u64,
     blob: BytesMut,
 }

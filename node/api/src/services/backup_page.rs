@@ -1,4 +1,5 @@
-//! This member's state as a snapshot of Synod, for the port for operators, which reaches every keyspace and checks its callers itself.
+//! Streams this member's state as a Synod snapshot over HTTP. The route is for the admin port, which reaches every
+//! keyspace and authorizes its callers itself.
 
 use axum::body::Body;
 use axum::extract::{Query, State};
@@ -13,25 +14,26 @@ use tonic::Status;
 
 use crate::Api;
 
-const LOCKED: &str = "the keyspace has users, and this node has no token for operators. Set operators.token_file and pass --token-file, \
-                      or save the keyspace at its address for clients with --user\n";
+const LOCKED: &str = "the keyspace has authentication enabled, and this node has no admin token. Set operators.token_file and pass --token-file, \
+                      or save the keyspace through its client endpoint with --user\n";
 
 #[derive(Deserialize)]
 struct BackupQuery {
-    /// Whether a state will do that no quorum has confirmed.
+    /// Whether to accept a state that no quorum has confirmed.
     #[serde(default)]
     serializable: bool,
 }
 
-/// The page that streams the file. It has every write that was acknowledged before, except with `?serializable=true`.
+/// Returns the route that streams the snapshot. The snapshot contains every previously acknowledged write, unless
+/// `?serializable=true` is set.
 ///
-/// `has_token` is whether callers have shown the operators' token. Without one every program on the node's machine is an operator, which
-/// must not be enough to read past a keyspace's users.
+/// `has_token` says whether callers have presented the admin token. Without a token, every process on the node's
+/// machine counts as an administrator, which must not be enough to bypass a keyspace's authentication.
 pub fn backup_page(api: Api, has_token: bool) -> MethodRouter {
-    let answer = async move |State(api): State<Api>, Query(wish): Query<BackupQuery>| {
+    let answer = async move |State(api): State<Api>, Query(query): Query<BackupQuery>| {
         let unavailable = |status: Status| (StatusCode::SERVICE_UNAVAILABLE, format!("{}\n", status.message()));
-        let mut pieces = api.backup(&wish).await.map_err(unavailable)?;
-        // After the first piece the state of the backup is fixed, so users that are checked now are not older.
+        let mut pieces = api.backup(&query).await.map_err(unavailable)?;
+        // The first chunk fixes the snapshot's state, so the check below sees an auth state that is at least as new.
         let first = pieces.recv().await;
         if !has_token && api.check_logged_in().is_err() {
             return Err((StatusCode::FORBIDDEN, LOCKED.to_owned()));
@@ -43,8 +45,8 @@ pub fn backup_page(api: Api, has_token: bool) -> MethodRouter {
 }
 
 impl Api {
-    async fn backup(&self, wish: &BackupQuery) -> Result<Receiver<Result<SnapshotResponse, Status>>, Status> {
-        if !wish.serializable {
+    async fn backup(&self, query: &BackupQuery) -> Result<Receiver<Result<SnapshotResponse, Status>>, Status> {
+        if !query.serializable {
             self.barrier(self.inner.default_deadline).await?;
         }
         self.state_is_whole()?;

@@ -1,19 +1,19 @@
-//! The URLs for clients in a list of members: those that operators have given, or else ones that this client can use.
+//! Determines the client URLs in a member list: the configured ones, or else URLs that the calling client can use.
 
 use quorum::{Configuration, NodeId, Proposal};
 use status::NodeStatus;
 use tonic::Request;
 
 use crate::Api;
-use crate::edge::serve::host_of;
-use crate::listen::{Reached, label};
+use crate::context::Reached;
+use crate::context::host::{host_of, label};
 
-/// The name of the host that a client calls.
+/// The host of a request, stored as a request extension.
 #[derive(Clone)]
 pub(crate) struct Called(String);
 
 impl Called {
-    /// The request, with the name of its host for the service.
+    /// Stores the request's host in its extensions, where the service can read it.
     pub(crate) fn noted<B>(mut request: http::Request<B>) -> http::Request<B> {
         let host = host_of(&request).to_owned();
         request.extensions_mut().insert(Called(host));
@@ -21,20 +21,21 @@ impl Called {
     }
 }
 
-/// How clients call another keyspace than `default`, by the present settings of this node.
+/// How clients address a keyspace other than `default`, according to this node's current settings.
 #[derive(Debug)]
 pub struct Further {
-    /// The domain of the names of keyspaces.
+    /// The domain under which keyspaces have their host names.
     pub domain: Option<String>,
-    /// The URL with its name there.
+    /// The keyspace's URL in that domain.
     pub url: Option<String>,
 }
 
 impl Further {
-    /// The URL of a member, if an operator has given it one. Earlier builds wrote the URL of the day into the first configuration.
+    /// Returns the member's URL if an administrator has set one, or else an empty string. Earlier versions stored the
+    /// URL at the time of creation in the first configuration, so that URL is ignored.
     fn given<'m>(member: &'m quorum::Member, genesis: Option<&Proposal>) -> &'m str {
-        let mut founders = genesis.iter().flat_map(|genesis| &genesis.members);
-        if founders.any(|founder| founder.client_url == member.client_url) {
+        let mut initial_members = genesis.iter().flat_map(|genesis| &genesis.members);
+        if initial_members.any(|initial| initial.client_url == member.client_url) {
             ""
         } else {
             &member.client_url
@@ -42,20 +43,21 @@ impl Further {
     }
 }
 
-/// How a client has reached this node, and can reach it again.
+/// How a client reached this node, from which URLs for that client are derived.
 #[derive(Debug, Default)]
 pub(super) struct Way {
     reached: Option<Reached>,
-    /// The name of the host, if it names the keyspace.
+    /// The request's host name, if it names the keyspace.
     name: Option<String>,
-    /// The URL of the keyspace for clients that have not named it.
+    /// The keyspace's URL for clients whose host does not name the keyspace.
     usual: Option<String>,
 }
 
 impl Way {
-    /// The URL of a member without `client_url`: for this node the address that the client has dialled; for another node its own address with
-    /// the same port. Two nodes of one machine cannot have the same port, so the other one gets no URL. A client that has named its keyspace
-    /// gets the name for all, because an address means `default`.
+    /// Returns the URL for a member without `client_url`. For this node, it is the address that the client dialled. For
+    /// another node, it is that node's host with the same port. Two nodes on one machine cannot share a port, so such a
+    /// node gets no URL. A client that named its keyspace gets that name for all members, because an IP address would
+    /// select `default`.
     fn url(&self, me: Option<&quorum::Member>, other: &quorum::Member) -> Option<String> {
         let Reached { at, encrypted, .. } = self.reached?;
         let scheme = if encrypted { "https" } else { "http" };
@@ -87,20 +89,20 @@ impl Api {
         }
     }
 
-    /// The URL at which the client reaches a member of the configuration.
+    /// Returns the URL at which the client can reach the member `known`.
     pub(super) fn client_url(
         &self,
         known: &quorum::Member,
         configuration: &Configuration,
         status: &NodeStatus,
-        way: &Way,
+        route: &Way,
     ) -> Option<String> {
         let given = match self.further {
             Some(_) => Further::given(known, status.genesis.as_ref()),
             None => &known.client_url,
         };
         match given {
-            "" => way.url(configuration.member(NodeId(status.node)), known),
+            "" => route.url(configuration.member(NodeId(status.node)), known),
             given => Some(given.to_owned()),
         }
     }
@@ -131,11 +133,11 @@ mod tests {
             at,
             encrypted: true,
         });
-        let way = Way {
+        let route = Way {
             reached,
             ..Way::default()
         };
-        let url = |member| way.url(Some(&me), member);
+        let url = |member| route.url(Some(&me), member);
         assert_eq!(url(&me).as_deref(), Some("https://10.1.0.1:2379"));
         assert_eq!(url(&other).as_deref(), Some("https://b:2379"));
         assert_eq!(url(&neighbour), None);
@@ -152,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn a_url_that_was_stored_with_a_keyspace_is_not_taken_for_an_operators() {
+    fn a_url_from_the_first_configuration_does_not_count_as_configured() {
         let text = "[[member]]\nnode = 1\nname = \"a\"\nregion = \"r\"\naddress = \"a:1\"\nclient_url = \"http://orders.old:2379\"";
         let genesis: Proposal = toml::from_str(text).expect("a proposal");
         let mut member = genesis.members[0].clone();

@@ -1,15 +1,15 @@
-//! `etcdserverpb.Cluster`.
+//! `etcdserverpb.Cluster`: lists and changes the members.
 //!
-//! etcd adds a member only by its peer URL. Here a member also has a region, because quorums are made of them, so the URL carries
-//! it: `http://10.2.0.3:7400?region=eu-west-1&zone=eu-west-1b&name=eu-3` (peers speak QUIC, but etcdctl knows no such scheme). If all
-//! members are in one region, that is the default.
+//! etcd adds a member by its peer URL alone. A Synod member also needs a region, because quorums are defined over
+//! regions, so the URL carries it: `http://10.2.0.3:7400?region=eu-west-1&zone=eu-west-1b&name=eu-3`. (Peers use QUIC,
+//! but etcdctl does not accept that scheme.) If all members are in one region, that region is the default.
 //!
-//! Changes that put acknowledged writes at risk are refused here, because etcd's API has no field to accept the risk; `synod member` and
-//! `synod quorum apply` have options for it. Changes that depend on members that are not running are refused for every client
-//! ([`Requests::reconfigure`](engine::requests::Requests)).
+//! Changes that put acknowledged writes at risk are rejected here, because etcd's API has no field for accepting the
+//! risk; `synod member` and `synod quorum apply` have options for that. Changes that depend on members that are down
+//! are rejected for every client ([`Requests::reconfigure`](engine::requests::Requests)).
 //!
-//! Clients recognise etcd's errors by their exact texts. So a refusal that etcd has too keeps its text, and the log has the next step; every other
-//! refusal names it.
+//! Clients recognise etcd's errors by their exact text. An error that etcd also has therefore keeps etcd's text, and
+//! the next step is only logged. All other errors include the next step.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -36,19 +36,19 @@ use crate::error::of_failure;
 #[tonic::async_trait]
 impl Cluster for Api {
     async fn member_list(&self, request: Request<MemberListRequest>) -> Result<Response<MemberListResponse>, Status> {
-        let way = self.way(&request);
+        let route = self.way(&request);
         let (deadline, request) = self.admit(request)?;
         if request.linearizable {
             self.barrier(deadline).await?;
         }
-        let members = self.members(&self.newest()?, way);
-        // etcd's membership answers carry no revision.
+        let members = self.members(&self.newest()?, route);
+        // etcd's membership responses carry no revision.
         let header = Some(self.header(Revision(0)));
         Ok(Response::new(MemberListResponse { header, members }))
     }
 
     async fn member_add(&self, request: Request<MemberAddRequest>) -> Result<Response<MemberAddResponse>, Status> {
-        let way = self.way(&request);
+        let route = self.way(&request);
         let (deadline, request) = self.admit(request)?;
         let peer = Peer::parse(&request.peer_ur_ls)?;
         let (changed, node) = self
@@ -66,7 +66,7 @@ impl Cluster for Api {
                 Ok(node)
             })
             .await?;
-        let members = self.members(&changed, way);
+        let members = self.members(&changed, route);
         let member = members.iter().find(|member| member.id == node.0).cloned();
         Ok(Response::new(MemberAddResponse {
             header: Some(self.header(Revision(0))),
@@ -79,7 +79,7 @@ impl Cluster for Api {
         &self,
         request: Request<MemberRemoveRequest>,
     ) -> Result<Response<MemberRemoveResponse>, Status> {
-        let way = self.way(&request);
+        let route = self.way(&request);
         let (deadline, request) = self.admit(request)?;
         let (changed, ()) = self
             .change(deadline, ChangeKind::Other, |proposal| {
@@ -90,7 +90,7 @@ impl Cluster for Api {
             .await?;
         Ok(Response::new(MemberRemoveResponse {
             header: Some(self.header(Revision(0))),
-            members: self.members(&changed, way),
+            members: self.members(&changed, route),
         }))
     }
 
@@ -98,7 +98,7 @@ impl Cluster for Api {
         &self,
         request: Request<MemberUpdateRequest>,
     ) -> Result<Response<MemberUpdateResponse>, Status> {
-        let way = self.way(&request);
+        let route = self.way(&request);
         let (deadline, request) = self.admit(request)?;
         let peer = Peer::parse(&request.peer_ur_ls)?;
         let (changed, ()) = self
@@ -119,7 +119,7 @@ impl Cluster for Api {
             .await?;
         Ok(Response::new(MemberUpdateResponse {
             header: Some(self.header(Revision(0))),
-            members: self.members(&changed, way),
+            members: self.members(&changed, route),
         }))
     }
 
@@ -127,7 +127,7 @@ impl Cluster for Api {
         &self,
         request: Request<MemberPromoteRequest>,
     ) -> Result<Response<MemberPromoteResponse>, Status> {
-        let way = self.way(&request);
+        let route = self.way(&request);
         let (deadline, request) = self.admit(request)?;
         let (changed, ()) = self
             .change(deadline, ChangeKind::Promote, |proposal| {
@@ -143,13 +143,13 @@ impl Cluster for Api {
             .await?;
         Ok(Response::new(MemberPromoteResponse {
             header: Some(self.header(Revision(0))),
-            members: self.members(&changed, way),
+            members: self.members(&changed, route),
         }))
     }
 }
 
 impl Api {
-    fn members(&self, configuration: &Configuration, way: Way) -> Vec<Member> {
+    fn members(&self, configuration: &Configuration, route: Way) -> Vec<Member> {
         let status = self.status();
         let shown = |known: &quorum::Member| Member {
             id: known.node.0,
@@ -158,10 +158,10 @@ impl Api {
             } else {
                 String::new()
             },
-            // Peers speak QUIC; the scheme keeps etcd's tools from dialling it.
+            // Peers use QUIC. The scheme prevents etcd's tools from dialling this address.
             peer_ur_ls: vec![format!("quic://{}", known.address)],
             client_ur_ls: self
-                .client_url(known, configuration, &status, &way)
+                .client_url(known, configuration, &status, &route)
                 .into_iter()
                 .collect(),
             is_learner: known.role == Role::Learner,
@@ -169,7 +169,7 @@ impl Api {
         configuration.members().iter().map(shown).collect()
     }
 
-    /// The newest configuration that this node knows.
+    /// Returns the latest configuration that this node knows.
     fn newest(&self) -> Result<Configuration, Status> {
         let status = self.status();
         let newest = status
@@ -178,20 +178,20 @@ impl Api {
         Configuration::new(newest.configuration.clone()).map_err(|faults| Status::internal(faults.to_string()))
     }
 
-    /// Changes the newest configuration; returns the new one.
+    /// Applies `change` to the latest configuration, and returns the new configuration.
     async fn change<T>(
         &self,
         deadline: Duration,
-        wish: ChangeKind,
+        kind: ChangeKind,
         change: impl FnOnce(&mut Proposal) -> Result<T, Status>,
     ) -> Result<(Configuration, T), Status> {
-        // So that the configuration is the newest acknowledged one.
+        // The barrier ensures that the change is based on the latest acknowledged configuration.
         self.barrier(deadline).await?;
         self.is_still_allowed()?;
         let newest = self.newest()?;
         let mut proposal = newest.proposal().clone();
         proposal.epoch = Epoch(proposal.epoch.0 + 1);
-        let told = change(&mut proposal)?;
+        let output = change(&mut proposal)?;
         let configuration = Configuration::new(proposal).map_err(|faults| {
             Status::failed_precondition(format!(
                 "synod: the members and the quorum system would not be valid: {faults}. Correct the request, or change both together: synod quorum \
@@ -208,13 +208,13 @@ impl Api {
             .requests
             .reconfigure(configuration.clone(), Waivers::NONE, deadline);
         match asked.await {
-            Ok(_) => Ok((configuration, told)),
-            Err(failure) => Err(refusal(failure, wish, &self.status())),
+            Ok(_) => Ok((configuration, output)),
+            Err(failure) => Err(refusal(failure, kind, &self.status())),
         }
     }
 }
 
-/// The kinds of changes that are refused in different words.
+/// The kind of a membership change, which selects the error text if the change is rejected.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 enum ChangeKind {
     Add,
@@ -222,19 +222,19 @@ enum ChangeKind {
     Other,
 }
 
-/// etcd's error if it has one for the case, otherwise the reason and the next step.
-fn refusal(failure: Failure, wish: ChangeKind, status: &NodeStatus) -> Status {
+/// Converts a failed change to etcd's matching error or, if there is none, to the reason and the next step.
+fn refusal(failure: Failure, kind: ChangeKind, status: &NodeStatus) -> Status {
     let advised = failure.advised(status);
-    warn!(reason = %advised, "a client's change of the members has failed");
+    warn!(reason = %advised, "membership change failed");
     let own = format!("synod: {advised}");
-    let unready = || match wish {
+    let unready = || match kind {
         ChangeKind::Promote => {
             Status::failed_precondition("etcdserver: can only promote a learner member which is in sync with leader")
         }
         ChangeKind::Add | ChangeKind::Other => Status::unavailable("etcdserver: unhealthy cluster"),
     };
-    // Clients repeat the call after etcd's errors, which does not help here.
-    let lasts = |node: NodeId| {
+    // Clients retry after etcd's errors, which is pointless if the cause is permanent.
+    let is_permanent = |node: NodeId| {
         let reason = status.abstention(node.0);
         matches!(
             reason,
@@ -246,10 +246,10 @@ fn refusal(failure: Failure, wish: ChangeKind, status: &NodeStatus) -> Status {
         .iter()
         .all(|member| !member.voter || status.votes(member.node));
     match failure {
-        Failure::Unready(node) if lasts(node) => Status::failed_precondition(own),
+        Failure::Unready(node) if is_permanent(node) => Status::failed_precondition(own),
         Failure::Unready(_) => unready(),
         Failure::Refused(Refusal::Change(objection)) => match objection {
-            Objection::Behind { .. } if wish == ChangeKind::Add && all_vote => Status::failed_precondition(
+            Objection::Behind { .. } if kind == ChangeKind::Add && all_vote => Status::failed_precondition(
                 "synod: every write would wait for the new voter, which has not started. Add it with --learner, write its join document \
                  (synod member join NAME), start it, and then promote it",
             ),
@@ -261,13 +261,13 @@ fn refusal(failure: Failure, wish: ChangeKind, status: &NodeStatus) -> Status {
     }
 }
 
-/// In etcd a member has no name until it has started, and etcdctl recognises unstarted members by that. Here an unstarted member is
-/// a learner from which this node has never received anything.
+/// Returns whether a member has started. In etcd, a member has no name until it starts, and etcdctl relies on that. In
+/// Synod, an unstarted member is a learner from which this node has never received anything.
 fn has_started(member: &quorum::Member, status: &NodeStatus) -> bool {
-    let founder = |genesis: &Proposal| genesis.members.iter().any(|founder| founder.node == member.node);
+    let is_initial = |genesis: &Proposal| genesis.members.iter().any(|initial| initial.node == member.node);
     let heard = |seen: &MemberStatus| seen.connected || seen.round_trip_ms.is_some();
     member.role != Role::Learner
-        || status.genesis.as_ref().is_some_and(founder)
+        || status.genesis.as_ref().is_some_and(is_initial)
         || status.member(member.node.0).is_some_and(heard)
 }
 
@@ -278,7 +278,7 @@ fn find(proposal: &mut Proposal, id: u64) -> Result<&mut quorum::Member, Status>
         .ok_or_else(|| Status::not_found("etcdserver: member not found"))
 }
 
-/// A node as its peer URL describes it.
+/// The attributes of a node that are parsed from its peer URL.
 #[derive(Debug, PartialEq)]
 struct Peer {
     address: String,
@@ -311,7 +311,7 @@ impl Peer {
         for pair in query.split('&').filter(|pair| !pair.is_empty()) {
             let (key, value) = pair
                 .split_once('=')
-                .ok_or_else(|| wrong("has a word without a value"))?;
+                .ok_or_else(|| wrong("has a parameter without a value"))?;
             let place = match key {
                 "region" => &mut peer.region,
                 "zone" => &mut peer.zone,
@@ -323,7 +323,7 @@ impl Peer {
         Ok(peer)
     }
 
-    /// The new member beside the `present` ones.
+    /// Builds the new member. The `present` members determine the default region.
     fn member(
         &self,
         node: NodeId,
@@ -364,7 +364,7 @@ mod tests {
     }
 
     #[test]
-    fn a_newcomer_has_no_name_until_it_is_heard_of() {
+    fn a_new_member_counts_as_unstarted_until_it_connects() {
         let peer = parse("http://b:7400?region=eu&name=b").expect("good");
         let newcomer = peer
             .member(NodeId(4), Incarnation(3), Role::Learner, &[])
@@ -382,7 +382,7 @@ mod tests {
     }
 
     #[test]
-    fn a_peer_url_says_where_a_node_stands() {
+    fn a_peer_url_carries_region_zone_and_name() {
         let peer = parse("http://10.2.0.3:7400?region=eu-west-1&name=eu-3").expect("good");
         let member = peer
             .member(NodeId(6), Incarnation(3), Role::Learner, &[])
@@ -403,8 +403,8 @@ mod tests {
         let refused = beside(&[member, elsewhere]).expect_err("two regions");
         assert!(refused.message().contains("must name one"), "{refused}");
         let blanks = parse("http://10.2.0.3:7400 ?region= eu-west-1 &zone=eu-west-1b\u{a0}&name= eu-3").expect("good");
-        let told = [blanks.region, blanks.zone, blanks.name].map(Option::unwrap_or_default);
-        assert_eq!(told, ["eu-west-1", "eu-west-1b", "eu-3"]);
+        let output = [blanks.region, blanks.zone, blanks.name].map(Option::unwrap_or_default);
+        assert_eq!(output, ["eu-west-1", "eu-west-1b", "eu-3"]);
         assert_eq!(blanks.address, "10.2.0.3:7400");
         for bad in ["http://h:1?colour=red", "http://h:1?region"] {
             assert!(parse(bad).is_err(), "{bad}");

@@ -13,7 +13,7 @@ use tonic::Status;
 
 use crate::error::of_kv;
 
-/// Deepest nesting of transactions that is converted; the budget of operations forbids deeper ones anyway.
+/// The maximum nesting depth of transactions. The limit on operations forbids deeper nesting anyway.
 const MAX_DEPTH: usize = 128;
 
 pub(crate) fn range(request: wire::RangeRequest) -> Result<Range, KvError> {
@@ -83,12 +83,13 @@ fn op(request: wire::RequestOp, depth: usize) -> Result<Op, Status> {
         Some(Request::RequestPut(request)) => Op::Put(put(request)),
         Some(Request::RequestDeleteRange(request)) => Op::DeleteRange(delete_range(request)),
         Some(Request::RequestTxn(request)) => Op::Txn(nested_txn(request, depth)?),
-        // etcd's answer to an operation of no kind.
+        // etcd returns this error for an empty operation.
         None => return Err(of_kv(KvError::KeyNotFound)),
     })
 }
 
-/// An operand whose type does not match the target counts as the zero of the target's type, as in etcd.
+/// Converts a comparison. As in etcd, an operand whose type does not match the target counts as the target's zero
+/// value.
 fn compare(request: wire::Compare) -> Result<Compare, Status> {
     use wire::compare::{CompareResult as WireResult, CompareTarget as WireTarget};
     let (result, target) = (request.result(), request.target());
@@ -167,7 +168,8 @@ pub(crate) fn txn_response(header: ResponseHeader, reply: TxnReply) -> wire::Txn
     }
 }
 
-/// The headers of a transaction's operations contain only their revision, those of nested transactions are empty.
+/// Converts the result of one operation. As in etcd, its header contains only the revision, and the header of a nested
+/// transaction is empty.
 fn op_response(reply: OpReply) -> wire::ResponseOp {
     let header = |Revision(revision)| ResponseHeader {
         revision,
@@ -203,7 +205,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_that_no_enum_has_are_refused() {
+    fn unknown_enum_values_are_rejected() {
         let request = wire::RangeRequest {
             key: "k".into(),
             sort_target: 99,
@@ -232,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn an_operation_of_no_kind_is_refused_as_etcd_does() {
+    fn an_empty_operation_is_rejected_as_in_etcd() {
         let request = wire::TxnRequest {
             success: vec![wire::RequestOp::default()],
             ..wire::TxnRequest::default()

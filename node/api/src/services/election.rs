@@ -32,7 +32,7 @@ impl Election for Api {
             rev: place.revision,
             lease: place.lease,
         };
-        // A candidate that stands already updates its value.
+        // If the client is already a candidate, update its value.
         if place.found.as_ref().is_some_and(|found| found.value != value) {
             self.say(&leader, value, deadline).await?;
         }
@@ -71,30 +71,30 @@ impl Election for Api {
     type ObserveStream = Leaders;
 
     async fn observe(&self, request: Request<LeaderRequest>) -> Result<Response<Leaders>, Status> {
-        let mut standing = self.standing_in_queue(&request, &request.get_ref().name);
+        let mut auth = self.standing_in_queue(&request, &request.get_ref().name);
         let needs_leader = needs_leader(request.metadata());
         let (deadline, LeaderRequest { name }) = self.admit(request)?;
         self.barrier(deadline).await?;
         self.may_tell()?;
-        // The last event sent: the key and the revision of its change.
-        let told: Option<(Bytes, i64)> = None;
-        let leaders = try_unfold((self.clone(), name, told), |(api, name, told)| async move {
+        // The key and modification revision of the last leader that was sent.
+        let last_sent: Option<(Bytes, i64)> = None;
+        let leaders = try_unfold((self.clone(), name, last_sent), |(api, name, last_sent)| async move {
             loop {
                 let (leader, revision) = api.first_in_queue(&name).await?;
-                let Some(leader) = leader.filter(|leader| told != Some((leader.key.clone(), leader.mod_revision)))
+                let Some(leader) = leader.filter(|leader| last_sent != Some((leader.key.clone(), leader.mod_revision)))
                 else {
                     api.queue_changed(&name, revision).await?;
                     continue;
                 };
-                let told = Some((leader.key.clone(), leader.mod_revision));
+                let last_sent = Some((leader.key.clone(), leader.mod_revision));
                 let response = LeaderResponse {
                     header: Some(api.header(revision)),
                     kv: Some(key_value(leader)),
                 };
-                return Ok(Some((response, (api, name, told))));
+                return Ok(Some((response, (api, name, last_sent))));
             }
         });
-        let leaders = leaders.map(move |leader| standing.holds().and(leader));
+        let leaders = leaders.map(move |leader| auth.holds().and(leader));
         Ok(Response::new(self.until_closed(leaders, needs_leader)))
     }
 
@@ -113,14 +113,15 @@ fn named(leader: Option<LeaderKey>) -> Result<LeaderKey, Status> {
 }
 
 impl Api {
-    /// Changes a candidate's value, if it is still a candidate.
+    /// Updates a candidate's value, if its key still exists.
     async fn say(&self, leader: &LeaderKey, value: Bytes, deadline: Duration) -> Result<Revision, Status> {
         let turn = self.turn(Cost::Write(leader.key.len() + value.len()), deadline).await?;
         let put = Put {
             key: leader.key.clone(),
             value,
             lease: leader.lease,
-            // If the request names none, the key keeps its own, and ends with its client.
+            // If the request names no lease, the key keeps its current lease, so that it is still deleted when its
+            // client dies.
             ignore_lease: leader.lease == 0,
             ..Put::default()
         };

@@ -1,19 +1,19 @@
-//! The end of a keyspace whose clients go back to etcd (`synod take-over --back`).
+//! Checks for a keyspace whose migration was rolled back, so that its clients return to etcd (`synod migrate --back`).
 //!
-//! An alarm in the log stops writes, and [`holding`](super::holding) refuses new calls at each node that has applied it. The checks here are
-//! for calls that were admitted earlier, or by a node that was behind.
+//! An alarm in the log blocks writes, and [`admission`](super::admission) rejects new calls on each node that has
+//! applied the alarm. The checks here cover calls that were admitted earlier, or by a lagging node.
 
 use std::time::Duration;
 
 use storage::machine::Revision;
 use tonic::Status;
 
-use super::holding::ELSEWHERE;
 use crate::Api;
+use crate::error::ELSEWHERE;
 
 impl Api {
-    /// Sends the client to its next endpoint, if the applied state is handed back. After a read barrier that covers every hand-back that
-    /// was acknowledged before the call.
+    /// Sends the client to its next endpoint if the applied state has been rolled back. After a read barrier, this
+    /// covers every rollback that was acknowledged before the call.
     pub(crate) fn check_not_handed_back(&self) -> Result<(), Status> {
         let store = &self.inner.store;
         let copied = self.further.as_ref().and_then(|_| store.copied());
@@ -23,24 +23,25 @@ impl Api {
         }
     }
 
-    /// Whether this keyspace was migrated from an etcd. A node that has applied no write yet cannot rule that out.
+    /// Returns whether this keyspace may have been migrated from etcd. A node that has not applied any write yet cannot
+    /// rule that out.
     pub(crate) fn may_be_handed_back(&self) -> bool {
         let store = &self.inner.store;
         let is_migrated = || store.copied().is_some_and(|copied| copied.mirror.is_some());
         self.further.is_some() && (store.revision() == Revision::FIRST || is_migrated())
     }
 
-    /// The backup of a migrated keyspace may become its successor, so it must have every acknowledged write. A node that is cut off does
-    /// not know whether that is the purpose.
+    /// Runs a read barrier before the backup of a migrated keyspace. Such a backup may be used for a rollback, so it
+    /// must contain every acknowledged write. A partitioned node cannot know whether a rollback is in progress.
     pub(crate) async fn confirm_backup(&self, deadline: Duration) -> Result<(), Status> {
         if !self.may_be_handed_back() {
             return Ok(());
         }
-        // etcdctl would repeat the call for minutes after UNAVAILABLE.
+        // Do not return UNAVAILABLE, because etcdctl would then retry for minutes.
         self.barrier(deadline).await.map_err(|refusal| {
             Status::failed_precondition(format!(
-                "synod: no quorum confirms that this member has every acknowledged write ({}): ask another member. If none has a quorum, \
-                 `synod snapshot save --keyspace NAME` saves what is left",
+                "synod: no quorum confirms that this member has every acknowledged write ({}): try another member. If no member has a quorum, \
+                 `synod snapshot save --keyspace NAME` saves this member's local state",
                 refusal.message()
             ))
         })?;

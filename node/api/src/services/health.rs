@@ -1,7 +1,7 @@
-//! `grpc.health.v1.Health`: whether clients should use this node, for balancers and Kubernetes.
+//! `grpc.health.v1.Health`: reports whether clients should use this node, for load balancers and Kubernetes.
 //!
-//! It matches `/readyz`: the node has read its disk, is not stopping, and is not fetching a peer's snapshot. A node without a leader
-//! is healthy, because it still serves serializable reads.
+//! The result matches `/readyz`: the node has recovered from disk, is not stopping, and is not fetching a snapshot. A
+//! node without a leader counts as healthy, because it still serves serializable reads.
 
 use std::time::Duration;
 
@@ -14,9 +14,9 @@ use tokio::time::{MissedTickBehavior, interval};
 use tonic::{Request, Response, Status};
 
 use crate::Api;
-use crate::edge::gateway::knows;
+use crate::descriptors::DESCRIPTOR_POOL;
 
-/// Interval of checks for a change.
+/// How often a health watch checks for a change.
 const EVERY: Duration = Duration::from_secs(1);
 
 #[tonic::async_trait]
@@ -33,15 +33,15 @@ impl Health for Api {
     async fn watch(&self, request: Request<HealthCheckRequest>) -> Result<Response<Self::WatchStream>, Status> {
         let known = is_known(&request.get_ref().service);
         let api = self.clone();
-        let look = move || {
+        let probe = move || {
             if known {
                 api.health()
             } else {
                 ServingStatus::ServiceUnknown
             }
         };
-        let answers = changes(look).map(|status| Ok(answer(status)));
-        Ok(Response::new(self.until_closed(answers, false)))
+        let responses = changes(probe).map(|status| Ok(answer(status)));
+        Ok(Response::new(self.until_closed(responses, false)))
     }
 }
 
@@ -57,23 +57,23 @@ impl Api {
 }
 
 fn is_known(service: &str) -> bool {
-    service.is_empty() || knows(service)
+    service.is_empty() || DESCRIPTOR_POOL.get_service_by_name(service).is_some()
 }
 
 fn answer(status: ServingStatus) -> HealthCheckResponse {
     HealthCheckResponse { status: status.into() }
 }
 
-/// The value of `look`, and then every new value.
-fn changes(look: impl Fn() -> ServingStatus + Send + 'static) -> impl Stream<Item = ServingStatus> + Send {
+/// Returns a stream of the current value of `probe`, followed by each change.
+fn changes(probe: impl Fn() -> ServingStatus + Send + 'static) -> impl Stream<Item = ServingStatus> + Send {
     let mut rounds = interval(EVERY);
     rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    unfold((look, rounds, None), |(look, mut rounds, last)| async move {
+    unfold((probe, rounds, None), |(probe, mut rounds, last)| async move {
         loop {
             rounds.tick().await;
-            let now = look();
+            let now = probe();
             if last != Some(now) {
-                return Some((now, (look, rounds, Some(now))));
+                return Some((now, (probe, rounds, Some(now))));
             }
         }
     })

@@ -1,4 +1,4 @@
-//! The health pages of the port for clients, as in etcd.
+//! The HTTP health endpoints of the client port, as in etcd.
 //!
 //! * `/health`: whether requests succeed and no alarm is raised. `?serializable=true` checks local reads only, `?exclude=NOSPACE` ignores
 //!   an alarm.
@@ -20,10 +20,10 @@ use storage::machine::Range;
 
 use crate::Api;
 
-/// Timeout of a probe for the cluster's answer; clients of these pages seldom wait longer.
+/// How long a probe waits for a read. Clients of these endpoints rarely wait longer.
 const PATIENCE: Duration = Duration::from_secs(2);
 
-/// etcd's names of checks.
+/// The names of etcd's checks.
 const UNDAMAGED: &str = "data_corruption";
 const SERIALIZABLE: &str = "serializable_read";
 const LINEARIZABLE: &str = "linearizable_read";
@@ -39,7 +39,8 @@ pub(crate) fn router(api: Api) -> Router {
         .with_state(api)
 }
 
-/// The pages of etcd's checks alone. The port for operators has them, too, but its `/readyz` needs no quorum.
+/// Returns only the routes of etcd's individual checks. The admin port serves these too, but has its own `/readyz`,
+/// which needs no quorum.
 pub(crate) fn single_checks(api: Api) -> Router {
     let only = |name: &str| Some(Path(name.to_owned()));
     let live = get(move |api, query| livez(api, only(SERIALIZABLE), query));
@@ -56,7 +57,7 @@ async fn livez(State(api): State<Api>, only: Only, query: UrlQuery) -> Response 
     let status = api.status();
     let mut checks = live_checks(&status);
     if asked.wants(SERIALIZABLE) {
-        // A restart would not help a node that reads its journal or fetches a state.
+        // A restart would not help a node that is replaying its journal or fetching a snapshot.
         let has_state = status.recovered && api.state_is_whole().is_ok();
         let read = if has_state { api.state_answers().await } else { Ok(()) };
         checks.push((SERIALIZABLE, read));
@@ -79,7 +80,8 @@ async fn readyz(State(api): State<Api>, only: Only, query: UrlQuery) -> Response
     if asked.wants(LINEARIZABLE) {
         checks.push((LINEARIZABLE, api.reads_succeed().await));
     }
-    // A learner serves all calls here, unlike etcd's. So it is ready, and fails only this check's own page.
+    // Unlike in etcd, a learner serves all calls. It is therefore ready, and fails this check only when the check is
+    // requested individually.
     if status.member(status.node).is_none_or(|member| member.voter) {
         checks.push((VOTER, Ok(())));
     } else if asked.is_single() {
@@ -89,7 +91,7 @@ async fn readyz(State(api): State<Api>, only: Only, query: UrlQuery) -> Response
 }
 
 impl Api {
-    /// Whether this node's own state answers a read.
+    /// Checks that this node's local state can be read.
     async fn state_answers(&self) -> Result<(), ProbeError> {
         self.state_is_whole()?;
         let any = Range {
@@ -101,7 +103,8 @@ impl Api {
         Ok(read.map(drop)?)
     }
 
-    /// Whether the cluster answers reads. If this node already knows that it does not, the answer is immediate.
+    /// Checks that a linearizable read succeeds. Fails immediately if this node already knows that there is no leader
+    /// or no quorum.
     async fn reads_succeed(&self) -> Result<(), ProbeError> {
         let status = self.status();
         match status.leader {

@@ -1,15 +1,17 @@
-//! Calls that wait before they are served: after a start, during an election, and while a backup is being restored.
+//! Delays or rejects calls after startup, during an election, and during a restore or migration.
 //!
-//! After a start the state is older than what clients have seen here, and so are its users and the revision in headers. Every call waits
-//! until the state is restored.
+//! After startup, the state may be older than what clients have already seen on this node, including its users and the
+//! revision in headers. Every call therefore waits until the state has caught up.
 //!
-//! etcd's clients end a watch for good if its stream or its login is refused with `no leader`. So these calls outlast an election, as open
-//! streams do. etcd opens its port only when there is a leader, but a node's port is open from the start. So at first all calls that require
-//! a leader wait for one, and until there was one, streams and logins get an error after which clients try again.
+//! etcd clients abort a watch permanently if its stream or its login fails with `no leader`. These calls therefore wait
+//! out an election, as open streams do. etcd opens its port only once there is a leader, but a Synod node opens its
+//! port at startup. So right after startup, all calls that require a leader wait for one. Until there has been a
+//! leader, streams and logins fail with an error that clients retry.
 //!
-//! A keyspace that a backup is being restored into refuses its clients (B5), once this node has made sure that this has not just ended.
-//! One that follows a live etcd refuses them at once, and so that they try their next endpoint, which is that etcd.
-//! So does one that has sent its clients back to etcd, except for the calls that make a backup.
+//! While a backup is being restored into a keyspace, its clients are rejected (B5), after this node has checked that
+//! the restore has not just finished. During a live migration, clients are rejected immediately, with an error that
+//! makes them try their next endpoint, which is the etcd cluster. The same applies after a rollback to etcd, except for
+//! the calls that make a backup.
 
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
@@ -19,35 +21,35 @@ use storage::machine::KvError;
 use tokio::time::timeout;
 use tonic::Status;
 
+use super::callers::Callers;
 use super::watch::LOOK;
-use crate::error::{of_kv, without_state};
-pub(super) use crate::listen::ELSEWHERE;
-use crate::listen::stopped;
-use crate::{Api, Callers};
+use crate::Api;
+use crate::context::stopped;
+use crate::error::{ELSEWHERE, of_kv, without_state};
 
 const LOGIN: &str = "/etcdserverpb.Auth/Authenticate";
 
 const MAINTENANCE: &str = "/etcdserverpb.Maintenance/";
 
-/// The only call that is answered while a backup is being restored.
+/// The only call that is served while a backup is being restored.
 const STATUS: &str = "/etcdserverpb.Maintenance/Status";
 
-/// Timeout for learning whether such a restore has ended.
+/// The timeout for checking whether a restore has finished.
 const INQUIRY: Duration = Duration::from_secs(2);
 
-/// The streams that end without a leader, if their client requires one.
+/// The streams that are closed when there is no leader, if their client requires one.
 const STREAMS: [&str; 3] = [
     "/etcdserverpb.Watch/Watch",
     "/etcdserverpb.Lease/LeaseKeepAlive",
     "/v3electionpb.Election/Observe",
 ];
 
-/// Marks a request that has waited here.
+/// A request extension that marks a request as having been delayed here.
 #[derive(Clone)]
 pub(crate) struct Held;
 
 impl Api {
-    /// What the call with this path must wait for; nothing if it is served at once.
+    /// Returns the future that the call with this path must wait for, or `None` if the call can be served immediately.
     pub(crate) fn hold(
         &self,
         path: &str,
@@ -56,24 +58,24 @@ impl Api {
         let status = self.status();
         let lacks_leader = (needs_leader || path == LOGIN) && !status.is_led();
         let needs_open = path != STATUS;
-        let is_elsewhere = (needs_open && status.take_over.is_some())
+        let redirects = (needs_open && status.take_over.is_some())
             || (status.handed_back && path != LOGIN && !path.starts_with(MAINTENANCE));
         let is_closed = needs_open && status.restoring;
-        if !lacks_leader && !is_elsewhere && !is_closed && self.is_restored() {
+        if !lacks_leader && !redirects && !is_closed && self.is_restored() {
             return None;
         }
-        let (api, is_lasting) = (self.clone(), path == LOGIN || STREAMS.contains(&path));
+        let (api, is_long_lived) = (self.clone(), path == LOGIN || STREAMS.contains(&path));
         Some(async move {
-            if is_elsewhere {
+            if redirects {
                 return Err(Status::unavailable(ELSEWHERE));
             }
             let ready = async {
                 if lacks_leader {
-                    let since = if is_lasting { api.last_led() } else { api.inner.begun };
+                    let since = if is_long_lived { api.last_led() } else { api.inner.begun };
                     let is_led = api.finds_leader(since).await;
-                    if !is_led && is_lasting && needs_leader && api.inner.led.borrow().is_none() {
+                    if !is_led && is_long_lived && needs_leader && api.inner.led.borrow().is_none() {
                         let reason =
-                            "synod: this member has known no leader since its start: try again, or use another";
+                            "synod: this member has known no leader since its start: try again, or use another member";
                         return Err(Status::unavailable(reason));
                     }
                 }
@@ -83,17 +85,17 @@ impl Api {
             tokio::select! {
                 biased;
                 ready = ready => ready,
-                () = stopped(api.inner.leases.stopping.clone()) => Err(Status::unavailable("synod: this member stops: use another")),
+                () = stopped(api.inner.leases.stopping.clone()) => Err(Status::unavailable("synod: this member is stopping: use another member")),
             }
         })
     }
 
-    /// Whether the state is back where it was before this node started.
+    /// Returns whether the state has caught up to where it was before this node started.
     pub(crate) fn is_restored(&self) -> bool {
         *self.inner.restored.borrow()
     }
 
-    /// Refuses a call while a backup is being restored into this keyspace.
+    /// Rejects a call while a backup is being restored into this keyspace.
     pub(crate) async fn check_open(&self) -> Result<(), Status> {
         let requests = &self.inner.requests;
         let learn = async {
@@ -104,7 +106,7 @@ impl Api {
                     .await;
             }
         };
-        // Without a quorum, this node's own state decides.
+        // Without a quorum, the local state decides.
         let _ = timeout(INQUIRY, learn).await;
         let status = requests.status();
         match status.take_over {
@@ -114,30 +116,31 @@ impl Api {
         }
     }
 
-    /// Remembers a client, if this keyspace follows a live etcd.
+    /// Records a client's address if this keyspace is being migrated from a live etcd.
     pub(crate) fn note_caller(&self, client: IpAddr) {
         if self.further.is_some() && self.status().take_over.is_some() {
             self.inner.callers.note(client);
         }
     }
 
-    /// The clients that call while this keyspace follows a live etcd.
+    /// Returns the clients that have called this keyspace during a live migration.
     #[must_use]
     pub fn callers(&self) -> Callers {
         self.inner.callers.clone()
     }
 
-    /// Remembers that there is a leader with a quorum now.
+    /// Records that there currently is a leader with a quorum.
     pub(crate) fn note_leader(&self) {
         self.inner.led.send_replace(Some(Instant::now()));
     }
 
-    /// When there last was such a leader, up to [`LOOK`] too early; before the first, when this API was opened.
+    /// Returns when there last was a leader with a quorum, up to [`STREAM_CHECK_INTERVAL`] too early. If there has been
+    /// none, returns when this API was created.
     pub(crate) fn last_led(&self) -> Instant {
         self.inner.led.borrow().unwrap_or(self.inner.begun)
     }
 
-    /// Waits for a leader, as long after `since` as open streams do.
+    /// Waits for a leader and returns whether there is one. Gives up when open streams would, measured from `since`.
     async fn finds_leader(&self, since: Instant) -> bool {
         let longest = self
             .watches

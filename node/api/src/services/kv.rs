@@ -1,4 +1,4 @@
-//! `etcdserverpb.KV`.
+//! `etcdserverpb.KV`: ranges, puts, deletes, transactions and compaction.
 
 use std::time::Duration;
 
@@ -19,20 +19,21 @@ use tonic::{Request, Response, Status};
 
 use super::convert;
 use super::open_stream::needs_leader;
+use super::range_stream::Pieces;
 use crate::error::{of_failure, of_kv, of_read_failure, without_state};
-use crate::reads::range_stream::Pieces;
-use crate::reads::reading::until;
+use crate::reads::reading::read_deadline;
 use crate::{Api, AppliedState, deadline};
 
-/// Whether a transaction only reads, and all its ranges are serializable, as in etcd. A transaction that only
-/// compares cannot ask for that, and is linearizable.
+/// Returns whether a transaction consists only of serializable ranges, as in etcd. A transaction that only compares
+/// cannot request this, and is linearizable.
 fn is_serializable(txn: &TxnRequest) -> bool {
     let mut ops = txn.success.iter().chain(&txn.failure).peekable();
-    let is_content = |op: &RequestOp| matches!(&op.request, Some(Op::RequestRange(range)) if range.serializable);
-    ops.peek().is_some() && ops.all(is_content)
+    let is_serializable_range =
+        |op: &RequestOp| matches!(&op.request, Some(Op::RequestRange(range)) if range.serializable);
+    ops.peek().is_some() && ops.all(is_serializable_range)
 }
 
-/// The newest revision that a transaction asks for by its number; 0 if there is none.
+/// Returns the highest revision that a transaction's ranges request explicitly, or 0 if there is none.
 fn newest_asked(txn: &TxnRequest) -> i64 {
     let asked = |op: &RequestOp| match &op.request {
         Some(Op::RequestRange(range)) => range.revision,
@@ -93,7 +94,7 @@ impl Kv for Api {
 
 impl Api {
     async fn serve_range(&self, request: Request<RangeRequest>) -> Result<Response<RangeResponse>, Status> {
-        let until = until(request.metadata());
+        let until = read_deadline(request.metadata());
         let (deadline, request) = self.admit(request)?;
         let (serializable, asked) = (request.serializable, request.revision);
         let range = convert::range(request).map_err(of_kv)?;
@@ -126,7 +127,7 @@ impl Api {
     }
 
     async fn serve_txn(&self, request: Request<TxnRequest>) -> Result<Response<TxnResponse>, Status> {
-        let until = until(request.metadata());
+        let until = read_deadline(request.metadata());
         let (deadline, request) = self.admit(request)?;
         let (serializable, asked) = (is_serializable(&request), newest_asked(&request));
         let bytes = prost::Message::encoded_len(&request);
@@ -148,8 +149,8 @@ impl Api {
         Ok(Response::new(convert::txn_response(self.header(revision), reply)))
     }
 
-    /// Compacts the store, at every node. With `physical` the client also waits until this node has removed the old
-    /// versions; as in etcd, only the client's deadline limits this.
+    /// Compacts the store on every node. With `physical`, the call also waits until this node has removed the old
+    /// versions. As in etcd, only the client's deadline limits that wait.
     async fn serve_compact(&self, request: Request<CompactionRequest>) -> Result<Response<CompactionResponse>, Status> {
         let (deadline, CompactionRequest { revision: at, physical }) = self.admit(request)?;
         self.hear_that_users_are_off(deadline).await?;
@@ -170,12 +171,13 @@ impl Api {
         }))
     }
 
-    /// The time for a request and its message. A client that requires a leader gets an error at once if there is none with a quorum.
+    /// Admits a request, and returns its timeout and its message. Fails immediately if this node was removed, or if the
+    /// client requires a leader and there is no leader with a quorum.
     pub(crate) fn admit<T>(&self, request: Request<T>) -> Result<(Duration, T), Status> {
         let metadata: &MetadataMap = request.metadata();
         let deadline = deadline::of(metadata, self.inner.default_deadline);
         if self.status().may_stop.is_some() {
-            // As a removed etcd member answers: its clients use other nodes.
+            // A removed etcd member returns the same error, which makes clients use other nodes.
             return Err(Status::unavailable("etcdserver: server stopped"));
         }
         if needs_leader(metadata) && !self.status().is_led() {
@@ -190,21 +192,23 @@ impl Api {
         admitted.map_err(|failure| of_failure(failure, &self.status()))
     }
 
-    /// Resolves when local state is new enough for a read, which may ask for a revision by its number.
+    /// Waits until the local state is recent enough for a read. `asked` is the revision that the read requests
+    /// explicitly, or 0.
     pub(crate) async fn see(&self, serializable: bool, asked: i64, deadline: Duration) -> Result<(), Status> {
         if !serializable {
             return self.barrier(deadline).await;
         }
         if asked > self.inner.store.revision().0 {
-            // The client may know it from a node that is ahead. If it does not come, the read says so.
+            // The client may have seen this revision on a node that is ahead. If the revision is still missing
+            // afterwards, the read reports that.
             let _ = self.barrier(deadline).await;
         }
         self.state_is_whole()
     }
 
-    /// Refuses serializable reads while there is no state. A linearizable read waits for it instead.
+    /// Rejects serializable reads while there is no state. A linearizable read waits for the state instead.
     pub(crate) fn state_is_whole(&self) -> Result<(), Status> {
-        // A new disk must not pass its empty store off as the cluster's.
+        // A node with a new disk must not present its empty store as the cluster's state.
         let required = || {
             let status = self.status();
             Slot(status.admitted_in.max(status.known_chosen.min(1)))
@@ -216,7 +220,7 @@ impl Api {
         }
     }
 
-    /// Resolves when local state is new enough for a linearizable read.
+    /// Waits until the local state is recent enough for a linearizable read.
     pub(crate) async fn barrier(&self, deadline: Duration) -> Result<(), Status> {
         let barrier = self.inner.requests.read_barrier(deadline).await;
         barrier

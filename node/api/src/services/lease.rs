@@ -1,7 +1,7 @@
-//! `etcdserverpb.Lease`.
+//! `etcdserverpb.Lease`: grants, revokes and renews leases.
 //!
-//! Grants and revocations go through the log. Only the leader's node knows the remaining time of a lease, so the client's
-//! node sends keep-alives and that question to it (`leases`).
+//! Grants and revocations go through the log. Only the leader knows the remaining time of a lease, so the client's node
+//! forwards keep-alives and time-to-live requests to the leader (see `leases` in `engine`).
 
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::pin::Pin;
@@ -22,7 +22,7 @@ use super::open_stream::needs_leader;
 use crate::Api;
 use crate::error::{is, of_kv, of_read_failure};
 
-/// Maximum number of pending keep-alives of one stream. Answers keep the order of the requests.
+/// The maximum number of pending keep-alives on one stream. Responses keep the order of the requests.
 const AT_ONCE: usize = 1024;
 
 type KeepAlives = Pin<Box<dyn Stream<Item = Result<LeaseKeepAliveResponse, Status>> + Send>>;
@@ -45,7 +45,8 @@ impl Lease for Api {
         request: Request<LeaseRevokeRequest>,
     ) -> Result<Response<LeaseRevokeResponse>, Status> {
         let (deadline, LeaseRevokeRequest { id }) = self.admit(request)?;
-        // A lease that does not exist need not be revoked through the log, where builds without leases would stop at the command.
+        // Do not propose to revoke a lease that does not exist, because nodes of a version without leases would stop at
+        // that command.
         self.barrier(deadline).await?;
         if !self.inner.leases.keeper.knows(id) {
             return Err(of_kv(KvError::LeaseNotFound));
@@ -62,18 +63,18 @@ impl Lease for Api {
         &self,
         request: Request<Streaming<LeaseKeepAliveRequest>>,
     ) -> Result<Response<KeepAlives>, Status> {
-        let mut standing = self.standing_of_user(&request);
+        let mut auth = self.standing_of_user(&request);
         let needs_leader = needs_leader(request.metadata());
-        let (_, questions) = self.admit(request)?;
+        let (_, requests) = self.admit(request)?;
         let api = self.clone();
         let open = self.inner.metrics.streams().keep_alive();
-        let answers = questions.map(move |question| {
+        let responses = requests.map(move |request| {
             // The stream counts as open until it is dropped.
             let _open = &open;
-            let question = standing.holds().and(question);
-            let (api, user) = (api.clone(), standing.limited_user());
+            let request = auth.holds().and(request);
+            let (api, user) = (api.clone(), auth.limited_user());
             async move {
-                let LeaseKeepAliveRequest { id } = question?;
+                let LeaseKeepAliveRequest { id } = request?;
                 if let Some(user) = user {
                     api.may_keep_alive(&user, id).await?;
                 }
@@ -81,8 +82,8 @@ impl Lease for Api {
             }
         });
         // The first failure ends the stream, as in etcd, and clients open another.
-        let answers = answers.buffered(AT_ONCE);
-        Ok(Response::new(self.until_closed(answers, needs_leader)))
+        let responses = responses.buffered(AT_ONCE);
+        Ok(Response::new(self.until_closed(responses, needs_leader)))
     }
 
     async fn lease_time_to_live(
@@ -144,25 +145,25 @@ impl Api {
             let name = if id == 0 { draw() } else { id };
             match self.propose_plain(LeaseGrant { id: name, ttl }, deadline).await {
                 Ok((revision, (id, ttl))) => return Ok((revision, id, ttl)),
-                // The random id exists already, which is improbable: take another one.
+                // The random id is already in use, which is very unlikely. Try another one.
                 Err(status) if id == 0 && is(&status, KvError::LeaseExists) => {}
                 Err(status) => return Err(status),
             }
         }
     }
 
-    /// Refuses commands at which members of an earlier build would stop.
+    /// Rejects a feature's commands while any member runs a version that would stop at them.
     pub(crate) fn all_know(&self, what: &str) -> Result<(), Status> {
         too_old(&self.status()).map_or(Ok(()), |member| {
             Err(Status::failed_precondition(format!(
-                "synod: there are no {what} until every node runs a build that knows them: upgrade node {} ({})",
+                "synod: {what} are unavailable until every node runs a version that supports them: upgrade node {} ({})",
                 member.node, member.name
             )))
         })
     }
 
     async fn keep_alive(&self, id: i64) -> Result<LeaseKeepAliveResponse, Status> {
-        // The revision in the answer's header is not newer than the renewal.
+        // Build the header first, so that its revision is not newer than the renewal.
         let header = Some(self.header(self.inner.store.revision()));
         let kept = self.inner.leases.client.keep_alive(id).await;
         let ttl = kept.map_err(|failure| of_read_failure(failure, &self.status()))?;
@@ -174,7 +175,7 @@ impl Api {
     }
 }
 
-/// A random id, positive as in etcd.
+/// Returns a random lease id, which is positive as in etcd.
 fn draw() -> i64 {
     loop {
         let id = (RandomState::new().build_hasher().finish() >> 1).cast_signed();

@@ -1,8 +1,9 @@
-//! Queues of keys, on which etcd's locks and elections are based: each client creates a key with a common prefix, and holds the lock when
-//! no older key is left. Each key is attached to its owner's lease, so a client that is gone leaves the queue.
+//! The queues of keys that implement etcd's locks and elections. Each client creates a key with a common prefix, and
+//! holds the lock once no older key is left. Each key is attached to its owner's lease, so a dead client leaves the
+//! queue.
 //!
-//! Client libraries make the same queues with transactions and watches, and both kinds of clients wait for each other. The
-//! create revision of the key grows from holder to holder, so it distinguishes a late holder from the present one.
+//! Client libraries build the same queues from transactions and watches, so both kinds of clients exclude each other.
+//! The key's create revision increases from holder to holder, so it can serve as a fencing token.
 
 use std::time::Duration;
 
@@ -16,23 +17,23 @@ use tonic::Status;
 
 use crate::Api;
 
-/// Time to live in seconds of the lease for clients without one. It is not kept alive.
+/// The TTL in seconds of the lease that is granted for a client without one. This lease is not kept alive.
 const OWN_LEASE: i64 = 60;
 
-/// A key in a queue.
+/// A client's key in the queue of a lock or an election.
 #[derive(Clone, Debug)]
 pub(crate) struct Place {
     /// The prefix of all keys of the queue.
     prefix: Bytes,
     pub(crate) key: Bytes,
-    /// Its create revision.
+    /// The key's create revision.
     pub(crate) revision: i64,
     pub(crate) lease: i64,
-    /// The existing value, if the lease already had a place in this queue.
+    /// The existing key-value pair, if the lease was already in this queue.
     pub(crate) found: Option<KeyValue>,
 }
 
-/// The prefix of all keys of the queue with this name.
+/// Returns the prefix of all keys in the queue `name`.
 pub(crate) fn prefix(name: &Bytes) -> Bytes {
     let mut prefix = BytesMut::with_capacity(name.len() + 1);
     prefix.put_slice(name);
@@ -40,7 +41,7 @@ pub(crate) fn prefix(name: &Bytes) -> Bytes {
     prefix.freeze()
 }
 
-/// The end of the range of this prefix, whose last byte is a slash.
+/// Returns the range end for a prefix that ends with a slash.
 pub(crate) fn behind(prefix: &Bytes) -> Bytes {
     let mut end = BytesMut::from(&prefix[..]);
     if let Some(last) = end.last_mut() {
@@ -49,8 +50,8 @@ pub(crate) fn behind(prefix: &Bytes) -> Bytes {
     end.freeze()
 }
 
-/// The key of a lease in a queue, as etcd's clients build it.
-fn place(prefix: &Bytes, lease: i64) -> Bytes {
+/// Returns the key of a lease in a queue, in the same format as etcd's clients.
+fn entry_key(prefix: &Bytes, lease: i64) -> Bytes {
     let sign = if lease < 0 { "-" } else { "" };
     let mut key = prefix.to_vec();
     key.extend_from_slice(format!("{sign}{:x}", lease.unsigned_abs()).as_bytes());
@@ -64,7 +65,7 @@ fn get(key: Bytes) -> Range {
     }
 }
 
-/// The comparison that the key was created in this revision; 0: that it does not exist.
+/// Returns a comparison that holds if the key was created at `revision`. Revision 0 means that the key does not exist.
 pub(crate) fn came_to_be(key: &Bytes, revision: i64) -> Compare {
     Compare {
         result: CompareResult::Equal,
@@ -75,7 +76,7 @@ pub(crate) fn came_to_be(key: &Bytes, revision: i64) -> Compare {
 }
 
 impl Api {
-    /// Takes a place in the queue with this name, or finds the existing place of the lease.
+    /// Adds the lease to the queue `name`, or returns its existing entry.
     pub(crate) async fn enqueue(
         &self,
         name: &Bytes,
@@ -83,7 +84,7 @@ impl Api {
         value: Bytes,
         deadline: Duration,
     ) -> Result<Place, Status> {
-        // Before the grant, so that a refusal leaves no lease behind.
+        // Throttle before granting the lease, so that a rejected request leaves no lease behind.
         let turn = self.turn(Cost::Write(name.len() + value.len()), deadline).await?;
         let deadline = turn.left;
         let lease = match lease {
@@ -91,7 +92,7 @@ impl Api {
             lease => lease,
         };
         let prefix = prefix(name);
-        let key = place(&prefix, lease);
+        let key = entry_key(&prefix, lease);
         let put = Put {
             key: key.clone(),
             value,
@@ -117,8 +118,9 @@ impl Api {
         })
     }
 
-    /// Resolves when no earlier place is left in the queue; returns the store's revision then, or nothing if the place itself is
-    /// gone. This node has applied the creation of the place, and so all earlier ones.
+    /// Waits until no earlier entry is left in the queue. Returns the store's revision at that point, or `None` if the
+    /// entry itself was deleted. No read barrier is needed: this node has applied the entry's creation, and so that of
+    /// all earlier entries.
     pub(crate) async fn comes_first(&self, place: &Place) -> Result<Option<Revision>, Status> {
         let before = Range {
             range_end: behind(&place.prefix),
@@ -135,11 +137,11 @@ impl Api {
             self.changed(&predecessor.key, &Bytes::new(), revision).await?;
         }
         let (own, revision) = self.look(get(place.key.clone())).await?;
-        let stands = own.is_some_and(|own| own.create_revision == place.revision);
-        Ok(stands.then_some(revision))
+        let exists = own.is_some_and(|own| own.create_revision == place.revision);
+        Ok(exists.then_some(revision))
     }
 
-    /// The first place in the queue with this name, in this node's state.
+    /// Returns the first entry of the queue `name`, according to the local state.
     pub(crate) async fn first_in_queue(&self, name: &Bytes) -> Result<(Option<KeyValue>, Revision), Status> {
         let prefix = prefix(name);
         self.look(Range {
@@ -152,7 +154,7 @@ impl Api {
         .await
     }
 
-    /// Leaves the queue, if this place still exists.
+    /// Deletes a queue entry, if it still exists.
     pub(crate) async fn leave(&self, key: Bytes, revision: i64, deadline: Duration) -> Result<Revision, Status> {
         let delete = DeleteRange {
             key: key.clone(),
@@ -167,13 +169,13 @@ impl Api {
         Ok(self.propose_plain(txn, deadline).await?.0)
     }
 
-    /// Resolves when the queue with this name has changed after `revision`.
+    /// Waits until the queue `name` changes after `revision`.
     pub(crate) async fn queue_changed(&self, name: &Bytes, revision: Revision) -> Result<(), Status> {
         let prefix = prefix(name);
         self.changed(&prefix, &behind(&prefix), revision).await
     }
 
-    /// The first key of this range.
+    /// Returns the first key-value pair of a range.
     async fn look(&self, range: Range) -> Result<(Option<KeyValue>, Revision), Status> {
         self.read(None, move |store, wanted| {
             let mut found = Vec::new();
@@ -184,7 +186,7 @@ impl Api {
     }
 }
 
-/// Leaves the queue when it is dropped, for a client that disconnected while it waited.
+/// Removes a queue entry when dropped, to clean up after a client that disconnected while waiting.
 pub(crate) struct Leaving {
     api: Api,
     place: Option<Place>,
@@ -200,7 +202,7 @@ impl Leaving {
         }
     }
 
-    /// The client was answered, and is responsible for the place now.
+    /// Disarms the guard. The client gets its response and is now responsible for the entry.
     pub(crate) fn stay(mut self) {
         self.place = None;
     }
@@ -212,10 +214,10 @@ impl Drop for Leaving {
             return;
         };
         let (api, deadline) = (self.api.clone(), self.deadline);
-        // Without a runtime the node is stopping; the place then ends with its lease.
+        // Without a runtime, the node is stopping. The entry is then deleted when its lease expires.
         if let Ok(runtime) = tokio::runtime::Handle::try_current() {
             runtime.spawn(async move {
-                // If the deletion fails, the key ends with its lease.
+                // If the deletion fails, the key is deleted when its lease expires.
                 let leave = |api: Api| {
                     let key = key.clone();
                     async move { api.leave(key, revision, deadline).await }
@@ -231,10 +233,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn places_are_named_as_etcds_clients_name_them() {
+    fn keys_have_the_same_format_as_in_etcds_clients() {
         let prefix = prefix(&Bytes::from_static(b"jobs"));
-        assert_eq!(place(&prefix, 0x694d_81c2), "jobs/694d81c2");
-        assert_eq!(place(&prefix, -1), "jobs/-1");
+        assert_eq!(entry_key(&prefix, 0x694d_81c2), "jobs/694d81c2");
+        assert_eq!(entry_key(&prefix, -1), "jobs/-1");
         assert_eq!(behind(&prefix), "jobs0");
     }
 }

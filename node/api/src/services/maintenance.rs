@@ -1,4 +1,4 @@
-//! `etcdserverpb.Maintenance`.
+//! `etcdserverpb.Maintenance`: status, alarms, hashes, snapshots and leadership transfer.
 
 use std::pin::Pin;
 use std::time::{Duration, Instant};
@@ -26,30 +26,30 @@ use tonic::{Request, Response, Status};
 
 use super::backup::wants_own;
 use crate::error::{of_stayed, of_unread};
-use crate::reads::reading::{aside, until};
+use crate::reads::reading::{aside, read_deadline};
 use crate::{Api, ETCD_VERSION};
 
-/// Maximum size of a snapshot's message, below the limits of clients.
+/// The maximum size of a snapshot message, which is below the default limits of clients.
 pub(crate) const BLOB: usize = 512 << 10;
 
-/// Messages of a snapshot that are read ahead of the client.
+/// The number of snapshot messages that are read ahead of the client.
 const QUEUE: usize = 4;
 
 type SnapshotStream = Pin<Box<dyn Stream<Item = Result<SnapshotResponse, Status>> + Send>>;
 
 #[tonic::async_trait]
 impl Maintenance for Api {
-    /// The member's own view; it needs no quorum.
+    /// Returns this member's local view, which needs no quorum.
     async fn status(&self, _: Request<StatusRequest>) -> Result<Response<StatusResponse>, Status> {
         let status = Api::status(self);
         let signed = |bytes| i64::try_from(bytes).unwrap_or(i64::MAX);
         let mut errors = status.errors();
-        // As etcd prints them, with the space at the end.
+        // Format the alarms as etcd does, including the trailing space.
         let raised = self.inner.store.alarms();
         for (alarm, member) in &raised.0 {
-            let alarm = told(*alarm, *member).alarm().as_str_name();
+            let alarm = alarm_member(*alarm, *member).alarm().as_str_name();
             let error = format!("memberID:{member} alarm:{alarm} ");
-            // The alarm of a full disk may be in the list already.
+            // The alarm for a full disk may already be in the list.
             if !errors.contains(&error) {
                 errors.push(error);
             }
@@ -70,8 +70,9 @@ impl Maintenance for Api {
         }))
     }
 
-    /// Alarms that clients have raised are the same at every member. Each member also lists the alarm of its own disk, which ends
-    /// automatically once there is room, so disarming it has no effect.
+    /// Lists, raises or clears alarms. Alarms that clients have raised are the same on every member. Each member also
+    /// lists an alarm while its own disk is full. That alarm clears automatically once there is space, so disarming it
+    /// has no effect.
     async fn alarm(&self, request: Request<AlarmRequest>) -> Result<Response<AlarmResponse>, Status> {
         let (
             deadline,
@@ -86,12 +87,12 @@ impl Maintenance for Api {
         let kind = AlarmType::try_from(alarm)
             .map_err(|_| Status::invalid_argument("synod: the alarm must be NONE, NOSPACE or CORRUPT"))?;
         if Api::status(self).leader.is_some() {
-            // Alarms are returned even if newer ones may exist.
+            // If the barrier fails, the possibly stale alarms are returned anyway.
             let _ = self.barrier(deadline).await;
         }
         let changed = match (action, meant(kind)) {
             (AlarmAction::Get, _) => self.alarms_of(kind),
-            // Nothing changes.
+            // The alarm type NONE changes nothing.
             (_, None) => Vec::new(),
             (action, Some(alarm)) => {
                 let change = AlarmChange {
@@ -99,10 +100,10 @@ impl Maintenance for Api {
                     alarm,
                     member: member_id,
                 };
-                // The answer includes a raised alarm even if it was raised before.
+                // The response includes a raised alarm even if it was already active.
                 let changed = self.change_alarm(change, deadline).await?;
-                let told = (changed || change.raise).then(|| told(alarm, member_id));
-                told.into_iter().collect()
+                let listed = (changed || change.raise).then(|| alarm_member(alarm, member_id));
+                listed.into_iter().collect()
             }
         };
         Ok(Response::new(AlarmResponse {
@@ -117,13 +118,13 @@ impl Maintenance for Api {
         let store = self.inner.store.clone();
         let reclaimed = aside(move || store.reclaim()).await?;
         reclaimed.map_err(|unread| of_unread(unread, &Api::status(self)))?;
-        // etcd's answer carries no header.
+        // etcd's response has no header.
         Ok(Response::new(DefragmentResponse { header: None }))
     }
 
-    /// A hash over this member's present content; equal for members that have applied the same slots.
+    /// Returns a hash of this member's current content. Members that have applied the same slots return the same hash.
     async fn hash(&self, request: Request<HashRequest>) -> Result<Response<HashResponse>, Status> {
-        let until = until(request.metadata());
+        let until = read_deadline(request.metadata());
         let (deadline, HashRequest {}) = self.admit(request)?;
         self.hear_of_users(deadline).await?;
         let hash = self.hash_at(0, until).await?;
@@ -133,9 +134,10 @@ impl Maintenance for Api {
         }))
     }
 
-    /// A hash over this member's content up to a revision; equal for members with the same compacted revision.
+    /// Returns a hash of this member's content up to a revision. Members with the same compaction revision return the
+    /// same hash.
     async fn hash_kv(&self, request: Request<HashKvRequest>) -> Result<Response<HashKvResponse>, Status> {
-        let until = until(request.metadata());
+        let until = read_deadline(request.metadata());
         let (deadline, HashKvRequest { revision }) = self.admit(request)?;
         self.hear_of_users(deadline).await?;
         let hash = self.hash_at(revision, until).await?;
@@ -149,25 +151,26 @@ impl Maintenance for Api {
 
     type SnapshotStream = SnapshotStream;
 
-    /// This member's state at one moment, with a checksum at its end: an etcd backup (`backup`), or, if the request asks for it, a
-    /// snapshot of Synod (`archive`).
+    /// Streams a point-in-time copy of this member's state, followed by a checksum. The format is etcd's (`backup`) or,
+    /// if the request asks for it, Synod's own (`archive`).
     async fn snapshot(&self, request: Request<SnapshotRequest>) -> Result<Response<SnapshotStream>, Status> {
-        let mut standing = self.standing_of_root(&request);
-        let own = wants_own(request.metadata());
+        let mut auth = self.standing_of_root(&request);
+        let native = wants_own(request.metadata());
         let (deadline, SnapshotRequest {}) = self.admit(request)?;
         self.state_is_whole()?;
         self.hear_of_users(deadline).await?;
         self.confirm_backup(deadline).await?;
-        let mut receiver = self.stream_state(own)?;
-        // After the first piece, the state of the snapshot is fixed, so rights that are checked now are not older.
+        let mut receiver = self.stream_state(native)?;
+        // The first chunk fixes the snapshot's state, so the check below sees permissions that are at least as new.
         let first = receiver.recv().await.transpose()?;
         self.check_logged_in()?;
         let pieces = iter(first.map(Ok)).chain(ReceiverStream::new(receiver));
-        let pieces = pieces.map(move |piece| standing.holds().and(piece));
+        let pieces = pieces.map(move |piece| auth.holds().and(piece));
         Ok(Response::new(pieces.boxed()))
     }
 
-    /// Moves leadership to another member; only the leader can do that. Unlike in etcd, a target of 0 means the best member.
+    /// Transfers leadership to another member. Only the leader accepts this call. Unlike in etcd, a target of 0 selects
+    /// the best member.
     async fn move_leader(&self, request: Request<MoveLeaderRequest>) -> Result<Response<MoveLeaderResponse>, Status> {
         let (deadline, MoveLeaderRequest { target_id: target }) = self.admit(request)?;
         let to = (target != 0).then_some(NodeId(target));
@@ -176,14 +179,14 @@ impl Maintenance for Api {
             Ok(_) => Ok(Response::new(MoveLeaderResponse {
                 header: Some(self.header(self.inner.store.revision())),
             })),
-            // etcd's answer, by which clients recognise that leadership did not move.
+            // etcd returns an empty response in this case, from which clients can tell that leadership did not move.
             Err(Stayed::Refused(Stays::AlreadyLeads)) => Ok(Response::new(MoveLeaderResponse::default())),
-            Err(stayed) => Err(of_stayed(stayed)),
+            Err(error) => Err(of_stayed(error)),
         }
     }
 }
 
-/// The origin in this member's snapshots.
+/// Returns the origin that is recorded in this member's snapshots.
 pub(crate) fn origin(status: &NodeStatus) -> Origin {
     Origin {
         cluster: status.cluster.clone(),
@@ -192,7 +195,7 @@ pub(crate) fn origin(status: &NodeStatus) -> Origin {
     }
 }
 
-/// The state machine's type for an alarm.
+/// Converts a protobuf alarm type to that of the state machine.
 fn meant(kind: AlarmType) -> Option<Alarm> {
     match kind {
         AlarmType::None => None,
@@ -201,7 +204,7 @@ fn meant(kind: AlarmType) -> Option<Alarm> {
     }
 }
 
-fn told(alarm: Alarm, member_id: u64) -> AlarmMember {
+fn alarm_member(alarm: Alarm, member_id: u64) -> AlarmMember {
     let alarm = match alarm {
         Alarm::NoSpace => AlarmType::Nospace,
         Alarm::Corrupt => AlarmType::Corrupt,
@@ -213,7 +216,7 @@ fn told(alarm: Alarm, member_id: u64) -> AlarmMember {
 }
 
 impl Api {
-    /// The raised alarms of a type, or all of them.
+    /// Returns the active alarms of type `kind`, or all of them for NONE.
     pub(crate) fn alarms_of(&self, kind: AlarmType) -> Vec<AlarmMember> {
         let status = Api::status(self);
         let mut alarms = self.inner.store.alarms().0.clone();
@@ -222,14 +225,14 @@ impl Api {
         }
         let wanted = |alarm: &Alarm| meant(kind).is_none_or(|kind| kind == *alarm);
         let wanted = alarms.into_iter().filter(|(alarm, _)| wanted(alarm));
-        wanted.map(|(alarm, member)| told(alarm, member)).collect()
+        wanted.map(|(alarm, member)| alarm_member(alarm, member)).collect()
     }
 
-    /// Whether that changed anything.
+    /// Raises or clears an alarm, and returns whether its state changed.
     async fn change_alarm(&self, change: AlarmChange, deadline: Duration) -> Result<bool, Status> {
         let AlarmChange { raise, alarm, member } = change;
         if !raise && !self.inner.store.alarms().0.contains(&(alarm, member)) {
-            // Without a change nothing goes through the log, where builds without alarms would stop at the command.
+            // Do not propose a no-op, because nodes of a version without alarms would stop at that command.
             return Ok(false);
         }
         self.all_know("alarms")?;
@@ -237,9 +240,13 @@ impl Api {
         Ok(changed)
     }
 
-    /// Starts a thread that sends the present state: in Synod's `own` format, or as an etcd backup.
-    pub(crate) fn stream_state(&self, own: bool) -> Result<mpsc::Receiver<Result<SnapshotResponse, Status>>, Status> {
-        let permits = if own {
+    /// Starts a thread that streams the current state: in Synod's format if `native` is set, otherwise as an etcd
+    /// backup.
+    pub(crate) fn stream_state(
+        &self,
+        native: bool,
+    ) -> Result<mpsc::Receiver<Result<SnapshotResponse, Status>>, Status> {
+        let permits = if native {
             &self.inner.snapshots
         } else {
             &self.inner.backups
@@ -249,7 +256,7 @@ impl Api {
         let (sender, receiver) = mpsc::channel(QUEUE);
         let api = self.clone();
         let work = move || {
-            if own {
+            if native {
                 api.stream_snapshot(&sender);
             } else {
                 yield_to_others();
@@ -258,11 +265,11 @@ impl Api {
             drop(permit);
         };
         let thread = std::thread::Builder::new().name("backup".to_owned()).spawn(work);
-        thread.map_err(|error| Status::unavailable(format!("synod: no thread can be started: {error}")))?;
+        thread.map_err(|error| Status::unavailable(format!("synod: failed to start a thread: {error}")))?;
         Ok(receiver)
     }
 
-    /// Reads, frames and sends; it waits for a slow client, and ends if the client is gone.
+    /// Encodes and sends a Synod snapshot. Blocks while the client is slow, and stops if the client disconnects.
     fn stream_snapshot(&self, sender: &mpsc::Sender<Result<SnapshotResponse, Status>>) {
         let status = Api::status(self);
         let (mut encoder, mut sent, mut at) = (Encoder::default(), 0, Revision::FIRST);

@@ -1,20 +1,21 @@
-//! etcd's services: what each call means.
+//! The implementations of etcd's gRPC services.
 //!
 //! | module | job |
 //! |---|---|
-//! | [`kv`], [`lease`], [`watch`] | keys, their leases and their changes; begin with the first |
-//! | [`lock`], [`election`] | locks and elections, both on a [`lock_queue`] |
-//! | [`auth`] | users, roles and logins, and the check of every call |
+//! | [`kv`], [`range_stream`], [`lease`], [`watch`] | keys, leases and watches; start with `kv` |
+//! | [`lock`], [`election`] | locks and elections, both built on [`lock_queue`] |
+//! | [`auth`] | users, roles, logins and permission checks |
 //! | [`cluster`], [`client_url`], [`maintenance`] | members and their URLs; status, alarms and hashes |
-//! | [`backup`], [`mod@backup_page`] | the state as a file of etcd, and of Synod |
-//! | [`health`], [`health_page`] | health for gRPC and for HTTP |
-//! | [`convert`], [`quota`], [`proposal`] | a write: converted, admitted and proposed |
-//! | [`holding`], [`open_stream`] | calls that wait before they are served; streams that must end |
-//! | [`handed_back`] | reads and backups of a keyspace whose clients go back to etcd |
+//! | [`backup`], [`mod@backup_page`] | backups in etcd's format and in Synod's |
+//! | [`health`], [`health_page`] | health checks over gRPC and HTTP |
+//! | [`convert`], [`quota`], [`proposal`] | the steps of a write: conversion, quota check and proposal |
+//! | [`admission`], [`open_stream`] | delays new calls; closes open streams |
+//! | [`recent_clients`], [`rollback`] | the clients of a keyspace during a migration; checks after its rollback |
 
 pub(crate) mod auth;
 pub(crate) mod backup;
 pub(crate) mod backup_page;
+pub(crate) mod callers;
 pub(crate) mod client_url;
 pub(crate) mod cluster;
 pub(crate) mod convert;
@@ -31,4 +32,5 @@ pub(crate) mod maintenance;
 pub(crate) mod open_stream;
 pub(crate) mod proposal;
 pub(crate) mod quota;
+pub(crate) mod range_stream;
 pub mod watch;

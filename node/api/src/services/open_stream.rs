@@ -1,4 +1,5 @@
-//! The end of streams that clients keep open. [Watches](super::watch) end by themselves, for the same reasons.
+//! Closes long-lived client streams when the node stops or loses its leader. [Watches](super::watch) have their own
+//! mechanism for the same cases.
 
 use futures_util::stream::{BoxStream, Stream, StreamExt, unfold};
 use http::HeaderMap;
@@ -8,26 +9,26 @@ use tonic::metadata::MetadataMap;
 
 use super::watch::of_closed;
 use crate::Api;
-use crate::listen::stopped;
+use crate::context::stopped;
 
 const HAS_LEADER: &str = "hasleader";
 
-/// Whether a client prefers an error to a node that knows no leader.
+/// Returns whether the client requires a leader, and so prefers an error to a node that has none.
 pub(crate) fn needs_leader(metadata: &MetadataMap) -> bool {
     metadata.get(HAS_LEADER).is_some_and(|value| value == "true")
 }
 
-/// Whether the headers of a call that is not decoded yet require a leader.
+/// Like [`needs_leader`], for the headers of a call that has not been decoded yet.
 pub(crate) fn says_it_needs_leader(headers: &HeaderMap) -> bool {
     headers.get(HAS_LEADER).is_some_and(|value| value == "true")
 }
 
 impl Api {
-    /// These answers until the client or this node ends the stream. If this node does, the last item is the reason: clients open another
-    /// stream only after an error.
+    /// Wraps a response stream, so that this node can close it. In that case the last item is an error, because clients
+    /// open a new stream only after an error.
     pub(crate) fn until_closed<T: Send + 'static>(
         &self,
-        answers: impl Stream<Item = Result<T, Status>> + Send + 'static,
+        responses: impl Stream<Item = Result<T, Status>> + Send + 'static,
         needs_leader: bool,
     ) -> BoxStream<'static, Result<T, Status>> {
         let inner = self.inner.clone();
@@ -40,21 +41,21 @@ impl Api {
                 () = inner.leaderless.notified(), if needs_leader => Closed::NoLeader,
             }
         };
-        until(answers, closed).boxed()
+        until(responses, closed).boxed()
     }
 }
 
 fn until<T: Send>(
-    answers: impl Stream<Item = Result<T, Status>> + Send,
+    responses: impl Stream<Item = Result<T, Status>> + Send,
     closed: impl Future<Output = Closed> + Send,
 ) -> impl Stream<Item = Result<T, Status>> + Send {
-    let open = Some((Box::pin(answers), Box::pin(closed)));
+    let open = Some((Box::pin(responses), Box::pin(closed)));
     unfold(open, |open| async move {
-        let (mut answers, mut closed) = open?;
+        let (mut responses, mut closed) = open?;
         tokio::select! {
-            // Answers that are ready come first.
+            // Send the responses that are ready before closing.
             biased;
-            answer = answers.next() => Some((answer?, Some((answers, closed)))),
+            response = responses.next() => Some((response?, Some((responses, closed)))),
             why = &mut closed => Some((Err(of_closed(why)), None)),
         }
     })
@@ -71,10 +72,10 @@ mod tests {
 
     #[tokio::test]
     async fn a_stream_ends_with_an_error_only_if_this_node_ends_it() {
-        let answers = || iter([Ok(1), Ok(2)]);
-        let by_client: Vec<_> = until(answers(), ready(Closed::Stopping)).collect().await;
+        let responses = || iter([Ok(1), Ok(2)]);
+        let by_client: Vec<_> = until(responses(), ready(Closed::Stopping)).collect().await;
         assert!(matches!(by_client.as_slice(), [Ok(1), Ok(2)]), "{by_client:?}");
-        let open = answers().chain(pending());
+        let open = responses().chain(pending());
         let by_node: Vec<_> = until(open, ready(Closed::Stopping)).collect().await;
         let [Ok(1), Ok(2), Err(reason)] = by_node.as_slice() else {
             panic!("{by_node:?}")

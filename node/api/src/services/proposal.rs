@@ -1,4 +1,4 @@
-//! The clients' commands for the state machine, each with the type of its reply.
+//! Proposes client commands to the log, and returns their typed replies.
 
 use std::time::Duration;
 
@@ -21,17 +21,17 @@ pub(crate) trait Proposal {
     /// The type of the reply.
     type Reply;
 
-    /// Its name in the log.
+    /// The command's name in log lines about slow requests.
     const METHOD: &'static str;
 
     fn command(self) -> Command;
 
-    /// The typed reply; returns the reply to another kind of command unchanged.
+    /// Extracts the typed reply. Returns `reply` as the error if it belongs to a different kind of command.
     fn read(reply: Reply) -> Result<Self::Reply, Reply>;
 }
 
 macro_rules! proposals {
-    ($($proposal:ident as $command:ident: $told:pat => $reply:expr, $type:ty;)+) => {$(
+    ($($proposal:ident as $command:ident: $pattern:pat => $reply:expr, $type:ty;)+) => {$(
         impl Proposal for $proposal {
             type Reply = $type;
 
@@ -43,7 +43,7 @@ macro_rules! proposals {
 
             fn read(reply: Reply) -> Result<$type, Reply> {
                 match reply {
-                    $told => Ok($reply),
+                    $pattern => Ok($reply),
                     other => Err(other),
                 }
             }
@@ -63,7 +63,7 @@ proposals! {
 }
 
 impl Api {
-    /// Checks, proposes and measures a client's command.
+    /// Validates, throttles and proposes a KV command, and records its metrics.
     pub(crate) async fn propose<P: Proposal>(
         &self,
         operation: Operation,
@@ -74,7 +74,7 @@ impl Api {
         validate(&command, self.inner.limits).map_err(of_kv)?;
         self.has_room_for(&command, deadline).await?;
         let payload = self.encode(&command);
-        // A large request is in memory once while it waits.
+        // Drop the command, so that a large request is in memory only once while it waits.
         drop(command);
         let mut timer = self.timer(P::METHOD, payload.len());
         let turn = self.turn(Cost::Write(payload.len()), deadline).await?;
@@ -84,7 +84,7 @@ impl Api {
         self.read_reply::<P>(self.inner.metrics.proposal(operation, forwarded, proposed).await)
     }
 
-    /// Checks and proposes a command that is no operation of `KV`, and is not counted as one.
+    /// Validates and proposes a command that is not a KV operation, without throttling or KV metrics.
     pub(crate) async fn propose_plain<P: Proposal>(
         &self,
         proposal: P,

@@ -1,9 +1,11 @@
-//! `storage.quota_bytes`: the maximum size of the store, like etcd's `--quota-backend-bytes`.
+//! Enforces `storage.quota_bytes`, the maximum size of the store, like etcd's `--quota-backend-bytes`.
 //!
-//! The size of a store differs between nodes, so no command in the log may depend on it. The client's node checks its own store before it
-//! proposes anything. If the store is too large, it raises an alarm through the log, under which every node refuses the same requests.
+//! The size of the store differs between nodes, so no command in the log may depend on it. The client's node checks its
+//! own store before it proposes anything. If the store is too large, the node raises an alarm through the log, so that
+//! all nodes reject the same requests.
 //!
-//! A log whose quorum needs full disks runs on their reserves, so that data can be deleted. Every node refuses to add data meanwhile.
+//! If a quorum cannot be formed without nodes whose disks are full, those nodes use their reserve, so that data can
+//! still be deleted. In the meantime, every node rejects requests that add data.
 
 use std::time::Duration;
 
@@ -17,7 +19,8 @@ use crate::Api;
 use crate::error::of_kv;
 
 impl Api {
-    /// Refuses requests that add data to full disks, or to a store at its maximum size; that raises the alarm.
+    /// Rejects a command that adds data while disks are full or the store is at its quota. Exceeding the quota also
+    /// raises the alarm.
     pub(crate) async fn has_room_for(&self, command: &Command, deadline: Duration) -> Result<(), Status> {
         let status = self.status();
         if command.adds() && (!status.disk.enough || needs_full_disks(&status, Phase::Two)) {
@@ -31,8 +34,8 @@ impl Api {
         Err(of_kv(KvError::NoSpace))
     }
 
-    /// Refuses a defragmentation, which may hold a second copy of the store, that would reach the reserve. A node that is there already may
-    /// use its reserve.
+    /// Rejects a defragmentation that would use the disk reserve, since it may need a second copy of the store. A node
+    /// that is already below its reserve may use the reserve.
     pub(crate) fn has_room_to_rewrite(&self) -> Result<(), Status> {
         let status = self.status();
         let reserve = if status.disk.enough {
@@ -50,13 +53,13 @@ impl Api {
 
     async fn raise_no_space(&self, deadline: Duration) {
         let (alarm, member) = (Alarm::NoSpace, self.inner.identity.member);
-        let is_up = self.inner.store.alarms().0.contains(&(alarm, member));
-        if is_up || self.all_know("alarms").is_err() {
+        let is_raised = self.inner.store.alarms().0.contains(&(alarm, member));
+        if is_raised || self.all_know("alarms").is_err() {
             return;
         }
         let raise = true;
         let change = Command::Alarm(AlarmChange { raise, alarm, member });
-        // If this fails, the next request above the quota raises it.
+        // If this fails, the next request that exceeds the quota raises the alarm.
         let _ = self.inner.requests.propose(self.encode(&change), deadline).await;
     }
 }

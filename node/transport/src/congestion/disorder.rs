@@ -1,16 +1,18 @@
-//! Notices a path on which packets overtake each other by much.
+//! Detects significant packet reordering on a path.
 
 use std::time::{Duration, Instant};
 
-/// A packet is far behind if one has overtaken it that was sent later by this part of the round trip, and by at least this time.
+/// A packet counts as reordered if it is acknowledged after a packet that was sent later by more than the round trip
+/// divided by `RTT_DIVISOR`, and by more than `MIN_REORDER_GAP`.
 const PART: u32 = 32;
 const LEAST: Duration = Duration::from_micros(500);
 
-/// A round with such a packet adds so many points, and any other takes one. A single change of route stays below the limit.
+/// A round with reordering adds this many points to the score, and any other round subtracts one. A single route change
+/// stays below the threshold.
 const POINTS: u32 = 3;
 const LIMIT: u32 = 12;
 
-/// What the acknowledgements of one connection show of its order.
+/// Detects reordering from the acknowledgements of one connection.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Disorder {
     /// When the newest acknowledged packet was sent.
@@ -34,7 +36,7 @@ impl Disorder {
         }
     }
 
-    /// Whether it has happened often. That stays true.
+    /// Returns whether reordering has been frequent. Once true, the result stays true.
     pub(super) fn is_seen(&self) -> bool {
         self.points == LIMIT
     }

@@ -2,8 +2,8 @@
 //!
 //! | module | content |
 //! |---|---|
-//! | `rate` | the control: it follows the delivery rate of the path, not single losses |
-//! | `disorder` | notices that packets overtake each other |
+//! | `rate` | the controller, which follows the path's delivery rate instead of individual losses |
+//! | `reordering` | detects packet reordering |
 
 mod disorder;
 mod rate;
@@ -18,22 +18,23 @@ use quinn_proto::RttEstimator;
 
 use rate::Rate;
 
-/// Number of packets after which a peer must acknowledge at once. Most acknowledgements are sent with other data.
+/// The number of packets after which a peer must acknowledge immediately. Most acknowledgements are piggybacked on
+/// data.
 pub(super) const UNACKNOWLEDGED: u32 = 10;
 
-/// Creates controls with this initial window.
+/// Creates rate-based controllers with this initial window.
 #[derive(Clone, Debug)]
 pub(super) struct RateConfig {
     pub(super) initial_window: u64,
 }
 
-/// Whether the path has spare capacity, according to the control.
+/// Returns whether the congestion controller sees spare capacity on the path.
 pub(super) fn has_room(connection: &Connection) -> bool {
     let control = connection.congestion_state().into_any();
     control.downcast::<Rate>().is_ok_and(|rate| rate.has_room())
 }
 
-/// Whether packets have often overtaken each other by much, according to a connection's control.
+/// Returns whether the congestion controller has seen frequent, significant reordering.
 pub(super) fn is_disordered(control: Box<dyn Controller>) -> bool {
     let control = control.into_any().downcast::<Rate>();
     control.is_ok_and(|rate| rate.is_disordered())

@@ -1,22 +1,25 @@
 //! Congestion control for links that lose packets without congestion.
 //!
-//! Cubic, QUIC's usual control, treats each lost packet as congestion. On a link of 70 ms that loses one packet in a hundred it uses
-//! only a fiftieth of the bandwidth. This control measures the delivery rate of the path instead, as BBR does: its window is the amount
-//! delivered in the shortest round trip, plus a margin, so that it finds additional bandwidth.
+//! Cubic, QUIC's default, treats every lost packet as congestion. On a 70 ms link with 1 % loss, it uses only a
+//! fiftieth of the bandwidth. Like BBR, this controller measures the path's delivery rate instead. Its window is the
+//! amount delivered in the minimum round trip, plus a margin that probes for more bandwidth.
 //!
 //! ```text
-//! window = highest rate of the last rounds × (shortest round trip + margin)
+//! window = highest rate of the last rounds × (minimum round trip + margin)
 //! ```
 //!
-//! A sender that waits for answers sends a small burst in each round trip, and QUIC would spread a window over the whole round trip. So while
-//! such bursts cause no queue, the window grows to a multiple of them, and they are sent at the speed of the link.
+//! A sender that waits for responses sends a small burst per round trip, and QUIC's pacing would spread one window over
+//! the whole round trip. As long as such bursts cause no queueing, the window therefore grows to a multiple of their
+//! size, so that they are sent at link speed.
 //!
-//! So the queue in front of a slow link is never longer than the margin, even if its buffer is large. If the buffer is smaller, many
-//! packets of a round are lost, and the margin shrinks. If other connections keep the buffer full, as cubic does, the window would
-//! shrink to nothing; in that case it follows losses as theirs do, until the queue is gone.
+//! The queue at a bottleneck thus never exceeds the margin, even if the buffer there is large. If the buffer is
+//! smaller, many packets of a round are lost, and the margin shrinks. If competing connections keep the buffer full, as
+//! Cubic does, the window would shrink to nothing. In that case the controller becomes loss-based like them, until the
+//! queue is gone.
 //!
-//! A path may become longer, when its route changes. The window would be too small for it, and shrink with the rate. So when all answers have
-//! taken much longer than the shortest for some seconds, the control sends next to nothing for two round trips, and measures the path anew.
+//! A route change can increase the round trip. The window would then be too small, and would shrink along with the
+//! rate. So when all acknowledgements have taken much longer than the minimum for several seconds, the controller sends
+//! almost nothing for two round trips and measures the minimum again.
 
 use std::{
     collections::VecDeque,
@@ -25,78 +28,82 @@ use std::{
 
 use super::{UNACKNOWLEDGED, disorder::Disorder};
 
-/// Rates older than this number of rounds, and than a second, are dropped when there are newer ones.
+/// A rate sample expires when it is older than both this many round trips and `MIN_SAMPLE_LIFETIME`, and a newer sample
+/// arrives.
 const ROUNDS: u32 = 10;
 const MEMORY: Duration = Duration::from_secs(1);
-/// The maximum margin: a quarter of the round trip, plus the delay of acknowledgements by a busy processor.
+/// The fixed part of the margin, which covers acknowledgements that a busy CPU delays. The full margin adds a quarter
+/// of the round trip.
 const MARGIN: Duration = Duration::from_millis(8);
-/// Time after which a peer acknowledges even a few packets: QUIC's default.
+/// The maximum time for which a peer delays an acknowledgement. This is QUIC's default.
 const ACKNOWLEDGED_LATE: Duration = Duration::from_millis(25);
-/// Percentage of lost packets that indicates congestion, and the minimum number of losses for that.
+/// The percentage of lost packets that indicates congestion, and the minimum number of lost packets for that.
 const CONGESTED: u64 = 12;
 const FEWEST: u64 = 8;
-/// After this number of rounds with a queue longer than the margin, other connections must cause the queue.
+/// If the queue exceeds the margin for this many rounds, competing connections must be the cause.
 const CROWDED_ROUNDS: u32 = 5;
-/// After a round with too little data and without a queue, the next one may send this multiple of it, up to a maximum.
+/// After an application-limited round without queueing, the next round may send this multiple of its size, up to a
+/// maximum.
 const BURSTS: u64 = 4;
 const LARGEST_BURST: u64 = 4 << 20;
-/// Time to follow losses before checking whether the other connections are still there.
+/// How long the controller stays loss-based before it checks whether the competing connections are still there.
 const CROWDED_FOR: Duration = Duration::from_secs(5);
 
-/// All answers must take longer than the shortest and the margin for this time before the path is measured anew.
+/// The minimum round trip is measured again after all samples have exceeded it by more than the margin for this long.
 const LONGER_FOR: Duration = Duration::from_secs(10);
 
-/// The control of one path.
+/// The rate-based congestion controller of one path.
 #[derive(Clone, Debug)]
 pub(super) struct Rate {
     mtu: u64,
     initial: u64,
-    /// Bytes a second, in rounds that were not limited by a lack of data, with the time of each.
+    /// The delivery rates of recent rounds that were not application-limited, in bytes per second, with their times.
     rates: VecDeque<(Instant, f64)>,
     round: Round,
     shortest: Duration,
     length: Length,
-    /// The minimum window, for a burst after a pause. Halved when it causes losses.
+    /// The minimum window, which allows a burst after an idle period. It shrinks when bursts cause losses or queueing.
     burst: u64,
-    /// Slow start: without a queue or congestion so far, the window may double in each round trip.
+    /// Whether the controller is in slow start. Until it sees queueing or congestion, the window may double in each
+    /// round trip.
     opening: bool,
-    /// The part of the margin that the buffers on the path have room for.
+    /// The fraction of the full margin that the buffers on the path can hold.
     margin: f64,
     crowded: Crowd,
-    /// The last round was limited by data, not by the window.
+    /// Whether the last round was application-limited and saw neither queueing nor congestion.
     has_room: bool,
     disorder: Disorder,
 }
 
-/// The measurement from sending a packet to its acknowledgement.
+/// The measurements of one round, which lasts from sending a packet until its acknowledgement.
 #[derive(Clone, Copy, Debug)]
 struct Round {
     began: Instant,
     acked: u64,
     lost: u64,
-    /// There was nothing more to send for a while.
+    /// Whether the sender ran out of data during the round.
     limited: bool,
-    /// The shortest time to an acknowledgement, and the sum of all of them, weighted by bytes.
+    /// The minimum round-trip sample, and the sum of all samples weighted by bytes.
     shortest: Duration,
     waited: f64,
 }
 
-/// What is known of the length of the path.
+/// The state of the minimum round-trip measurement.
 #[derive(Clone, Copy, Debug)]
 enum Length {
-    /// At this time an answer took hardly longer than the shortest.
+    /// The minimum is valid: a sample was close to it at this time.
     Met(Instant),
-    /// What is under way arrives, and the queue of this control with it.
+    /// The window is minimal, so that in-flight packets and this controller's own queue drain.
     Draining,
     Measuring,
 }
 
-/// The queue of other connections.
+/// Whether competing connections are filling the bottleneck's queue.
 #[derive(Clone, Copy, Debug)]
 enum Crowd {
-    /// Number of rounds in which the queue was longer than this control's margin.
+    /// The number of consecutive rounds in which the queue exceeded this controller's margin.
     Suspected(u32),
-    /// The window follows losses.
+    /// Competition was detected, so the window is loss-based.
     Joined {
         since: Instant,
         window: u64,
@@ -116,7 +123,7 @@ impl Round {
         }
     }
 
-    /// The average time of acknowledgements.
+    /// Returns the mean round-trip sample.
     fn mean(&self) -> Duration {
         Duration::from_secs_f64(self.waited / self.acked.max(1) as f64)
     }
@@ -140,13 +147,14 @@ impl Rate {
         }
     }
 
-    /// Slightly more than the number of packets after which the peer acknowledges at once. With fewer packets the peer delays its
-    /// acknowledgements, which looks like a longer path, and the measured rate would keep the window small for ever.
+    /// Returns the minimum window: slightly more packets than the peer's acknowledgement threshold. With fewer packets
+    /// the peer delays its acknowledgements. That looks like a longer path, and the measured rate would keep the window
+    /// small forever.
     fn smallest(&self) -> u64 {
         u64::from(UNACKNOWLEDGED + 2) * self.mtu
     }
 
-    /// The maximum queue that this control causes.
+    /// Returns the maximum queueing delay that this controller causes.
     fn allowance(&self) -> Duration {
         if self.opening {
             return self.shortest + MARGIN;
@@ -192,12 +200,14 @@ impl Rate {
             && !limited
             && sent > *reduced
         {
-            // The same growth in a round trip as cubic's in its first seconds on such a path: a twentieth, or a packet.
+            // Grow about as fast per round trip as Cubic does in its first seconds on such a path: by a twentieth, or
+            // by one packet.
             *window += (bytes / 20).max(bytes * self.mtu / (*window).max(1));
         }
     }
 
-    /// Whether the path is being measured anew, so that this round says nothing else.
+    /// Advances the minimum round-trip measurement. Returns whether this round was part of a probe, so that its rate
+    /// must be ignored.
     fn measures(&mut self, now: Instant, round: &Round) -> bool {
         let (length, measures) = match self.length {
             Length::Met(_) if round.shortest <= self.shortest * 5 / 4 + MARGIN => (Length::Met(now), false),
@@ -274,7 +284,7 @@ impl Rate {
         }
     }
 
-    /// No packet has arrived for several round trips: the path may have changed.
+    /// Handles persistent congestion: no packet has arrived for several round trips, so the path may have changed.
     pub(super) fn interrupted(&mut self) {
         self.burst = self.smallest();
         self.rates.iter_mut().for_each(|(_, rate)| *rate /= 2.0);

@@ -1,9 +1,9 @@
 //! Parity for a part of a stream, from which the receiver restores lost bytes.
 //!
-//! A block of the stream is arranged in rows of equal width. Each column gets some bytes of parity, a Reed-Solomon
-//! code, which can restore the same number of lost bytes of the column. A row is at least as wide as the payload of a
-//! packet, so that a lost packet takes at most one byte of each column, wherever it begins. The rows of parity are
-//! split into datagrams, for which the same holds.
+//! A block of the stream is arranged in rows of equal width. Each column gets a few bytes of Reed-Solomon parity, which
+//! can restore the same number of lost bytes in that column. A row is at least as wide as a packet's payload, so a lost
+//! packet removes at most one byte from each column, wherever it starts. The parity rows are split into datagrams,
+//! which have the same property.
 //!
 //! ```text
 //!  stream   │ r r r r r r r r r r r r │      a lost packet ▒ takes one byte of each column
@@ -21,7 +21,7 @@ use super::{
     pieces::Pieces,
 };
 
-/// Maximum number of rows of a block, and of its parity.
+/// The maximum number of data rows and of parity rows in a block.
 pub(super) const ROWS: usize = 32;
 pub(super) const PARITIES: usize = 8;
 /// Length of a datagram's header.
@@ -30,15 +30,15 @@ pub(super) const HEADER_LEN: usize = 20;
 /// A part of a stream, arranged in rows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Block {
-    /// Its offset in the stream.
+    /// The block's offset in the stream.
     pub(super) start: u64,
     pub(super) length: u32,
     pub(super) width: u16,
-    /// Rows of parity.
+    /// The number of parity rows.
     pub(super) parities: u8,
 }
 
-/// A piece of a block's parity, for one datagram.
+/// The part of a block's parity that fits in one datagram.
 ///
 /// ```text
 /// datagram = class u8 | parities u8 | width u16 | length u32 | start u64 | place u32 | bytes
@@ -46,7 +46,7 @@ pub(super) struct Block {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Parity {
     pub(super) block: Block,
-    /// The offset of the bytes in the rows of parity.
+    /// The offset of `bytes` within the parity rows.
     pub(super) place: u32,
     pub(super) bytes: Bytes,
 }
@@ -64,7 +64,7 @@ impl Parity {
         datagram.freeze()
     }
 
-    /// Decodes the part after the class; `None` if it is invalid.
+    /// Decodes a datagram after its class byte. Returns `None` if it is invalid.
     pub(super) fn decode(mut datagram: Bytes) -> Option<Parity> {
         if datagram.len() < HEADER_LEN - 1 {
             return None;
@@ -78,12 +78,12 @@ impl Parity {
             start: datagram.get_u64_le(),
         };
         let place = datagram.get_u32_le();
-        let sound = width > 0
+        let is_valid = width > 0
             && (1..=ROWS).contains(&block.rows())
             && (1..=PARITIES).contains(&usize::from(parities))
             && block.start.checked_add(u64::from(block.length)).is_some()
             && place as usize + datagram.len() <= block.parity_length();
-        sound.then_some(Parity {
+        is_valid.then_some(Parity {
             block,
             place,
             bytes: datagram,
@@ -91,11 +91,11 @@ impl Parity {
     }
 }
 
-/// Columns that lack the bytes of the same rows.
+/// Adjacent columns in which the same rows are lost.
 struct Strip {
     columns: Range<usize>,
     lost: Vec<usize>,
-    /// As many rows of parity as there are such columns.
+    /// The parity rows to use, one for each lost row.
     parities: Vec<usize>,
 }
 
@@ -112,13 +112,14 @@ impl Block {
         usize::from(self.width) * usize::from(self.parities)
     }
 
-    /// The part of a row, or of a row of parity, in these columns. The last row may be shorter.
+    /// Returns the byte range that `columns` cover in a data row or parity row. The last row may be shorter than the
+    /// others.
     fn part(&self, row: usize, columns: &Range<usize>, length: usize) -> Range<usize> {
         let begin = row * usize::from(self.width);
         (begin + columns.start).min(length)..(begin + columns.end).min(length)
     }
 
-    /// The rows of parity for the bytes of the block.
+    /// Computes the parity rows for the block's bytes.
     pub(super) fn parity(&self, bytes: &[u8]) -> Vec<u8> {
         let width = usize::from(self.width);
         let mut parity = vec![0; self.parity_length()];
@@ -136,7 +137,7 @@ impl Block {
         let mut bytes = stream.copy(self.range());
         let parity = parity.copy(0..self.parity_length() as u64);
         for strip in strips {
-            // Removes the known bytes from each row of parity, so that only the lost ones remain.
+            // Subtract the known bytes from each parity row, so that only the contribution of the lost bytes remains.
             let sums: Vec<Vec<u8>> = strip
                 .parities
                 .iter()
@@ -162,7 +163,8 @@ impl Block {
         Some(bytes)
     }
 
-    /// The columns with missing bytes, or `None` if one of them lacks more than its parity can restore.
+    /// Returns the column ranges with missing bytes, or `None` if any of them has lost more than its parity can
+    /// restore.
     fn strips(&self, stream: &Pieces, parity: &Pieces) -> Option<Vec<Strip>> {
         let (width, length) = (usize::from(self.width), self.length as usize);
         let relative = |range: Range<u64>, start: u64| (range.start - start) as usize..(range.end - start) as usize;
@@ -208,15 +210,16 @@ impl Block {
     }
 }
 
-/// The weight of a row in a row of parity: a Cauchy matrix, every square part of which can be inverted.
+/// Returns the coefficient of a data row in a parity row. The coefficients form a Cauchy matrix, so every square
+/// submatrix is invertible.
 fn weight(row: usize, parity: usize) -> u8 {
     inverse((row ^ (128 + parity)) as u8)
 }
 
-/// The inverse of the weights of these rows in these rows of parity, by elimination.
+/// Inverts the submatrix of coefficients for these data rows and parity rows, by Gauss-Jordan elimination.
 fn solve(rows: &[usize], parities: &[usize]) -> Vec<Vec<u8>> {
     let size = rows.len();
-    // The matrix with the unit matrix at its side.
+    // The submatrix, augmented with the identity matrix.
     let mut matrix: Vec<Vec<u8>> = parities
         .iter()
         .enumerate()
@@ -228,7 +231,7 @@ fn solve(rows: &[usize], parities: &[usize]) -> Vec<Vec<u8>> {
     for column in 0..size {
         let pivot = (column..size)
             .find(|row| matrix[*row][column] != 0)
-            .expect("a part of a Cauchy matrix has an inverse");
+            .expect("a square submatrix of a Cauchy matrix is invertible");
         matrix.swap(column, pivot);
         let scale = inverse(matrix[column][column]);
         matrix[column].iter_mut().for_each(|byte| *byte = product(*byte, scale));
@@ -247,7 +250,7 @@ mod tests {
 
     use super::*;
 
-    /// Splits bytes into pieces of this length, without the lost ones.
+    /// Splits `bytes` into packets of `packet` bytes, and returns those that are not `lost`.
     fn carry(bytes: &[u8], start: u64, packet: usize, offset: usize, lost: &[usize]) -> Pieces {
         let mut pieces = Pieces::default();
         let (mut at, mut end, mut index) = (0, offset.clamp(1, packet).min(bytes.len()), 0);
@@ -273,7 +276,7 @@ mod tests {
         ) {
             let block = Block { start, length: bytes.len() as u32, width: 100, parities: lost.len() as u8 };
             let parity = block.parity(&bytes);
-            // Packets of the stream, then those of the parity, are lost by their place among all of them.
+            // `lost` indexes the stream's packets first, and then the parity packets.
             let packets = 1 + bytes.len().saturating_sub(offset.min(packet)).div_ceil(packet);
             let stream = carry(&bytes, start, packet, offset, &lost);
             let later: Vec<usize> = lost.iter().filter(|index| **index >= packets).map(|index| index - packets).collect();
@@ -302,7 +305,7 @@ mod tests {
     }
 
     #[test]
-    fn a_datagram_reads_as_it_was_written() {
+    fn a_datagram_round_trips() {
         let block = Block {
             start: 1 << 40,
             length: 3000,

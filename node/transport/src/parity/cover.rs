@@ -1,4 +1,4 @@
-//! The sender's side: parity for the bytes written to a stream, in proportion to the losses of the path.
+//! The sender's side: adds parity to the bytes written to a stream, in proportion to the path's loss rate.
 
 use std::time::{Duration, Instant};
 
@@ -10,38 +10,38 @@ use super::{
     block::{Block, HEADER_LEN, PARITIES, Parity, ROWS},
 };
 
-/// Maximum difference between the payload of a packet with stream data and of a datagram.
+/// The maximum number of bytes by which a packet's stream payload can exceed a datagram's payload.
 const STREAM_GAIN: usize = 32;
-/// Accepted share of blocks that lose more than can be restored.
+/// The acceptable fraction of blocks that lose more than their parity can restore.
 const UNRESTORED: f64 = 0.002;
-/// Paths that lose less than this get no parity.
+/// Paths with a lower loss rate than this get no parity.
 const NO_LOSS: f64 = 0.0001;
-/// Interval of measuring the losses of the path, and the weight of older measurements.
+/// How often the path's loss rate is sampled, and the decay factor for older samples.
 const LOOK_INTERVAL: Duration = Duration::from_millis(100);
 const FADING: f64 = 0.98;
-/// Minimum number of packets for a valid measurement.
+/// The loss rate is computed over at least this many packets, so that one early loss is not overrated.
 const FEWEST_PACKETS: f64 = 500.0;
-/// Time for which a block waits for more bytes: a sixteenth of the round trip, within these bounds.
+/// The bounds on how long a block waits for more bytes. Within them, it waits a sixteenth of the round trip.
 const WAIT_MIN: Duration = Duration::from_millis(1);
 const WAIT_MAX: Duration = Duration::from_millis(10);
 
-/// The block of a stream that is being written.
+/// Collects the bytes written to a stream into blocks, and sends their parity.
 pub(crate) struct Cover {
     connection: Connection,
     class: Class,
     metrics: PeerMetrics,
-    /// The stream's offset of the next byte.
+    /// The stream offset of the next byte.
     end: u64,
     block: Vec<u8>,
-    /// The present block, if it gets parity.
+    /// The chunks that are being written, if they need parity.
     writing: Vec<Bytes>,
-    /// The time when the block ends without more bytes.
+    /// When the current block is sent, even if it is not full.
     due: Option<Instant>,
     path: Path,
 }
 
 impl Cover {
-    /// Parity for a stream at this offset.
+    /// Creates the encoder for a stream to which `written` bytes were already written.
     pub(crate) fn new(connection: Connection, class: Class, metrics: PeerMetrics, written: u64) -> Self {
         Self {
             path: Path::new(Instant::now()),
@@ -55,7 +55,7 @@ impl Cover {
         }
     }
 
-    /// Resolves when the waiting time of the block is over; never without a block.
+    /// Resolves when the current block is due. Stays pending if there is no block.
     pub(crate) async fn due(&self) {
         match self.due {
             Some(due) => tokio::time::sleep_until(due.into()).await,
@@ -64,7 +64,7 @@ impl Cover {
     }
 
     /// Records bytes before they are written.
-    pub(crate) fn writing(&mut self, pieces: &[Bytes]) {
+    pub(crate) fn before_write(&mut self, pieces: &[Bytes]) {
         self.path.look(Instant::now(), &self.connection);
         if self.class != Class::Bulk && self.path.wants_parity() {
             self.writing.extend_from_slice(pieces);
@@ -73,14 +73,14 @@ impl Cover {
         }
     }
 
-    /// Skips bytes, which get no parity.
+    /// Skips bytes that get no parity.
     fn pass(&mut self, pieces: &[Bytes]) {
         self.end += pieces.iter().map(|piece| piece.len() as u64).sum::<u64>();
         self.block.clear();
         self.due = None;
     }
 
-    /// Adds the written bytes to the parity.
+    /// Adds the bytes that were just written to the current block.
     pub(crate) fn written(&mut self) {
         let pieces = std::mem::take(&mut self.writing);
         if pieces.is_empty() {
@@ -110,7 +110,7 @@ impl Cover {
         }
     }
 
-    /// Sends the parity of the block, and begins another one.
+    /// Sends the parity of the current block, and starts a new block.
     pub(crate) fn send(&mut self) {
         self.due = None;
         let bytes = std::mem::take(&mut self.block);
@@ -120,7 +120,7 @@ impl Cover {
         let width = width.min(bytes.len());
         let rows = bytes.len().div_ceil(width);
         if rows > ROWS {
-            // The path carries smaller packets than when the block was begun.
+            // The path's MTU has shrunk since the block was started.
             return;
         }
         let block = Block {
@@ -140,7 +140,7 @@ impl Cover {
             };
             let datagram = piece.encode(self.class.index() as u8);
             self.metrics.parity.inc_by(datagram.len() as u64);
-            // A datagram without room is dropped: parity is only an optimisation.
+            // Errors are ignored, because parity is only an optimisation.
             let _ = self.connection.send_datagram(datagram);
             place = end;
         }
@@ -148,22 +148,22 @@ impl Cover {
         self.block.clear();
     }
 
-    /// The width of rows; `None` if the peer accepts no datagrams.
+    /// Returns the row width, or `None` if the peer accepts no datagrams.
     fn width(&self) -> Option<usize> {
         Some(self.connection.max_datagram_size()? + STREAM_GAIN)
     }
 }
 
-/// The losses of the path.
+/// Estimates the loss rate of the path.
 #[derive(Debug)]
 struct Path {
     looked: Instant,
-    /// Packets up to the last measurement.
+    /// The total numbers of sent and lost packets at the last sample.
     total: (u64, u64),
-    /// Recent packets, and the lost ones among them.
+    /// The decayed counts of recently sent and lost packets.
     sent: f64,
     lost: f64,
-    /// The path has spare capacity.
+    /// Whether the path has spare capacity.
     has_room: bool,
     wait: Duration,
 }
@@ -197,20 +197,20 @@ impl Path {
         self.lost / self.sent.max(FEWEST_PACKETS)
     }
 
-    /// If congestion causes the losses, parity would increase it.
+    /// Returns whether parity is worth sending. If congestion causes the losses, parity would make it worse.
     fn wants_parity(&self) -> bool {
         self.has_room && self.loss() > NO_LOSS
     }
 }
 
-/// The smallest number of rows of parity that nearly always restores blocks with this number of rows.
+/// Returns the smallest number of parity rows that almost always restores a block of `rows` rows.
 fn parities(rows: usize, loss: f64) -> usize {
     (1..PARITIES)
         .find(|parities| more_lost_than(*parities, rows + parities + 1, loss) < UNRESTORED)
         .unwrap_or(PARITIES)
 }
 
-/// The probability that more than `most` of these packets are lost.
+/// Returns the probability that more than `most` of `packets` packets are lost.
 fn more_lost_than(most: usize, packets: usize, loss: f64) -> f64 {
     let (mut exactly, mut up_to) = ((1.0 - loss).powi(packets as i32), 0.0);
     for lost in 0..=most {
@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn the_odds_are_those_of_dice() {
+    fn the_probability_matches_that_of_two_dice() {
         let two_sixes = more_lost_than(1, 2, 1.0 / 6.0);
         assert!((two_sixes - 1.0 / 36.0).abs() < 1e-12);
     }

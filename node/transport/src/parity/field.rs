@@ -1,6 +1,6 @@
 //! Arithmetic in GF(2⁸): addition is XOR, and every byte except zero has an inverse.
 
-/// The powers of 2, twice over, and the logarithm of each byte but zero.
+/// The powers of 2, stored twice to avoid a modulo, and the logarithm of each non-zero byte.
 static TABLES: Tables = tables();
 
 struct Tables {
@@ -35,13 +35,13 @@ pub(super) fn product(a: u8, b: u8) -> u8 {
     TABLES.powers[logarithm(a) + logarithm(b)]
 }
 
-/// 1 ÷ `byte`, which must not be zero.
+/// Returns the multiplicative inverse of `byte`, which must not be zero.
 pub(super) fn inverse(byte: u8) -> u8 {
     assert!(byte != 0, "zero has no inverse");
     TABLES.powers[255 - usize::from(TABLES.logarithms[usize::from(byte)])]
 }
 
-/// Adds `factor` times `bytes` to `sum`, as far as both reach.
+/// Adds `factor` times `bytes` to `sum`, up to the length of the shorter slice.
 pub(super) fn add_multiple(sum: &mut [u8], factor: u8, bytes: &[u8]) {
     let products: [u8; 256] = std::array::from_fn(|byte| product(factor, byte as u8));
     for (sum, byte) in sum.iter_mut().zip(bytes) {

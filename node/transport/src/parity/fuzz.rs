@@ -33,7 +33,7 @@ pub(crate) fn run(mut events: &[u8]) -> BytesMut {
     stream
 }
 
-/// A block with a lost row, and its parity.
+/// Returns the events for a block with one lost row, and its parity.
 pub(crate) fn seed() -> Vec<u8> {
     let block = Block {
         start: 0,

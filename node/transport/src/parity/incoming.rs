@@ -1,4 +1,4 @@
-//! The reader's side of a stream: its bytes in order.
+//! The receiver's side: returns the bytes of a stream in order, using parity to fill gaps.
 
 use std::{io, time::Duration};
 
@@ -9,24 +9,24 @@ use tokio::{io::AsyncReadExt, sync::mpsc};
 
 use super::{block::Parity, reassembly::Reassembly};
 
-/// Maximum number of bytes that wait for a lost packet before the reader stops.
+/// If more than this many bytes are waiting for a lost packet, each read is delayed by `BACKPRESSURE_DELAY`.
 const WAITING_MAX: usize = 64 << 20;
 const SLOWED_BY: Duration = Duration::from_millis(10);
-/// Maximum number of pieces to process before the bytes in order are returned.
+/// The maximum number of chunks to process before the in-order bytes are returned.
 const PIECES_AT_ONCE: usize = 128;
 
-/// A stream with its parity.
+/// An inbound stream, together with its parity datagrams.
 pub(crate) struct Incoming {
     stream: RecvStream,
     parity: mpsc::Receiver<Bytes>,
     /// The number of bytes returned in order.
     read: u64,
-    /// Set from the first parity on: before that, QUIC orders the stream.
+    /// Set once the first parity datagram arrives. Until then, QUIC orders the stream.
     reassembly: Option<Reassembly>,
 }
 
 impl Incoming {
-    /// A stream at this offset.
+    /// Wraps a stream from which `read` bytes were already read.
     pub(crate) fn new(stream: RecvStream, parity: mpsc::Receiver<Bytes>, read: u64) -> Self {
         Self {
             stream,
@@ -59,7 +59,7 @@ impl Incoming {
             for _ in 0..PIECES_AT_ONCE {
                 match self.take_in().now_or_never() {
                     Some(Ok(came)) if more => more = came,
-                    // Received bytes are returned first. The next read returns the error again.
+                    // Return the received bytes first. After an error, the next read reports it again.
                     _ => break,
                 }
             }
@@ -70,7 +70,7 @@ impl Incoming {
         }
     }
 
-    /// Number of bytes restored from parity since the last call.
+    /// Returns the number of bytes restored from parity since the last call.
     pub(crate) fn take_restored(&mut self) -> u64 {
         self.reassembly.as_mut().map_or(0, Reassembly::take_restored)
     }
@@ -79,7 +79,7 @@ impl Incoming {
         self.reassembly.as_ref().map_or(0, Reassembly::waiting)
     }
 
-    /// Processes one piece of the stream or of its parity; returns false at the end of the stream.
+    /// Processes one stream chunk or parity datagram. Returns false at the end of the stream.
     async fn take_in(&mut self) -> io::Result<bool> {
         tokio::select! {
             biased;

@@ -1,18 +1,18 @@
-//! Parity against lost packets, so that streams need not wait for retransmission.
+//! Forward error correction, so that streams need not wait for retransmissions.
 //!
-//! After a lost packet, a stream returns no bytes until QUIC has sent the packet again, a round trip later. Between far
-//! regions that lose some packets each second, the log would nearly always wait. So on paths that lose packets without
-//! congestion, the sender adds parity in separate datagrams, and the receiver restores lost packets within milliseconds.
-//! QUIC still sends them again, but the stream does not wait for that.
+//! After a lost packet, a stream returns no bytes until QUIC has retransmitted the packet, one round trip later.
+//! Between distant regions that lose a few packets per second, the log would almost always be waiting. On paths that
+//! lose packets without congestion, the sender therefore adds parity in separate datagrams, and the receiver restores
+//! lost packets within milliseconds. QUIC still retransmits them, but the stream does not wait for that.
 //!
 //! | file | content |
 //! |---|---|
-//! | `cover` | the sender: amount and time of parity |
-//! | `block` | the code, and its datagrams |
-//! | `field` | the arithmetic of the code |
+//! | `encoder` | the sender: how much parity to send, and when |
+//! | `block` | the Reed-Solomon code and the datagram format |
+//! | `field` | the finite field arithmetic |
 //! | `incoming` | the receiver's stream |
-//! | `reassembly` | puts received pieces in order |
-//! | `pieces` | received bytes by offset |
+//! | `reassembly` | orders received chunks and restores lost ones |
+//! | `sparse_buffer` | stores received bytes by offset |
 
 mod block;
 mod cover;

@@ -1,15 +1,15 @@
-//! Pieces of bytes that arrived in any order, stored by their offset.
+//! Stores chunks of bytes that arrive in any order, by their offset.
 
 use std::{collections::BTreeMap, ops::Range};
 
 use bytes::Bytes;
 
-/// Pieces that do not overlap.
+/// A byte buffer with gaps, stored as non-overlapping chunks.
 #[derive(Debug, Default)]
 pub(super) struct Pieces(BTreeMap<u64, Bytes>);
 
 impl Pieces {
-    /// Stores the new part of a piece, and returns its length.
+    /// Stores the bytes of a chunk that are not present yet, and returns their number.
     pub(super) fn insert(&mut self, at: u64, bytes: Bytes) -> usize {
         let missing = self.missing(at..at + bytes.len() as u64);
         let mut new = 0;
@@ -21,7 +21,7 @@ impl Pieces {
         new
     }
 
-    /// The missing parts of a range.
+    /// Returns the gaps in `range`.
     pub(super) fn missing(&self, range: Range<u64>) -> Vec<Range<u64>> {
         let mut missing = Vec::new();
         let mut from = range.start;
@@ -37,7 +37,7 @@ impl Pieces {
         missing
     }
 
-    /// A range as a whole, with zeros for missing bytes.
+    /// Returns a copy of `range`, with zeros in the gaps.
     pub(super) fn copy(&self, range: Range<u64>) -> Vec<u8> {
         let mut whole = vec![0; (range.end - range.start) as usize];
         for (at, piece) in self.within(&range) {
@@ -48,14 +48,14 @@ impl Pieces {
         whole
     }
 
-    /// The bytes from this offset on, up to the end of their piece.
+    /// Returns the bytes from the offset `place` to the end of their chunk.
     pub(super) fn from(&self, place: u64) -> Option<Bytes> {
         let (at, piece) = self.0.range(..=place).next_back()?;
         let passed = (place - at) as usize;
         (passed < piece.len()).then(|| piece.slice(passed..))
     }
 
-    /// Drops the pieces that end before this offset.
+    /// Drops the chunks that end at or before the offset `place`.
     pub(super) fn forget_before(&mut self, place: u64) {
         while let Some(first) = self.0.first_entry()
             && first.key() + first.get().len() as u64 <= place
@@ -64,7 +64,7 @@ impl Pieces {
         }
     }
 
-    /// The pieces that overlap a range, in order.
+    /// Returns the chunks that overlap `range`, in order.
     fn within(&self, range: &Range<u64>) -> impl Iterator<Item = (&u64, &Bytes)> {
         let before = self.0.range(..range.start).next_back();
         let first = before

@@ -9,25 +9,26 @@ use super::{
     pieces::Pieces,
 };
 
-/// Number of returned bytes that are kept for later parity: the longest block.
+/// The number of delivered bytes that are retained for parity that arrives later. This is the size of the longest
+/// block.
 const KEPT: u64 = 256 << 10;
-/// Maximum number of blocks whose parity waits for their bytes.
+/// The maximum number of blocks whose parity is buffered.
 const BLOCKS: usize = 256;
 
-/// The received part of a stream.
+/// The received parts of a stream and of its parity.
 #[derive(Debug)]
 pub(super) struct Reassembly {
-    /// The number of returned bytes.
+    /// The stream offset of the next byte to deliver.
     next: u64,
     stream: Pieces,
-    /// Bytes that wait for earlier ones.
+    /// The number of buffered bytes that are waiting for earlier ones.
     waiting: usize,
     blocks: BTreeMap<u64, (Block, Pieces)>,
     restored: u64,
 }
 
 impl Reassembly {
-    /// A stream at this offset.
+    /// Starts reassembly at the stream offset `next`.
     pub(super) fn new(next: u64) -> Self {
         Self {
             next,
@@ -42,19 +43,19 @@ impl Reassembly {
         self.waiting
     }
 
-    /// Number of bytes restored from parity since the last call.
+    /// Returns the number of bytes restored from parity since the last call.
     pub(super) fn take_restored(&mut self) -> u64 {
         std::mem::take(&mut self.restored)
     }
 
-    /// Adds a piece of the stream.
+    /// Adds a chunk of the stream.
     pub(super) fn insert(&mut self, at: u64, mut bytes: Bytes) {
         let passed = self.next.saturating_sub(at).min(bytes.len() as u64);
         let _ = bytes.split_to(passed as usize);
         self.waiting += self.stream.insert(at + passed, bytes);
     }
 
-    /// Adds a piece of parity.
+    /// Adds a parity datagram.
     pub(super) fn insert_parity(&mut self, parity: Parity) {
         let block = parity.block;
         if block.range().end <= self.next {
@@ -69,7 +70,7 @@ impl Reassembly {
         pieces.insert(u64::from(parity.place), parity.bytes);
     }
 
-    /// Appends the bytes that are in order now.
+    /// Appends the bytes that are now in order to `to`, and returns their number.
     pub(super) fn hand_on(&mut self, to: &mut BytesMut) -> usize {
         let before = self.next;
         loop {
@@ -116,16 +117,16 @@ mod tests {
 
     use super::*;
 
-    /// The fate of a packet.
+    /// What happens to a packet.
     #[derive(Clone, Copy, Debug)]
-    enum Fate {
+    enum Delivery {
         Arrives,
-        /// It is lost, and sent again after this number of others.
+        /// The packet is lost, and is retransmitted after this many other packets.
         Late(usize),
     }
 
-    fn fate() -> impl Strategy<Value = Fate> {
-        prop_oneof![8 => Just(Fate::Arrives), 1 => (1..60_usize).prop_map(Fate::Late)]
+    fn delivery() -> impl Strategy<Value = Delivery> {
+        prop_oneof![8 => Just(Delivery::Arrives), 1 => (1..60_usize).prop_map(Delivery::Late)]
     }
 
     proptest! {
@@ -134,17 +135,17 @@ mod tests {
         #[test]
         fn a_stream_arrives_as_it_was_sent_whatever_is_lost(
             bytes in vec(any::<u8>(), 1..20_000),
-            fates in vec(fate(), 40),
+            deliveries in vec(delivery(), 40),
             parities in 1..4_u8,
         ) {
             let mut arrivals: Vec<(usize, u64, Result<Bytes, Parity>)> = Vec::new();
             let mut sent = 0;
             let mut arrive = |bytes: Result<Bytes, Parity>, at: u64| {
-                let late = match fates[sent % fates.len()] {
-                    Fate::Arrives => 0,
-                    Fate::Late(by) => by,
+                let late = match deliveries[sent % deliveries.len()] {
+                    Delivery::Arrives => 0,
+                    Delivery::Late(by) => by,
                 };
-                // Parity that is lost is not sent again.
+                // Lost parity is not retransmitted.
                 if late == 0 || bytes.is_ok() {
                     arrivals.push((sent + late, at, bytes));
                 }
@@ -199,7 +200,7 @@ mod tests {
         assert_eq!(reassembly.hand_on(&mut read), 600);
         assert_eq!(&read[..], &sent[..]);
         assert_eq!(reassembly.take_restored(), 200);
-        // The lost packet arrives again.
+        // The retransmission of the lost packet arrives.
         reassembly.insert(400, Bytes::copy_from_slice(&sent[400..600]));
         assert_eq!(reassembly.hand_on(&mut read), 0);
     }

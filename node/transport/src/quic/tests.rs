@@ -1,4 +1,5 @@
-//! QUIC as it is configured here, over a modelled path and in modelled time, so that rates do not depend on the machine.
+//! Tests the QUIC configuration over a simulated path in simulated time, so that the rates do not depend on the
+//! machine.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Instant;
@@ -10,25 +11,25 @@ use rustls_pki_types::PrivatePkcs8KeyDer;
 
 use super::*;
 
-/// Rates are measured for this time, after a third of it.
+/// The duration of a rate measurement. It follows a warm-up of a third of this time.
 const MEASURED: Duration = Duration::from_secs(9);
 
-/// Both directions of a path.
+/// The properties of a path, which are the same in both directions.
 #[derive(Clone, Copy, Debug)]
 struct Path {
-    /// Each packet takes between the first and the second number of milliseconds.
+    /// The minimum and maximum delay of a packet in milliseconds.
     delay: (f64, f64),
     loss: f64,
-    /// Bytes a second, behind a queue of 100 ms.
+    /// The bandwidth in bytes per second. The bottleneck has a queue of 100 ms.
     rate: f64,
 }
 
 /// The packets in transit.
 struct Network {
     path: Path,
-    /// By their arrival and number, each with the side that gets it.
+    /// The packets by arrival time and a tie-breaker, each with the side that receives it.
     packets: BTreeMap<(Instant, u64), (usize, BytesMut)>,
-    /// When the queue to each side is empty.
+    /// When the queue towards each side becomes empty.
     idle: [Instant; 2],
     random: u64,
 }
@@ -94,7 +95,7 @@ impl Pair {
         }
     }
 
-    /// Sends what there is to send, and goes on to the next packet or timer, or by a millisecond.
+    /// Sends all pending packets, then advances to the next packet or timer, by at most a millisecond.
     fn step(&mut self) {
         let mut buffer = Vec::new();
         let mut next = self.now + Duration::from_millis(1);
@@ -129,7 +130,7 @@ impl Pair {
         }
     }
 
-    /// The number of bytes of the stream that have newly arrived in order.
+    /// Returns the number of stream bytes that have arrived in order since the last call.
     fn read(&mut self, stream: StreamId) -> usize {
         let mut stream = self.connections[1].recv_stream(stream);
         let Ok(mut chunks) = stream.read(true) else { return 0 };
@@ -140,8 +141,8 @@ impl Pair {
     }
 }
 
-/// Bytes a second that arrive in order, if the sender waits for the answer to all but `window` bytes, as a leader does, and the order that
-/// the sender has seen. There is no parity.
+/// Measures the in-order throughput in bytes per second, without parity, for a sender that keeps at most `window` bytes
+/// unacknowledged, as a leader does. Also returns the packet ordering that the sender observed.
 fn carry(path: Path, window: usize, transport: TransportConfig) -> (f64, Order) {
     let mut pair = Pair::dial(path, transport);
     while pair.connections[0].is_handshaking() {
@@ -171,7 +172,7 @@ fn ours(order: Order) -> TransportConfig {
     transport_config(Duration::from_secs(60), Congestion::Rate, order)
 }
 
-/// A configuration with QUIC's own rules for loss, which notice it soonest.
+/// Returns a configuration with QUIC's default loss detection, which reacts fastest.
 fn hasty() -> TransportConfig {
     let (mut config, mut acks) = (ours(Order::Kept), AckFrequencyConfig::default());
     acks.ack_eliciting_threshold(VarInt::from_u32(UNACKNOWLEDGED));
@@ -182,7 +183,7 @@ fn hasty() -> TransportConfig {
 const MBIT: f64 = 125_000.0;
 
 #[test]
-fn a_path_that_mixes_packets_is_noticed_and_then_as_fast_as_an_even_one() {
+fn reordering_is_detected_and_then_costs_little_throughput() {
     for delay in [(20.0, 22.0), (15.0, 25.0), (10.0, 30.0), (2.0, 4.0), (90.0, 110.0)] {
         let (loss, rate, window) = (0.0, 50.0 * MBIT, 64_000);
         let path = Path { delay, loss, rate };
@@ -198,7 +199,7 @@ fn a_path_that_mixes_packets_is_noticed_and_then_as_fast_as_an_even_one() {
 }
 
 #[test]
-fn a_path_that_loses_packets_is_about_as_fast_as_with_the_hastiest_rules() {
+fn a_lossy_path_is_about_as_fast_as_with_default_loss_detection() {
     for (loss, mbit, window) in [(0.02, 8.0, 128_000), (0.02, 8.0, 1_000_000), (0.005, 100.0, 256_000)] {
         let (delay, rate) = ((35.0, 35.0), mbit * MBIT);
         let path = Path { delay, loss, rate };

@@ -1,4 +1,4 @@
-//! Calls of KV without HTTP: the request's message, its handler, and the response's message.
+//! KV calls without the HTTP layer: decodes the request, calls the handler and encodes the response.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -13,10 +13,10 @@ use super::headers::Call;
 use crate::reads::answer::packed;
 use crate::reads::budget::Unsent;
 
-/// Whether the message is compressed, and its length.
+/// The length of gRPC's message prefix: a compression flag and the message length.
 const PREFIX: usize = 5;
 
-/// The calls that are served here.
+/// The KV methods that the fast path serves.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub(super) enum Method {
     Range,
@@ -26,7 +26,7 @@ pub(super) enum Method {
 }
 
 impl Method {
-    /// The method that a path names.
+    /// Returns the method for a request path, if the fast path serves it.
     pub(super) fn at(path: &[u8]) -> Option<Method> {
         Some(match path {
             b"/etcdserverpb.KV/Range" => Method::Range,
@@ -38,7 +38,7 @@ impl Method {
     }
 }
 
-/// What a client asks for.
+/// A decoded KV request.
 #[derive(Debug)]
 pub(crate) enum Message {
     Range(RangeRequest),
@@ -47,7 +47,7 @@ pub(crate) enum Message {
     Txn(TxnRequest),
 }
 
-/// Whether the body of a request is one message, whole and not compressed.
+/// Returns whether a request body is exactly one complete, uncompressed message.
 pub(super) fn is_whole(body: &[u8]) -> bool {
     let prefix = body.split_first_chunk::<PREFIX>();
     prefix.is_some_and(|([compressed, length @ ..], message)| {
@@ -56,12 +56,13 @@ pub(super) fn is_whole(body: &[u8]) -> bool {
 }
 
 impl Message {
-    /// Reads the body of an ordinary request.
+    /// Decodes a request body. Returns `None` unless it is one complete, uncompressed and valid message.
     pub(super) fn read(method: Method, body: &[u8]) -> Option<Message> {
         if !is_whole(body) {
             return None;
         }
-        // A copy of its size: keys and values stay slices of it, and would keep the connection's buffer.
+        // Decoded keys and values are slices of their input. Without this copy they would keep the connection's whole
+        // read buffer alive.
         let message = Bytes::copy_from_slice(&body[PREFIX..]);
         Some(match method {
             Method::Range => Message::Range(RangeRequest::decode(message).ok()?),
@@ -72,25 +73,25 @@ impl Message {
     }
 }
 
-/// What a client gets.
+/// The encoded result of a KV call.
 pub(crate) enum Reply {
-    /// A message behind its prefix.
+    /// A message with its prefix.
     Message(Bytes),
-    /// A message in pieces.
+    /// A message that is split into chunks.
     Pieces(Arc<Unsent>),
-    /// No message, and the reason.
+    /// An error status without a message.
     Error(Status),
 }
 
 pub(crate) type Replying = Pin<Box<dyn Future<Output = Reply> + Send>>;
 
-/// A service that answers calls.
+/// A service that handles the KV calls of the fast path.
 pub(crate) trait Calls {
-    /// Begins a call.
+    /// Starts a call.
     fn begin(&self, call: &Call, message: Message) -> Replying;
 }
 
-/// Has a handler answer a call.
+/// Passes a request to the KV handler and encodes the result.
 pub(crate) async fn answer(handler: Arc<impl Kv>, request: Request<Message>) -> Reply {
     let (metadata, extensions, message) = request.into_parts();
     let answered = match message {
@@ -120,11 +121,11 @@ pub(crate) async fn answer(handler: Arc<impl Kv>, request: Request<Message>) -> 
 fn whole(response: Response<impl prost::Message>) -> Result<Reply, Status> {
     let message = response.into_inner();
     let length = message.encoded_len();
-    let told = u32::try_from(length)
-        .map_err(|_| Status::out_of_range("synod: the answer is larger than a message can be: ask for less"))?;
+    let prefix_length = u32::try_from(length)
+        .map_err(|_| Status::out_of_range("synod: the response exceeds the maximum message size: request less data"))?;
     let mut bytes = BytesMut::with_capacity(PREFIX + length);
     bytes.put_u8(0);
-    bytes.put_u32(told);
+    bytes.put_u32(prefix_length);
     message
         .encode(&mut bytes)
         .map_err(|error| Status::internal(error.to_string()))?;

@@ -27,18 +27,18 @@ use super::{Call, Serves, frame};
 use crate::reads::answer::{self, Keys};
 use crate::reads::budget::ResponseBudget;
 
-/// Limits of the work that one request can ask of the service.
+/// Limits on the work that one request can cause.
 const MAX_TURNS: i32 = 8;
 const MAX_VALUE_BYTES: usize = 200_000;
 
-/// Answers with as many bytes as it is asked for, and with what it was told.
+/// A KV service that echoes its input and returns values of the requested size.
 pub(super) struct Echo {
     budget: Arc<ResponseBudget>,
-    /// Whether puts are answered.
+    /// Puts block while this is false.
     pub(super) gate: watch::Sender<bool>,
 }
 
-/// What `note` in the metadata says, after as many turns as `turns` says.
+/// Yields as often as the metadata entry `turns` says, then returns the entry `note`, or the error in `code`.
 async fn note<M>(request: &Request<M>) -> Result<Bytes, Status> {
     let metadata: &HeaderMap = request.metadata().as_ref();
     let number = |name: &str| {
@@ -82,7 +82,7 @@ impl Kv for Echo {
         )
     }
 
-    type RangeStreamStream = crate::reads::range_stream::Pieces;
+    type RangeStreamStream = crate::services::range_stream::Pieces;
 
     async fn range_stream(&self, _: Request<RangeRequest>) -> Result<Response<Self::RangeStreamStream>, Status> {
         Err(Status::unimplemented("not here"))
@@ -128,7 +128,7 @@ impl Kv for Echo {
     }
 }
 
-/// Serves the echo both ways, and counts the calls of each.
+/// Serves [`EchoKv`] through both the fast path and hyper, and counts the calls on each path.
 #[derive(Clone)]
 pub(super) struct Shop {
     pub(super) echo: Arc<Echo>,
@@ -138,7 +138,7 @@ pub(super) struct Shop {
 
 impl Shop {
     pub(super) fn new() -> Shop {
-        let gauge = IntGauge::new("bytes", "under way").expect("a name");
+        let gauge = IntGauge::new("bytes", "bytes in flight").expect("a name");
         let budget = ResponseBudget::new(gauge);
         let gate = watch::Sender::new(true);
         Shop {
@@ -172,10 +172,10 @@ impl Calls for Shop {
 
 impl Serves for Shop {}
 
-/// What a connection begins with, and settings that change nothing.
+/// The connection preface, followed by an empty SETTINGS frame.
 pub(super) const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
 
-/// The header block of a call, without any table.
+/// Returns the header block of a call. The block does not use the dynamic table.
 pub(super) fn block(method: &str) -> Vec<u8> {
     let path = format!("/etcdserverpb.KV/{method}");
     [
@@ -187,7 +187,7 @@ pub(super) fn block(method: &str) -> Vec<u8> {
     .concat()
 }
 
-/// A call with an empty message.
+/// Returns the frames of a call with an empty message.
 pub(super) fn request(stream: u32, method: &str) -> BytesMut {
     let mut bytes = BytesMut::new();
     frame::write_headers(0, stream, &block(method), &mut bytes);
@@ -195,7 +195,7 @@ pub(super) fn request(stream: u32, method: &str) -> BytesMut {
     bytes
 }
 
-/// Connections that violate the protocol, each with a description.
+/// Returns connections that violate the protocol, each with a description.
 pub(super) fn violations() -> Vec<(&'static str, BytesMut)> {
     let frames = |write: &dyn Fn(&mut BytesMut)| {
         let mut bytes = BytesMut::from(PREFACE);
@@ -204,7 +204,7 @@ pub(super) fn violations() -> Vec<(&'static str, BytesMut)> {
     };
     vec![
         (
-            "DATA on no stream",
+            "DATA on stream 0",
             frames(&|to| frame::write(frame::DATA, 1, 0, b"x", to)),
         ),
         (
@@ -215,28 +215,25 @@ pub(super) fn violations() -> Vec<(&'static str, BytesMut)> {
             "RST_STREAM on an idle stream",
             frames(&|to| frame::write_reset(5, Reason::CANCEL, to)),
         ),
+        ("WINDOW_UPDATE of 0", frames(&|to| frame::write_window_update(0, 0, to))),
         (
-            "WINDOW_UPDATE by nothing",
-            frames(&|to| frame::write_window_update(0, 0, to)),
-        ),
-        (
-            "too wide a window",
+            "a window overflow",
             frames(&|to| frame::write_window_update(0, u32::MAX >> 1, to)),
         ),
         (
-            "CONTINUATION of nothing",
+            "CONTINUATION without HEADERS",
             frames(&|to| frame::write(frame::CONTINUATION, 4, 1, b"", to)),
         ),
         (
-            "a stream of the server",
+            "an even stream id",
             frames(&|to| frame::write_headers(1, 2, &block("Put"), to)),
         ),
         (
-            "a field that the table does not have",
+            "an invalid table index",
             frames(&|to| frame::write_headers(1, 1, b"\xff\x00", to)),
         ),
         (
-            "a frame between a block's",
+            "a frame inside a header block",
             frames(&|to| {
                 frame::write(frame::HEADERS, 0, 1, &block("Put"), to);
                 frame::write(frame::PING, 0, 0, &[0; 8], to);
@@ -247,7 +244,7 @@ pub(super) fn violations() -> Vec<(&'static str, BytesMut)> {
             frames(&|to| frame::write(frame::DATA, 0, 1, &vec![0; frame::LONGEST + 1], to)),
         ),
         (
-            "a stream that begins again",
+            "a reused stream id",
             frames(&|to| {
                 to.extend_from_slice(&request(3, "Put"));
                 to.extend_from_slice(&request(1, "Put"));
@@ -262,7 +259,7 @@ pub(super) fn violations() -> Vec<(&'static str, BytesMut)> {
             }),
         ),
         (
-            "streams that are given up at once",
+            "rapid resets",
             frames(&|to| {
                 for stream in 0..=MAX_RESET_STREAMS as u32 {
                     to.extend_from_slice(&request(2 * stream + 1, "Put"));

@@ -1,11 +1,11 @@
-//! Frames of HTTP/2 (RFC 9113): their heads, and those that are written here.
+//! HTTP/2 frames (RFC 9113): parses frame headers, and writes the frames that the fast path sends.
 
 use bytes::{BufMut, BytesMut};
 use h2::Reason;
 
-/// Bytes of a frame's head.
+/// The length of a frame header.
 pub(super) const HEAD: usize = 9;
-/// Bytes of the longest payload, in both directions: a node does not ask its clients for longer ones.
+/// The maximum payload size in both directions. This is HTTP/2's default, which the node does not raise.
 pub(super) const LONGEST: usize = 16 << 10;
 
 pub(super) const DATA: u8 = 0;
@@ -17,17 +17,17 @@ pub(super) const GOAWAY: u8 = 7;
 pub(super) const WINDOW_UPDATE: u8 = 8;
 pub(super) const CONTINUATION: u8 = 9;
 
-/// Flags. Each means something for some kinds of frames only.
+/// Frame flags. Each flag applies only to certain frame types.
 pub(super) const END_STREAM: u8 = 0x01;
 pub(super) const ACK: u8 = 0x01;
 pub(super) const END_HEADERS: u8 = 0x04;
 pub(super) const PADDED: u8 = 0x08;
 pub(super) const PRIORITY: u8 = 0x20;
 
-/// The head of a frame.
+/// The header of an HTTP/2 frame.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub(super) struct Head {
-    /// Bytes of the payload.
+    /// The payload length in bytes.
     pub(super) length: usize,
     pub(super) kind: u8,
     pub(super) flags: u8,
@@ -56,8 +56,8 @@ impl Head {
     }
 }
 
-/// The first frame of these bytes, together with the rest of its header block if it has one: no other frame may come
-/// between them. `None` if a part is missing.
+/// Returns the header and the total length of the first frame in `bytes`, or `None` if it is incomplete. A HEADERS
+/// frame includes its CONTINUATION frames, because no other frame may come between them.
 pub(super) fn unit(bytes: &[u8]) -> Option<(Head, usize)> {
     let first = Head::read(bytes)?;
     let (mut last, mut length) = (first, HEAD + first.length);
@@ -68,7 +68,7 @@ pub(super) fn unit(bytes: &[u8]) -> Option<(Head, usize)> {
     (length <= bytes.len()).then_some((first, length))
 }
 
-/// A frame with a payload that is short.
+/// Writes one frame. The payload must not exceed [`MAX_PAYLOAD_LEN`].
 pub(super) fn write(kind: u8, flags: u8, stream: u32, payload: &[u8], to: &mut BytesMut) {
     let length = payload.len();
     let head = Head {
@@ -81,7 +81,7 @@ pub(super) fn write(kind: u8, flags: u8, stream: u32, payload: &[u8], to: &mut B
     to.put_slice(payload);
 }
 
-/// A header block, in as many frames as it takes.
+/// Writes a header block as a HEADERS frame and as many CONTINUATION frames as needed.
 pub(super) fn write_headers(flags: u8, stream: u32, mut block: &[u8], to: &mut BytesMut) {
     let mut kind = HEADERS;
     let mut flags = flags & !END_HEADERS;
@@ -111,7 +111,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_header_block_of_any_length_is_one_unit_and_no_frame_is_too_long() {
+    fn a_long_header_block_is_split_into_frames_that_are_read_together() {
         for length in [0, 1, LONGEST - 1, LONGEST, LONGEST + 1, 3 * LONGEST + 5] {
             let block: Vec<u8> = (0..length).map(|at| at as u8).collect();
             let mut bytes = BytesMut::new();
@@ -121,16 +121,16 @@ mod tests {
             for cut in [HEAD - 1, whole - 1] {
                 assert_eq!(unit(&bytes[..cut]), None, "{length}");
             }
-            let (head, unit) = unit(&bytes).expect("it is whole");
-            assert!(head.has(END_STREAM) && head.stream == 7 && unit == whole, "{length}");
-            let (mut at, mut told) = (0, Vec::new());
+            let (head, total) = unit(&bytes).expect("it is whole");
+            assert!(head.has(END_STREAM) && head.stream == 7 && total == whole, "{length}");
+            let (mut at, mut payloads) = (0, Vec::new());
             while at < whole {
                 let head = Head::read(&bytes[at..]).expect("a frame");
                 assert!(head.length <= LONGEST);
-                told.extend_from_slice(&bytes[at + HEAD..][..head.length]);
+                payloads.extend_from_slice(&bytes[at + HEAD..][..head.length]);
                 at += HEAD + head.length;
             }
-            assert_eq!(told, block);
+            assert_eq!(payloads, block);
         }
     }
 }

@@ -10,17 +10,15 @@ use std::sync::{Arc, LazyLock};
 use std::task::{Context, Poll, Wake, Waker};
 
 use bytes::BytesMut;
-use futures_util::FutureExt;
 use h2::Reason;
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::runtime::{Builder, Runtime};
 
 use super::FastPath;
 use super::fixtures::{PREFACE, Shop, block, request, violations};
 use super::frame::{self, Head};
 use super::headers::Table;
-use crate::listen::authority::Lenient;
-use crate::listen::hpack;
+use super::hpack;
 
 /// The preface without the settings that follow it.
 const MAGIC: &[u8] = PREFACE.split_at(24).0;
@@ -44,12 +42,11 @@ pub fn run(input: &[u8]) {
         [size, frames @ ..] => {
             let (sent, chunk) = ([MAGIC, frames].concat(), usize::from(*size).pow(2));
             check_responses(frames, &serve(&sent, chunk));
-            assert_eq!(rewritten(&sent, chunk), rewritten(&sent, usize::MAX));
         }
     }
 }
 
-/// The library gets each block in a form without a table, which must decode to the same fields.
+/// hyper receives each header block re-encoded as literals, which must decode to the same fields.
 fn check_header_blocks(mut input: &[u8]) {
     let mut table = Table::new();
     while let Some((length, rest)) = input.split_first() {
@@ -63,7 +60,7 @@ fn check_header_blocks(mut input: &[u8]) {
     }
 }
 
-/// The server sends only whole frames, and no more data than the client's window allows.
+/// Checks that the server sent only complete frames, and no more data than the client's window allows.
 fn check_responses(sent: &[u8], received: &[u8]) {
     let updates = frames(sent).filter(|(head, _)| head.kind == frame::WINDOW_UPDATE && head.stream == 0);
     let increments = updates.filter_map(|(_, payload)| Some(u32::from_be_bytes(*payload.first_chunk()?) << 1 >> 1));
@@ -87,7 +84,7 @@ fn frames(mut bytes: &[u8]) -> impl Iterator<Item = (Head, &[u8])> {
 /// Serves one connection, and returns what the server wrote. The next chunk arrives when the server is idle.
 fn serve(sent: &[u8], chunk: usize) -> Vec<u8> {
     let _runtime = RUNTIME.enter();
-    let mut socket = Socket::new(sent, chunk, true);
+    let mut socket = Socket::new(sent, chunk);
     let woken = Arc::new(WakeFlag::default());
     let waker = Waker::from(woken.clone());
     let is_readable = socket.is_readable.clone();
@@ -111,15 +108,6 @@ fn serve(sent: &[u8], chunk: usize) -> Vec<u8> {
     socket.written
 }
 
-/// What the library reads from a client that is only refused.
-fn rewritten(sent: &[u8], chunk: usize) -> Vec<u8> {
-    let mut lenient = Lenient::new(Socket::new(sent, chunk, false), BytesMut::new());
-    let mut read = Vec::new();
-    let result = lenient.read_to_end(&mut read).now_or_never();
-    result.expect("the socket is ready").expect("the socket does not fail");
-    read
-}
-
 #[derive(Default)]
 struct WakeFlag(AtomicBool);
 
@@ -129,23 +117,21 @@ impl Wake for WakeFlag {
     }
 }
 
-/// A connection in memory that moves at most `chunk` bytes at a time.
+/// An in-memory connection that transfers at most `chunk` bytes at a time.
 struct Socket<'a> {
     unread: &'a [u8],
     written: Vec<u8>,
     chunk: usize,
-    /// Whether each read waits until `is_readable` is set again.
-    is_paced: bool,
+    /// Cleared after each chunk. Reads are pending until it is set again.
     is_readable: Arc<AtomicBool>,
 }
 
 impl Socket<'_> {
-    fn new(unread: &[u8], chunk: usize, is_paced: bool) -> Socket<'_> {
+    fn new(unread: &[u8], chunk: usize) -> Socket<'_> {
         Socket {
             unread,
             written: Vec::new(),
             chunk,
-            is_paced,
             is_readable: Arc::default(),
         }
     }
@@ -153,7 +139,7 @@ impl Socket<'_> {
 
 impl AsyncRead for Socket<'_> {
     fn poll_read(mut self: Pin<&mut Self>, _: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        if self.is_paced && !self.is_readable.load(Ordering::Relaxed) {
+        if !self.is_readable.load(Ordering::Relaxed) {
             return Poll::Pending;
         }
         let available = self.chunk.min(self.unread.len());
@@ -181,7 +167,7 @@ impl AsyncWrite for Socket<'_> {
     }
 }
 
-/// The first inputs: the connections of the tests, and the examples of RFC 7541, appendix C.4.
+/// Returns the seed corpus: the connections of the tests, and the examples of RFC 7541, appendix C.4.
 #[must_use]
 pub fn seeds() -> Vec<Vec<u8>> {
     let mut connections: Vec<BytesMut> = violations().into_iter().map(|(_, bytes)| bytes).collect();
@@ -202,7 +188,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
     seeds
 }
 
-/// A call of each method, and the frames that may follow.
+/// Returns one call of each method, and the frames that may follow a call.
 fn ordinary_calls() -> BytesMut {
     let mut bytes = BytesMut::from(PREFACE);
     for (stream, method) in [(1, "Range"), (3, "Put"), (5, "Compact"), (7, "DeleteRange"), (9, "Txn")] {
@@ -217,12 +203,12 @@ fn ordinary_calls() -> BytesMut {
     bytes
 }
 
-/// A `Range` with an invalid authority, and with a field that sends it to the library.
+/// Returns a `Range` header block with an invalid authority, and with a field that makes hyper handle the call.
 fn slow_range_block() -> Vec<u8> {
     [b"\x41\x0bhttp://a:1/", &block("Range")[..], b"\x40\x06expect\x01x"].concat()
 }
 
-/// Two ranges whose responses exceed the windows, and then wider windows.
+/// Returns two range requests whose responses exceed the flow-control windows, followed by window updates.
 fn large_response(first_block: &[u8]) -> BytesMut {
     let mut bytes = BytesMut::from(MAGIC);
     frame::write(frame::SETTINGS, 0, 0, b"\0\x04\0\0\xc0\0", &mut bytes);

@@ -1,6 +1,6 @@
-//! Header blocks (HPACK, RFC 7541) of clients, and the table of fields that both ends of a connection keep for them.
+//! Decodes the header blocks of clients (HPACK, RFC 7541) and maintains the connection's dynamic table.
 //!
-//! A field is judged once, when it comes into the table; later requests only name it.
+//! Each field is classified once, when it is decoded. Later requests that refer to it by index reuse the result.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, LazyLock};
@@ -12,38 +12,38 @@ use http::{HeaderMap, HeaderName, HeaderValue};
 
 use super::super::connection::MAX_HEADERS;
 use super::call::Method;
-use crate::listen::{authority, hpack};
+use super::{authority, hpack};
 
-/// Bytes of the table: the default of HTTP/2, which a node does not change.
+/// The size of the dynamic table in bytes. This is HTTP/2's default, which the node does not change.
 const TABLE: usize = 4096;
-/// What the standard adds to the length of a field.
+/// The overhead that RFC 7541 adds to the size of each field.
 const OVERHEAD: usize = 32;
-/// A list that exceeds the limit by this factor ends the connection, as in the library.
+/// A header list that exceeds the limit by this factor closes the connection, as it does in hyper.
 const ABUSE: usize = 4;
-/// Maximum number of fields of a call on the fast path.
+/// The maximum number of header fields of a call on the fast path.
 const ORDINARY: usize = 32;
-/// Header blocks that are recognised by their bytes, and the length of the longest.
+/// The number of decoded header blocks that are cached, and the maximum length of a cached block.
 const KNOWN: usize = 4;
 const SHORT: usize = 64;
 
-/// A field of a header block.
+/// A decoded header field.
 pub(super) struct Field {
     name: Bytes,
     value: Bytes,
     says: Says,
 }
 
-/// What a field says about a call.
+/// What a header field means for the fast path.
 enum Says {
-    /// One of those that every call has.
+    /// A field that every call must have, identified by its bit.
     Needed(u8),
     Path(Method),
-    /// The host name under which the client calls this node.
+    /// The host name that the client uses for this node.
     Host(Authority),
-    /// Nothing that matters.
+    /// A field that the fast path can ignore.
     Nothing,
     Metadata(HeaderName, HeaderValue),
-    /// The call is not an ordinary one, and the library gets it.
+    /// A field that the fast path does not support, so hyper must handle the call.
     Other,
 }
 
@@ -59,7 +59,7 @@ impl Field {
         if &name[..] == b":authority"
             && let Some(mended) = authority::mended(&value)
         {
-            // The length stays the same, so the table stays equal to the client's.
+            // The replacement has the same length, so the dynamic table stays in sync with the client's.
             value = mended.into();
         }
         let says = Says::of(&name, &value);
@@ -73,7 +73,7 @@ impl Field {
 
 impl Says {
     fn of(name: &[u8], value: &Bytes) -> Says {
-        let is_sound = || HeaderValue::from_bytes(value).is_ok();
+        let is_valid = || HeaderValue::from_bytes(value).is_ok();
         match (name, &value[..]) {
             (b":method", b"POST") => Says::Needed(POST),
             (b":scheme", b"http" | b"https") => Says::Needed(SCHEME),
@@ -81,8 +81,8 @@ impl Says {
             (b":authority", _) => Authority::from_maybe_shared(value.clone()).map_or(Says::Other, Says::Host),
             (b"content-type", b"application/grpc" | b"application/grpc+proto") => Says::Needed(GRPC),
             (b"te", b"trailers") | (b"grpc-encoding", b"identity") => Says::Nothing,
-            (b"user-agent" | b"grpc-accept-encoding" | b"accept-encoding", _) if is_sound() => Says::Nothing,
-            // These concern the connection, the length or the host; the library checks them.
+            (b"user-agent" | b"grpc-accept-encoding" | b"accept-encoding", _) if is_valid() => Says::Nothing,
+            // These fields affect the connection, the body or the host, so hyper has to validate them.
             (
                 b"content-type" | b"te" | b"grpc-encoding" | b"content-length" | b"host" | b"expect" | b"connection"
                 | b"keep-alive" | b"proxy-connection" | b"transfer-encoding" | b"upgrade",
@@ -99,11 +99,11 @@ impl Says {
     }
 }
 
-/// An ordinary call of [`Kv`](proto::etcdserverpb::kv_server::Kv), as its header fields describe it.
+/// The headers of a [`Kv`](proto::etcdserverpb::kv_server::Kv) call that the fast path can serve.
 #[derive(Debug)]
 pub(crate) struct Call {
     pub(super) method: Method,
-    /// The host name under which the client calls this node, if it sends one.
+    /// The host name that the client uses for this node, if it sent one.
     pub(crate) host: Option<Authority>,
     pub(crate) metadata: HeaderMap,
 }
@@ -113,7 +113,7 @@ pub(crate) struct Call {
 pub(super) struct Fields {
     list: Vec<Arc<Field>>,
     size: usize,
-    /// If they are those of an ordinary call.
+    /// Set if the fields describe a call that the fast path can serve.
     pub(super) call: Option<Call>,
 }
 
@@ -124,7 +124,7 @@ impl Fields {
         if self.size > ABUSE * MAX_HEADERS {
             return Err(Reason::ENHANCE_YOUR_CALM);
         }
-        // Once there are too many, the others make no difference.
+        // Once the list exceeds the limit, the request will be rejected, so further fields need not be stored.
         if before < MAX_HEADERS {
             self.list.push(field);
         }
@@ -137,7 +137,7 @@ impl Fields {
         }
         let (mut seen, mut method, mut host) = (0, None, None);
         let mut metadata = HeaderMap::new();
-        let mut are_ordinary = false;
+        let mut seen_regular = false;
         for field in &self.list {
             let one = match &field.says {
                 Says::Needed(one) => *one,
@@ -157,11 +157,11 @@ impl Fields {
                 Says::Other => return None,
             };
             let is_pseudo = field.name.first() == Some(&b':');
-            if seen & one != 0 || is_pseudo && are_ordinary {
+            if seen & one != 0 || is_pseudo && seen_regular {
                 return None;
             }
             seen |= one;
-            are_ordinary |= !is_pseudo;
+            seen_regular |= !is_pseudo;
         }
         (seen & ALL == ALL && self.size < MAX_HEADERS).then_some(Call {
             method: method?,
@@ -170,7 +170,8 @@ impl Fields {
         })
     }
 
-    /// The same fields in a block that needs no table. A list that is too long stays too long, and gets no longer than that.
+    /// Re-encodes the fields as literals, so that hyper needs no dynamic table. An oversized list is truncated, but
+    /// still exceeds the limit, so that hyper rejects it.
     pub(super) fn spell(&self) -> BytesMut {
         let mut block = BytesMut::with_capacity(self.size.min(MAX_HEADERS));
         let mut room = MAX_HEADERS;
@@ -185,12 +186,12 @@ impl Fields {
     }
 }
 
-/// The table of a client's encoder.
+/// An HPACK decoder, with its copy of the client's dynamic table.
 pub(super) struct Table {
     fields: VecDeque<Arc<Field>>,
     size: usize,
     most: usize,
-    /// Decoded blocks. They stay valid until the table changes.
+    /// Recently decoded blocks. The entries stay valid until the dynamic table changes.
     known: VecDeque<(Vec<u8>, Arc<Fields>)>,
 }
 
@@ -204,10 +205,10 @@ impl Table {
         }
     }
 
-    /// Reads a whole block.
+    /// Decodes a complete header block.
     ///
     /// # Errors
-    /// The connection cannot go on: both ends would have different tables.
+    /// Returns a connection error, because the dynamic tables of both ends would differ from here on.
     pub(super) fn read(&mut self, block: &[u8]) -> Result<Arc<Fields>, Reason> {
         if let Some((_, fields)) = self.known.iter().find(|(known, _)| known == block) {
             return Ok(fields.clone());
@@ -255,7 +256,8 @@ impl Table {
         field.cloned()
     }
 
-    /// A field with its value as text. Its name is text as well, or an index into the table, with a prefix of this number of bits.
+    /// Decodes a field with a literal value. Its name is either a literal or a table index with a prefix of `bits`
+    /// bits.
     fn literal(&self, cursor: &mut hpack::Cursor<'_>, bits: u32) -> Option<Arc<Field>> {
         let name = match cursor.integer(bits)? {
             0 => cursor.text()?.said()?.into(),
@@ -280,7 +282,7 @@ impl Table {
     }
 }
 
-/// The static table, which every client has.
+/// HPACK's static table.
 static STATIC: LazyLock<Vec<Arc<Field>>> = LazyLock::new(|| {
     let fields = FIELDS.iter().map(|field| {
         let (name, value) = field.split_once(' ').unwrap_or((field, ""));
@@ -290,7 +292,7 @@ static STATIC: LazyLock<Vec<Arc<Field>>> = LazyLock::new(|| {
     fields.collect()
 });
 
-/// RFC 7541, appendix A.
+/// The entries of the static table (RFC 7541, appendix A).
 const FIELDS: [&str; 61] = [
     ":authority",
     ":method GET",
@@ -361,26 +363,26 @@ mod tests {
 
     use super::*;
 
-    fn told(table: &mut Table, block: &[u8]) -> Vec<String> {
+    fn decoded(table: &mut Table, block: &[u8]) -> Vec<String> {
         let fields = table.read(block).expect("a block");
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
         let field = |field: &Arc<Field>| text(&field.name) + " " + &text(&field.value);
         fields.list.iter().map(field).collect()
     }
 
-    /// RFC 7541, appendix C.4.
+    /// The examples of RFC 7541, appendix C.4.
     #[test]
-    fn the_examples_of_the_standard_are_read() {
+    fn the_rfc_examples_are_decoded() {
         let mut table = Table::new();
         let first = b"\x82\x86\x84\x41\x8c\xf1\xe3\xc2\xe5\xf2\x3a\x6b\xa0\xab\x90\xf4\xff";
         let host = ":authority www.example.com";
         assert_eq!(
-            told(&mut table, first),
+            decoded(&mut table, first),
             [":method GET", ":scheme http", ":path /", host]
         );
         let second = b"\x82\x86\x84\xbe\x58\x86\xa8\xeb\x10\x64\x9c\xbf";
         let expected = [":method GET", ":scheme http", ":path /", host, "cache-control no-cache"];
-        assert_eq!(told(&mut table, second), expected);
+        assert_eq!(decoded(&mut table, second), expected);
         let third = b"\x82\x87\x85\xbf\x40\x88\x25\xa8\x49\xe9\x5b\xa9\x7d\x7f\x89\x25\xa8\x49\xe9\x5b\xb8\xe8\xb4\xbf";
         let expected = [
             ":method GET",
@@ -389,11 +391,11 @@ mod tests {
             host,
             "custom-key custom-value",
         ];
-        assert_eq!(told(&mut table, third), expected);
+        assert_eq!(decoded(&mut table, third), expected);
     }
 
     #[test]
-    fn what_cannot_be_read_is_an_error() {
+    fn malformed_blocks_are_rejected() {
         for block in [
             &b"\x80"[..],
             b"\xbe",
@@ -409,14 +411,14 @@ mod tests {
     }
 
     #[test]
-    fn a_list_that_is_too_long_stays_so_and_is_not_passed_on_whole() {
+    fn an_oversized_list_is_truncated_but_stays_over_the_limit() {
         let mut table = Table::new();
         let mut block = vec![0x40];
         hpack::write(b"long", &mut block);
         hpack::write(&[b'x'; 4000], &mut block);
-        // A byte each, and four thousand when they are read.
+        // Each of these bytes refers to the field of 4,000 bytes.
         block.extend_from_slice(&[0xbe; 100]);
-        let passed = table.read(&block).expect("it is not the longest").spell();
+        let passed = table.read(&block).expect("below the abuse limit").spell();
         let size = Table::new().read(&passed).expect("a block").size;
         assert!((MAX_HEADERS..MAX_HEADERS + 100).contains(&size), "{size}");
         block.extend_from_slice(&[0xbe; 100]);
@@ -442,7 +444,7 @@ mod tests {
                 };
                 let kept: Vec<_> = sent.iter().take_while(fits).collect();
                 for (index, (name, value)) in kept.iter().enumerate() {
-                    prop_assert_eq!(told(&mut table, &[0xbe + index as u8]), [format!("{name} {value}")]);
+                    prop_assert_eq!(decoded(&mut table, &[0xbe + index as u8]), [format!("{name} {value}")]);
                 }
                 prop_assert!(table.read(&[0xbe + kept.len() as u8]).is_err());
             }

@@ -1,22 +1,25 @@
-//! The fast path of clients' connections: ordinary calls of KV go straight from the socket to their handlers and back.
+//! The fast path for client connections: ordinary KV calls go directly from the socket to their handlers and back.
 //!
 //! ```text
 //! socket ─▶ requests ─┬─▶ call: KV's handlers ─▶ responses ─▶ socket
 //!                     └─▶ pipe ─▶ connection: HTTP and gRPC libraries ─┘
 //! ```
 //!
-//! Small requests cost the general libraries several times as much as the store. So this module reads the frames of a connection first. It
-//! decodes calls of KV with ordinary header fields and a message in one piece, and passes them to the same handlers as all other calls of
-//! KV. All other frames, including faulty ones, go to the [library's connection](super::connection), which does not know of the fast path.
-//! One task polls both, and their responses are written together.
+//! For small requests, hyper and tonic cost several times as much CPU as the store itself. This module therefore reads
+//! a connection's frames first. A KV call is *ordinary* if it has only common header fields and its message fits in one
+//! frame. Such calls are decoded here and passed to the same handlers as all other KV calls. All other frames,
+//! including invalid ones, are forwarded to [hyper](super::connection), which is unaware of the fast path. One task
+//! polls both, and their responses are written together.
 //!
-//! * [`frame`]: frames of HTTP/2
-//! * [`headers`]: header blocks, and the table that both ends keep for them
-//! * [`requests`]: the frames of a client, divided between fast path and library
-//! * [`responses`]: the frames for a client, and the flow-control windows
-//! * [`call`]: the way to the handlers
-//! * [`mod@pipe`]: the way to the library
+//! * [`frame`]: HTTP/2 frames
+//! * [`headers`], [`hpack`]: decoding of header blocks
+//! * [`authority`]: replaces invalid values of `:authority`
+//! * [`requests`]: divides the client's frames between the fast path and hyper
+//! * [`responses`]: merges outgoing frames and enforces flow control
+//! * [`call`]: calls the KV handlers
+//! * [`mod@pipe`]: the in-memory connection to hyper
 
+pub(super) mod authority;
 pub(crate) mod call;
 #[cfg(any(test, feature = "fuzzing"))]
 mod fixtures;
@@ -24,6 +27,7 @@ mod frame;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzz;
 mod headers;
+mod hpack;
 mod pipe;
 mod requests;
 mod responses;
@@ -52,46 +56,47 @@ use pipe::{Near, pipe};
 use requests::{Arrived, Requests};
 use responses::Responses;
 
-/// Size of a read at first, and its maximum for clients that send much.
+/// The initial read size, and the maximum to which it grows for busy clients.
 const READ: usize = 4 << 10;
 const MUCH: usize = 64 << 10;
-/// Maximum number of bytes that the library has not read yet. Beyond it, no more is read from the client.
+/// Reading from the client pauses while hyper has this many unread bytes.
 const UNREAD: usize = 256 << 10;
-/// Timeout for a client that reads nothing, after the library's connection has ended. Before that, the library's pings detect a lost client.
+/// How long a client may stop reading after hyper's connection has closed. Until then, hyper's pings detect a dead
+/// client.
 const PATIENCE: Duration = Duration::from_secs(50);
 
-type Failure = Box<dyn Error + Send + Sync>;
+pub(crate) type Failure = Box<dyn Error + Send + Sync>;
 
-/// The service for both ways: the fast path and the library.
+/// A service that handles both the fast path's calls and hyper's requests.
 pub(crate) trait Serves: Calls + Responds + Clone + Unpin + Send + 'static {}
 
-/// A client's connection.
+/// A client's HTTP/2 connection, served by the fast path with hyper behind it.
 pub(crate) struct FastPath<S, C> {
     socket: S,
     calls: C,
-    /// Bytes from the client that are not processed yet.
+    /// Bytes received from the client and not yet processed.
     input: BytesMut,
     appetite: usize,
     requests: Requests,
     responses: Responses,
     tasks: FuturesUnordered<Task>,
     library: Near,
-    /// Requests that the library has.
+    /// The number of requests that hyper is handling.
     elsewhere: Arc<AtomicUsize>,
-    /// Bytes from the library that are not passed on yet.
+    /// Bytes that hyper has written and that are not yet forwarded to the client.
     written: BytesMut,
-    /// Whether answers to calls come before what the library writes.
+    /// Whether the fast path's responses go before hyper's frames in the next write.
     is_calls_turn: bool,
-    /// How the library's connection has ended.
+    /// The result of hyper's connection, once it has closed.
     ended: Option<Result<(), Failure>>,
-    /// Whether the client has ended its side.
+    /// Whether the client has closed its side of the connection.
     is_over: bool,
-    /// Runs after the library has ended, and restarts when the client reads or sends something.
+    /// The stall timer. It starts when hyper's connection closes, and is reset whenever the client reads or sends.
     patience: Option<Pin<Box<Sleep>>>,
     has_moved: bool,
 }
 
-/// One of the things that go on at the same time.
+/// A future that the connection polls: a fast-path call, or hyper's connection.
 enum Task {
     Call { stream: u32, reply: Abortable<Replying> },
     Library(Pin<Box<dyn Future<Output = hyper::Result<()>> + Send>>),
@@ -122,8 +127,8 @@ where
     S: AsyncRead + AsyncWrite + Unpin,
     C: Serves,
 {
-    /// Serves a client until it disconnects, or until `stop` resolves and the requests in flight are done.
-    /// `read` has the first bytes of the client.
+    /// Serves a client until it disconnects, or until `stop` resolves and all in-flight requests have completed. `read`
+    /// holds the bytes that were already read from `socket`.
     pub(crate) fn new(
         socket: S,
         read: BytesMut,
@@ -154,7 +159,7 @@ where
         }
     }
 
-    /// Puts the answers that are ready on their way.
+    /// Polls the tasks and queues the responses of completed calls.
     fn finish(&mut self, cx: &mut Context<'_>) {
         while let Poll::Ready(Some(done)) = self.tasks.poll_next_unpin(cx) {
             match done {
@@ -170,7 +175,7 @@ where
         }
     }
 
-    /// Ends the connection, and tells the client why.
+    /// Aborts the connection and sends GOAWAY with `reason`.
     fn fail(&mut self, reason: Reason) {
         self.tasks.clear();
         self.responses.clear();
@@ -181,13 +186,13 @@ where
         frame::write_go_away(self.requests.last(), reason, &mut self.responses.out);
     }
 
-    /// Writes all that may be written, as far as the socket takes it.
+    /// Writes pending frames until none are left or the socket is full.
     fn write(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         loop {
             if frame::unit(&self.written).is_none() {
                 self.library.take(&mut self.written);
             }
-            // The first one may use all the room, so calls and library take turns.
+            // Whichever goes first may use the whole window, so the fast path and hyper alternate.
             self.is_calls_turn = !self.is_calls_turn;
             if self.is_calls_turn {
                 self.responses.fill();
@@ -214,7 +219,7 @@ where
         }
     }
 
-    /// Gives the library its frames; the number of bytes that it has not read.
+    /// Forwards pending frames to hyper. Returns the number of bytes that hyper has not read yet.
     fn forward(&mut self) -> usize {
         if self.ended.is_some() {
             self.requests.forward.clear();
@@ -222,7 +227,7 @@ where
         self.library.send(&mut self.requests.forward)
     }
 
-    /// Takes what the client sends; whether there was anything.
+    /// Reads and processes input from the client. Returns whether any progress was made.
     fn read(&mut self, cx: &mut Context<'_>) -> io::Result<bool> {
         while !self.is_over && !self.responses.is_stuck() && self.forward() < UNREAD {
             if self.take() {
@@ -236,7 +241,7 @@ where
             let read = read?;
             self.has_moved = true;
             if read == 0 {
-                // As with the library alone, a client that has ended its side gets no more answers.
+                // As in hyper, a client that has closed its side receives no more responses.
                 self.is_over = true;
                 self.responses.clear();
                 self.library.end();
@@ -251,7 +256,7 @@ where
         Ok(false)
     }
 
-    /// Takes the frames that are whole, and begins the calls among them; whether there were any frames.
+    /// Processes all complete frames and starts the calls among them. Returns whether any progress was made.
     fn take(&mut self) -> bool {
         self.requests.elsewhere = self.elsewhere.load(Ordering::Relaxed);
         let taken = match self.requests.receive(&self.input, &mut self.responses) {
@@ -294,7 +299,7 @@ where
             };
             if is_done {
                 ready!(written);
-                // The client may have gone before.
+                // The client may already have disconnected.
                 let _ = ready!(Pin::new(&mut self.socket).poll_shutdown(cx));
                 return Poll::Ready(self.ended.take().unwrap_or(Ok(())));
             }
@@ -304,7 +309,8 @@ where
         }
     }
 
-    /// Whether the client has read nothing for too long. Without the library, nothing else detects this.
+    /// Returns whether the client has stopped reading for too long. Once hyper's connection has closed, nothing else
+    /// detects this.
     fn is_lost(&mut self, cx: &mut Context<'_>) -> bool {
         let patience = self.patience.get_or_insert_with(|| Box::pin(sleep(PATIENCE)));
         if std::mem::take(&mut self.has_moved) {
@@ -327,7 +333,7 @@ where
 {
     type Output = Result<(), Failure>;
 
-    /// Writes finished answers, then reads new requests and begins them.
+    /// Writes completed responses, then reads and starts new requests.
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         let this = &mut *self;
         if let Poll::Ready(ended) = this.go_on(cx) {
@@ -336,7 +342,7 @@ where
         if this.ended.is_some() && this.is_lost(cx) {
             return Poll::Ready(Err(io::Error::from(io::ErrorKind::TimedOut).into()));
         }
-        // An idle connection keeps no buffers.
+        // Free the buffers of an idle connection.
         if this.input.is_empty() {
             this.input = BytesMut::new();
         }

@@ -1,4 +1,4 @@
-//! A connection in memory, between the [fast path](super) and the library behind it.
+//! An in-memory connection between the [fast path](super) and hyper.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -8,25 +8,25 @@ use std::task::{Context, Poll, Waker};
 use bytes::{Buf, BytesMut};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-/// Bytes that the library may have written ahead; it writes on once they are taken.
+/// hyper's writes block while this many bytes are waiting for the fast path to take them.
 const AHEAD: usize = 64 << 10;
 
 #[derive(Default)]
 struct Buffers {
-    /// For the library to read.
+    /// Bytes for hyper to read.
     sent: BytesMut,
-    /// Whether nothing more will come.
+    /// Whether the client has closed its side, so that hyper reads EOF after `to_hyper`.
     ended: bool,
     reader: Option<Waker>,
-    /// What it has written.
+    /// Bytes that hyper has written.
     written: BytesMut,
     writer: Option<Waker>,
 }
 
-/// The library's end.
+/// hyper's end of the pipe.
 pub(super) struct Far(Arc<Mutex<Buffers>>);
 
-/// This end.
+/// The fast path's end of the pipe.
 pub(super) struct Near(Arc<Mutex<Buffers>>);
 
 pub(super) fn pipe() -> (Near, Far) {
@@ -35,7 +35,7 @@ pub(super) fn pipe() -> (Near, Far) {
 }
 
 fn lock(shared: &Mutex<Buffers>) -> MutexGuard<'_, Buffers> {
-    // A panic under this lock ends the connection as well.
+    // A panic while this lock is held also closes the connection, so poisoning can be ignored.
     shared.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
@@ -45,7 +45,7 @@ fn wake(waker: &mut Option<Waker>) {
     }
 }
 
-/// Appends all bytes, without a copy if there is nothing before them.
+/// Moves all bytes of `from` to the end of `to`. Avoids a copy if `to` is empty.
 fn join(to: &mut BytesMut, from: &mut BytesMut) {
     if to.is_empty() {
         *to = std::mem::take(from);
@@ -56,7 +56,7 @@ fn join(to: &mut BytesMut, from: &mut BytesMut) {
 }
 
 impl Near {
-    /// Has the library read these bytes; the number of those that it has not read yet.
+    /// Moves `bytes` into the pipe. Returns the number of bytes that hyper has not read yet.
     pub(super) fn send(&self, bytes: &mut BytesMut) -> usize {
         let mut shared = lock(&self.0);
         if !bytes.is_empty() {
@@ -66,14 +66,14 @@ impl Near {
         shared.sent.len()
     }
 
-    /// Has the library read the end of the connection.
+    /// Signals EOF to hyper.
     pub(super) fn end(&self) {
         let mut shared = lock(&self.0);
         shared.ended = true;
         wake(&mut shared.reader);
     }
 
-    /// Takes what the library has written.
+    /// Moves the bytes that hyper has written to `to`.
     pub(super) fn take(&self, to: &mut BytesMut) {
         let mut shared = lock(&self.0);
         if !shared.written.is_empty() {
@@ -134,7 +134,7 @@ impl AsyncWrite for Far {
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
-        // What was written is taken all the same.
+        // The fast path still takes the bytes that were already written.
         Poll::Ready(Ok(()))
     }
 }

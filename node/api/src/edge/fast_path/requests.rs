@@ -1,7 +1,8 @@
-//! The frames of a client: ordinary calls of KV are processed here, and all other frames are passed to the library.
+//! Processes a client's frames: ordinary KV calls are decoded here, and all other frames are forwarded to hyper.
 //!
-//! The library must get new streams in ascending order. So a request without its message waits here only until the library must get a later
-//! stream; then it gets this one first. Streams that were served here count as closed for the library.
+//! hyper must see new streams in ascending order. A request whose message has not arrived is therefore held back only
+//! until a later stream has to be forwarded, and is then forwarded first. To hyper, streams that the fast path served
+//! look closed.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -15,57 +16,58 @@ use super::frame::{self, Head};
 use super::headers::{Fields, Table};
 use super::responses::Responses;
 
-/// What a connection begins with.
+/// The HTTP/2 connection preface.
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
-/// Bytes for the library beyond which the client's frames wait.
+/// Processing of the client's frames pauses while this many bytes are waiting to be forwarded to hyper.
 const AHEAD: usize = 256 << 10;
-/// Maximum number of incomplete requests that wait here, and maximum size of their messages.
+/// The maximum number of incomplete requests that are held back, and the maximum total size of their messages.
 const KEPT: usize = 1024;
 const HELD: usize = 256 << 10;
-/// Bytes of messages after which the client may send as many again. The library gives it a window of 8 MiB.
+/// A WINDOW_UPDATE is sent after this many bytes of messages were consumed. hyper gives the client a window of 8 MiB.
 const CONSUMED: u32 = 256 << 10;
-/// Frames that a header block may have beyond the first one and the last, as the library has it.
+/// The maximum number of frames between the first and the last frame of a header block, as in hyper.
 const CONTINUATIONS: usize = 10;
-/// The number of a setting: the size of the table that answers may use.
+/// The identifier of the setting that limits the dynamic table for responses.
 const HEADER_TABLE_SIZE: u16 = 1;
 const INITIAL_WINDOW_SIZE: u16 = 4;
-/// Bytes of a setting.
+/// The length of one setting in a SETTINGS frame.
 const SETTING: usize = 6;
-/// Bytes that say on which stream another one depends.
+/// The length of the priority fields in a HEADERS frame.
 const DEPENDENCY: usize = 5;
 
-/// A request to begin.
+/// A complete request that is ready to start.
 pub(super) struct Arrived {
     pub(super) stream: u32,
     pub(super) fields: Arc<Fields>,
     pub(super) message: Message,
 }
 
-/// A request that is not whole.
+/// A request whose stream the client has not ended yet.
 struct Kept {
     stream: u32,
     fields: Arc<Fields>,
-    /// What the client has added to the stream's window.
+    /// The sum of the client's window updates for this stream.
     window: i64,
-    /// The frame with its message. Some clients send the end of the stream in another, empty frame.
+    /// The DATA frame with the message. Some clients end the stream with a separate, empty frame.
     data: Vec<u8>,
 }
 
-/// A header block, as far as it has come.
+/// A header block that is waiting for CONTINUATION frames.
 struct Block {
     first: Head,
     bytes: Vec<u8>,
     frames: usize,
 }
 
-/// What a client has said about the connection.
+/// The state of the connection, as determined by the client's frames.
 #[derive(Copy, Clone, PartialEq, Eq)]
 enum Phase {
     Silent,
-    /// The preface has arrived, and the client's settings follow. The library gets them with one change: it must not use a table for its answers.
+    /// The preface has arrived, and the client's settings are next. They are forwarded with one change: hyper must not
+    /// use a dynamic table for responses.
     Greeted,
     Open,
-    /// All further requests go to the library.
+    /// The connection is shutting down, so all further requests go to hyper.
     Closing,
 }
 
@@ -74,20 +76,20 @@ pub(super) struct Requests {
     table: Table,
     block: Option<Block>,
     kept: VecDeque<Kept>,
-    /// Bytes of their messages.
+    /// The total size of the messages in `pending`.
     held: usize,
-    /// Those that may begin.
+    /// Requests that are ready to start.
     pub(super) arrived: Vec<Arrived>,
-    /// Frames for the library.
+    /// Frames to forward to hyper.
     pub(super) forward: BytesMut,
-    /// The last stream that the client has opened, and the last one of which the library knows.
+    /// The highest stream that the client has opened, and the highest stream that was forwarded to hyper.
     last: u32,
     known: u32,
-    /// Bytes of messages since the client's window was widened.
+    /// The number of message bytes consumed since the last WINDOW_UPDATE.
     consumed: u32,
-    /// Requests that were given up before they began, less those that began.
+    /// The number of requests that were cancelled before they started, minus the number that started.
     cancelled: usize,
-    /// Requests that the library has.
+    /// The number of requests that hyper is handling.
     pub(super) elsewhere: usize,
 }
 
@@ -109,10 +111,10 @@ impl Requests {
         }
     }
 
-    /// Takes all frames that are whole, and tells how many bytes that were.
+    /// Processes the complete frames at the start of `input`, and returns the number of bytes consumed.
     ///
     /// # Errors
-    /// The connection cannot go on.
+    /// Returns a connection error if the client violates the protocol or exceeds a limit.
     pub(super) fn receive(&mut self, input: &[u8], responses: &mut Responses) -> Result<usize, Reason> {
         let mut at = 0;
         if self.phase == Phase::Silent {
@@ -160,7 +162,8 @@ impl Requests {
                 frame::write(frame::PING, frame::ACK, 0, payload, &mut responses.out);
                 return Ok(());
             }
-            // The library now announces the last stream to the client, so no later one may begin here.
+            // After this ping, hyper announces the last stream in its final GOAWAY, so the fast path must not start any
+            // later stream.
             (frame::PING, _) if responses.is_leaving() => self.close(),
             (frame::GOAWAY, _) => self.close(),
             _ => {}
@@ -169,13 +172,13 @@ impl Requests {
         Ok(())
     }
 
-    /// Hands all requests on from now on.
+    /// Forwards all pending and future requests to hyper.
     fn close(&mut self) {
         self.phase = Phase::Closing;
         self.hand_over(u32::MAX);
     }
 
-    /// Passes all waiting requests up to this stream to the library.
+    /// Forwards the pending requests up to stream `last` to hyper.
     fn hand_over(&mut self, last: u32) {
         while self.kept.front().is_some_and(|kept| kept.stream <= last)
             && let Some(kept) = self.release(0)
@@ -199,7 +202,7 @@ impl Requests {
         self.kept.binary_search_by_key(&stream, |kept| kept.stream).ok()
     }
 
-    /// Whether this stream was served here, or refused, and has ended.
+    /// Returns whether the fast path has already served or refused this stream, so that hyper never saw it.
     fn is_past(&self, stream: u32) -> bool {
         stream % 2 == 1 && stream > self.known && stream <= self.last
     }
@@ -245,7 +248,7 @@ impl Requests {
         }
     }
 
-    /// Takes the header fields of a request, or those behind its message.
+    /// Processes a complete header block: the headers or the trailers of a request.
     fn take_block(&mut self, head: Head, block: &[u8], responses: &mut Responses) -> Result<(), Reason> {
         let fields = self.table.read(block)?;
         let stream = head.stream;
@@ -299,7 +302,7 @@ impl Requests {
         } else if responses.has(head.stream) {
             return Err(Reason::STREAM_CLOSED);
         } else if self.is_past(head.stream) {
-            // It was refused, and the client did not know that yet.
+            // The stream was refused, but the client sent this frame before it received the reset.
             self.consume(head.length, responses);
             return Ok(());
         }
@@ -307,7 +310,8 @@ impl Requests {
         Ok(())
     }
 
-    /// Keeps a message until the client ends the stream; returns `false` if the message is incomplete, or if there is no room.
+    /// Buffers a message until the client ends the stream. Returns `false` if the message is incomplete or the buffer
+    /// is full.
     fn hold(&mut self, at: usize, frame: &[u8]) -> bool {
         let is_first = self.kept[at].data.is_empty();
         let holds = is_first && is_whole(&frame[frame::HEAD..]) && self.held + frame.len() <= HELD;
@@ -318,7 +322,7 @@ impl Requests {
         holds
     }
 
-    /// Takes the last frame of a request; `false` if the request is not ordinary.
+    /// Processes the last frame of a request. Returns `false` if the fast path cannot serve the request.
     fn arrive(&mut self, at: usize, frame: &[u8], responses: &mut Responses) -> bool {
         let kept = &self.kept[at];
         let data = match kept.data.get(frame::HEAD..) {
@@ -347,7 +351,7 @@ impl Requests {
         true
     }
 
-    /// Widens the client's window by the bytes that were processed here.
+    /// Returns consumed bytes to the client's connection window.
     fn consume(&mut self, bytes: usize, responses: &mut Responses) {
         self.consumed += bytes as u32;
         if self.consumed >= CONSUMED {
@@ -356,7 +360,7 @@ impl Requests {
         }
     }
 
-    /// The client cancels a stream; returns `false` if the stream is the library's.
+    /// Handles RST_STREAM. Returns `false` if the stream belongs to hyper.
     fn cancel(&mut self, stream: u32, responses: &mut Responses) -> Result<bool, Reason> {
         let had_begun = match self.find(stream) {
             Some(at) => {
@@ -369,7 +373,7 @@ impl Requests {
             None => responses.cancel(stream),
         };
         if had_begun == Some(false) {
-            // Each costs the client less than it costs here.
+            // Cancelling is cheaper for the client than for the server, so it is limited (rapid reset attack).
             self.cancelled += 1;
             if self.cancelled > MAX_RESET_STREAMS {
                 return Err(Reason::ENHANCE_YOUR_CALM);
@@ -378,17 +382,17 @@ impl Requests {
         Ok(had_begun.is_some() || self.is_past(stream))
     }
 
-    /// The last stream that the client has opened.
+    /// Returns the highest stream that the client has opened.
     pub(super) fn last(&self) -> u32 {
         self.last
     }
 
-    /// A request begins without having been cancelled.
+    /// Records that a request has started, which offsets one early cancellation.
     pub(super) fn begin(&mut self) {
         self.cancelled = self.cancelled.saturating_sub(1);
     }
 
-    /// The client widens a window; returns `false` if the window belongs to a stream of the library.
+    /// Handles WINDOW_UPDATE. Returns `false` if the stream belongs to hyper.
     fn widen(&mut self, stream: u32, payload: &[u8], responses: &mut Responses) -> Result<bool, Reason> {
         let bytes = payload
             .first_chunk()
@@ -407,7 +411,7 @@ impl Requests {
         Ok(responses.widen_stream(stream, bytes) || self.is_past(stream))
     }
 
-    /// Passes settings on, except that the library gets no table for its answers.
+    /// Forwards the client's settings, but sets the size of the dynamic table for responses to 0.
     fn take_settings(&mut self, payload: &[u8], responses: &mut Responses) {
         let (settings, _) = payload.as_chunks::<SETTING>();
         let mut window = None;

@@ -1,7 +1,8 @@
-//! The frames for a client: answers of the [fast path](super) and frames of the library, within their common flow-control windows.
+//! Merges the responses of the [fast path](super) with hyper's frames, within the flow-control windows that they share.
 //!
-//! The library counts the connection's window itself, without the answers of the fast path. So it gets the window in small parts. Frames
-//! that the library has sent, but that exceed the real window, wait here; their size is at most one such part.
+//! hyper tracks the connection window itself and does not see the fast path's responses. It is therefore granted the
+//! window in small increments. If hyper sends frames that exceed the real window, they wait here; their size is at most
+//! one increment.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -13,60 +14,61 @@ use tonic::Status;
 
 use super::call::Reply;
 use super::frame::{self, Head};
-use crate::listen::hpack;
+use super::hpack;
 use crate::reads::budget::{GivenUp, Unsent};
 
-/// The default window of a connection, and of each stream.
+/// The default flow-control window of a connection and of each stream.
 const WINDOW: i64 = 65_535;
-/// The largest window there can be.
+/// The maximum flow-control window.
 const WIDEST: i64 = (1 << 31) - 1;
 
-/// Maximum size of frames that wait for the socket; with more, answers wait. Above the second limit the client's own frames wait as
-/// well, because the client causes responses and does not read them.
+/// Limits on the output buffer. Above the first limit, no more responses are added. Above the second, the client's
+/// frames are no longer processed either, because the client causes responses without reading them.
 const AHEAD: usize = 64 << 10;
 const STUCK: usize = 2 * AHEAD;
-/// Bytes of the library's frames that wait for the window: those that it was granted, and many header blocks.
+/// The maximum size of hyper's frames that wait for the window. This covers the granted data plus many header blocks.
 const WAITING: usize = 2 << 20;
 
-/// Streams for which a connection keeps room.
+/// The number of streams for which an idle connection keeps memory allocated.
 const FEW: usize = 64;
 
-/// A table of size 0, `:status: 200`, `content-type: application/grpc`. With an empty table, answers can be sent in any order. A client
-/// that requests a smaller table also expects this change of size.
+/// The response headers: a table size update to 0, `:status: 200` and `content-type: application/grpc`. Without a
+/// dynamic table, responses can be sent in any order. A client that requests a smaller table also expects this size
+/// update.
 const HEADERS: &[u8] = b"\x20\x88\x0f\x10\x10application/grpc";
-/// `grpc-status: 0`.
+/// The trailers of a successful call: `grpc-status: 0`.
 const TRAILERS: &[u8] = b"\x00\x0bgrpc-status\x010";
 
 pub(super) struct Responses {
-    /// Frames for the socket.
+    /// Frames that are ready to be written to the socket.
     pub(super) out: BytesMut,
     streams: HashMap<u32, OpenStream>,
-    /// Streams with something to send, in the order of their turns.
+    /// Streams that have data to send, in round-robin order.
     turns: VecDeque<u32>,
-    /// Bytes that the client lets come, over all streams.
+    /// The remaining connection window.
     window: i64,
-    /// Bytes that the client lets come on a stream, before it says more about that stream.
+    /// The initial window of a stream that is currently in effect.
     initial: i64,
     acknowledged: i64,
-    /// Initial windows that the client has asked for, and that were not acknowledged.
+    /// Initial window sizes from SETTINGS frames that hyper has not acknowledged yet.
     announced: VecDeque<i64>,
-    /// Bytes that the library believes it may send over all streams.
+    /// The remaining connection window as hyper sees it.
     granted: i64,
-    /// Frames of the library that wait for the window, and how many bytes count there.
+    /// hyper's frames that wait for the connection window, and the number of flow-controlled bytes in them.
     waiting: BytesMut,
     owed: i64,
-    /// The last stream that was served here.
+    /// The highest stream that the fast path has served.
     last: u32,
-    /// Whether the client was told that the connection will end.
+    /// Whether GOAWAY has been sent to the client.
     is_leaving: bool,
 }
 
 struct OpenStream {
-    /// The stream's window as a difference to the initial one; it becomes negative as bytes are sent.
+    /// The stream's window, relative to the initial window. The value decreases as data is sent.
     window: i64,
     task: Option<AbortHandle>,
     answer: Option<Outgoing>,
-    /// Whether the answer waits for the stream's window.
+    /// Whether the response is blocked by the stream's window.
     waits: bool,
 }
 
@@ -78,31 +80,32 @@ impl Drop for OpenStream {
     }
 }
 
-/// An answer on its way.
+/// A response that is being sent.
 struct Outgoing {
     /// The header block, until it is written.
     block: Option<Bytes>,
     piece: Bytes,
     rest: Option<Arc<Unsent>>,
-    /// Whether there is a message at all.
+    /// Whether the response is an error, which has headers but no message.
     is_refusal: bool,
 }
 
 impl Outgoing {
-    /// Whether there is a next piece. An answer that its client did not read while others waited is given up.
+    /// Loads the next chunk and returns whether there was one. Fails if the response was evicted because the client
+    /// stopped reading.
     fn next(&mut self) -> Result<bool, GivenUp> {
         let next = self.rest.as_ref().map_or(Ok(None), |rest| rest.next())?;
         Ok(next.map(|piece| self.piece = piece).is_some())
     }
 }
 
-/// How far a stream came in its turn.
+/// The result of writing one frame of a stream.
 enum Written {
-    /// There is more to write.
+    /// The stream has more data to send.
     Goes,
-    /// The stream's window is used up.
+    /// The stream's window is exhausted.
     Waits,
-    /// That of the connection is.
+    /// The connection's window is exhausted.
     Full,
     Over,
 }
@@ -125,7 +128,7 @@ impl Responses {
         }
     }
 
-    /// Opens a stream. `window` is the difference to the initial window.
+    /// Opens a stream. `window` is relative to the initial window.
     pub(super) fn open(&mut self, stream: u32, window: i64) {
         let opened = OpenStream {
             window,
@@ -137,7 +140,8 @@ impl Responses {
         self.last = self.last.max(stream);
     }
 
-    /// Has this task end with its stream; `false` if that is over.
+    /// Attaches a task to a stream, so that it is aborted when the stream closes. Returns `false` if the stream is
+    /// already closed.
     pub(super) fn begin(&mut self, stream: u32, task: AbortHandle) -> bool {
         let found = self.streams.get_mut(&stream);
         found.map(|found| found.task = Some(task)).is_some()
@@ -147,12 +151,13 @@ impl Responses {
         self.streams.contains_key(&stream)
     }
 
-    /// How many are served.
+    /// Returns the number of open streams.
     pub(super) fn len(&self) -> usize {
         self.streams.len()
     }
 
-    /// Ends a stream that the client has given up; whether its task had begun.
+    /// Closes a stream that the client has reset. Returns whether its task had started, or `None` if the stream is not
+    /// open.
     pub(super) fn cancel(&mut self, stream: u32) -> Option<bool> {
         let cancelled = self.streams.remove(&stream)?;
         if self.turns.len() > 2 * self.streams.len() + FEW {
@@ -161,13 +166,13 @@ impl Responses {
         Some(cancelled.task.is_some())
     }
 
-    /// Ends them all.
+    /// Closes all streams.
     pub(super) fn clear(&mut self) {
         self.streams.clear();
         self.turns.clear();
     }
 
-    /// Whether the client reads so little that its own frames have to wait.
+    /// Returns whether so much output is unread that processing of the client's frames must pause.
     pub(super) fn is_stuck(&self) -> bool {
         self.out.len() >= STUCK
     }
@@ -176,7 +181,7 @@ impl Responses {
         self.out.len() >= AHEAD
     }
 
-    /// Gives back what an idle connection does not need.
+    /// Frees the memory that an idle connection does not need.
     pub(super) fn shrink(&mut self) {
         if self.out.is_empty() {
             self.out = BytesMut::new();
@@ -187,12 +192,12 @@ impl Responses {
         }
     }
 
-    /// Whether nothing is served, and nothing of the library waits.
+    /// Returns whether no stream is open and none of hyper's frames are waiting.
     pub(super) fn is_idle(&self) -> bool {
         self.streams.is_empty() && self.waiting.is_empty()
     }
 
-    /// Whether there is something that the client has not taken.
+    /// Returns whether any output has not been written to the socket yet.
     pub(super) fn is_unsent(&self) -> bool {
         !self.out.is_empty() || !self.waiting.is_empty() || self.streams.values().any(|stream| stream.answer.is_some())
     }
@@ -201,7 +206,7 @@ impl Responses {
         self.is_leaving
     }
 
-    /// The client lets more come, over all streams.
+    /// Increases the connection window.
     pub(super) fn widen(&mut self, bytes: u32) -> Result<(), Reason> {
         self.window += i64::from(bytes);
         if self.window > WIDEST {
@@ -211,7 +216,7 @@ impl Responses {
         Ok(())
     }
 
-    /// The client lets more come on a stream; `false` if that is not served here.
+    /// Increases the window of a stream. Returns `false` if the fast path is not serving the stream.
     pub(super) fn widen_stream(&mut self, stream: u32, bytes: u32) -> bool {
         let Some(found) = self.streams.get_mut(&stream) else {
             return false;
@@ -226,8 +231,8 @@ impl Responses {
         true
     }
 
-    /// The client has asked for other settings, perhaps for another window of every stream. A smaller one counts at once, a larger one when
-    /// the settings are acknowledged.
+    /// Records a SETTINGS frame, which may change the initial stream window. A smaller window applies immediately, and
+    /// a larger one when the settings are acknowledged.
     pub(super) fn announce(&mut self, window: Option<u32>) {
         let before = self.announced.back().copied().unwrap_or(self.acknowledged);
         let window = window.map_or(before, i64::from);
@@ -247,7 +252,7 @@ impl Responses {
         }
     }
 
-    /// Bytes that the library may send from now on in addition.
+    /// Returns the next increment of hyper's connection window, if one is due.
     pub(super) fn grant(&mut self) -> Option<u32> {
         let most = self.window.min(WINDOW) - self.owed;
         if self.granted >= WINDOW / 2 || most <= self.granted {
@@ -258,10 +263,10 @@ impl Responses {
         u32::try_from(more).ok()
     }
 
-    /// Takes frames of the library, as many as there is room for. The bytes of a frame that is not whole stay where they are.
+    /// Forwards hyper's frames until the output buffer is full. An incomplete frame stays in `frames`.
     ///
     /// # Errors
-    /// The client makes the library write much, and reads hardly anything.
+    /// Returns `ENHANCE_YOUR_CALM` if the client causes many responses but hardly reads any.
     pub(super) fn relay(&mut self, frames: &mut BytesMut) -> Result<(), Reason> {
         self.pass_waiting();
         while !self.is_full()
@@ -273,7 +278,7 @@ impl Responses {
                 0
             };
             self.granted -= counts;
-            // These frames concern the connection, and must not wait when its window is used up.
+            // These control frames must not be blocked by an exhausted connection window.
             let is_urgent = matches!(head.kind, frame::PING | frame::GOAWAY | frame::WINDOW_UPDATE);
             if counts <= self.window && self.waiting.is_empty() || is_urgent {
                 self.window -= counts;
@@ -291,7 +296,7 @@ impl Responses {
         Ok(())
     }
 
-    /// Passes on what had to wait, as far as the window goes.
+    /// Forwards hyper's waiting frames as far as the connection window allows.
     fn pass_waiting(&mut self) {
         let mut waiting = std::mem::take(&mut self.waiting);
         while !self.is_full()
@@ -306,7 +311,7 @@ impl Responses {
                 continue;
             }
             if room > 0 {
-                // The head of what is left takes the place of bytes that are gone.
+                // Split the frame. The header of the remainder overwrites bytes that were just sent.
                 let flags = head.flags & !frame::END_STREAM;
                 let piece = &waiting[frame::HEAD..][..room];
                 frame::write(frame::DATA, flags, head.stream, piece, &mut self.out);
@@ -325,7 +330,7 @@ impl Responses {
         self.owed -= bytes as i64;
     }
 
-    /// Passes on a frame of the library.
+    /// Appends one of hyper's frames to the output.
     fn pass(&mut self, head: Head, frame: &[u8]) {
         let begin = self.out.len();
         self.out.extend_from_slice(frame);
@@ -333,14 +338,14 @@ impl Responses {
             self.acknowledge();
         } else if head.kind == frame::GOAWAY {
             self.is_leaving = true;
-            // The library does not know which streams were served here.
+            // hyper does not know the fast path's streams, so the last stream id in its GOAWAY may be too low.
             let last = &mut self.out[begin + frame::HEAD..][..4];
-            let told = u32::from_be_bytes([last[0], last[1], last[2], last[3]]);
-            last.copy_from_slice(&told.max(self.last).to_be_bytes());
+            let announced = u32::from_be_bytes([last[0], last[1], last[2], last[3]]);
+            last.copy_from_slice(&announced.max(self.last).to_be_bytes());
         }
     }
 
-    /// Puts the answer to a request on its way.
+    /// Queues the response to a request.
     pub(super) fn answer(&mut self, stream: u32, reply: Reply) {
         let Some(found) = self.streams.get_mut(&stream) else {
             return;
@@ -363,7 +368,7 @@ impl Responses {
         self.turns.push_back(stream);
     }
 
-    /// Writes answers as far as they may go now, each a frame at a time.
+    /// Writes queued responses round-robin, one frame per stream, until a window or the output buffer is exhausted.
     pub(super) fn fill(&mut self) {
         while !self.is_full()
             && let Some(stream) = self.turns.pop_front()
@@ -377,7 +382,7 @@ impl Responses {
         }
     }
 
-    /// Writes one frame of an answer, and what belongs to it.
+    /// Writes one DATA frame of a response, plus its headers or trailers if they are due.
     fn go_on(&mut self, id: u32) -> Written {
         let Some(stream) = self.streams.get_mut(&id) else {
             return Written::Over;
@@ -423,7 +428,7 @@ impl Responses {
     }
 }
 
-/// The header block of an answer without a message.
+/// Returns the header block of an error response.
 fn refusal(status: Status) -> Bytes {
     let refused: http::Response<()> = status.into_http();
     let mut block = BytesMut::from(&b"\x20\x88"[..]);

@@ -1,4 +1,4 @@
-//! The fast path beside the library alone: clients see no difference.
+//! Differential tests: clients must see no difference between the fast path and hyper alone.
 
 use std::io;
 use std::pin::Pin;
@@ -18,11 +18,13 @@ use tokio::sync::oneshot;
 use tokio::task::yield_now;
 
 use super::super::connection::Connection;
+use super::super::refusal::Refusal;
 use super::FastPath;
-use super::fixtures::{PREFACE, Shop, request, violations};
+use super::fixtures::{PREFACE, Shop, block, request, violations};
 use super::frame::{self, Head};
+use super::headers::Table;
 
-/// A connection that reads and writes at most so many bytes at a time.
+/// A connection that limits the number of bytes per read and write.
 struct Cut(DuplexStream, usize);
 
 impl AsyncRead for Cut {
@@ -50,7 +52,7 @@ impl AsyncWrite for Cut {
     }
 }
 
-/// Room in a connection: two ends that both write and do not read would wait for each other.
+/// The buffer size of a test connection. It is large, so that two ends that write without reading do not deadlock.
 const ROOM: usize = 16 << 20;
 
 /// Serves a client until `stop` is dropped.
@@ -63,20 +65,20 @@ async fn serve(shop: Shop, socket: Cut, is_fast: bool, stop: oneshot::Receiver<(
     }
 }
 
-/// One request of a client.
+/// The description of one test request.
 #[derive(Clone, Debug)]
 struct Ask {
     kind: u8,
-    /// Bytes of the message, and of the answer.
+    /// The payload size of the request and of the response.
     size: usize,
     turns: u8,
     note: Vec<u8>,
     code: Option<u8>,
-    /// Whether something about it is not ordinary.
+    /// Whether the request has a header that the fast path does not support.
     is_odd: bool,
-    /// Whether the client says only later that this was all.
+    /// Whether the client ends the stream with a separate, empty frame.
     ends_late: bool,
-    /// Whether the client gives it up.
+    /// Whether the client cancels the request.
     is_cancelled: bool,
 }
 
@@ -112,11 +114,11 @@ fn message(ask: &Ask) -> Vec<u8> {
 
 const METHODS: [&str; 5] = ["Range", "Put", "DeleteRange", "Txn", "Compact"];
 
-/// What the client hears: header fields, the message, and the fields behind it. Nothing, if it has given up.
+/// The headers, body and trailers that the client receives, or `None` if it cancelled the request.
 type Heard = Option<(HeaderMap, Vec<u8>, Option<HeaderMap>)>;
 
-async fn ask(client: &h2::client::SendRequest<Bytes>, ask: Ask) -> Heard {
-    let mut client = client.clone().ready().await.expect("the connection lives");
+async fn send_one(client: &h2::client::SendRequest<Bytes>, ask: Ask) -> Heard {
+    let mut client = client.clone().ready().await.expect("the connection is open");
     let mut request = http::Request::post(format!(
         "http://node:1/etcdserverpb.KV/{}",
         METHODS[usize::from(ask.kind)]
@@ -125,7 +127,10 @@ async fn ask(client: &h2::client::SendRequest<Bytes>, ask: Ask) -> Heard {
     .header("te", "trailers")
     .header("turns", ask.turns.to_string());
     if !ask.note.is_empty() {
-        request = request.header("note", HeaderValue::from_bytes(&ask.note).expect("it may stand there"));
+        request = request.header(
+            "note",
+            HeaderValue::from_bytes(&ask.note).expect("a valid header value"),
+        );
     }
     if let Some(code) = ask.code {
         request = request.header("code", code.to_string());
@@ -144,7 +149,7 @@ async fn ask(client: &h2::client::SendRequest<Bytes>, ask: Ask) -> Heard {
         stream.send_reset(Reason::CANCEL);
         return None;
     }
-    let response = response.await.expect("an answer");
+    let response = response.await.expect("a response");
     let (head, mut body) = response.into_parts();
     let mut bytes = Vec::new();
     while let Some(piece) = body.data().await {
@@ -156,7 +161,7 @@ async fn ask(client: &h2::client::SendRequest<Bytes>, ask: Ask) -> Heard {
     Some((head.headers, bytes, trailers))
 }
 
-/// The answers to a client that sends all these requests at once, with windows of this size.
+/// Sends all requests concurrently with the given stream window, and returns the responses.
 async fn hear(asks: &[Ask], is_fast: bool, cut: usize, window: u32, shop: &Shop) -> Vec<Heard> {
     let (near, far) = duplex(ROOM);
     let (stop, stopped) = oneshot::channel();
@@ -167,12 +172,9 @@ async fn hear(asks: &[Ask], is_fast: bool, cut: usize, window: u32, shop: &Shop)
         .await
         .expect("HTTP/2");
     let connection = tokio::spawn(connection);
-    let heard = join_all(asks.iter().map(|one| ask(&client, one.clone()))).await;
+    let heard = join_all(asks.iter().map(|one| send_one(&client, one.clone()))).await;
     drop(client);
-    connection
-        .await
-        .expect("no panic")
-        .expect("the server has broken no rule");
+    connection.await.expect("no panic").expect("no protocol error");
     server.await.expect("no panic");
     drop(stop);
     heard
@@ -211,14 +213,14 @@ fn run<T>(work: impl Future<Output = T>) -> T {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(200))]
 
-    /// With any mix of requests, any division into reads, and any window.
+    /// Covers any mix of requests, any read size and any window size.
     #[test]
-    fn a_client_hears_the_same_on_both_ways(
+    fn both_paths_give_the_same_responses(
         asks in prop::collection::vec(any_ask(), 1..30),
         cut in prop_oneof![1..40_usize, 40..100_000_usize],
         window in prop_oneof![1..200_u32, 200..1_000_000_u32],
     ) {
-        // Small pieces of large answers take long.
+        // Limit the payload size, because large responses in tiny chunks are slow.
         let most = 100 * cut.min(window as usize);
         let asks: Vec<_> = asks.into_iter().map(|ask| Ask { size: ask.size.min(most), ..ask }).collect();
         let [slow, fast] = [false, true].map(|is_fast| run(hear(&asks, is_fast, cut, window, &Shop::new())));
@@ -226,7 +228,7 @@ proptest! {
     }
 
     #[test]
-    fn nonsense_ends_a_connection_and_not_the_node(
+    fn random_frames_cause_no_panic(
         frames in prop::collection::vec((0..11_u8, any::<u8>(), 0..8_u8, prop::collection::vec(any::<u8>(), 0..40)), 0..20),
         is_cut in any::<bool>(),
     ) {
@@ -241,7 +243,7 @@ proptest! {
             }
             let (mut reader, mut writer) = tokio::io::split(near);
             let write = async {
-                // It may have heard enough before.
+                // The server may already have closed the connection.
                 _ = writer.write_all(&bytes).await;
                 _ = writer.shutdown().await;
             };
@@ -252,17 +254,17 @@ proptest! {
     }
 }
 
-/// A client that sends frames by hand.
+/// A client that sends raw frames.
 struct Raw(DuplexStream);
 
 impl Raw {
-    /// Meets a server, and sends this.
+    /// Starts a server, connects to it and sends `bytes`.
     async fn meet(shop: &Shop, is_fast: bool, bytes: &[u8]) -> (Raw, oneshot::Sender<()>) {
         let (near, far) = duplex(ROOM);
         let (stop, stopped) = oneshot::channel();
         tokio::spawn(serve(shop.clone(), Cut(far, ROOM), is_fast, stopped));
         let mut raw = Raw(near);
-        raw.0.write_all(bytes).await.expect("there is room");
+        raw.0.write_all(bytes).await.expect("the write succeeds");
         (raw, stop)
     }
 
@@ -275,7 +277,7 @@ impl Raw {
         Some((head, payload))
     }
 
-    /// The next frame of this kind.
+    /// Returns the next frame of type `kind`.
     async fn wait(&mut self, kind: u8) -> Option<(Head, Vec<u8>)> {
         loop {
             let (head, payload) = self.next().await?;
@@ -285,7 +287,7 @@ impl Raw {
         }
     }
 
-    /// The reason for which the server ends the connection.
+    /// Returns the error code of the server's GOAWAY.
     async fn reason(&mut self) -> Option<u32> {
         let (_, payload) = self.wait(frame::GOAWAY).await?;
         Some(u32::from_be_bytes(*payload[4..].first_chunk()?))
@@ -293,7 +295,7 @@ impl Raw {
 }
 
 #[tokio::test]
-async fn ordinary_calls_never_reach_the_library_and_others_do() {
+async fn ordinary_calls_bypass_hyper_and_other_calls_do_not() {
     let shop = Shop::new();
     let ordinary = |kind| Ask {
         kind,
@@ -322,7 +324,7 @@ async fn ordinary_calls_never_reach_the_library_and_others_do() {
 }
 
 #[tokio::test]
-async fn a_client_that_breaks_the_rules_is_told_so_on_both_ways() {
+async fn protocol_violations_cause_goaway_on_both_paths() {
     for (what, bytes) in violations() {
         for is_fast in [false, true] {
             let shop = Shop::new();
@@ -338,9 +340,9 @@ async fn a_client_that_breaks_the_rules_is_told_so_on_both_ways() {
 }
 
 #[tokio::test]
-async fn nothing_comes_before_the_client_lets_it_come() {
+async fn responses_respect_the_stream_window() {
     let mut bytes = BytesMut::from(&PREFACE[..24]);
-    // Streams begin without any window.
+    // Set the initial stream window to 0.
     frame::write(frame::SETTINGS, 0, 0, b"\0\x04\0\0\0\0", &mut bytes);
     bytes.extend_from_slice(&request(1, "Range"));
     let (mut raw, _stop) = Raw::meet(&Shop::new(), true, &bytes).await;
@@ -349,7 +351,7 @@ async fn nothing_comes_before_the_client_lets_it_come() {
     for bytes in [1, 2, 100] {
         let mut more = BytesMut::new();
         frame::write_window_update(1, bytes, &mut more);
-        raw.0.write_all(&more).await.expect("there is room");
+        raw.0.write_all(&more).await.expect("the write succeeds");
         let (head, payload) = raw.wait(frame::DATA).await.expect("some of it");
         assert!(head.stream == 1 && (payload.len() == bytes as usize || bytes == 100));
         whole.extend_from_slice(&payload);
@@ -361,12 +363,12 @@ async fn nothing_comes_before_the_client_lets_it_come() {
     let (head, _) = raw.wait(frame::HEADERS).await.expect("the end of it");
     assert!(head.has(frame::END_STREAM));
 
-    // A wider window of every stream counts from when the client hears that it is known.
-    raw.0.write_all(&request(3, "Range")).await.expect("there is room");
+    // A larger initial window applies only after the server has acknowledged the settings.
+    raw.0.write_all(&request(3, "Range")).await.expect("the write succeeds");
     assert_eq!(raw.wait(frame::HEADERS).await.map(|(head, _)| head.stream), Some(3));
     let mut more = BytesMut::new();
     frame::write(frame::SETTINGS, 0, 0, b"\0\x04\0\0\x10\0", &mut more);
-    raw.0.write_all(&more).await.expect("there is room");
+    raw.0.write_all(&more).await.expect("the write succeeds");
     let (head, _) = raw.next().await.expect("an acknowledgement");
     assert!(head.kind == frame::SETTINGS && head.has(frame::ACK));
     let (head, payload) = raw.next().await.expect("the message");
@@ -374,7 +376,7 @@ async fn nothing_comes_before_the_client_lets_it_come() {
 }
 
 #[tokio::test]
-async fn a_stopping_server_finishes_requests_that_have_begun_and_names_the_last() {
+async fn a_stopping_server_finishes_started_requests_and_announces_the_last_stream() {
     let shop = Shop::new();
     shop.echo.gate.send_replace(false);
     let mut bytes = BytesMut::from(PREFACE);
@@ -384,14 +386,14 @@ async fn a_stopping_server_finishes_requests_that_have_begun_and_names_the_last(
     let (mut raw, stop) = Raw::meet(&shop, true, &bytes).await;
     drop(stop);
     let last = |payload: &[u8]| payload.first_chunk().map(|last| u32::from_be_bytes(*last));
-    let (_, payload) = raw.wait(frame::GOAWAY).await.expect("it says so");
+    let (_, payload) = raw.wait(frame::GOAWAY).await.expect("the first GOAWAY");
     assert_eq!(last(&payload), Some(u32::MAX >> 1));
-    let (_, ping) = raw.wait(frame::PING).await.expect("it asks when that was heard");
+    let (_, ping) = raw.wait(frame::PING).await.expect("a PING after the first GOAWAY");
     let mut more = request(7, "Put");
     frame::write(frame::PING, frame::ACK, 0, &ping, &mut more);
     more.extend_from_slice(&request(9, "Put"));
-    raw.0.write_all(&more).await.expect("there is room");
-    let (_, payload) = raw.wait(frame::GOAWAY).await.expect("it says where it ends");
+    raw.0.write_all(&more).await.expect("the write succeeds");
+    let (_, payload) = raw.wait(frame::GOAWAY).await.expect("the final GOAWAY");
     assert_eq!(last(&payload), Some(7));
     shop.echo.gate.send_replace(true);
     let mut ended = Vec::new();
@@ -402,4 +404,29 @@ async fn a_stopping_server_finishes_requests_that_have_begun_and_names_the_last(
     }
     ended.sort_unstable();
     assert_eq!(ended, [1, 3, 5, 7]);
+}
+
+#[tokio::test]
+async fn a_rejected_client_with_an_invalid_authority_gets_a_status_and_goaway() {
+    // `Compact` is not served by the fast path. Writes carry the reason in a separate header.
+    for (method, is_write) in [("Range", false), ("Put", true), ("Compact", true)] {
+        let (near, far) = duplex(ROOM);
+        tokio::spawn(Refusal::unserved("not yet").reject_http2(far, BytesMut::new()));
+        let mut bytes = BytesMut::from(PREFACE);
+        frame::write_headers(0, 1, &[b"\x41\x0bhttp://a:1/", &block(method)[..]].concat(), &mut bytes);
+        frame::write(frame::DATA, frame::END_STREAM, 1, &[0; 5], &mut bytes);
+        let mut raw = Raw(near);
+        raw.0.write_all(&bytes).await.expect("the write succeeds");
+        let (mut headers, mut got_goaway) = (None, false);
+        while headers.is_none() || !got_goaway {
+            let (head, payload) = raw.next().await.expect("a response and GOAWAY");
+            got_goaway |= head.kind == frame::GOAWAY;
+            if head.kind == frame::HEADERS {
+                headers = Some(Table::new().read(&payload).expect("a header block").spell());
+            }
+        }
+        let headers = String::from_utf8_lossy(&headers.unwrap_or_default()).into_owned();
+        assert!(headers.contains("grpc-status\x0214"), "{method}: {headers:?}");
+        assert_eq!(headers.contains("synod-reason"), is_write, "{method}: {headers:?}");
+    }
 }

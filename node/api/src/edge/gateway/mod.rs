@@ -1,17 +1,19 @@
-//! etcd's JSON gateway: the calls of the API for clients with HTTP and JSON only.
+//! etcd's JSON gateway, which offers the API to clients that support only HTTP and JSON.
 //!
-//! `POST /v3/kv/range` with `{"key":"Zm9v"}` is the call `KV.Range`. As in protobuf's JSON, bytes are base64, 64-bit numbers are
-//! strings, and fields with default values are omitted. A call is translated to gRPC frames and handled like all others
-//! ([`Dispatch`]), so every gRPC call is available here. The message descriptors come from the same files as the generated code.
+//! `POST /v3/kv/range` with `{"key":"Zm9v"}` is the call `KV.Range`. As in protobuf's JSON mapping, bytes are base64,
+//! 64-bit numbers are strings, and fields with default values are omitted. Each call is translated to gRPC frames and
+//! passed to the [`ServiceRouter`], so every gRPC call is available here. The message descriptors come from the same
+//! files as the generated code.
 //!
-//! A call with a stream of answers returns one line for each: `{"result":{…}}`. Watches are also served over WebSocket ([`socket`]).
+//! A streaming call returns one line per response: `{"result":{…}}`. Watches are also served over WebSocket
+//! ([`socket`]).
 
 pub(crate) mod origin;
 mod paths;
 mod socket;
 mod stream;
 
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 
 use axum::body::Body;
 use axum::extract::{Path, State};
@@ -22,36 +24,31 @@ use bytes::{BufMut, Bytes, BytesMut};
 use futures_util::StreamExt;
 use http::{HeaderMap, HeaderName, HeaderValue, Request, StatusCode, header};
 use prost::Message;
-use prost_reflect::{
-    DescriptorPool, DeserializeOptions, DynamicMessage, MessageDescriptor, MethodDescriptor, SerializeOptions,
-};
-use proto::DESCRIBED;
+use prost_reflect::{DeserializeOptions, DynamicMessage, MessageDescriptor, MethodDescriptor, SerializeOptions};
 use serde::Serialize;
 use settings::Origins;
 use tonic::{Code, Status};
 
 use super::dispatch::Dispatch;
 use super::http2::as_etcd;
-use crate::listen::Reached;
+use crate::context::Reached;
+use crate::descriptors::DESCRIPTOR_POOL;
 use stream::Answers;
 
-/// All messages and services of the API.
-static API: LazyLock<DescriptorPool> =
-    LazyLock::new(|| DescriptorPool::decode(DESCRIBED).expect("the files were compiled with this program"));
-
-/// Factor by which a request may be longer in JSON: base64 needs a third more, and the rest is for names and blanks.
+/// The factor by which a JSON request may exceed the gRPC limit. Base64 adds a third, and the rest allows for field
+/// names and white space.
 const LONGER: usize = 2;
-/// The first part of the gateway's paths. The last two are those of etcd 3.3 and 3.4.
+/// The version prefixes of the gateway's paths. The last two are for clients of etcd 3.3 and 3.4.
 const VERSIONS: [&str; 3] = ["v3", "v3beta", "v3alpha"];
 /// Prefix of gRPC metadata in HTTP headers.
 const METADATA: &str = "grpc-metadata-";
 
-/// The gateway at the port for clients, for programs, for its own pages and for those of these origins.
+/// Returns the gateway for the client port. It accepts non-browser clients, same-origin pages and pages from `origins`.
 pub(crate) fn for_clients(calls: Dispatch, origins: Arc<Origins>) -> Router {
     router(calls).layer(middleware::from_fn_with_state(origins, origin::admit))
 }
 
-/// The pages of the gateway.
+/// Returns the gateway's routes.
 pub(crate) fn router(calls: Dispatch) -> Router {
     let mut router = Router::new();
     for version in VERSIONS {
@@ -60,7 +57,7 @@ pub(crate) fn router(calls: Dispatch) -> Router {
     router.with_state(calls)
 }
 
-/// Whether a path is one of the gateway, or was meant as one.
+/// Returns whether `path` looks like a gateway path, even if no such route exists.
 pub(crate) fn has(path: &str) -> bool {
     path.split('/').any(|part| VERSIONS.contains(&part))
 }
@@ -73,7 +70,7 @@ async fn answer(
     mut headers: HeaderMap,
     body: Body,
 ) -> Response {
-    // HTTP/2 names the host in the URL.
+    // In HTTP/2, the host is part of the URI.
     if let Some(host) = uri
         .authority()
         .and_then(|host| HeaderValue::try_from(host.as_str()).ok())
@@ -99,9 +96,9 @@ async fn translate(
     let intake = calls.intake();
     let json = intake.read(body, LONGER * intake.longest()).await?;
     let frames = frames(&json.bytes, &method)?;
-    // The decoded request is no larger than one over gRPC.
+    // Release the request budget. The decoded request is no larger than a gRPC request.
     drop(json);
-    // A client of a watch sends nothing more, and continues to read.
+    // A watch client sends nothing more but keeps reading, so its request stream must stay open.
     let body = if call == socket::WATCH {
         let first = futures_util::stream::iter([Ok::<_, std::convert::Infallible>(frames)]);
         Body::from_stream(first.chain(futures_util::stream::pending()))
@@ -112,7 +109,7 @@ async fn translate(
     if let Some(Extension(reached)) = reached {
         request.extensions_mut().insert(reached);
     }
-    // Services of the API fail only with a status.
+    // The call is infallible, because errors are returned as a gRPC status.
     let Ok(mut response) = calls.call(request).await;
     as_etcd(response.headers_mut());
     if let Some(status) = Status::from_header_map(response.headers()).filter(|status| status.code() != Code::Ok) {
@@ -127,24 +124,14 @@ async fn translate(
     let message = answers
         .next()
         .await
-        .unwrap_or_else(|| Err(Status::internal("synod: no answer")))?;
+        .unwrap_or_else(|| Err(Status::internal("synod: the call returned no response")))?;
     Ok(json_response(Body::from(to_json(&output, message)?)))
 }
 
-/// Whether there is a service of this name.
-pub(crate) fn knows(service: &str) -> bool {
-    API.get_service_by_name(service).is_some()
-}
-
-/// The descriptions of all files, as the reflection service gives them to tools.
-pub(crate) fn described() -> &'static [u8] {
-    DESCRIBED
-}
-
-/// `etcdserverpb.KV/Range`, if it is served.
+/// Returns the descriptor of a method such as `etcdserverpb.KV/Range`, if the API has it.
 fn method(call: &str) -> Option<MethodDescriptor> {
     let (service, name) = call.split_once('/')?;
-    let service = API.get_service_by_name(service)?;
+    let service = DESCRIPTOR_POOL.get_service_by_name(service)?;
     service.methods().find(|method| method.name() == name)
 }
 
@@ -157,7 +144,7 @@ fn frames(json: &[u8], method: &MethodDescriptor) -> Result<Bytes, Status> {
         let message = match documents.next() {
             Some(Ok(value)) => read(&input, value)?,
             Some(Err(error)) => return Err(Status::invalid_argument(error.to_string())),
-            // No body is an empty message.
+            // An empty body is treated as an empty message.
             None if frames.is_empty() => DynamicMessage::new(input.clone()),
             None => return Ok(frames.freeze()),
         };
@@ -181,7 +168,8 @@ fn read(kind: &MessageDescriptor, json: serde_json::Value) -> Result<DynamicMess
 }
 
 fn to_json(kind: &MessageDescriptor, message: Bytes) -> Result<Vec<u8>, Status> {
-    let broken = |error: &dyn std::fmt::Display| Status::internal(format!("synod: the answer is not JSON: {error}"));
+    let broken =
+        |error: &dyn std::fmt::Display| Status::internal(format!("synod: cannot encode the response as JSON: {error}"));
     let message = DynamicMessage::decode(kind.clone(), message).map_err(|error| broken(&error))?;
     let options = SerializeOptions::new().use_proto_field_name(true);
     let mut json = Vec::new();
@@ -192,7 +180,7 @@ fn to_json(kind: &MessageDescriptor, message: Bytes) -> Result<Vec<u8>, Status> 
     Ok(json)
 }
 
-/// The call as a gRPC request, with the client's metadata.
+/// Builds the gRPC request for a call, including the client's metadata.
 fn request(call: &str, headers: &HeaderMap, body: Body) -> Result<Request<Body>, Status> {
     let mut request = Request::new(body);
     *request.method_mut() = http::Method::POST;
@@ -200,9 +188,9 @@ fn request(call: &str, headers: &HeaderMap, body: Body) -> Result<Request<Body>,
     *request.uri_mut() = format!("/{call}")
         .parse()
         .map_err(|_| Status::internal("synod: no such call"))?;
-    let told = request.headers_mut();
-    told.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
-    told.insert(header::TE, HeaderValue::from_static("trailers"));
+    let grpc_headers = request.headers_mut();
+    grpc_headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
+    grpc_headers.insert(header::TE, HeaderValue::from_static("trailers"));
     for (name, value) in headers {
         let name = match name.as_str() {
             "authorization" | "grpc-timeout" | "host" => name.clone(),
@@ -211,7 +199,7 @@ fn request(call: &str, headers: &HeaderMap, body: Body) -> Result<Request<Body>,
                 _ => continue,
             },
         };
-        told.append(name, value.clone());
+        grpc_headers.append(name, value.clone());
     }
     Ok(request)
 }
@@ -220,7 +208,7 @@ fn json_response(body: Body) -> Response {
     ([(header::CONTENT_TYPE, "application/json")], body).into_response()
 }
 
-/// An error as etcd's gateway writes it.
+/// The JSON body of an error, in the format of etcd's gateway.
 #[derive(Serialize)]
 struct ErrorBody<'a> {
     error: &'a str,
@@ -229,12 +217,12 @@ struct ErrorBody<'a> {
 }
 
 pub(crate) fn refusal(status: &Status) -> Response {
-    let said = ErrorBody {
+    let body = ErrorBody {
         error: status.message(),
         message: status.message(),
         code: status.code().into(),
     };
-    let json = serde_json::to_string(&said).expect("texts and numbers are JSON");
+    let json = serde_json::to_string(&body).expect("strings and numbers serialize to JSON");
     let mut response = json_response(Body::from(json));
     *response.status_mut() = http_status(status.code());
     response

@@ -1,10 +1,10 @@
-//! Web pages that call the gateway.
+//! Cross-origin protection and CORS for the gateway.
 //!
-//! Any web page can make a browser send requests to any address that the browser reaches, at home or in a company's
-//! network. While users are switched off, such a request can write. But the browser names the page's origin in the
-//! header `Origin`, and no page can change that.
+//! Any web page can make a browser send requests to any address that the browser can reach, including private networks.
+//! While authentication is disabled, such a request could write. However, the browser sends the page's origin in the
+//! `Origin` header, which a page cannot forge.
 //!
-//! `listen.cors` lists other origins whose pages may call, like etcd's `--cors`.
+//! `listen.cors` lists the other origins that may call the gateway, like etcd's `--cors`.
 
 use std::sync::Arc;
 
@@ -16,13 +16,13 @@ use settings::Origins;
 use tonic::Status;
 
 use super::refusal;
+use crate::context::Reached;
+use crate::context::host::is_address;
 use crate::edge::entrance::Entrance;
-use crate::listen::Reached;
-use crate::listen::http::is_address;
 
-const FOREIGN: &str = "synod: web pages of another origin may not call this node. Add the origin to listen.cors, or let the page's own server pass the call on without the header Origin";
+const FOREIGN: &str = "synod: cross-origin requests are not allowed. Add the origin to listen.cors, or proxy the request through the page's own server without the Origin header";
 
-/// The value of `Access-Control-Allow-Origin` for an origin, if its pages may call.
+/// Returns the value of `Access-Control-Allow-Origin` if the request's origin is allowed.
 fn permit(origins: &Origins, headers: &HeaderMap) -> Option<HeaderValue> {
     let origin = headers.get(header::ORIGIN)?;
     match origins {
@@ -34,7 +34,7 @@ fn permit(origins: &Origins, headers: &HeaderMap) -> Option<HeaderValue> {
     }
 }
 
-/// Adds the headers that let pages read the answers, and answers preflight requests.
+/// Middleware that adds CORS headers to responses and handles preflight requests.
 pub(crate) async fn share(State(origins): State<Arc<Origins>>, request: Request, next: Next) -> Response {
     let Some(permitted) = permit(&origins, request.headers()) else {
         return next.run(request).await;
@@ -59,7 +59,8 @@ pub(crate) async fn share(State(origins): State<Arc<Origins>>, request: Request,
     response
 }
 
-/// Refuses calls from pages of other origins. Programs send no origin, or the address that they call.
+/// Middleware that rejects cross-origin calls from origins that are not allowed. Non-browser clients send either no
+/// origin or the address that they call.
 pub(super) async fn admit(State(origins): State<Arc<Origins>>, request: Request, next: Next) -> Response {
     if permit(&origins, request.headers()).is_some() || !is_foreign(&request) {
         return next.run(request).await;
@@ -67,7 +68,7 @@ pub(super) async fn admit(State(origins): State<Arc<Origins>>, request: Request,
     refusal(&Status::permission_denied(FOREIGN))
 }
 
-/// Whether a request may come from a page that was loaded elsewhere.
+/// Returns whether the request may come from a page with a different origin.
 fn is_foreign(request: &Request) -> bool {
     let header = |name: HeaderName| Some(request.headers().get(name)?.to_str().unwrap_or_default());
     let Some(origin) = header(header::ORIGIN) else {
@@ -75,18 +76,22 @@ fn is_foreign(request: &Request) -> bool {
     };
     let called = header(header::HOST).or(request.uri().authority().map(|authority| authority.as_str()));
     let (called, extensions) = (called.unwrap_or_default(), request.extensions());
-    // Another site can make its own name resolve to this node (DNS rebinding). It has no certificate for that, and no name of the cluster.
+    // Another site can make its own name resolve to this node (DNS rebinding). Such a site has no certificate for this
+    // node and cannot use one of the cluster's host names.
     let is_proven = is_address(called)
         || extensions.get::<Reached>().is_some_and(|reached| reached.encrypted)
-        || extensions.get::<Arc<Entrance>>().is_some_and(|way| way.is_own(called));
-    // Libraries for WebSocket send an origin unasked. Browsers add these headers there, and no page can change them.
-    let is_program = header(header::SEC_WEBSOCKET_KEY).is_some()
+        || extensions
+            .get::<Arc<Entrance>>()
+            .is_some_and(|selector| selector.is_own(called));
+    // WebSocket libraries send an origin by default. Browsers also send the headers below, which a page cannot remove.
+    let is_non_browser = header(header::SEC_WEBSOCKET_KEY).is_some()
         && header(header::ACCEPT_LANGUAGE).is_none()
         && !header(header::USER_AGENT).is_some_and(|agent| agent.contains("Mozilla"));
-    !(is_same(origin, called) && (is_proven || is_program))
+    !(is_same(origin, called) && (is_proven || is_non_browser))
 }
 
-/// Whether an origin is the host and port that are called. Programs write it with any scheme or none, and with a path.
+/// Returns whether `origin` has the same host and port as `called`. Non-browser clients may send any scheme or none,
+/// and a path.
 fn is_same(origin: &str, called: &str) -> bool {
     let (scheme, rest) = origin.split_once("://").unwrap_or(("", origin));
     let usual = if matches!(scheme, "https" | "wss") {
@@ -139,7 +144,7 @@ mod tests {
             ("http://127.0.0.1:3000", "127.0.0.1:2379", false),
             ("http://127.0.0.1", "127.0.0.1:2379", false),
             ("https://example.org", "db-1.example.org:2379", true),
-            // Its name has resolved to this node since the page was loaded.
+            // DNS rebinding: the page's host name now resolves to this node.
             ("http://example.org:2379", "example.org:2379", false),
         ] {
             assert!(!is_own(origin, called, encrypted, &[]), "{origin}");
@@ -147,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn a_web_socket_to_any_name_is_opened_for_a_program_but_not_for_a_browser() {
+    fn a_web_socket_to_any_name_is_allowed_only_for_non_browser_clients() {
         let (origin, called, key) = (
             "http://db.internal:2379",
             "db.internal:2379",

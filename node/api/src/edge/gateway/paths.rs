@@ -1,6 +1,6 @@
-//! The paths of the calls, as in etcd.
+//! Maps the gateway's URL paths to gRPC methods, as etcd does.
 
-/// The path after `/v3/`, the service, and the name of the call.
+/// Pairs of a path below `/v3/` and its gRPC method.
 const PATHS: [(&str, &str); 52] = [
     ("kv/range", "etcdserverpb.KV/Range"),
     ("kv/put", "etcdserverpb.KV/Put"),

@@ -1,4 +1,4 @@
-//! The messages of a gRPC answer, one after the other.
+//! Splits a gRPC response body into messages.
 
 use std::future::poll_fn;
 use std::pin::Pin;
@@ -9,10 +9,10 @@ use serde_json::json;
 use tonic::codegen::Body as _;
 use tonic::{Code, Status};
 
-/// The compression flag, and the length.
+/// The length of gRPC's message prefix: a compression flag and the message length.
 const HEADER: usize = 5;
 
-/// The answer being read.
+/// Reads the messages of a gRPC response body.
 pub(super) struct Answers {
     body: tonic::body::Body,
     read: BytesMut,
@@ -26,7 +26,7 @@ impl Answers {
         }
     }
 
-    /// The next message, or the error with which the call ended.
+    /// Returns the next message, the error that ended the call, or `None` after a successful end.
     pub(super) async fn next(&mut self) -> Option<Result<Bytes, Status>> {
         loop {
             if let Some(header) = self.read.get(..HEADER) {
@@ -51,7 +51,7 @@ impl Answers {
         }
     }
 
-    /// A line of JSON for each message, as etcd's gateway writes them.
+    /// Converts the response to one JSON line per message, in the format of etcd's gateway.
     pub(super) fn lines(
         self,
         to_json: impl Fn(Bytes) -> Result<Vec<u8>, Status> + Send + 'static,

@@ -15,10 +15,10 @@ const OLD_RSA: &[u8] = include_bytes!("../old_rsa_client.pem");
 
 fn certificates(file: &[u8]) -> [CertificateDer<'static>; 2] {
     let found = pem::certificates("certificate", file).expect("certificates");
-    found.try_into().expect("an authority and a client")
+    found.try_into().expect("a CA and a client")
 }
 
-/// A key with only one signature scheme, like those of old smart cards.
+/// A key that supports only one signature scheme, like those of old smart cards.
 #[derive(Debug)]
 struct Stubborn(Arc<dyn SigningKey>, SignatureScheme);
 
@@ -33,7 +33,8 @@ impl SigningKey for Stubborn {
     }
 }
 
-/// A client with the certificate of a file, a key that may belong to another one, and a signature scheme.
+/// Returns client credentials with the certificate from `file`, the key from `key`, and optionally a fixed signature
+/// scheme.
 fn client(file: &[u8], key: &[u8], scheme: Option<SignatureScheme>) -> CertifiedKey {
     let key = pem::private_key(key).expect("the client's key");
     let key = provider().key_provider.load_private_key(key).expect("a key");
@@ -48,7 +49,7 @@ fn meet(accepted: Arc<dyn ClientCertVerifier>, newest: bool) -> Result<ProtocolV
     meet_as(client(OLD, OLD, None), accepted, newest)
 }
 
-/// Connects a client to a port that accepts these clients, with TLS 1.3 or 1.2.
+/// Runs a handshake against a server with this verifier: TLS 1.3 if `newest` is set, otherwise TLS 1.2.
 fn meet_as(shown: CertifiedKey, accepted: Arc<dyn ClientCertVerifier>, newest: bool) -> Result<ProtocolVersion, Error> {
     let versions = [if newest {
         &rustls::version::TLS13
@@ -80,41 +81,41 @@ fn meet_as(shown: CertifiedKey, accepted: Arc<dyn ClientCertVerifier>, newest: b
         client.read_tls(&mut sent.as_slice()).expect("memory");
         client.process_new_packets()?;
     }
-    Ok(server.protocol_version().expect("they have met"))
+    Ok(server.protocol_version().expect("the handshake is complete"))
 }
 
 #[test]
-fn a_certificate_of_version_1_is_accepted_if_an_authority_has_signed_it() {
+fn a_v1_certificate_is_accepted_if_a_trusted_ca_signed_it() {
     let [authority, client] = certificates(OLD);
     for newest in [true, false] {
-        let accepted = verifier(vec![authority.clone()], true, Revoked::new()).expect("an authority");
-        let met = meet(accepted, newest).expect("they meet");
+        let accepted = verifier(vec![authority.clone()], true, Revoked::new()).expect("a CA");
+        let met = meet(accepted, newest).expect("the handshake succeeds");
         assert_eq!(met == ProtocolVersion::TLSv1_3, newest);
     }
     let mut params = CertificateParams::default();
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     params.distinguished_name.push(DnType::CommonName, "authority");
     let key = KeyPair::generate().expect("a key");
-    let namesake = params.self_signed(&key).expect("an authority").der().clone();
-    let stranger = verifier(vec![namesake], true, Revoked::new()).expect("an authority");
+    let namesake = params.self_signed(&key).expect("a CA").der().clone();
+    let stranger = verifier(vec![namesake], true, Revoked::new()).expect("a CA");
     assert_eq!(
         meet(stranger, true),
         Err(Error::InvalidCertificate(CertificateError::UnknownIssuer))
     );
-    // The connection has ended by then.
-    let accepted = verifier(vec![authority], true, Revoked::new()).expect("an authority");
+    // The certificate has expired by this time.
+    let accepted = verifier(vec![authority], true, Revoked::new()).expect("a CA");
     let late = UnixTime::since_unix_epoch(std::time::Duration::from_secs(5_000_000_000));
-    let judged = accepted.verify_client_cert(&client, &[], late);
+    let result = accepted.verify_client_cert(&client, &[], late);
     assert_eq!(
-        judged.expect_err("expired"),
+        result.expect_err("expired"),
         Error::InvalidCertificate(CertificateError::Expired)
     );
 }
 
 #[test]
-fn a_client_of_version_1_may_sign_in_every_way_that_tls_1_2_has() {
+fn a_v1_client_may_use_any_tls_1_2_signature_scheme() {
     let [authority, _] = certificates(OLD_RSA);
-    let accepted = |authority| verifier(vec![authority], true, Revoked::new()).expect("an authority");
+    let accepted = |authority| verifier(vec![authority], true, Revoked::new()).expect("a CA");
     for scheme in [
         SignatureScheme::RSA_PKCS1_SHA256,
         SignatureScheme::RSA_PKCS1_SHA512,
@@ -129,24 +130,24 @@ fn a_client_of_version_1_may_sign_in_every_way_that_tls_1_2_has() {
     }
     let met = meet_as(client(OLD_RSA, OLD_RSA, None), accepted(authority.clone()), true);
     assert_eq!(met, Ok(ProtocolVersion::TLSv1_3));
-    // A client with the certificate but without its key.
+    // A client that has the certificate but not its key.
     let thief = client(OLD_RSA, OLD, None);
     let met = meet_as(thief, accepted(authority), false);
     assert_eq!(met, Err(CertificateError::BadSignature.into()));
 }
 
 #[test]
-fn a_certificate_on_a_list_is_refused() {
-    let listed = revoked(OLD).expect("a list");
+fn a_revoked_certificate_is_rejected() {
+    let listed = parse_crl(OLD).expect("a list");
     assert_eq!(listed.len(), 1);
-    let accepted = verifier(certificates(OLD)[..1].to_vec(), true, listed).expect("an authority");
+    let accepted = verifier(certificates(OLD)[..1].to_vec(), true, listed).expect("a CA");
     assert_eq!(
         meet(accepted, true),
         Err(Error::InvalidCertificate(CertificateError::Revoked))
     );
     let list = CertificateRevocationListDer::from_pem_slice(OLD).expect("a list");
-    assert_eq!(revoked(&list).map(|listed| listed.len()), Ok(1), "in DER as well");
-    assert!(revoked(b"nonsense").is_err_and(|reason| reason.contains("no revocation list")));
+    assert_eq!(parse_crl(&list).expect("a list").len(), 1, "in DER as well");
+    assert!(matches!(parse_crl(b"nonsense"), Err(CrlError::NotFound)));
 }
 
 /// A certificate with its key.
@@ -158,7 +159,7 @@ struct Holder {
 const CA: IsCa = IsCa::Ca(BasicConstraints::Unconstrained);
 
 impl Holder {
-    /// One that `above` has signed, or it itself.
+    /// Creates a certificate that is signed by `above`, or self-signed.
     fn new(name: &str, is_ca: IsCa, above: Option<&Holder>) -> Holder {
         Holder::with(name, above, |params| params.is_ca = is_ca)
     }
@@ -178,14 +179,14 @@ impl Holder {
     }
 }
 
-/// The handshake of a client with this chain, at a port that trusts and revokes those certificates.
-fn judged(chain: &[&Holder], trusted: &[&Holder], revoked: &[&Holder]) -> Result<(), Error> {
+/// Runs a handshake for a client with `chain`, against a server with these trusted and revoked certificates.
+fn verify(chain: &[&Holder], trusted: &[&Holder], revoked: &[&Holder]) -> Result<(), Error> {
     let all = |holders: &[&Holder]| holders.iter().map(|one| one.certificate.clone()).collect::<Vec<_>>();
     let revoked = revoked.iter().map(|one| {
         let one = parsed(&one.certificate).expect("a certificate");
         (one.issuer().as_raw().to_vec(), one.raw_serial().to_vec())
     });
-    let accepted = verifier(all(trusted), true, revoked.collect()).expect("authorities");
+    let accepted = verifier(all(trusted), true, revoked.collect()).expect("CA certificates");
     let key = PrivateKeyDer::try_from(chain[0].issuer.key().serialize_der()).expect("a key");
     let key = provider().key_provider.load_private_key(key).expect("a key");
     let [new, old] = [true, false]
@@ -195,7 +196,7 @@ fn judged(chain: &[&Holder], trusted: &[&Holder], revoked: &[&Holder]) -> Result
 }
 
 #[test]
-fn a_certificate_that_is_listed_as_trusted_is_its_own_authority() {
+fn a_client_certificate_in_the_ca_file_is_trusted() {
     let unknown = Err(CertificateError::UnknownIssuer.into());
     let forged = Err(CertificateError::BadSignature.into());
     for (kind, of_namesake, of_made) in [
@@ -204,32 +205,32 @@ fn a_certificate_that_is_listed_as_trusted_is_its_own_authority() {
         (IsCa::ExplicitNoCa, &unknown, &unknown),
     ] {
         let (own, namesake) = (Holder::new("ann", kind, None), Holder::new("ann", kind, None));
-        assert_eq!(judged(&[&own], &[&namesake, &own], &[]), Ok(()), "{kind:?}");
-        assert_eq!(&judged(&[&namesake], &[&own], &[]), of_namesake, "{kind:?}");
-        assert_eq!(judged(&[&own], &[&own], &[&own]), Err(CertificateError::Revoked.into()));
+        assert_eq!(verify(&[&own], &[&namesake, &own], &[]), Ok(()), "{kind:?}");
+        assert_eq!(&verify(&[&namesake], &[&own], &[]), of_namesake, "{kind:?}");
+        assert_eq!(verify(&[&own], &[&own], &[&own]), Err(CertificateError::Revoked.into()));
         let made = Holder::new("root", IsCa::NoCa, Some(&own));
-        assert_eq!(&judged(&[&made], &[&own], &[]), of_made, "{kind:?}");
+        assert_eq!(&verify(&[&made], &[&own], &[]), of_made, "{kind:?}");
     }
     let client = Holder::with("carl", None, |params| {
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth]
     });
     let made = Holder::new("root", IsCa::NoCa, Some(&client));
-    assert_eq!(judged(&[&made], &[&client], &[]), unknown);
+    assert_eq!(verify(&[&made], &[&client], &[]), unknown);
     let pinned = Holder::new("bob", IsCa::NoCa, Some(&Holder::new("elsewhere", CA, None)));
-    assert_eq!(judged(&[&pinned], &[&pinned], &[]), Ok(()));
+    assert_eq!(verify(&[&pinned], &[&pinned], &[]), Ok(()));
     let old = Holder::with("old", None, |params| params.not_after = date_time_ymd(2001, 1, 1));
-    assert_eq!(judged(&[&old], &[&old], &[]), Err(CertificateError::Expired.into()));
+    assert_eq!(verify(&[&old], &[&old], &[]), Err(CertificateError::Expired.into()));
     let server = Holder::with("server", None, |params| {
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth]
     });
     assert_eq!(
-        judged(&[&server], &[&server], &[]),
+        verify(&[&server], &[&server], &[]),
         Err(CertificateError::InvalidPurpose.into())
     );
 }
 
 #[test]
-fn a_revoked_authority_revokes_all_below_it_whoever_has_its_certificate() {
+fn a_revoked_ca_revokes_all_certificates_below_it() {
     let root = Holder::new("root", CA, None);
     let (upper, beside) = (
         Holder::new("upper", CA, Some(&root)),
@@ -243,10 +244,10 @@ fn a_revoked_authority_revokes_all_below_it_whoever_has_its_certificate() {
         (&[&client], &[&lower, &upper, &root]),
         (&[&client], &[&client, &lower, &upper]),
     ] {
-        assert_eq!(judged(chain, trusted, &[&beside]), Ok(()));
+        assert_eq!(verify(chain, trusted, &[&beside]), Ok(()));
         for revoked in [&client, &lower, &upper] {
             assert_eq!(
-                judged(chain, trusted, &[revoked]),
+                verify(chain, trusted, &[revoked]),
                 Err(CertificateError::Revoked.into())
             );
         }

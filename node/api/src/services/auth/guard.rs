@@ -1,11 +1,12 @@
-//! The services while users are switched on: they check the user's rights, and then call the service itself.
+//! Wraps the services while authentication is enabled: checks the user's permissions, and then calls the service.
 //!
-//! A read is checked again after its execution, and a write names the revision of the users under which it was allowed ([`Guarded`]): so a right
-//! that was revoked before the request is gone, even if this node was behind. Other calls, such as changes of members, are checked again when
-//! this node has applied everything that was chosen before them ([`Api::is_still_allowed`]).
+//! A revoked permission must take effect even on a node that is lagging. A read is therefore checked again after it has
+//! run, and a write carries the auth revision at which it was authorized ([`Guarded`]). Other calls, such as membership
+//! changes, are checked again once this node has applied everything that was chosen before them
+//! ([`Api::check_auth_unchanged`]).
 //!
-//! The keys of a lease are not part of the users' revision. A call that needs rights to them is checked against the
-//! keys that the lease had when the request arrived, or later.
+//! The auth revision does not cover the keys of a lease. A call that needs permissions on those keys is checked against
+//! the keys that the lease had when the request arrived, or later.
 
 use std::time::Duration;
 
@@ -17,27 +18,24 @@ use tonic::metadata::{AsciiMetadataValue, MetadataMap};
 use tonic::{Code, Request, Response, Status};
 
 use super::token;
+use crate::context::CertificateName;
 use crate::error::{is, of_kv};
 use crate::{Api, deadline};
 
-/// The revision of the users under which a request was allowed.
+/// The revision of the users and roles at which a request was authorized.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Rights(u64);
 
-/// How often a request is checked again because users have changed meanwhile.
+/// The maximum number of attempts for a request while users or roles keep changing.
 const TRIES: usize = 16;
 
-/// The user that a client's certificate names.
-#[derive(Clone, Debug)]
-pub struct CertificateName(pub String);
-
-/// The API behind a guard.
+/// Wraps the API with permission checks.
 #[derive(Clone)]
 pub(crate) struct Guard {
     pub(super) api: Api,
 }
 
-/// The user that sends a request, and its rights.
+/// The authenticated user of a request.
 pub(super) struct Asker<'a> {
     pub(super) user: &'a str,
     auth: &'a Auth,
@@ -48,22 +46,22 @@ impl<'a> Asker<'a> {
         Asker { user, auth }
     }
 
-    /// Whether the user exists: a certificate may have any name.
+    /// Checks that the user exists. A certificate may contain any name.
     pub(super) fn exists(&self) -> Result<(), Status> {
         allow(self.auth.users.contains_key(self.user))
     }
 
-    /// Whether the user may read, or write, all keys of a range.
+    /// Checks that the user has `access` to all keys of a range.
     pub(super) fn may(&self, access: Access, key: &[u8], range_end: &[u8]) -> Result<(), Status> {
         allow(self.auth.permits(self.user, access, key, range_end))
     }
 
-    /// Whether the user has all rights.
+    /// Checks that the user has the root role.
     pub(super) fn is_root(&self) -> Result<(), Status> {
         allow(self.auth.is_root(self.user))
     }
 
-    /// Whether the user has the role.
+    /// Returns whether the user has the role.
     pub(super) fn has(&self, role: &str) -> bool {
         self.auth
             .users
@@ -78,21 +76,21 @@ pub(super) fn allow(allowed: bool) -> Result<(), Status> {
         .ok_or_else(|| Status::permission_denied("etcdserver: permission denied"))
 }
 
-/// Whether a request was refused for what this node knows of users, which may be too little.
+/// Returns whether `refused` is an authentication or permission error, which stale local state could have caused.
 fn is_of_users(refused: &Status) -> bool {
     matches!(refused.code(), Code::PermissionDenied | Code::Unauthenticated)
 }
 
-/// Seconds since 1970.
+/// Returns the current Unix time in seconds.
 pub(super) fn now() -> u64 {
     base::clock::since_1970().as_secs()
 }
 
-/// A client's proof of its user.
+/// The credentials that a client presented: a token, a certificate, or both.
 pub(super) struct Proof {
     token: Option<AsciiMetadataValue>,
     certificate: Option<CertificateName>,
-    /// The time of the login, in seconds since 1970.
+    /// The Unix time at which the request arrived. The token's expiry is checked against this time.
     at: u64,
 }
 
@@ -106,7 +104,7 @@ impl Proof {
         }
     }
 
-    /// The user's name: from a token, or else from a certificate.
+    /// Returns the user name from the token or, if there is no token, from the certificate.
     pub(super) fn name(&self, auth: &Auth) -> Result<String, Status> {
         let invalid = || Status::unauthenticated("etcdserver: invalid auth token");
         if let Some(token) = &self.token {
@@ -119,12 +117,13 @@ impl Proof {
 }
 
 impl Api {
-    /// The API for a request that was allowed under these rights.
+    /// Returns the API for a request that was authorized at this auth revision.
     fn under(&self, rights: Option<Rights>) -> Api {
         Api { rights, ..self.clone() }
     }
 
-    /// A command for the log, with the revision of the rights under which it was allowed, if users are switched on.
+    /// Encodes a command for the log. If authentication is enabled, the command carries the auth revision at which it
+    /// was authorized.
     pub(crate) fn encode(&self, command: &Command) -> Bytes {
         let payload = command.encode();
         match self.rights {
@@ -133,13 +132,14 @@ impl Api {
         }
     }
 
-    /// Whether the result of a read may be sent.
+    /// Checks that the result of a read may still be sent to the client.
     pub(crate) fn may_tell(&self) -> Result<(), Status> {
         self.check_not_handed_back()?;
         self.check_logged_in()
     }
 
-    /// If users were switched on after the request arrived without a user, the client must repeat it and log in.
+    /// Fails if the request arrived without a user and authentication has been enabled since. The client must then
+    /// authenticate and retry.
     pub(crate) fn check_logged_in(&self) -> Result<(), Status> {
         if self.asks_who() && self.rights.is_none() {
             Err(of_kv(KvError::AuthMoved))
@@ -148,8 +148,8 @@ impl Api {
         }
     }
 
-    /// Whether a call that does not go through the log may continue, now that this node has applied everything chosen before it. If
-    /// not, it is checked again.
+    /// Checks that users and roles have not changed since the request was authorized. Calls that do not go through the
+    /// log use this after a read barrier. On failure, the guard authorizes the request again.
     pub(crate) fn is_still_allowed(&self) -> Result<(), Status> {
         let auth = self.inner.store.auth();
         if auth.enabled && self.rights != Some(Rights(auth.revision)) {
@@ -159,7 +159,8 @@ impl Api {
         }
     }
 
-    /// Waits until this node has applied everything chosen before the call. While users are switched off, the call needs no quorum.
+    /// Runs a read barrier and then [`Api::check_auth_unchanged`]. The barrier is skipped while authentication is
+    /// disabled, so that the call needs no quorum.
     pub(crate) async fn hear_of_users(&self, deadline: Duration) -> Result<(), Status> {
         if self.asks_who() {
             self.barrier(deadline).await?;
@@ -167,8 +168,8 @@ impl Api {
         self.is_still_allowed()
     }
 
-    /// For commands that the state machine accepts without rights, because nodes propose them too: if the request came without a
-    /// user, makes sure that users are switched off.
+    /// If the request has no user, confirms with a read barrier that authentication is disabled. This is needed for
+    /// commands that the state machine accepts without an auth revision, because nodes also propose them.
     pub(crate) async fn hear_that_users_are_off(&self, deadline: Duration) -> Result<(), Status> {
         if self.rights.is_some() {
             return Ok(());
@@ -177,7 +178,8 @@ impl Api {
         self.may_tell()
     }
 
-    /// Runs `call` as the node itself, to finish an allowed request whose client is gone.
+    /// Runs `call` with the node's own permissions, to clean up after an authorized request whose client has
+    /// disconnected.
     pub(crate) async fn as_of_now<T, F: Future<Output = Result<T, Status>>>(
         &self,
         call: impl Fn(Api) -> F,
@@ -195,7 +197,7 @@ impl Api {
 }
 
 impl Guard {
-    /// Runs `call` for a request, if `check` allows it to its user.
+    /// Runs `call` if `check` authorizes the request's user.
     pub(super) async fn pass<M: Clone, R, F: Future<Output = Result<Response<R>, Status>>>(
         &self,
         request: Request<M>,
@@ -205,8 +207,8 @@ impl Guard {
         self.pass_with(request, |_| Vec::new(), check, call).await
     }
 
-    /// [`pass`](Guard::pass) for requests that attach keys to `leases`, or end them. The end of a lease deletes its keys, so
-    /// the user must be allowed to write all of them.
+    /// Like [`authorize`](AuthGuard::authorize), for requests that attach keys to `leases` or revoke them. Revoking a
+    /// lease deletes its keys, so the user needs write permission on all of them.
     pub(super) async fn pass_with<M: Clone, R, F: Future<Output = Result<Response<R>, Status>>>(
         &self,
         request: Request<M>,
@@ -218,10 +220,10 @@ impl Guard {
         let leases = leases(&message);
         for _ in 0..TRIES {
             let request = Request::from_parts(metadata.clone(), extensions.clone(), message.clone());
-            let judged = self.weigh(&metadata, &extensions, &leases, |asker| check(asker, &message));
-            let rights = judged.await?;
+            let result = self.weigh(&metadata, &extensions, &leases, |asker| check(asker, &message));
+            let rights = result.await?;
             match call(self.api.under(rights), request).await {
-                // The write had no effect because users or roles have changed: check again.
+                // The write had no effect, because users or roles have changed. Authorize it again.
                 Err(status) if rights.is_some() && is(&status, KvError::AuthMoved) => {}
                 done => return done,
             }
@@ -229,7 +231,8 @@ impl Guard {
         Err(of_kv(KvError::AuthMoved))
     }
 
-    /// The rights under which a request is allowed; nothing while users are switched off.
+    /// Authorizes a request, including write access to the keys of `leases`. Returns the auth revision, or `None` while
+    /// authentication is disabled.
     pub(super) async fn weigh(
         &self,
         metadata: &MetadataMap,
@@ -239,22 +242,23 @@ impl Guard {
     ) -> Result<Option<Rights>, Status> {
         let deadline = deadline::of(metadata, self.api.inner.default_deadline);
         let mut is_root = false;
-        let judged = self.judge(metadata, extensions, |asker| {
+        let result = self.judge(metadata, extensions, |asker| {
             is_root = asker.is_root().is_ok();
             check(asker)
         });
-        let judged = match judged {
-            // User, password or right may be a moment old, and come from another node.
+        let result = match result {
+            // The user, password or permission may just have been changed through another node. Catch up and check
+            // again.
             Err(refused) if is_of_users(&refused) && self.api.status().healthy => {
                 if self.api.barrier(deadline).await.is_err() {
                     return Err(refused);
                 }
                 self.judge(metadata, extensions, &check)?
             }
-            judged => judged?,
+            result => result?,
         };
-        if leases.is_empty() || is_root || judged.is_none() {
-            return Ok(judged);
+        if leases.is_empty() || is_root || result.is_none() {
+            return Ok(result);
         }
         self.api.barrier(deadline).await?;
         let mut keys = Vec::new();
@@ -267,7 +271,8 @@ impl Guard {
         })
     }
 
-    /// [`pass`](Guard::pass) for reads: the state that they have seen may be newer than the rights that were checked.
+    /// Like [`authorize`](AuthGuard::authorize), for reads. Checks again afterwards, because the read may have seen a
+    /// newer state than the first check.
     pub(super) async fn show<M: Clone, R, F: Future<Output = Result<Response<R>, Status>>>(
         &self,
         request: Request<M>,
@@ -276,12 +281,13 @@ impl Guard {
     ) -> Result<Response<R>, Status> {
         let (metadata, extensions, message) = request.into_parts();
         let again = Request::from_parts(metadata.clone(), extensions.clone(), message.clone());
-        let shown = self.pass(again, &check, call).await?;
+        let response = self.pass(again, &check, call).await?;
         self.judge(&metadata, &extensions, |asker| check(asker, &message))?;
-        Ok(shown)
+        Ok(response)
     }
 
-    /// The rights under which a request is allowed; nothing while users are switched off.
+    /// Authorizes a request against the local state only. Returns the auth revision, or `None` while authentication is
+    /// disabled.
     pub(super) fn judge(
         &self,
         metadata: &MetadataMap,

@@ -1,9 +1,9 @@
-//! Rights on leases, which are the rights to their keys, as in etcd.
+//! Permissions on leases. As in etcd, they derive from the permissions on the lease's keys.
 //!
-//! | call | needs for every key of the lease |
+//! | call | permission needed on every key of the lease |
 //! |---|---|
-//! | keep-alive, revocation, a put that attaches a key | the right to write |
-//! | time to live with keys, the list of all leases | the right to read |
+//! | keep-alive, revoke, a put that attaches a key | write |
+//! | time to live with keys, listing all leases | read |
 
 use bytes::Bytes;
 use storage::machine::auth::Access;
@@ -15,24 +15,25 @@ use crate::error::of_unread;
 use crate::reads::reading::aside;
 
 impl Api {
-    /// The keys that are attached to a lease.
+    /// Returns the keys that are attached to a lease.
     pub(crate) async fn keys_of_lease(&self, lease: i64) -> Result<Vec<Bytes>, Status> {
         let store = self.inner.store.clone();
         let keys = aside(move || store.lease_keys(lease)).await?;
         keys.map_err(|unread| of_unread(unread, &self.status()))
     }
 
-    /// Whether `user` may keep a lease alive. Only a refusal waits for the cluster, so a keep-alive takes one round trip.
+    /// Checks that `user` may keep a lease alive. Only a denial needs a read barrier, so a permitted keep-alive takes
+    /// one round trip.
     pub(crate) async fn may_keep_alive(&self, user: &str, lease: i64) -> Result<(), Status> {
         if self.has_keys_of(user, Access::Write, vec![lease]).await? {
             return Ok(());
         }
-        // The right may be a moment old, or the key gone, and this node has not heard of it.
+        // The permission may just have been granted, or the key deleted, and this node may not have applied that yet.
         self.barrier(self.inner.default_deadline).await?;
         allow(self.has_keys_of(user, Access::Write, vec![lease]).await?)
     }
 
-    /// Whether `user` has this access to all keys of these leases.
+    /// Returns whether `user` has `access` to all keys of `leases`.
     pub(super) async fn has_keys_of(&self, user: &str, access: Access, leases: Vec<i64>) -> Result<bool, Status> {
         let (store, user) = (self.inner.store.clone(), user.to_owned());
         let permitted = aside(move || {

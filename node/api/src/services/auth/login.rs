@@ -1,4 +1,4 @@
-//! A login: a name and a password for a token.
+//! Handles `Authenticate`: exchanges a user name and password for a token.
 
 use std::time::Duration;
 
@@ -10,18 +10,19 @@ use super::super::holding::Held;
 use super::super::open_stream::needs_leader;
 use super::{Answer, guard, token};
 use crate::Api;
-use crate::listen::Reached;
+use crate::context::Reached;
 
-/// Bytes of name and password up to which a login may wait outside the queue.
+/// The maximum size of name plus password for which a login may wait outside the queue.
 const SHORT: usize = 1024;
 
-/// How often it asks for a place, and the pause after each time: a minute in all.
+/// How often a login tries to enter the full queue, and the delay between attempts: one minute in total.
 const TRIES: usize = 240;
 const PAUSE: Duration = Duration::from_millis(250);
 
 impl Api {
-    /// etcd's clients log in before they continue a watch. They end the watch if that fails with one of etcd's texts, and try again after
-    /// any other UNAVAILABLE. So a passing failure gets a text of our own, unless the client has asked to end without a leader.
+    /// Handles a login. etcd clients log in before they resume a watch. They abort the watch if the login fails with
+    /// one of etcd's error texts, but retry after any other UNAVAILABLE. A transient failure therefore gets a different
+    /// text, unless there is no leader and the client requires one.
     pub(super) async fn log_in(&self, request: Request<AuthenticateRequest>) -> Answer<AuthenticateResponse> {
         let needs_leader = needs_leader(request.metadata());
         self.check_in_turn(request).await.map_err(|refused| {
@@ -30,14 +31,18 @@ impl Api {
             }
             let is_final = needs_leader && refused.message() == "etcdserver: no leader";
             if refused.code() == Code::Unavailable && !is_final {
-                Status::unavailable(format!("synod: no login now, try again: {}", refused.message()))
+                Status::unavailable(format!(
+                    "synod: login is temporarily unavailable, try again: {}",
+                    refused.message()
+                ))
             } else {
                 refused
             }
         })
     }
 
-    /// Logins that have waited for a leader go on all at once, and may be more than the queue has places. They wait for one.
+    /// Checks the password, and retries a delayed login if the queue is full. Logins that waited for a leader all
+    /// resume at once and can overflow the queue.
     async fn check_in_turn(&self, request: Request<AuthenticateRequest>) -> Answer<AuthenticateResponse> {
         let (metadata, extensions, login) = request.into_parts();
         if extensions.get::<Held>().is_some() && login.name.len() + login.password.len() <= SHORT {
@@ -57,7 +62,7 @@ impl Api {
         let reached = request.extensions().get::<Reached>();
         let address = reached.map(|reached| reached.from.ip());
         let (deadline, AuthenticateRequest { name, password }) = self.admit(request)?;
-        // A login gets its place in the queue first, because names and passwords may be as long as messages.
+        // Enter the queue before waiting, to bound memory: names and passwords can be as large as any message.
         let mut place = self.inner.passwords.enter(address, &name)?;
         place.hold(self.barrier(deadline)).await?;
         let auth = self.inner.store.auth();

@@ -1,12 +1,12 @@
 //! `etcdserverpb.Auth`: users, roles and logins.
 //!
 //! ```text
-//! dispatch ─▶ guard (may they?) ─▶ kv │ lease │ cluster │ maintenance │ …     while users are switched on
-//!        └──────────────────────▶ kv │ lease │ …                             otherwise
+//! dispatch ─▶ guard (permission check) ─▶ kv │ lease │ cluster │ maintenance │ …     while authentication is enabled
+//!        └──────────────────────────────▶ kv │ lease │ …                             otherwise
 //! ```
 //!
-//! `services` lists the rights that each call needs; `guard` handles rights that change during a request. A `token` is valid at every
-//! node. `password` computes the hashes of passwords on separate threads.
+//! `services` lists the permissions that each call needs, and `guard` handles permissions that change during a request.
+//! A `token` is valid on every node. `password` hashes passwords on separate threads.
 
 mod guard;
 mod leases;
@@ -25,7 +25,6 @@ use storage::machine::KvError;
 use storage::machine::auth::{Access, Auth as Users, AuthChange, Keys};
 use tonic::{Request, Response, Status};
 
-pub use guard::CertificateName;
 use guard::{Asker, Proof};
 pub(crate) use guard::{Guard, Rights};
 pub(crate) use password::Passwords;
@@ -40,19 +39,20 @@ use crate::error::of_kv;
 
 type Answer<R> = Result<Response<R>, Status>;
 
-/// Maximum number of ranges remembered for a stream of watches.
+/// The maximum number of ranges that are remembered for a watch stream.
 const LISTED: usize = 1024;
 
-/// The client of a stream of watches, and the ranges that it was allowed.
+/// The authorization state of a watch stream: its credentials and the ranges that it was allowed to watch.
 pub(crate) struct Viewer {
     shown: Proof,
-    /// The user; nothing while users are switched off.
+    /// The user name; `None` while authentication is disabled.
     name: Option<String>,
-    /// Whether users were switched on at the last check, and the revision of the users then.
+    /// Whether authentication was enabled at the last check, and the auth revision at that time.
     judged: Option<(bool, u64)>,
-    /// The watched ranges to which it had a right.
+    /// The watched ranges that were authorized individually.
     ranges: Vec<(Bytes, Bytes)>,
-    /// Whether it watches other ranges, too: as root, because users were switched off, or because there are too many to remember.
+    /// Whether the stream also watches ranges that are not in `ranges`: as root, while authentication was disabled, or
+    /// because there were too many to remember.
     unlisted: bool,
 }
 
@@ -69,7 +69,7 @@ impl Viewer {
 }
 
 impl Api {
-    /// Whether the client may see the keys of a range.
+    /// Checks that the client may watch a range.
     pub(crate) fn may_watch(&self, viewer: &mut Viewer, key: &Bytes, range_end: &Bytes) -> Result<(), Status> {
         let auth = self.inner.store.auth();
         if !auth.enabled {
@@ -91,8 +91,8 @@ impl Api {
         Ok(())
     }
 
-    /// Whether the client may still see all watched keys: users may have changed. If not, the stream ends with an error after which
-    /// clients open another one, where each watch is checked again.
+    /// Checks that the client may still read all watched keys after a change of users or roles. If not, the stream
+    /// fails with an error after which clients open a new stream, where each watch is authorized again.
     pub(crate) fn may_watch_on(&self, viewer: &mut Viewer) -> Result<(), Status> {
         let auth = self.inner.store.auth();
         let now = (auth.enabled, auth.revision);
@@ -102,24 +102,24 @@ impl Api {
         }
         let sees = |name: &String| {
             let permitted = |(key, end): &(Bytes, Bytes)| auth.permits(name, Access::Read, key, end);
-            let is_he = viewer.shown.name(&auth).is_ok_and(|still| still == *name);
-            is_he && (auth.is_root(name) || !viewer.unlisted && viewer.ranges.iter().all(permitted))
+            let is_same_user = viewer.shown.name(&auth).is_ok_and(|still| still == *name);
+            is_same_user && (auth.is_root(name) || !viewer.unlisted && viewer.ranges.iter().all(permitted))
         };
         if viewer.name.as_ref().map_or(!viewer.unlisted, sees) {
             Ok(())
         } else {
             Err(Status::unavailable(
-                "synod: the rights of users have changed: watch again",
+                "synod: permissions have changed: restart the watch",
             ))
         }
     }
 
-    /// Whether clients must log in.
+    /// Returns whether authentication is enabled.
     pub(crate) fn asks_who(&self) -> bool {
         self.inner.store.auth().enabled
     }
 
-    /// This API behind a guard.
+    /// Wraps this API with permission checks.
     pub(crate) fn guarded(&self) -> Guard {
         Guard { api: self.clone() }
     }
@@ -133,7 +133,8 @@ impl Api {
 }
 
 impl Guard {
-    /// Changes users or roles, as `change` reads the request, if root sent it.
+    /// Handles a request that changes users or roles, which only root may do. `change` converts the request to the
+    /// change.
     async fn change<M: Clone, R, F: Future<Output = Result<AuthChange, Status>>>(
         &self,
         request: Request<M>,
@@ -145,13 +146,14 @@ impl Guard {
         self.pass(request, root, |api, request| async move {
             let (deadline, message) = api.admit(request)?;
             let change = change(api.clone(), message).await?;
-            // The alarm of a hand-back does not stop changes of users.
+            // The alarm that blocks writes after a migration rollback does not block auth changes, so check for a
+            // rollback here.
             if api.may_be_handed_back() {
                 api.barrier(deadline).await?;
                 api.check_not_handed_back()?;
             }
             let header = api.change_users(change, deadline).await?;
-            // The backup may lack a change that has raced with the hand-back, so its outcome is unknown.
+            // If the change raced with a rollback, the backup may not contain it, so its outcome is unknown.
             let unknown = |_| Status::unavailable("etcdserver: server stopped");
             api.check_not_handed_back().map_err(unknown)?;
             Ok(Response::new(response(Some(header))))
@@ -159,7 +161,7 @@ impl Guard {
         .await
     }
 
-    /// Answers from the newest users and roles, if `check` allows it.
+    /// Builds a response from the latest users and roles, if `check` authorizes the request.
     async fn tell<M: Clone, R>(
         &self,
         request: Request<M>,
@@ -178,7 +180,7 @@ impl Guard {
     }
 }
 
-/// Answers for root only.
+/// Allows only users with the root role.
 fn root<M>(asker: &Asker<'_>, _: &M) -> Result<(), Status> {
     asker.is_root()
 }

@@ -1,5 +1,5 @@
-//! Passwords. Their hashes are slow by design, so they are computed on other threads, few at a time, and the number of [waiting
-//! clients](super::queue) is limited.
+//! Password hashing. Hashes are slow by design, so only a few are computed at a time, on blocking threads, and the
+//! [queue](super::queue) of waiting clients is bounded.
 
 use std::hash::{BuildHasher, RandomState};
 use std::net::IpAddr;
@@ -12,16 +12,16 @@ use tonic::Status;
 use super::queue::{Client, Queue};
 use crate::reads::reading::aside;
 
-/// etcd's cost.
+/// The bcrypt cost that etcd uses.
 const COST: u32 = 10;
 
-/// Bytes of a password that its hash depends on.
+/// bcrypt uses only this many bytes of a password.
 const LONGEST: usize = 72;
 
-/// A hash that matches no password, for users that do not exist, so that their logins take as long as others.
+/// A hash that matches no password. It is used for unknown users, so that their logins take as long as any other.
 const NO_PASSWORD: &str = "$2b$10$abcdefghijklmnopqrstuuW7Z3sS8Qy4m5q0YcJ0m0J0m0J0m0J0m";
 
-/// Computes hashes.
+/// Hashes and verifies passwords with limited concurrency.
 #[derive(Clone)]
 pub(crate) struct Passwords {
     logins: Arc<Mutex<Logins>>,
@@ -30,13 +30,13 @@ pub(crate) struct Passwords {
 
 struct Logins {
     queue: Queue<oneshot::Sender<Turn>>,
-    /// How many more hashes may be computed at the same time.
+    /// The number of additional hashes that may be computed right now.
     free: usize,
 }
 
 impl Default for Passwords {
     fn default() -> Passwords {
-        // Half of the processors remain for clients that are logged in.
+        // Leave half of the CPUs to authenticated clients.
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         Passwords::at_once((cores / 2).max(1))
     }
@@ -51,7 +51,8 @@ impl Passwords {
         }
     }
 
-    /// The hash of a new password; a client may also send the hash itself, in base64.
+    /// Returns the hash to store for a new password. The client may instead send the hash itself in `hashed`, in
+    /// base64.
     pub(super) async fn take(&self, password: String, hashed: &str) -> Result<String, Status> {
         if hashed.is_empty() {
             return self.hash(password).await;
@@ -66,27 +67,27 @@ impl Passwords {
 
     async fn hash(&self, password: String) -> Result<String, Status> {
         if password.len() > LONGEST {
-            // Further bytes would be ignored. etcd has no error code for this either.
+            // bcrypt would ignore the remaining bytes. etcd also reports this with the code UNKNOWN.
             return Err(Status::unknown("bcrypt: password length exceeds 72 bytes"));
         }
         let place = self.enter(None, "")?;
-        let hashed = place.turn(move || bcrypt::hash(password, COST)).await?;
+        let hashed = place.run_with_permit(move || bcrypt::hash(password, COST)).await?;
         hashed.map_err(|error| Status::invalid_argument(format!("synod: the password cannot be hashed: {error}")))
     }
 
-    /// A place for a login under a name.
+    /// Adds a login for the user `name` to the queue.
     pub(super) fn enter(&self, address: Option<IpAddr>, name: &str) -> Result<WaitingLogin, Status> {
         let client = Client::new(address, self.hasher.hash_one(name));
-        let (call, turn) = oneshot::channel();
+        let (call, permit) = oneshot::channel();
         let number = self.lock().queue.enter(client, call).ok_or_else(full)?;
         Ok(WaitingLogin {
             passwords: self.clone(),
             number,
-            turn,
+            permit,
         })
     }
 
-    /// Calls the logins whose turn it is.
+    /// Gives the free permits to the next logins in the queue.
     fn call(&self) {
         loop {
             let mut logins = self.lock();
@@ -94,7 +95,7 @@ impl Passwords {
             let Some(next) = next else { return };
             logins.free -= 1;
             drop(logins);
-            // If the login is gone, the end of its turn calls the next one.
+            // If the login was cancelled, the permit is dropped and passes to the next login.
             let _ = next.send(Turn(self.clone()));
         }
     }
@@ -109,30 +110,30 @@ fn full() -> Status {
     Status::resource_exhausted("etcdserver: too many requests")
 }
 
-/// The place of a login that waits.
+/// A login's entry in the queue.
 pub(super) struct WaitingLogin {
     passwords: Passwords,
     number: u64,
-    /// Closed if another login got the place.
-    turn: oneshot::Receiver<Turn>,
+    /// Closed if another login evicts this one.
+    permit: oneshot::Receiver<Turn>,
 }
 
 /// The permit to compute a hash. Dropping it lets the next login compute.
 struct Turn(Passwords);
 
 impl WaitingLogin {
-    /// The result of `work`, unless the place is lost before.
+    /// Runs `work`, and fails early if this login is evicted from the queue.
     pub(super) async fn hold<T>(&mut self, work: impl Future<Output = Result<T, Status>>) -> Result<T, Status> {
         tokio::select! {
             biased;
             done = work => done,
-            _ = &mut self.turn => Err(full()),
+            _ = &mut self.permit => Err(full()),
         }
     }
 
-    /// Whether the password matches the hash; never, if there is no hash.
+    /// Returns whether the password matches the hash. Returns false if there is no hash.
     pub(super) async fn matches(self, password: String, hash: Option<String>) -> Result<bool, Status> {
-        self.turn(move || {
+        self.run_with_permit(move || {
             let known = hash.is_some();
             let hash = hash.as_deref().unwrap_or(NO_PASSWORD);
             bcrypt::verify(password, hash).unwrap_or(false) && known
@@ -140,13 +141,16 @@ impl WaitingLogin {
         .await
     }
 
-    async fn turn<T: Send + 'static>(mut self, work: impl FnOnce() -> T + Send + 'static) -> Result<T, Status> {
+    async fn run_with_permit<T: Send + 'static>(
+        mut self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, Status> {
         self.passwords.lock().queue.ready(self.number);
         self.passwords.call();
-        let turn = (&mut self.turn).await.map_err(|_displaced| full())?;
+        let permit = (&mut self.permit).await.map_err(|_displaced| full())?;
         aside(move || {
-            // It ends with the work, even if the client has gone.
-            let _turn = turn;
+            // Hold the permit until the hash is complete, even if the client has disconnected.
+            let _permit = permit;
             work()
         })
         .await
@@ -177,38 +181,46 @@ mod tests {
     const HERE: Option<IpAddr> = Some(IpAddr::V4(std::net::Ipv4Addr::LOCALHOST));
 
     #[tokio::test]
-    async fn a_crowd_under_many_names_neither_keeps_others_out_nor_lets_them_wait() {
+    async fn a_flood_with_many_names_neither_blocks_nor_delays_other_addresses() {
         let passwords = Passwords::at_once(0);
         let mut order = Vec::new();
         for name in 0..PLACES {
-            let eve = passwords.enter(None, &format!("eve{name}")).expect("there is room");
-            order.push(Box::pin(eve.turn(|| "eve")));
+            let eve = passwords
+                .enter(None, &format!("eve{name}"))
+                .expect("the queue is not full");
+            order.push(Box::pin(eve.run_with_permit(|| "eve")));
         }
         let refused = passwords.enter(None, "eve").err().expect("one too many");
         assert_eq!(refused.message(), "etcdserver: too many requests");
         for eve in &mut order {
             assert!(poll_fn(|cx| Poll::Ready(eve.as_mut().poll(cx).is_pending())).await);
         }
-        let ann = passwords.enter(HERE, "ann").expect("she has the place of one of them");
+        let ann = passwords.enter(HERE, "ann").expect("ann evicts one of eve's logins");
         let displaced = order.pop().expect("the last of them").await;
-        assert_eq!(displaced.expect_err("his place is gone").message(), refused.message());
-        let mut ann = Box::pin(ann.turn(|| "ann"));
+        assert_eq!(
+            displaced.expect_err("the login was evicted").message(),
+            refused.message()
+        );
+        let mut ann = Box::pin(ann.run_with_permit(|| "ann"));
         assert!(poll_fn(|cx| Poll::Ready(ann.as_mut().poll(cx).is_pending())).await);
         drop(Turn(passwords.clone()));
         assert_eq!(order.remove(0).await.expect("the first of all"), "eve");
         assert_eq!(ann.await.expect("the second"), "ann");
         drop(order);
-        assert_eq!(passwords.lock().free, 1, "a client that is gone takes no turn along");
+        assert_eq!(passwords.lock().free, 1, "a cancelled login leaks no permit");
     }
 
     #[tokio::test]
-    async fn a_login_that_loses_its_place_ends_at_once() {
+    async fn an_evicted_login_fails_immediately() {
         let passwords = Passwords::default();
         let mut places: Vec<_> = (0..PLACES).map_while(|_| passwords.enter(None, "eve").ok()).collect();
         let _ann = passwords.enter(HERE, "ann").expect("there is a place for her");
         let mut last = places.pop().expect("they were many");
         let lost = last.hold(pending::<Result<(), Status>>()).await;
-        assert_eq!(lost.expect_err("it is hers").code(), tonic::Code::ResourceExhausted);
+        assert_eq!(
+            lost.expect_err("the login was evicted").code(),
+            tonic::Code::ResourceExhausted
+        );
         let mut first = places.remove(0);
         assert_eq!(first.hold(async { Ok(7) }).await.ok(), Some(7));
     }
@@ -218,9 +230,9 @@ mod tests {
         let passwords = Passwords::default();
         let hash = passwords.hash("geheim".to_owned()).await.expect("a hash");
         let matches = async |password: &str, hash: Option<&String>| {
-            let place = passwords.enter(None, "ann").expect("there is room");
-            let verdict = place.matches(password.to_owned(), hash.cloned()).await;
-            verdict.expect("a verdict")
+            let place = passwords.enter(None, "ann").expect("the queue is not full");
+            let result = place.matches(password.to_owned(), hash.cloned()).await;
+            result.expect("a result")
         };
         assert!(matches("geheim", Some(&hash)).await);
         assert!(!matches("Geheim", Some(&hash)).await);
@@ -229,7 +241,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_password_of_which_a_part_would_not_count_is_refused() {
+    async fn a_password_that_bcrypt_would_truncate_is_rejected() {
         let passwords = Passwords::default();
         let longest = "é".repeat(LONGEST / 2);
         let hash = passwords.hash(longest.clone()).await.expect("it fits");

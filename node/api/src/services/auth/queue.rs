@@ -1,28 +1,29 @@
-//! The queue of logins, fair to each address, and there to each name.
+//! The login queue, which is fair among addresses and, within an address, among user names.
 //!
-//! No client in it has proved its name yet. So addresses are served in turn, and the names of an address in turn. When the queue is full,
-//! a new login takes a place from the address with the most places, or from the name with the most places at its own address, unless it
-//! would then have more places than the other. So a flood of logins blocks only clients with the same address and name.
+//! No client in the queue is authenticated yet. Addresses are therefore served round-robin, and so are the names of
+//! each address. When the queue is full, a new login evicts an entry of the address with the most entries, or else of
+//! the name with the most entries at its own address. It does not evict if it would then have more entries than the
+//! other. A flood of logins thus blocks only clients with the same address and name.
 
 use std::collections::HashMap;
 use std::hash::Hash;
 use std::net::{IpAddr, Ipv6Addr};
 
-/// Maximum number of places.
+/// The capacity of the queue.
 pub(super) const PLACES: usize = 64;
 
-/// The owner of a place, as far as it is known.
+/// Identifies the client of a login, as far as possible before authentication.
 #[derive(Copy, Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) struct Client {
-    /// `None` for requests through the node itself.
+    /// `None` for requests that come from the node itself.
     address: Option<IpAddr>,
-    /// A hash, because names may be long.
+    /// A hash of the user name, because names can be long.
     name: u64,
 }
 
 impl Client {
     pub(super) fn new(address: Option<IpAddr>, name: u64) -> Client {
-        // The network of an IPv6 address, because a client can use all addresses of its network.
+        // IPv6 addresses are grouped by their /64 network, because one client can use all addresses in it.
         let network = |address: IpAddr| match address.to_canonical() {
             IpAddr::V6(address) => IpAddr::V6(Ipv6Addr::from(u128::from(address) & !u128::from(u64::MAX))),
             address => address,
@@ -34,20 +35,20 @@ impl Client {
     }
 }
 
-/// The waiting logins, each with the channel that calls it.
+/// The waiting logins, each with the value that wakes it.
 pub(super) struct Queue<T> {
     /// In the order of arrival.
     waiting: Vec<Login<T>>,
     addresses: Shares<Option<IpAddr>>,
     names: Shares<Client>,
-    /// Counts arrivals and calls.
+    /// A logical clock that advances whenever a login is added or served.
     clock: u64,
 }
 
 struct Login<T> {
     number: u64,
     client: Client,
-    /// Whether it is ready to be called.
+    /// Whether the login is ready to be served.
     ready: bool,
     call: T,
 }
@@ -64,7 +65,8 @@ impl<T> Default for Queue<T> {
 }
 
 impl<T> Queue<T> {
-    /// Takes a free place, or that of another login, which is then refused. Returns its number, or nothing if there is no place for this client.
+    /// Adds a login, evicting another one if the queue is full. Returns the login's number, or `None` if no entry can
+    /// be evicted.
     pub(super) fn enter(&mut self, client: Client, call: T) -> Option<u64> {
         if self.waiting.len() >= PLACES {
             let victim = self.victim(client)?;
@@ -82,7 +84,7 @@ impl<T> Queue<T> {
         Some(self.clock)
     }
 
-    /// The newest place of a client with many more places than this one.
+    /// Returns the newest entry of a client that has at least two more entries than `newcomer`.
     fn victim(&self, newcomer: Client) -> Option<u64> {
         let places = |waiting: &Login<T>| {
             (
@@ -102,14 +104,14 @@ impl<T> Queue<T> {
         most.or_else(neighbours).map(|waiting| waiting.number)
     }
 
-    /// From now on this login can be called.
+    /// Marks a login as ready to be served.
     pub(super) fn ready(&mut self, number: u64) {
         if let Some(waiting) = self.waiting.iter_mut().find(|waiting| waiting.number == number) {
             waiting.ready = true;
         }
     }
 
-    /// The login whose turn it is: its place is free again.
+    /// Removes and returns the next login in round-robin order.
     pub(super) fn next(&mut self) -> Option<T> {
         let ready = self.waiting.iter().filter(|waiting| waiting.ready);
         let next = ready.min_by_key(|waiting| {
@@ -124,7 +126,7 @@ impl<T> Queue<T> {
         self.leave(number)
     }
 
-    /// Releases a place, if it is still held.
+    /// Removes a login, if it is still in the queue.
     pub(super) fn leave(&mut self, number: u64) -> Option<T> {
         let at = self.waiting.iter().position(|waiting| waiting.number == number)?;
         let Login { client, call, .. } = self.waiting.remove(at);
@@ -134,7 +136,7 @@ impl<T> Queue<T> {
     }
 }
 
-/// The number of places of each owner, and the time when it was served last, or arrived.
+/// For each address or name: its number of entries, and the time at which it was last served or first arrived.
 struct Shares<K>(HashMap<K, (usize, u64)>);
 
 impl<K> Default for Shares<K> {
@@ -180,14 +182,14 @@ mod tests {
         Client::new(Some(address.parse().expect("an address")), name)
     }
 
-    /// A client that logs in continuously, under this number of names.
+    /// Simulates a client that keeps logging in with `names` different user names.
     fn flood(queue: &mut Queue<String>, address: &str, names: u64) {
         for name in (0..names).cycle().take(4 * PLACES) {
             queue.enter(client(address, name), address.to_owned());
         }
     }
 
-    /// The order in which logins are called.
+    /// Returns the first `most` logins in the order in which they are served.
     fn called(queue: &mut Queue<String>, most: usize) -> Vec<String> {
         for number in 0..=queue.clock {
             queue.ready(number);
@@ -196,11 +198,11 @@ mod tests {
     }
 
     #[test]
-    fn no_number_of_names_keeps_another_address_out() {
+    fn a_flood_with_many_names_does_not_block_another_address() {
         for names in [1, 6, 1000] {
             let mut queue = Queue::default();
             flood(&mut queue, "10.0.0.1", names);
-            assert_eq!(queue.waiting.len(), PLACES, "alone one may have all places");
+            assert_eq!(queue.waiting.len(), PLACES, "a single client may fill the queue");
             for _ in 0..3 {
                 let ann = queue.enter(client("10.0.0.2", 7), "ann".to_owned());
                 assert!(ann.is_some(), "{names} names");
@@ -216,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn behind_one_address_no_name_keeps_others_out() {
+    fn a_flood_does_not_block_other_names_at_the_same_address() {
         let mut queue = Queue::default();
         flood(&mut queue, "10.0.0.1", 6);
         let ann = queue.enter(client("10.0.0.1", 7), "ann".to_owned());
@@ -226,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn those_with_equal_shares_keep_their_places() {
+    fn clients_with_equal_shares_are_not_evicted() {
         let mut queue = Queue::default();
         for place in 0..PLACES {
             let address = format!("10.0.1.{place}");
@@ -237,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn a_network_of_version_6_is_one_address() {
+    fn an_ipv6_network_counts_as_one_address() {
         assert_eq!(client("2001:db8::1", 0), client("2001:db8::ffff:2", 0));
         assert_ne!(client("2001:db8::1", 0), client("2001:db8:0:1::1", 0));
         assert_eq!(client("::ffff:10.0.0.1", 0), client("10.0.0.1", 0));

@@ -1,7 +1,7 @@
-//! A new secret for a cluster that came from a backup.
+//! Creates a new token signing secret for a cluster that was restored from a backup.
 //!
-//! A reader of the backup must not be able to sign tokens, so the backup has no signing secret (`storage`: `seal`). The first login makes a
-//! new one; it goes through the log, so all nodes have the same.
+//! Reading a backup must not allow anybody to sign tokens, so a backup contains no signing secret (see `seal` in
+//! `storage`). The first login creates a new secret and replicates it through the log.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,16 +13,16 @@ use tonic::Status;
 
 use crate::Api;
 
-/// A random secret.
+/// Generates a random secret.
 pub(super) fn draw() -> Result<Bytes, Status> {
     let mut secret = [0; 32];
     let filled = SystemRandom::new().fill(&mut secret);
-    filled.map_err(|_| Status::internal("synod: the system has no random numbers"))?;
+    filled.map_err(|_| Status::internal("synod: the OS random number generator failed"))?;
     Ok(Bytes::copy_from_slice(&secret))
 }
 
 impl Api {
-    /// Users and roles, with a secret that signs tokens.
+    /// Returns the users and roles, after creating a signing secret if there is none.
     pub(super) async fn signing(&self, deadline: Duration) -> Result<Arc<Auth>, Status> {
         let auth = self.inner.store.auth();
         if !auth.enabled || auth.signing_key().is_some() {

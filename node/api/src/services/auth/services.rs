@@ -1,4 +1,4 @@
-//! The requirements of each call of the API: rights to keys, the role root, or any user. As in etcd.
+//! The permissions that each API call requires, as in etcd: access to keys, the root role, or any user.
 
 use bytes::Bytes;
 use proto::etcdserverpb::cluster_server::Cluster;
@@ -20,12 +20,12 @@ use super::Answer;
 use super::guard::{Asker, Guard, allow};
 use crate::Api;
 
-/// Any user will do.
+/// Allows any existing user.
 fn anybody<M>(asker: &Asker<'_>, _: &M) -> Result<(), Status> {
     asker.exists()
 }
 
-/// As in etcd, a verified certificate is enough, even if no user has its name.
+/// Allows any authenticated client. As in etcd, a verified certificate is enough, even if no user has its name.
 fn authenticated<M>(_: &Asker<'_>, _: &M) -> Result<(), Status> {
     Ok(())
 }
@@ -54,7 +54,8 @@ fn delete(asker: &Asker<'_>, delete: &DeleteRangeRequest) -> Result<(), Status> 
     Ok(())
 }
 
-/// Both branches, because it is unknown which one will run. The decoder of messages limits the nesting of transactions.
+/// Checks both branches, because it is not known yet which one will run. The protobuf decoder limits the recursion
+/// depth.
 fn txn(asker: &Asker<'_>, txn: &TxnRequest) -> Result<(), Status> {
     for Compare { key, range_end, .. } in &txn.compare {
         asker.may(Read, key, range_end)?;
@@ -71,12 +72,12 @@ fn txn(asker: &Asker<'_>, txn: &TxnRequest) -> Result<(), Status> {
     Ok(())
 }
 
-/// The lease that a request names; 0 is none.
+/// Returns the lease as a list, which is empty for the id 0.
 fn named(lease: i64) -> Vec<i64> {
     (lease != 0).then_some(lease).into_iter().collect()
 }
 
-/// All leases to which a transaction attaches keys.
+/// Returns all leases to which a transaction attaches keys.
 fn leases(txn: &TxnRequest) -> Vec<i64> {
     let mut found = Vec::new();
     for op in txn.success.iter().chain(&txn.failure) {
@@ -91,7 +92,7 @@ fn leases(txn: &TxnRequest) -> Vec<i64> {
     found
 }
 
-/// Whether a transaction is a read, and so does not go through the log.
+/// Returns whether a transaction is read-only, and so does not go through the log.
 fn only_reads(txn: &TxnRequest) -> bool {
     txn.success.iter().chain(&txn.failure).all(|op| match &op.request {
         Some(request_op::Request::RequestRange(_)) | None => true,
@@ -183,31 +184,31 @@ impl Lease for Guard {
 
     async fn lease_time_to_live(&self, request: Request<LeaseTimeToLiveRequest>) -> Answer<LeaseTimeToLiveResponse> {
         let (metadata, extensions) = (request.metadata().clone(), request.extensions().clone());
-        let shown = self.show(request, anybody, |api, request| async move {
+        let response = self.show(request, anybody, |api, request| async move {
             api.lease_time_to_live(request).await
         });
-        let shown = shown.await?;
-        // The keys in the answer count, not those that the lease had before.
-        let keys = &shown.get_ref().keys;
+        let response = response.await?;
+        // Check the keys in the response, not those that the lease had before.
+        let keys = &response.get_ref().keys;
         if !keys.is_empty() {
             let theirs = |asker: &Asker<'_>| keys.iter().try_for_each(|key| asker.may(Read, key, b""));
             self.judge(&metadata, &extensions, theirs)?;
         }
-        Ok(shown)
+        Ok(response)
     }
 
     async fn lease_leases(&self, request: Request<LeaseLeasesRequest>) -> Answer<LeaseLeasesResponse> {
         let mut standing = self.api.standing_of_user(&request);
-        let shown = self.show(request, anybody, |api, request| async move {
+        let response = self.show(request, anybody, |api, request| async move {
             api.lease_leases(request).await
         });
-        let shown = shown.await?;
+        let response = response.await?;
         standing.holds()?;
         if let Some(user) = standing.limited_user() {
-            let leases = shown.get_ref().leases.iter().map(|lease| lease.id);
+            let leases = response.get_ref().leases.iter().map(|lease| lease.id);
             allow(self.api.has_keys_of(&user, Read, leases.collect()).await?)?;
         }
-        Ok(shown)
+        Ok(response)
     }
 }
 
@@ -215,7 +216,7 @@ impl Lease for Guard {
 impl Watch for Guard {
     type WatchStream = <Api as Watch>::WatchStream;
 
-    /// User and rights are checked for each watch.
+    /// The user and the permissions are checked for each watch on the stream.
     async fn watch(&self, request: Request<Streaming<WatchRequest>>) -> Answer<Self::WatchStream> {
         self.api.watch(request).await
     }
@@ -320,13 +321,13 @@ impl Maintenance for Guard {
     }
 }
 
-/// Reading all keys under a name, to see who holds it.
+/// Checks read access to all keys of a lock or election, which is needed to see its holder.
 pub(super) fn holder(asker: &Asker<'_>, name: &Bytes) -> Result<(), Status> {
     let prefix = prefix(name);
     asker.may(Read, &prefix, &behind(&prefix))
 }
 
-/// Reading and writing all keys under a name, as a client in its queue needs.
+/// Checks read and write access to all keys of a lock or election, which is needed to join its queue.
 fn queue(asker: &Asker<'_>, name: &Bytes) -> Result<(), Status> {
     let prefix = prefix(name);
     holder(asker, name)?;
@@ -351,7 +352,7 @@ impl Lock for Guard {
     }
 }
 
-/// A call for an elected leader needs the right to write its key.
+/// Checks write access to the key of an election's leader.
 fn office(asker: &Asker<'_>, leader: Option<&LeaderKey>) -> Result<(), Status> {
     leader.map_or(Ok(()), |leader| asker.may(Write, &leader.key, b""))
 }

@@ -1,7 +1,8 @@
-//! Rights of clients with open streams, which may change while the stream is open.
+//! Authorization of open streams, whose permissions may change while they are open.
 //!
-//! They are checked again when users or roles have changed: before a message of the client is processed, and before the client gets another one.
-//! A token that was valid when the stream was opened stays valid for the stream, unless its user is deleted or the password changes.
+//! After a change of users or roles, the permissions are checked again before the next message is processed or sent. A
+//! token that was valid when the stream was opened does not expire for that stream, unless its user is deleted or the
+//! password changes.
 
 use std::sync::Arc;
 
@@ -15,18 +16,18 @@ use crate::Api;
 
 type Needs = Box<dyn Fn(&Asker<'_>) -> Result<(), Status> + Send + Sync>;
 
-/// The client of a stream, and the rights that it needs.
+/// The credentials of a stream's client, and the permissions that the stream requires.
 pub(crate) struct Standing {
     api: Api,
     shown: Proof,
     needs: Needs,
-    /// Whether users were switched on at the last check, and the revision of the users then.
+    /// Whether authentication was enabled at the last check, and the auth revision at that time.
     judged: Option<(bool, u64)>,
     limited: Option<Arc<str>>,
 }
 
 impl Standing {
-    /// Whether the stream may go on.
+    /// Checks that the stream is still authorized.
     pub(crate) fn holds(&mut self) -> Result<(), Status> {
         let auth = self.api.inner.store.auth();
         let now = (auth.enabled, auth.revision);
@@ -43,7 +44,7 @@ impl Standing {
         Ok(())
     }
 
-    /// The user at the last check; nothing if the client may do everything.
+    /// Returns the user at the last check, or `None` if the client has unrestricted access.
     pub(crate) fn limited_user(&self) -> Option<Arc<str>> {
         self.limited.clone()
     }
@@ -64,23 +65,23 @@ impl Api {
         }
     }
 
-    /// For a stream that any user may open.
+    /// Returns the authorization for a stream that any user may open.
     pub(crate) fn standing_of_user<M>(&self, request: &Request<M>) -> Standing {
         self.standing(request, |asker| asker.exists())
     }
 
-    /// For a stream that only root may open.
+    /// Returns the authorization for a stream that only root may open.
     pub(crate) fn standing_of_root<M>(&self, request: &Request<M>) -> Standing {
         self.standing(request, |asker| asker.is_root())
     }
 
-    /// For a stream that shows the holder of an election or a lock.
+    /// Returns the authorization for a stream that reports the holder of an election or a lock.
     pub(crate) fn standing_in_queue<M>(&self, request: &Request<M>, name: &Bytes) -> Standing {
         let name = name.clone();
         self.standing(request, move |asker| holder(asker, &name))
     }
 
-    /// For a stream that shows keys.
+    /// Returns the authorization for a stream that reads a range of keys.
     pub(crate) fn standing_of_reader<M>(&self, request: &Request<M>, key: &[u8], range_end: &[u8]) -> Standing {
         let (key, range_end) = (key.to_vec(), range_end.to_vec());
         self.standing(request, move |asker| asker.may(Access::Read, &key, &range_end))

@@ -1,22 +1,23 @@
-//! Tokens: a signed user name, which every node of the cluster can verify by itself.
+//! Authentication tokens: a signed user name that every node can verify locally.
 //!
-//! `EXPIRES.SINCE.NAME.TAG`, all in hexadecimal: seconds since 1970, the revision of the users in which the password was set, the
-//! user, and a MAC over the rest with the secret that is part of the replicated state. So a token ends when its time is over, the
-//! password changes, its user is deleted, or users are switched off.
+//! The format is `EXPIRES.SINCE.NAME.TAG`, all in hexadecimal: the expiry as a Unix timestamp, the auth revision at
+//! which the password was set, the user name, and a MAC over these three. The MAC's secret is part of the replicated
+//! state. A token becomes invalid when it expires, the password changes, the user is deleted, or authentication is
+//! disabled.
 
 use ring::hmac;
 use storage::machine::auth::Auth;
 
-/// A token for a user whose password was checked, valid until `expires`.
+/// Issues a token that is valid until `expires`. The caller must have verified the user's password.
 pub(super) fn issue(auth: &Auth, user: &str, expires: u64) -> String {
     let since = auth.users.get(user).map_or(0, |user| user.since);
     let claim = format!("{expires:x}.{since:x}.{}", hex(user.as_bytes()));
-    // No node accepts a token without a signature.
+    // Without a signing secret the tag is empty, and no node accepts the token.
     let tag = key(auth).map_or(String::new(), |key| hex(hmac::sign(&key, claim.as_bytes()).as_ref()));
     format!("{claim}.{tag}")
 }
 
-/// The token in a client's header: alone, as etcd's clients send it, or after the name of its scheme.
+/// Strips an optional `Bearer` prefix from a header value. etcd clients send the token without one.
 pub(super) fn bare(sent: &str) -> &str {
     match sent.split_once(' ') {
         Some((scheme, token)) if scheme.eq_ignore_ascii_case("bearer") => token.trim(),
@@ -24,14 +25,14 @@ pub(super) fn bare(sent: &str) -> &str {
     }
 }
 
-/// The user of this token, if it is valid at `now`.
+/// Returns the token's user if the token is valid at `now`.
 pub(super) fn verify(auth: &Auth, token: &str, now: u64) -> Option<String> {
     let (claim, tag) = token.rsplit_once('.')?;
-    hmac::verify(&key(auth)?, claim.as_bytes(), &bytes(tag)?).ok()?;
+    hmac::verify(&key(auth)?, claim.as_bytes(), &from_hex(tag)?).ok()?;
     let [expires, since, name] = claim.split('.').collect::<Vec<_>>()[..] else {
         return None;
     };
-    let name = String::from_utf8(bytes(name)?).ok()?;
+    let name = String::from_utf8(from_hex(name)?).ok()?;
     let user = auth.users.get(&name)?;
     let good = u64::from_str_radix(expires, 16).ok()? > now && u64::from_str_radix(since, 16).ok()? == user.since;
     good.then_some(name)
@@ -52,7 +53,7 @@ fn hex(bytes: &[u8]) -> String {
         })
 }
 
-fn bytes(hex: &str) -> Option<Vec<u8>> {
+fn from_hex(hex: &str) -> Option<Vec<u8>> {
     let (pairs, []) = hex.as_bytes().as_chunks::<2>() else {
         return None;
     };
@@ -81,11 +82,11 @@ mod tests {
     }
 
     #[test]
-    fn a_token_is_good_until_its_time_its_password_or_its_secret_ends() {
+    fn a_token_is_valid_until_it_expires_or_the_password_or_secret_changes() {
         let here = auth(b"secret", 7);
         let token = issue(&here, "ann.é", 2000);
         assert_eq!(verify(&here, &token, 1000), Some("ann.é".to_owned()));
-        assert_eq!(verify(&here, &token, 2000), None, "its time is over");
+        assert_eq!(verify(&here, &token, 2000), None, "expired");
         assert_eq!(verify(&auth(b"secret", 8), &token, 1000), None, "another password");
         assert_eq!(verify(&auth(b"another", 7), &token, 1000), None, "another secret");
         for at in 0..token.len() {

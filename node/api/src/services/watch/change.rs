@@ -1,4 +1,4 @@
-//! Waits of this node for changes of keys, with a normal watch.
+//! Lets the node itself wait for a change of keys, using an ordinary watch.
 
 use std::future::poll_fn;
 use std::task::{Poll, ready};
@@ -14,13 +14,13 @@ use crate::Api;
 use crate::error::not_served;
 
 impl Api {
-    /// Resolves when a key from `key` on and before `range_end` (or only `key`, if that is empty) has changed after `revision`, or
-    /// when the store was compacted beyond `revision`; the caller must read again in both cases.
+    /// Waits until a key in `key..range_end` (or just `key`, if `range_end` is empty) changes after `revision`, or
+    /// until the store is compacted past `revision`. In both cases, the caller must read the keys again.
     pub(crate) async fn changed(&self, key: &Bytes, range_end: &Bytes, revision: Revision) -> Result<(), Status> {
         let watches = self.watches.as_ref().ok_or_else(|| not_served("watching"))?;
-        let seat = watches.open(false).await?;
+        let registration = watches.open(false).await?;
         watches.ask(Command::Watch(
-            seat.number,
+            registration.number,
             Request {
                 key: key.clone(),
                 range_end: range_end.clone(),
@@ -37,11 +37,11 @@ impl Api {
         ))?;
         poll_fn(|context| {
             loop {
-                let told = match ready!(seat.mailbox.poll(context)) {
+                let notification = match ready!(registration.mailbox.poll(context)) {
                     Ok(delivery) => delivery.letter.told,
                     Err(closed) => return Poll::Ready(Err(of_closed(closed))),
                 };
-                return Poll::Ready(match told {
+                return Poll::Ready(match notification {
                     Told::Created(_) | Told::Progress(_) => continue,
                     Told::Refused(WatchError::TooMany) => {
                         Err(Status::resource_exhausted("etcdserver: too many requests"))

@@ -14,26 +14,26 @@ use tonic::Status;
 
 use super::of_closed;
 
-/// Maximum number of client requests that wait for the thread, which handles a million a second.
+/// The maximum number of queued client commands. The thread handles about a million per second.
 const MOST_COMMANDS: usize = 1 << 16;
 
-/// Number of times that watches which are behind are served before the thread checks for new events.
+/// The number of catch-up steps for lagging watches before the thread checks for new events.
 const TURNS: usize = 8;
 
-/// Number of versions that a pass through the tables visits before other passes continue.
+/// The number of versions that a history scan visits in one step, before other scans get to run.
 const STRIDE: usize = 20_000;
 
-/// The times that clients of watches notice.
+/// The timing settings that watch clients can observe.
 #[derive(Copy, Clone, Debug)]
 pub struct Intervals {
-    /// Interval of progress notifications without events, if the client requests them; up to a tenth longer.
+    /// The interval of progress notifications on idle watches that request them. Jitter adds up to a tenth.
     pub progress: Duration,
-    /// Time without a known leader after which streams that require a leader end.
+    /// How long a node may have no leader before it closes the streams that require one.
     pub leaderless: Duration,
 }
 
 impl Intervals {
-    /// As this node is set up.
+    /// Derives the intervals from the node's settings.
     #[must_use]
     pub fn new(timing: &Timing) -> Intervals {
         Intervals {
@@ -43,20 +43,21 @@ impl Intervals {
     }
 }
 
-/// The handle of clients' tasks to the thread; it stays valid when another thread takes over. Cheap to clone.
+/// The handle through which client tasks reach the dispatcher thread. It stays valid when that thread is replaced.
+/// Cheap to clone.
 #[derive(Clone)]
 pub struct Watches {
     inbox: Arc<Inbox>,
     intervals: Intervals,
 }
 
-/// The thread; dropping this ends it, and every watch.
+/// Owns the dispatcher thread. Dropping it stops the thread and closes all watches.
 pub struct Dispatcher {
     inbox: Arc<Inbox>,
     thread: Option<JoinHandle<OpenWatches>>,
 }
 
-/// The registration of a client at the dispatcher, until this is dropped.
+/// A stream's registration with the dispatcher. Dropping it closes the stream's watches.
 pub(super) struct Seat {
     pub(super) number: u64,
     /// The events for the client.
@@ -70,7 +71,7 @@ impl Drop for Seat {
     }
 }
 
-/// A client's command.
+/// A command for the dispatcher thread.
 pub(super) enum Command {
     Open(bool, oneshot::Sender<Seat>),
     Close(u64),
@@ -89,13 +90,13 @@ struct Inbox {
     changed: Condvar,
 }
 
-/// The work that waits for the thread.
+/// The work that is pending for the dispatcher thread.
 #[derive(Default)]
 struct Waiting {
     commands: Vec<Command>,
-    /// There are new events, or a pass has finished a step.
+    /// Whether there are new events, or a history scan has finished a step.
     news: bool,
-    /// The thread must release the state; waiting work is for the next thread.
+    /// Whether the thread must release the state and exit, leaving pending work to its successor.
     leave: bool,
     stop: bool,
 }
@@ -113,7 +114,7 @@ impl Inbox {
     fn tell(&self, command: Command) {
         let mut waiting = self.waiting();
         if waiting.stop {
-            // There will be no answer. The drop here, without the lock, notifies a waiting client.
+            // The command will never be handled. Dropping it after the lock is released notifies a waiting client.
             drop(waiting);
             return;
         }
@@ -124,7 +125,7 @@ impl Inbox {
 }
 
 impl Watches {
-    /// Also for clients that arrive before the thread has started.
+    /// Creates the handle. Commands are queued until the thread is started.
     #[must_use]
     pub fn new(intervals: Intervals) -> Watches {
         Watches {
@@ -133,11 +134,12 @@ impl Watches {
         }
     }
 
-    /// Starts the thread; the one before must have [left](Dispatcher::leave). `failed` is called if the tables cannot be read: the node
-    /// must stop then. Long reads run on the blocking threads of the present runtime.
+    /// Starts the dispatcher thread. A previous thread must have been [detached](WatchDispatcher::detach). `failed` is
+    /// called if the tables cannot be read, and must stop the node. History scans run on the blocking threads of the
+    /// current runtime.
     ///
     /// # Errors
-    /// The system has no room for another thread.
+    /// Fails if the OS cannot create a thread.
     pub fn serve<T: Tables>(
         &self,
         hub: Hub<T>,
@@ -174,14 +176,14 @@ impl Watches {
         self.intervals
     }
 
-    /// Registers a client.
+    /// Registers a new stream.
     pub(super) async fn open(&self, needs_leader: bool) -> Result<Seat, Status> {
         let (sender, opened) = oneshot::channel();
         self.ask(Command::Open(needs_leader, sender))?;
         opened.await.map_err(|_ended| of_closed(Closed::Stopping))
     }
 
-    /// Queues a client's command.
+    /// Queues a client's command, or rejects it if the queue is full.
     pub(super) fn ask(&self, command: Command) -> Result<(), Status> {
         if self.inbox.waiting().commands.len() >= MOST_COMMANDS {
             return Err(Status::resource_exhausted("etcdserver: too many requests"));
@@ -190,7 +192,8 @@ impl Watches {
         Ok(())
     }
 
-    /// Queues a command that a client cannot cause more often than it receives responses.
+    /// Queues a command regardless of the limit. Only for commands that a client cannot trigger more often than it
+    /// receives responses.
     pub(super) fn tell(&self, command: Command) {
         self.inbox.tell(command);
     }
@@ -201,7 +204,8 @@ impl Watches {
 }
 
 impl Dispatcher {
-    /// Ends the thread and releases the state. Clients stay, for a hub that [takes them over](Hub::take_over).
+    /// Stops the thread and releases the state. Clients stay connected, and a new hub can [resume their
+    /// watches](Hub::take_over).
     #[must_use]
     pub fn leave(mut self) -> OpenWatches {
         self.inbox.waiting().leave = true;
@@ -210,7 +214,7 @@ impl Dispatcher {
 
     fn join(&mut self) -> OpenWatches {
         self.inbox.changed.notify_one();
-        // A panic has ended the process already.
+        // A panic in the thread would already have aborted the process.
         let left = self.thread.take().and_then(|thread| thread.join().ok());
         left.unwrap_or_default()
     }
@@ -225,7 +229,7 @@ impl Drop for Dispatcher {
     }
 }
 
-/// Passes that have finished a step, or failed.
+/// History scans that have finished a step or failed.
 type Returned<T> = Arc<Mutex<Vec<Result<Box<Pass<T>>, TablesError>>>>;
 
 struct DispatcherThread<T: Tables> {
@@ -234,14 +238,14 @@ struct DispatcherThread<T: Tables> {
     returned: Returned<T>,
     runtime: Handle,
     metrics: WatchMetrics,
-    /// All streams have ended, and no new ones are accepted.
+    /// Whether all streams were closed and no new ones are accepted.
     shut: bool,
 }
 
 impl<T: Tables> DispatcherThread<T> {
-    /// Runs until the end; returns the remaining watches if the thread only leaves.
+    /// Runs until the thread is stopped or detached. Returns the open watches if it was detached.
     fn run(mut self) -> Result<OpenWatches, TablesError> {
-        // Watches that were taken over count as behind.
+        // Watches that were resumed from a previous thread may have to catch up.
         let mut busy = true;
         let mut ended = Ok(());
         while ended.is_ok()
@@ -252,7 +256,7 @@ impl<T: Tables> DispatcherThread<T> {
         if ended.is_ok() && std::mem::take(&mut self.inbox.waiting().leave) {
             return Ok(self.hub.leave());
         }
-        // From now on no command can wait forever.
+        // Reject further commands, so that no client waits forever.
         self.inbox.waiting().stop = true;
         let late = std::mem::take(&mut self.inbox.waiting().commands);
         drop(late);
@@ -261,7 +265,7 @@ impl<T: Tables> DispatcherThread<T> {
         ended.map(|()| OpenWatches::default())
     }
 
-    /// The clients' commands, as soon as there is anything to do; `None` at the end.
+    /// Waits for work and returns the queued commands, or `None` if the thread must exit.
     fn wait(&self, busy: bool) -> Option<Vec<Command>> {
         let idle = |waiting: &mut Waiting| {
             !busy && !waiting.news && !waiting.leave && !waiting.stop && waiting.commands.is_empty()
@@ -272,7 +276,7 @@ impl<T: Tables> DispatcherThread<T> {
         (!waiting.leave && !waiting.stop).then(|| std::mem::take(&mut waiting.commands))
     }
 
-    /// Does all urgent work, and a part of the rest; returns whether more is left.
+    /// Does all urgent work and part of the catch-up work. Returns whether more work is left.
     fn round(&mut self, commands: Vec<Command>) -> Result<bool, TablesError> {
         self.hub.hear()?;
         commands.into_iter().for_each(|command| self.obey(command));
@@ -293,11 +297,11 @@ impl<T: Tables> DispatcherThread<T> {
 
     fn obey(&mut self, command: Command) {
         match command {
-            // Dropping this notifies the caller.
+            // Dropping the sender notifies the caller.
             Command::Open(..) if self.shut => {}
             Command::Open(needs_leader, opened) => {
                 let (number, mailbox) = self.hub.open(needs_leader);
-                // Dropping this ends the registration of a client that is gone.
+                // If the client has disconnected, the registration is dropped, which closes the stream.
                 let _ = opened.send(Seat {
                     number,
                     mailbox,
@@ -318,7 +322,7 @@ impl<T: Tables> DispatcherThread<T> {
         }
     }
 
-    /// Continues a pass on a blocking thread.
+    /// Runs the next step of a history scan on a blocking thread.
     fn read(&self, mut pass: Box<Pass<T>>) {
         let (returned, inbox) = (self.returned.clone(), self.inbox.clone());
         self.runtime.spawn_blocking(move || {

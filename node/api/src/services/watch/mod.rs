@@ -1,15 +1,16 @@
 //! `etcdserverpb.Watch`: clients receive the changes that this node applies.
 //!
 //! ```text
-//! client ─▶ Stream ── Command ─▶ Dispatcher (one thread, storage's Hub) ◀── news ── applier
-//!    ▲────── Stream ◀─ Mailbox ──────┘ └─▶ passes through the tables, on threads that may block
+//! client ─▶ stream ── commands ─▶ dispatcher (one thread, with storage's watch hub) ◀── events ── applier
+//!    ▲───── stream ◀── mailbox ───────┘ └─▶ history scans, on blocking threads
 //! ```
 //!
-//! One thread knows all watches; it never waits for a client, and no client waits for it. It puts events into the client's
-//! mailbox, and the connection's task takes them when the connection has room.
+//! One thread manages all watches. It never waits for a client, and no client waits for it. The thread puts events into
+//! each stream's mailbox, and the connection's task takes them out when the connection can send.
 //!
-//! A stream ends with an error after which clients reconnect, here or to another node, with their next revision: so they miss
-//! nothing when the node stops. When the node installs a peer's snapshot, streams stay open and continue from the new state.
+//! The node closes a stream with an error that makes clients reconnect, to this node or another, and resume at their
+//! next revision. Clients therefore miss no event when the node stops. When the node installs a snapshot, streams stay
+//! open and continue from the new state.
 
 mod change;
 mod dispatcher;
@@ -34,7 +35,7 @@ use crate::Api;
 use crate::error::not_served;
 use stream::Stream;
 
-/// Interval of checks whether streams must end: this node was removed, or they require a leader and there is none.
+/// How often the node checks whether streams must be closed, because it was removed or has no leader.
 pub(crate) const LOOK: Duration = Duration::from_secs(1);
 
 #[tonic::async_trait]
@@ -49,11 +50,11 @@ impl Watch for Api {
         let Some(watches) = self.watches.clone() else {
             return Err(not_served("watching"));
         };
-        let seat = watches.open(needs_leader).await?;
+        let registration = watches.open(needs_leader).await?;
         Ok(Response::new(Stream::new(
             self.clone(),
             watches,
-            seat,
+            registration,
             requests,
             viewer,
         )))
@@ -61,7 +62,7 @@ impl Watch for Api {
 }
 
 impl Api {
-    /// This API with watches.
+    /// Enables watches.
     #[must_use]
     pub fn with_watches(self, watches: Watches) -> Api {
         Api {
@@ -70,11 +71,14 @@ impl Api {
         }
     }
 
-    /// Ends all watches when `stop` is true; all streams when this node was removed, or its clients are sent back to etcd, because its state becomes stale; and those that
-    /// require a leader when there has been none with a quorum for long.
+    /// Closes streams when necessary:
+    ///
+    /// - all watches when `stop` becomes true;
+    /// - all streams when this node is removed or its migration is rolled back, because its state becomes stale;
+    /// - streams that require a leader when there has been no leader with a quorum for too long.
     pub(crate) async fn attend_streams(self, mut stop: watch::Receiver<bool>) {
         let Some(watches) = &self.watches else { return };
-        // The first leader is noted at once, however short its time is.
+        // Record the first leader immediately, even if its term is shorter than the check interval.
         let first = async {
             self.inner.requests.status_with(NodeStatus::is_led).await;
             self.note_leader();
@@ -86,9 +90,9 @@ impl Api {
         }
     }
 
-    /// Resolves when all watches must end.
+    /// Checks the node's status periodically, and returns when all watches must be closed.
     async fn look_after(&self, watches: &Watches, stop: &mut watch::Receiver<bool>) {
-        // If the sender is gone, the node stops.
+        // A dropped sender also means that the node is stopping.
         while tokio::time::timeout(LOOK, stop.wait_for(|stop| *stop)).await.is_err() {
             let status = self.status();
             if status.may_stop.is_some() {
@@ -109,7 +113,7 @@ impl Api {
     }
 }
 
-/// Why a stream ends.
+/// Converts the reason why a stream was closed to etcd's error.
 pub(crate) fn of_closed(closed: Closed) -> Status {
     Status::unavailable(match closed {
         Closed::Stopping => "etcdserver: server stopped",

@@ -1,4 +1,4 @@
-//! Conversion of the hub's letters to etcd's responses.
+//! Converts between etcd's watch messages and those of the watch hub.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use tonic::Status;
 /// The watch id in responses for the whole stream.
 const NONE: i64 = -1;
 
-/// A client's request as the hub's type.
+/// Converts a client's request to the hub's type.
 pub(super) fn request(wire: WatchCreateRequest) -> watch::Request {
     let leaves_out = |filter: FilterType| wire.filters.contains(&filter.into());
     watch::Request {
@@ -23,7 +23,7 @@ pub(super) fn request(wire: WatchCreateRequest) -> watch::Request {
             deletions: !leaves_out(FilterType::Nodelete),
             previous: wire.prev_kv,
         },
-        // The smallest key.
+        // An empty key stands for the smallest possible key.
         key: if wire.key.is_empty() {
             Bytes::from_static(&[0])
         } else {
@@ -37,7 +37,8 @@ pub(super) fn request(wire: WatchCreateRequest) -> watch::Request {
     }
 }
 
-/// Converts a letter to one or more `responses`. Responses with events are split at about `most` bytes.
+/// Converts a notification from the hub to one or more `responses`. Events are split into responses of about `most`
+/// bytes.
 pub(super) fn of_letter(
     letter: Letter,
     header: ResponseHeader,
@@ -106,7 +107,8 @@ fn reason(refusal: WatchError) -> String {
     }
 }
 
-/// Encoded events, in parts of about `most` bytes. A single revision is split only for clients that accept fragments.
+/// Encodes events and splits them into parts of about `most` bytes. A single revision is split only for clients that
+/// accept fragments.
 fn cut(events: &[Arc<Event>], previous: bool, fragment: bool, most: usize) -> Vec<Vec<Bytes>> {
     let mut parts = vec![Vec::new()];
     let (mut bytes, mut last) = (0, 0);
@@ -149,14 +151,14 @@ fn key_value(kv: &KeyValue) -> mvccpb::KeyValue {
     }
 }
 
-/// The refusal of a watch without the right to its keys.
+/// Returns the response for a watch that was denied by a permission check.
 pub(super) fn denied(header: ResponseHeader, reason: &Status) -> WatchResponse {
     WatchResponse {
         header: Some(header),
         watch_id: -1,
         created: true,
         canceled: true,
-        // As Go prints an error.
+        // This is how Go formats a gRPC error.
         cancel_reason: format!("rpc error: code = {:?} desc = {}", reason.code(), reason.message()),
         ..WatchResponse::default()
     }
@@ -173,8 +175,9 @@ mod tests {
 
     use super::*;
 
-    /// The responses to a watch from the first revision on: one put of 100 bytes, then three in one revision.
-    fn told(fragment: bool, most: usize) -> Vec<(usize, bool)> {
+    /// Returns the event count and fragment flag of each response to a watch from the first revision. The history has
+    /// one put of 100 bytes, and then three such puts in one revision.
+    fn response_shapes(fragment: bool, most: usize) -> Vec<(usize, bool)> {
         let put = |key: &'static str| Put {
             key: key.into(),
             value: vec![b'-'; 100].into(),
@@ -233,10 +236,13 @@ mod tests {
 
     #[test]
     fn only_a_client_that_accepts_fragments_gets_a_revision_in_parts() {
-        assert_eq!(told(false, 1000), [(4, false)]);
-        assert_eq!(told(true, 1000), [(4, false)]);
-        assert_eq!(told(false, 150), [(1, false), (3, false)]);
-        assert_eq!(told(true, 150), [(1, true), (1, true), (1, true), (1, false)]);
-        assert_eq!(told(true, 300), [(2, true), (2, false)]);
+        assert_eq!(response_shapes(false, 1000), [(4, false)]);
+        assert_eq!(response_shapes(true, 1000), [(4, false)]);
+        assert_eq!(response_shapes(false, 150), [(1, false), (3, false)]);
+        assert_eq!(
+            response_shapes(true, 150),
+            [(1, true), (1, true), (1, true), (1, false)]
+        );
+        assert_eq!(response_shapes(true, 300), [(2, true), (2, false)]);
     }
 }

@@ -1,4 +1,4 @@
-//! One client's stream of watches.
+//! One client's watch stream.
 
 use std::collections::VecDeque;
 use std::pin::Pin;
@@ -18,23 +18,23 @@ use super::{of_closed, responses};
 use crate::Api;
 use crate::services::auth::Viewer;
 
-/// A watch that was refused by what this node knows of users, and the wait for all changes that came before it.
+/// A watch request that the local auth state denied, and the read barrier after which it is checked again.
 type Doubted = (WatchRequest, Pin<Box<dyn Future<Output = ()> + Send>>);
 
-/// The responses to a client. The connection polls it whenever it has room; only then requests of the client are read, too. So a
-/// client that does not read responses cannot send requests either.
+/// The response stream of a watch call. The connection polls it whenever it can send, and the client's requests are
+/// read only then. A client that does not read responses therefore cannot send requests either.
 pub struct Stream {
     api: Api,
     watches: Watches,
-    seat: Seat,
+    registration: Seat,
     /// `None` once the client has closed its side.
     requests: Option<Streaming<WatchRequest>>,
     viewer: Viewer,
     ready: VecDeque<WatchResponse>,
     doubted: Option<Doubted>,
-    /// Refusals of watches that are not sent yet.
+    /// The errors of denied watches whose responses have not been sent yet.
     denied: VecDeque<Status>,
-    /// The time of the next progress notification; `None` while no watch requests them.
+    /// The timer for the next progress notification; `None` while no watch requests them.
     reminder: Option<Pin<Box<Sleep>>>,
     ended: bool,
     _open: OpenStream,
@@ -44,7 +44,7 @@ impl Stream {
     pub(super) fn new(
         api: Api,
         watches: Watches,
-        seat: Seat,
+        registration: Seat,
         requests: Streaming<WatchRequest>,
         viewer: Viewer,
     ) -> Stream {
@@ -52,7 +52,7 @@ impl Stream {
             _open: api.inner.metrics.streams().watch(),
             api,
             watches,
-            seat,
+            registration,
             requests: Some(requests),
             viewer,
             ready: VecDeque::new(),
@@ -65,8 +65,8 @@ impl Stream {
 
     /// Handles the client's next request; an error ends the stream.
     fn poll_request(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Status>> {
-        if let Some((_, heard)) = &mut self.doubted {
-            ready!(heard.as_mut().poll(context));
+        if let Some((_, barrier)) = &mut self.doubted {
+            ready!(barrier.as_mut().poll(context));
         }
         if let Some((request, _)) = self.doubted.take() {
             return Poll::Ready(self.pass_on(request, true));
@@ -78,7 +78,7 @@ impl Stream {
             match ready!(tokio_stream::Stream::poll_next(Pin::new(requests), context)) {
                 Some(request) => request.and_then(|request| self.pass_on(request, false)),
                 None => {
-                    // Its watches continue.
+                    // The client has closed its side, but its watches stay active.
                     self.requests = None;
                     Ok(())
                 }
@@ -86,7 +86,8 @@ impl Stream {
         )
     }
 
-    /// `certain`: this node has heard of all changes of users that came before the request.
+    /// Authorizes a request and forwards it to the dispatcher. `certain` means that this node has applied all auth
+    /// changes that preceded the request.
     fn pass_on(&mut self, request: WatchRequest, certain: bool) -> Result<(), Status> {
         let command = match request.request_union {
             Some(RequestUnion::CreateRequest(create)) => {
@@ -94,35 +95,38 @@ impl Stream {
                 self.api.may_watch_on(&mut self.viewer)?;
                 if let Err(reason) = self.api.may_watch(&mut self.viewer, &wanted.key, &wanted.range_end) {
                     if !certain && self.api.status().healthy {
-                        // User, password or right may be a moment old, and come from another node.
+                        // The user, password or permission may just have been changed through another node. Catch up
+                        // and check again.
                         let api = self.api.clone();
-                        let heard = async move {
+                        let barrier = async move {
                             let _ = api.barrier(api.inner.default_deadline).await;
                         };
                         let request_union = Some(RequestUnion::CreateRequest(create));
-                        self.doubted = Some((WatchRequest { request_union }, Box::pin(heard)));
+                        self.doubted = Some((WatchRequest { request_union }, Box::pin(barrier)));
                         return Ok(());
                     }
-                    // The refusal takes the same way as all responses, so it arrives after those to earlier requests.
+                    // Send the denial through the dispatcher, so that it arrives after the responses to earlier
+                    // requests.
                     self.denied.push_back(reason);
-                    return self.watches.ask(Command::Deny(self.seat.number));
+                    return self.watches.ask(Command::Deny(self.registration.number));
                 }
                 if wanted.progress && self.reminder.is_none() {
                     self.reminder = Some(Box::pin(sleep(self.interval())));
                 }
-                Command::Watch(self.seat.number, wanted)
+                Command::Watch(self.registration.number, wanted)
             }
-            Some(RequestUnion::CancelRequest(wanted)) => Command::Cancel(self.seat.number, wanted.watch_id),
-            Some(RequestUnion::ProgressRequest(_)) => Command::Progress(self.seat.number),
+            Some(RequestUnion::CancelRequest(wanted)) => Command::Cancel(self.registration.number, wanted.watch_id),
+            Some(RequestUnion::ProgressRequest(_)) => Command::Progress(self.registration.number),
             None => return Ok(()),
         };
         self.watches.ask(command)
     }
 
-    /// Up to a tenth longer than the interval, so that notifications of clients that connected together spread out.
+    /// Returns the progress interval plus up to a tenth of jitter, so that clients that connected together are notified
+    /// at different times.
     fn interval(&self) -> Duration {
         let interval = self.watches.intervals().progress;
-        interval + interval.mul_f64(self.seat.number as f64 * 0.618 % 1.0 / 10.0)
+        interval + interval.mul_f64(self.registration.number as f64 * 0.618 % 1.0 / 10.0)
     }
 }
 
@@ -134,7 +138,8 @@ impl tokio_stream::Stream for Stream {
         if this.ended {
             return Poll::Ready(None);
         }
-        // One at a time even while events wait: a watch with many must not hold up other watches of the stream, nor its own end.
+        // Handle one request even while events are waiting. A busy watch must not block other watches on the stream, or
+        // its own cancellation.
         if let Poll::Ready(Err(status)) = this.poll_request(context) {
             this.ended = true;
             return Poll::Ready(Some(Err(status)));
@@ -143,18 +148,18 @@ impl tokio_stream::Stream for Stream {
             if let Some(response) = this.ready.pop_front() {
                 return Poll::Ready(Some(Ok(response)));
             }
-            match this.seat.mailbox.poll(context) {
+            match this.registration.mailbox.poll(context) {
                 Poll::Ready(Ok(delivery)) => {
                     if let Err(status) = this.api.may_watch_on(&mut this.viewer) {
                         this.ended = true;
                         return Poll::Ready(Some(Err(status)));
                     }
                     if delivery.room {
-                        this.watches.tell(Command::Room(this.seat.number));
+                        this.watches.tell(Command::Room(this.registration.number));
                     }
                     let header = this.api.header(Revision(delivery.letter.revision));
                     if let Told::Refused(WatchError::Denied) = delivery.letter.told {
-                        let reason = this.denied.pop_front().expect("each refusal has its reason");
+                        let reason = this.denied.pop_front().expect("each denial has a queued error");
                         this.ready.push_back(responses::denied(header, &reason));
                         continue;
                     }
@@ -180,7 +185,7 @@ impl tokio_stream::Stream for Stream {
             if let Some(reminder) = &mut this.reminder
                 && reminder.as_mut().poll(context).is_ready()
             {
-                this.watches.tell(Command::Remind(this.seat.number));
+                this.watches.tell(Command::Remind(this.registration.number));
                 reminder.set(sleep(interval));
                 continue;
             }

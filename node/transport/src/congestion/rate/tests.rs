@@ -1,4 +1,4 @@
-//! The control on simulated links: a bottleneck with a buffer, a delay, and independent losses.
+//! Tests the controller on simulated links with a buffered bottleneck, a fixed delay and random losses.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -8,21 +8,21 @@ use super::*;
 const MTU: u64 = 1400;
 
 struct Link {
-    /// Bytes a second.
+    /// The bandwidth in bytes per second.
     rate: f64,
     round_trip: Duration,
-    /// The round trip after the warm-up, if another route is taken then.
+    /// The round trip after the warm-up, if the route changes then.
     rerouted: Option<Duration>,
-    /// Size of the buffer.
+    /// The size of the bottleneck's buffer in bytes.
     buffer: f64,
-    /// Packets lost in a thousand.
+    /// The number of lost packets per thousand.
     loss: u64,
 }
 
-/// The control of a flow.
+/// The congestion controller of a flow.
 enum Control {
     Rate(Box<Rate>),
-    /// As TCP does: a packet more in each round trip, a third less after a loss.
+    /// Like TCP: grows by one packet per round trip, and shrinks by 30 % after a loss.
     Additive {
         window: f64,
         reduced: Instant,
@@ -37,7 +37,8 @@ struct Flow {
     waits: bool,
     /// The sum of all delays, for the mean.
     delays: Duration,
-    /// Bytes that are sent each time when all are acknowledged, and how many of them are left; without it there is always more to send.
+    /// The size of a burst that is sent whenever the previous burst is acknowledged, and its unsent bytes. `None` means
+    /// unlimited data.
     gulp: Option<(u64, u64)>,
 }
 
@@ -73,7 +74,7 @@ impl Flow {
     }
 }
 
-/// The beginning, which is not counted.
+/// The initial period, which is excluded from the results.
 const WARM_UP: Duration = Duration::from_secs(3);
 
 /// Runs flows with unlimited data for some seconds after the warm-up, and returns their results.
@@ -84,7 +85,7 @@ fn run(link: &Link, controls: Vec<Control>, start: Instant, seconds: u64) -> Vec
 fn carry(link: &Link, mut flows: Vec<Flow>, start: Instant, seconds: u64) -> Vec<Flow> {
     let mut events: BinaryHeap<Reverse<(Instant, Event)>> =
         (0..flows.len()).map(|at| Reverse((start, Event::Send(at)))).collect();
-    let (mut busy, mut die) = (start, 0x2545_f491_4f6c_dd1d_u64);
+    let (mut busy, mut random) = (start, 0x2545_f491_4f6c_dd1d_u64);
     let mut warm = true;
     let packet = Duration::from_secs_f64(MTU as f64 / link.rate);
     let mut round_trip = link.round_trip;
@@ -112,19 +113,19 @@ fn carry(link: &Link, mut flows: Vec<Flow>, start: Instant, seconds: u64) -> Vec
                     *left -= MTU;
                 }
                 flow.in_flight += MTU;
-                die ^= die << 13;
-                die ^= die >> 7;
-                die ^= die << 17;
+                random ^= random << 13;
+                random ^= random >> 7;
+                random ^= random << 17;
                 let waiting = busy.saturating_duration_since(now);
-                if (die >> 20) % 1000 < link.loss || waiting.as_secs_f64() * link.rate > link.buffer {
+                if (random >> 20) % 1000 < link.loss || waiting.as_secs_f64() * link.rate > link.buffer {
                     events.push(Reverse((now + round_trip * 5 / 4 + waiting, Event::Lost(at, now))));
                 } else {
                     busy = busy.max(now) + packet;
                     let few = flow.in_flight < u64::from(UNACKNOWLEDGED) * MTU;
-                    let patience = if few { ACKNOWLEDGED_LATE } else { Duration::ZERO };
-                    events.push(Reverse((busy + round_trip + patience, Event::Acked(at, now))));
+                    let ack_delay = if few { ACKNOWLEDGED_LATE } else { Duration::ZERO };
+                    events.push(Reverse((busy + round_trip + ack_delay, Event::Acked(at, now))));
                 }
-                // QUIC paces: at a quarter more than the window in each round trip.
+                // QUIC paces packets at 1.25 windows per round trip.
                 let pause = (round_trip + waiting).mul_f64(MTU as f64 / (1.25 * window as f64));
                 events.push(Reverse((now + pause, Event::Send(at))));
             }
@@ -180,7 +181,7 @@ fn theirs(start: Instant) -> Control {
     }
 }
 
-/// A flow's share of the link, and its share of lost packets.
+/// Returns a flow's fraction of the link's bandwidth, and its loss rate.
 fn shares(link: &Link, flow: &Flow, seconds: u64) -> (f64, f64) {
     let used = flow.delivered as f64 / (link.rate * seconds as f64);
     (used, flow.lost as f64 / (flow.lost + flow.delivered) as f64)
@@ -198,7 +199,7 @@ fn link(mbit: f64, ms: u64, buffer: f64, loss: u64) -> Link {
 }
 
 #[test]
-fn packets_lost_by_chance_cost_little() {
+fn random_loss_costs_little_throughput() {
     let start = Instant::now();
     for (mbit, ms, loss) in [(100.0, 70, 10), (100.0, 70, 40), (8.0, 70, 40), (100.0, 204, 40)] {
         let link = link(mbit, ms, 1.0, loss);
@@ -242,7 +243,7 @@ fn a_short_buffer_is_not_overrun() {
 }
 
 #[test]
-fn others_beside_it_get_their_part_and_leave_it_some() {
+fn it_shares_a_link_with_a_loss_based_flow() {
     let start = Instant::now();
     for (mbit, buffer) in [(8.0, 1.0), (8.0, 4.0), (100.0, 1.0)] {
         let link = link(mbit, 70, buffer, 0);
@@ -257,7 +258,7 @@ fn others_beside_it_get_their_part_and_leave_it_some() {
 }
 
 #[test]
-fn two_of_its_kind_share() {
+fn two_rate_based_flows_share_a_link() {
     let start = Instant::now();
     let link = link(100.0, 70, 1.0, 5);
     let flows = run(&link, vec![ours(start), ours(start)], start, 60);
@@ -277,7 +278,7 @@ fn a_fast_and_far_link_is_full_within_seconds() {
 }
 
 #[test]
-fn what_waits_for_answers_leaves_as_fast_as_the_link_takes_it() {
+fn request_response_bursts_are_sent_at_link_speed() {
     let start = Instant::now();
     for (mbit, least) in [(100.0, 0.85), (20.0, 0.85), (8.0, 0.7)] {
         let link = link(mbit, 70, 1.0, 0);
@@ -290,7 +291,7 @@ fn what_waits_for_answers_leaves_as_fast_as_the_link_takes_it() {
         let ideal = all as f64 / (link.round_trip.as_secs_f64() + all as f64 / link.rate);
         let part = flow.delivered as f64 / 20.0 / ideal;
         println!(
-            "{mbit} Mbit/s, gulps: {part:.2} of what is possible, {} lost",
+            "{mbit} Mbit/s, bursts: {part:.2} of what is possible, {} lost",
             flow.lost / MTU
         );
         assert!(part > least, "{part:.2} of what {mbit} Mbit/s permit");
@@ -303,9 +304,10 @@ fn what_waits_for_answers_leaves_as_fast_as_the_link_takes_it() {
     }
 }
 
-/// After slow start the delay of the acknowledgements is above the limit for a queue.
+/// After slow start, the acknowledgement delay alone exceeds the threshold for queueing, but must not count as
+/// queueing.
 #[test]
-fn a_path_with_few_packets_has_room_unless_there_is_a_queue() {
+fn a_path_with_few_packets_has_spare_capacity_unless_there_is_a_queue() {
     let (start, round_trip) = (Instant::now(), Duration::from_millis(80));
     for (queue, has_room) in [(0, true), (50, false)] {
         let mut control = Rate::new(start, 256 << 10, MTU);
@@ -316,9 +318,9 @@ fn a_path_with_few_packets_has_room_unless_there_is_a_queue() {
     }
 }
 
-/// The window is minimal then, and all packets in flight are acknowledged late.
+/// After an interruption the window is minimal, and the acknowledgements of all in-flight packets are delayed.
 #[test]
-fn a_path_that_was_interrupted_carries_as_much_as_before() {
+fn throughput_recovers_after_an_interruption() {
     let start = Instant::now();
     let link = link(8.0, 70, 1.0, 5);
     let mut control = Rate::new(start, 256 << 10, MTU);
@@ -331,7 +333,7 @@ fn a_path_that_was_interrupted_carries_as_much_as_before() {
 }
 
 #[test]
-fn a_path_that_becomes_longer_carries_as_much_as_before() {
+fn throughput_recovers_after_the_round_trip_increases() {
     let start = Instant::now();
     for (mbit, ms) in [(50.0, 200), (50.0, 110), (8.0, 200)] {
         let mut link = link(mbit, 70, 1.0, 5);
@@ -341,7 +343,7 @@ fn a_path_that_becomes_longer_carries_as_much_as_before() {
         println!("{mbit} Mbit/s, 70 to {ms} ms: {used:.2} used");
         assert!(used > 0.7, "{used:.2} used of {mbit} Mbit/s after 70 ms became {ms}");
     }
-    // Data for a tenth of the link, which are sent in one go for each round trip.
+    // A flow that uses a tenth of the link and sends one burst per round trip.
     let mut link = link(100.0, 70, 1.0, 0);
     link.rerouted = Some(Duration::from_millis(200));
     let mut flow = Flow::new(ours(start));

@@ -1,17 +1,18 @@
-//! The clients that call a keyspace while it follows a live etcd: they have its address, so the switch reaches them.
+//! Tracks the clients that call a keyspace during a live migration from etcd. These clients know the keyspace's
+//! address, so they will follow the switchover.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-/// For how long a call counts.
+/// How long a client counts as recent after its last call.
 const LATELY: Duration = Duration::from_secs(60);
 
-/// Maximum number of addresses.
+/// The maximum number of tracked addresses.
 const MOST: usize = 1000;
 
-/// The time of each client's last call. Clones share them.
+/// The time of each client's last call. Clones share the same map.
 #[derive(Clone, Default)]
 pub struct Callers(Arc<Mutex<BTreeMap<IpAddr, Instant>>>);
 
@@ -23,7 +24,7 @@ impl Callers {
         }
     }
 
-    /// The clients of the last minute.
+    /// Returns the addresses of the clients that called within the last minute.
     #[must_use]
     pub fn lately(&self) -> Vec<IpAddr> {
         let mut calls = self.calls();

@@ -1,4 +1,4 @@
-//! Reads of the node's own state for the API.
+//! The interface through which the API reads the node's state.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -10,12 +10,12 @@ use storage::machine::{Alarms, Copied, Hash, KvError, Page, Range, Revision, Sum
 use storage::snapshot::Origin;
 use tokio::sync::watch;
 
-/// Why a read failed.
+/// Why a read of the state failed.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
 pub enum Unread {
     /// The client requested a compacted or future revision.
     Refused(KvError),
-    /// The node is stopping, perhaps because of damage that this read has found.
+    /// The node is stopping, possibly because this read found corruption.
     Ending,
 }
 
@@ -25,27 +25,28 @@ impl From<KvError> for Unread {
     }
 }
 
-/// The state that this node has applied. Each call reads one revision of it, and returns that revision.
+/// The state that this node has applied. Each call reads a single revision, and returns that revision.
 ///
-/// Long reads can be cancelled: after some tenths of a millisecond, and then regularly, an implementation asks whether to continue;
-/// if not, it ends soon and returns nothing. A read of one key always completes.
+/// Long reads can be cancelled. An implementation calls `wanted` after a fraction of a millisecond and then at regular
+/// intervals, and returns `None` soon after `wanted` returns false. A read of a single key always completes.
 ///
 /// If the state cannot be read, an implementation stops the node.
 pub trait AppliedState: Send + Sync + 'static {
-    /// The revision now.
+    /// Returns the current revision.
     fn revision(&self) -> Revision;
 
-    /// Turns true when the state is back where it was before this node started, or is known to be lost.
+    /// Returns a flag that becomes true when the state has caught up to where it was before this node started, or is
+    /// known to be lost.
     fn restored(&self) -> watch::Receiver<bool>;
 
-    /// Whether there is a state for serializable reads. There is none while a node that lost its state has not got it back, nor
+    /// Returns whether the state can serve serializable reads. It cannot while the node is recovering a lost state, or
     /// before the slot `required` is applied.
     fn is_whole(&self, required: Slot) -> bool;
 
-    /// Reads a range into `page`; returns nothing if the page is full before the end.
+    /// Reads a range into `page`. Returns `None` if the page fills up before the end of the range.
     ///
     /// # Errors
-    /// [`Unread`].
+    /// Fails if the revision is compacted or in the future, or if the node is stopping.
     fn range(
         &self,
         range: &Range,
@@ -53,48 +54,49 @@ pub trait AppliedState: Send + Sync + 'static {
         wanted: Wanted<'_>,
     ) -> Result<Option<(Summary, Revision)>, Unread>;
 
-    /// Evaluates a transaction that writes nothing.
+    /// Evaluates a read-only transaction.
     ///
     /// # Errors
     /// As [`AppliedState::range`].
     fn read_txn(&self, txn: &Txn, wanted: Wanted<'_>) -> Result<Option<(TxnReply, Revision)>, Unread>;
 
-    /// Users and roles.
+    /// Returns the users and roles.
     fn auth(&self) -> Arc<Auth>;
 
-    /// The alarms that are raised.
+    /// Returns the active alarms.
     fn alarms(&self) -> Arc<Alarms>;
 
-    /// The progress of the restore or migration that has filled this store, if there was one.
+    /// Returns the progress of the restore or migration that filled this store, if there was one.
     fn copied(&self) -> Option<Arc<Copied>> {
         None
     }
 
-    /// The keys that are attached to a lease, in order.
+    /// Returns the keys that are attached to a lease, in order.
     ///
     /// # Errors
     /// As [`AppliedState::range`].
     fn lease_keys(&self, lease: i64) -> Result<Vec<Bytes>, Unread>;
 
-    /// The compacted revision up to which this node has removed old versions.
+    /// Returns the compaction revision up to which this node has physically removed old versions.
     fn swept(&self) -> watch::Receiver<i64>;
 
-    /// A hash over all remaining versions up to a revision; 0 or less: all. Takes long.
+    /// Hashes all uncompacted versions up to `revision`, or all of them if `revision` is 0 or less. This is slow.
     ///
     /// # Errors
     /// As [`AppliedState::range`].
     fn hash(&self, revision: i64, wanted: Wanted<'_>) -> Result<Option<Hash>, Unread>;
 
-    /// Passes the pieces of a snapshot of the present state, and its revision, to `take`, until the end or until `take` stops it. Takes long.
+    /// Passes the chunks of a snapshot of the current state, with its revision, to `take`. Stops early if `take`
+    /// returns false. This is slow.
     ///
     /// # Errors
     /// As [`AppliedState::range`].
     fn snapshot(&self, origin: Origin, take: &mut dyn FnMut(Revision, Bytes) -> bool) -> Result<(), Unread>;
 
-    /// A folder for temporary files without a name.
+    /// Returns a directory for anonymous temporary files.
     fn folder(&self) -> &Path;
 
-    /// Releases the disk space of removed data. Takes long.
+    /// Releases the disk space of removed data. This is slow.
     ///
     /// # Errors
     /// As [`AppliedState::range`].

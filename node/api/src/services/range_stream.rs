@@ -1,10 +1,13 @@
-//! `etcdserverpb.KV/RangeStream`, of etcd 3.7: a range in pieces, so that neither side needs memory for all of it.
+//! `etcdserverpb.KV/RangeStream` from etcd 3.7: returns a range in chunks, so that neither side has to hold all of it
+//! in memory.
 //!
-//! All pieces are of one revision, which the header at the end names: a watch from there on includes all writes during the stream. The
-//! next piece is read when the connection has room for it; together they equal the answer of `Range` at the beginning of the stream. If
-//! the store is compacted beyond the revision meanwhile, the stream ends with etcd's error.
+//! All chunks are read at the same revision, which the header of the last chunk contains. A watch from that revision
+//! sees all writes made during the stream. The next chunk is read when the connection can send it. Together, the chunks
+//! equal the response that `Range` would have returned at the start. If the revision is compacted in the meantime, the
+//! stream fails with etcd's error.
 //!
-//! A sort target without an order means ascending, as for `Range`. Sorting needs all keys at once, so that answer is a single piece.
+//! As in `Range`, a sort target without an order means ascending. Sorting needs all keys at once, so a sorted response
+//! is a single chunk.
 
 use std::pin::Pin;
 use std::time::Instant;
@@ -18,22 +21,22 @@ use proto::mvccpb::KeyValue;
 use storage::machine::{Found, Page, Range, Revision, SortOrder, SortTarget, Wanted, validate_range};
 use tonic::{Request, Response, Status};
 
-use super::answer::Framing;
-use super::reading::until;
+use super::auth::Standing;
+use super::convert;
 use crate::error::{of_failure, of_kv};
-use crate::services::auth::Standing;
-use crate::services::convert;
+use crate::reads::answer::Framing;
+use crate::reads::reading::read_deadline;
 use crate::{Api, AppliedState};
 
-/// Approximate size of keys and values in a piece; it has at least one key.
+/// The approximate size of the keys and values in a chunk. A chunk has at least one key.
 const PIECE: usize = 1 << 20;
 
-/// The answer's stream.
+/// The response stream of `RangeStream`.
 pub(crate) type Pieces = Pin<Box<dyn Stream<Item = Result<RangeStreamResponse, Status>> + Send>>;
 
 impl Api {
     pub(crate) async fn stream_range(&self, request: Request<RangeRequest>) -> Result<Response<Pieces>, Status> {
-        let until = until(request.metadata());
+        let until = read_deadline(request.metadata());
         let asked = request.get_ref();
         let standing = self.standing_of_reader(&request, &asked.key, &asked.range_end);
         let (deadline, request) = self.admit(request)?;
@@ -46,7 +49,7 @@ impl Api {
         if range.sort_target != SortTarget::Key {
             let answer = self.answer_as(Framing::Streamed, range, until).await?;
             self.may_tell()?;
-            // The message is written already, and takes the place of this stream.
+            // The message is already encoded, and will replace this empty stream.
             return Ok(answer.map(|_| empty().boxed()));
         }
         let is_now = range.revision <= 0;
@@ -81,7 +84,7 @@ impl Api {
     }
 }
 
-/// Refuses the same requests as etcd; clients then use `Range`.
+/// Rejects the same requests as etcd does. Clients then fall back to `Range`.
 fn check(range: &Range) -> Result<(), Status> {
     let is_by_key = range.sort_target == SortTarget::Key && range.sort_order == SortOrder::Ascend;
     if range.sort_order != SortOrder::None && !is_by_key {
@@ -99,7 +102,7 @@ fn check(range: &Range) -> Result<(), Status> {
     Ok(())
 }
 
-/// The rest of the range.
+/// The part of the range that has not been sent yet.
 struct Rest {
     api: Api,
     standing: Standing,
@@ -114,7 +117,7 @@ struct Rest {
 }
 
 impl Rest {
-    /// The next piece, and the rest after it.
+    /// Reads the next chunk. Also returns the cursor for the remainder, if any.
     async fn next(mut self) -> Result<(RangeStreamResponse, Option<Rest>), Status> {
         if *self.api.inner.leases.stopping.borrow() {
             return Err(of_failure(Failure::Stopping, &self.api.status()));
@@ -141,7 +144,8 @@ impl Rest {
         let rest = match left {
             Some(key) => {
                 self.range.key = key;
-                // A limit of 0 means none; the piece was full before the limit was reached, so the remaining limit is above 0.
+                // A limit of 0 means unlimited. The chunk filled up before the limit was reached, so the remaining
+                // limit is above 0.
                 self.range.limit = if self.range.limit > 0 {
                     self.range.limit - taken
                 } else {
@@ -150,7 +154,7 @@ impl Rest {
                 Some(self)
             }
             None => {
-                // The last piece has the header and the count.
+                // The last chunk carries the header and the count.
                 answer.header = Some(self.api.header(self.begun));
                 (answer.count, answer.more) = (self.count, self.more);
                 None
@@ -163,7 +167,7 @@ impl Rest {
     }
 }
 
-/// Collects keys up to the size of a piece.
+/// Collects key-value pairs up to the size of a chunk.
 #[derive(Default)]
 struct Piece {
     kvs: Vec<KeyValue>,
@@ -189,7 +193,7 @@ impl Page for Piece {
         !self.is_full
     }
 
-    /// The stream is not sorted, so keys need not wait.
+    /// The stream is not sorted, so keys never need to be buffered.
     fn holds(&mut self, _: usize) -> bool {
         true
     }

@@ -1,4 +1,4 @@
-//! The modules at the top of a crate do not import each other in a ring. Between crates, the compiler sees to that.
+//! The top-level modules of a crate must not import each other in a cycle. The compiler enforces this between crates.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -7,16 +7,16 @@ use std::path::Path;
 type Imports = BTreeMap<String, BTreeSet<String>>;
 
 #[test]
-fn no_modules_import_each_other_in_a_ring() {
-    // The crates that hold several rooms. Each of the others is one room, whose files may know each other.
-    for name in ["base", "client", "engine", "server"] {
+fn top_level_modules_have_no_import_cycles() {
+    // These crates consist of several components. Each other crate is a single component, whose files may import each other.
+    for name in ["api", "base", "client", "engine", "server"] {
         let imports = imports(&Path::new(env!("CARGO_MANIFEST_DIR")).join(name).join("src"));
-        assert_eq!(rings(imports), Imports::new(), "in node/{name}");
+        assert_eq!(cycles(imports), Imports::new(), "in node/{name}");
     }
 }
 
 #[test]
-fn a_ring_is_found() {
+fn a_cycle_is_detected() {
     let dir = tempfile::tempdir().expect("a folder");
     std::fs::create_dir(dir.path().join("b")).expect("a folder");
     for (file, text) in [
@@ -24,15 +24,18 @@ fn a_ring_is_found() {
         ("b/inner.rs", "fn f() { crate::a::g() }"),
         ("c.rs", "// crate::c::Itself\nuse crate::d::D;"),
         ("d.rs", "//! See [`crate::c`]."),
+        ("e.rs", "use crate::F;"),
+        ("f.rs", "use crate::e::E;"),
+        ("lib.rs", "pub use f::inner::{F, G};"),
     ] {
         std::fs::write(dir.path().join(file), text).expect("a file");
     }
-    let found: Vec<String> = rings(imports(dir.path())).into_keys().collect();
-    assert_eq!(found, ["a", "b"]);
+    let found: Vec<String> = cycles(imports(dir.path())).into_keys().collect();
+    assert_eq!(found, ["a", "b", "e", "f"]);
 }
 
-/// What is left when modules are taken away as long as one imports none of the rest.
-fn rings(mut imports: Imports) -> Imports {
+/// Repeatedly removes modules that import none of the remaining ones. What remains is part of a cycle, or imports one.
+fn cycles(mut imports: Imports) -> Imports {
     loop {
         let rest: BTreeSet<String> = imports.keys().cloned().collect();
         imports.retain(|name, imported| {
@@ -52,10 +55,33 @@ fn imports(src: &Path) -> Imports {
         let name = path.file_stem().expect("a name").to_string_lossy().into_owned();
         add_imports(&path, 0, imports.entry(name).or_default());
     }
+    let reexports = reexports(src);
+    for imported in imports.values_mut() {
+        *imported = imported
+            .iter()
+            .map(|name| reexports.get(name).unwrap_or(name).clone())
+            .collect();
+    }
     imports
 }
 
-/// `depth` counts the folders between `path` and the crate's root.
+/// Maps each name that the crate root re-exports to the top-level module that defines it.
+fn reexports(src: &Path) -> BTreeMap<String, String> {
+    let root = std::fs::read_to_string(src.join("lib.rs")).expect("a crate root");
+    let mut reexports = BTreeMap::new();
+    for rest in root.split("pub use ").skip(1) {
+        let Some((module, path)) = rest.split(';').next().and_then(|path| path.split_once("::")) else {
+            continue;
+        };
+        let names = path.split([',', '{', '}']).filter_map(|item| item.rsplit("::").next());
+        for name in names.map(str::trim).filter(|name| !name.is_empty()) {
+            reexports.insert(name.to_owned(), module.to_owned());
+        }
+    }
+    reexports
+}
+
+/// `depth` is the number of directories between `path` and the crate's root.
 fn add_imports(path: &Path, depth: usize, imported: &mut BTreeSet<String>) {
     if path.is_dir() {
         for entry in std::fs::read_dir(path).expect("a module's folder") {
