@@ -1,6 +1,6 @@
-//! Compiles the wire format of the client API, in pure Rust: no `protoc` is needed to build.
+//! Generates the client API's code from the `.proto` files, in pure Rust, so that the build needs no `protoc`.
 
-/// The number of the type `bytes` in a descriptor.
+/// The value of the field type `bytes` in a protobuf descriptor.
 const BYTES: i32 = 12;
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -16,7 +16,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         ],
         ["api"],
     )?;
-    // An event is encoded once for all its watchers, and responses hold its bytes: the same on the wire.
+    // Declare `WatchResponse.events` as bytes, so that each event is encoded only once for all its watchers. The wire
+    // format is the same.
     let messages = files.file.iter_mut().flat_map(|file| &mut file.message_type);
     let responses = messages.filter(|message| message.name() == "WatchResponse");
     for field in responses.flat_map(|response| &mut response.field) {
@@ -25,7 +26,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
             field.type_name = None;
         }
     }
-    // Keys and values stay slices of the buffer the socket was read into.
+    // With `Bytes` fields, keys and values stay slices of the socket's read buffer.
     tonic_prost_build::configure()
         .bytes(".")
         .codec_path("crate::Codec")

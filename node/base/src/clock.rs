@@ -7,35 +7,35 @@ use rustix::time::{ClockId, clock_gettime};
 
 /// The node's monotonic clock. All copies have the same origin: the node's start.
 ///
-/// It counts the time that the machine is suspended, as leases need (D5). The clock of [`Instant`] does not, so their times
+/// This clock keeps running while the machine is suspended, which leases require (D5). [`Instant`] does not, so the two
 /// cannot be converted; [`Clock::instant`] is only for sleeping.
 #[derive(Copy, Clone, Debug)]
 pub struct Clock {
     origin: Duration,
-    /// Error of its rate, in millionths.
+    /// The clock's rate error in parts per million.
     rate_ppm: i32,
 }
 
-/// The time since 1970 by the machine's clock, which may be wrong.
+/// Returns the wall-clock time since the Unix epoch, which may be wrong.
 pub fn since_1970() -> Duration {
     let since = SystemTime::now().duration_since(UNIX_EPOCH);
     since.unwrap_or_default()
 }
 
-/// Maximum error of the rate, in millionths.
+/// The maximum rate error in parts per million.
 pub const MAX_RATE_PPM: u32 = 500_000;
 
 const MILLION: i128 = 1_000_000;
 
 impl Clock {
-    /// A clock that begins now.
+    /// Returns a clock that starts now.
     #[must_use]
     pub fn start() -> Clock {
         Clock::wrong(0)
     }
 
-    /// A clock that begins now and runs too fast by this many parts in a million, or too slowly if negative: for tests,
-    /// because the clocks of real machines cannot be changed.
+    /// Returns a clock that starts now and runs fast by `rate_ppm` parts per million, or slow if that is negative. This
+    /// is for tests, which cannot change the machine's clock.
     ///
     /// # Panics
     /// If the error is larger than [`MAX_RATE_PPM`].
@@ -43,7 +43,7 @@ impl Clock {
     pub fn wrong(rate_ppm: i32) -> Clock {
         assert!(
             rate_ppm.unsigned_abs() <= MAX_RATE_PPM,
-            "a clock cannot be wrong by {rate_ppm} parts in a million"
+            "a clock drift of {rate_ppm} ppm is out of range"
         );
         Clock {
             origin: since_boot(),
@@ -51,18 +51,18 @@ impl Clock {
         }
     }
 
-    /// The present moment.
+    /// Returns the current time.
     #[must_use]
     pub fn now(self) -> Time {
         Time::ZERO + self.shown(since_boot().saturating_sub(self.origin))
     }
 
-    /// Its reading after this true time.
+    /// Converts real elapsed time to this clock's elapsed time.
     fn shown(self, passed: Duration) -> Duration {
         scaled(passed, MILLION + i128::from(self.rate_ppm), MILLION)
     }
 
-    /// The true time after which it shows at least this value.
+    /// Returns the real time that must elapse until this clock has advanced by at least `shown`.
     fn passed(self, shown: Duration) -> Duration {
         match self.rate_ppm {
             0 => shown,
@@ -70,15 +70,15 @@ impl Clock {
         }
     }
 
-    /// When to wake so that [`Clock::now`] is at least `time`, unless the machine is suspended meanwhile; `None` for a time too
-    /// far to represent.
+    /// Returns the instant at which [`Clock::now`] reaches `time`, unless the machine is suspended before then. Returns
+    /// `None` if that instant cannot be represented.
     #[must_use]
     pub fn instant(self, time: Time) -> Option<Instant> {
         Instant::now().checked_add(self.passed(time.since(self.now())))
     }
 }
 
-/// `span · over / under`, rounded down.
+/// Returns `span · over / under`, rounded down.
 fn scaled(span: Duration, over: i128, under: i128) -> Duration {
     if over == under {
         return span;
@@ -87,7 +87,7 @@ fn scaled(span: Duration, over: i128, under: i128) -> Duration {
     Duration::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX))
 }
 
-/// Time since the machine started, suspensions included.
+/// Returns the time since boot, including time spent suspended.
 fn since_boot() -> Duration {
     let time = clock_gettime(ClockId::Boottime);
     let seconds = u64::try_from(time.tv_sec).expect("the clock begins at 0 when the machine starts");
@@ -99,7 +99,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_wrong_clock_shows_so_much_more_or_less_and_is_slept_by_to_match() {
+    fn a_drifting_clock_scales_both_readings_and_sleeps() {
         let second = Duration::from_secs(1);
         let millis = Duration::from_millis;
         for (rate, shown) in [

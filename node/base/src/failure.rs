@@ -1,8 +1,9 @@
-//! The error of a node.
+//! The fatal error of a node.
 
 use std::fmt;
 
-/// The next step after each error of the operating system. RocksDB reports these only as text, in the words of `strerror`.
+/// The suggested fix for each OS error. Errors are matched by their `strerror` text, because RocksDB reports them only
+/// as text.
 const REMEDIES: [(&[&str], &str); 9] = [
     (
         &["No space left on device", "Disk quota exceeded"],
@@ -46,7 +47,7 @@ const REMEDIES: [(&[&str], &str); 9] = [
     ),
 ];
 
-/// Why a node did not start, or ended. If the cause is an error of the operating system, its display adds the next step.
+/// Why a node failed to start or had to stop. If the cause is an OS error, the message includes a suggested fix.
 #[derive(Debug)]
 pub struct Failure(pub String);
 
@@ -61,7 +62,7 @@ impl fmt::Display for Failure {
 
 impl std::error::Error for Failure {}
 
-/// Adds the operation to an error's sentence.
+/// Returns a function that converts an error to a [`FatalError`], prefixed with the operation `what`.
 pub fn during<E: fmt::Display>(what: impl fmt::Display) -> impl FnOnce(E) -> Failure {
     move |error| Failure(format!("{what}: {error}"))
 }

@@ -1,6 +1,6 @@
-//! # `base`: small tools that all parts of the program use
+//! # `base`: small utilities that all crates of the binary use
 //!
-//! Nothing here knows a log, a peer or a client.
+//! Nothing in this crate depends on logs, peers or clients.
 
 pub mod clock;
 pub mod failure;

@@ -1,8 +1,8 @@
-//! The filter of this process's log, which an administrator can change while it runs.
+//! The process's log filter, which an administrator can change at run time.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-/// Makes checked directives the filter of the log.
+/// A callback that installs validated filter directives.
 type Reload = Box<dyn Fn(&str) + Send>;
 
 struct Filter {
@@ -11,15 +11,15 @@ struct Filter {
     reload: Reload,
 }
 
-/// A process has one log.
+/// The filter is global, because a process has only one log.
 static FILTER: Mutex<Option<Filter>> = Mutex::new(None);
 
 fn filter() -> MutexGuard<'static, Option<Filter>> {
-    // The texts stay valid after a panic.
+    // The strings stay valid after a panic.
     FILTER.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// The log has begun with the `configured` directives, and `reload` replaces them.
+/// Registers the directives that logging started with, and the callback that replaces them.
 pub fn register(configured: &str, reload: Reload) {
     *filter() = Some(Filter {
         configured: configured.to_owned(),
@@ -28,7 +28,7 @@ pub fn register(configured: &str, reload: Reload) {
     });
 }
 
-/// The directives in force, and those of the settings; `None` if this process has no log.
+/// Returns the active directives and the configured ones, or `None` if logging is not set up.
 #[must_use]
 pub fn current_and_configured() -> Option<(String, String)> {
     let filter = filter();
@@ -36,7 +36,7 @@ pub fn current_and_configured() -> Option<(String, String)> {
     Some((filter.current.clone(), filter.configured.clone()))
 }
 
-/// Puts checked `directives` in force, or those of the settings again.
+/// Activates validated `directives`, or restores the configured ones for `None`.
 pub fn change(directives: Option<String>) {
     if let Some(filter) = filter().as_mut() {
         filter.current = directives.unwrap_or_else(|| filter.configured.clone());

@@ -13,48 +13,48 @@ use std::io::{self, Write};
 use std::process::ExitCode;
 use std::sync::OnceLock;
 
-/// Writes a part of the result.
+/// Prints to standard output without panicking.
 #[macro_export]
 macro_rules! print {
-    ($($text:tt)+) => { $crate::output::result(format_args!($($text)+)) };
+    ($($text:tt)+) => { $crate::output::write_stdout(format_args!($($text)+)) };
 }
 
-/// Writes a line of the result.
+/// Prints a line to standard output without panicking.
 #[macro_export]
 macro_rules! println {
     ($($text:tt)+) => { $crate::print!("{}\n", format_args!($($text)+)) };
 }
 
-/// Writes a part of a message.
+/// Prints to standard error without panicking.
 #[macro_export]
 macro_rules! eprint {
-    ($($text:tt)+) => { $crate::output::message(format_args!($($text)+)) };
+    ($($text:tt)+) => { $crate::output::write_stderr(format_args!($($text)+)) };
 }
 
-/// Writes a line of a message.
+/// Prints a line to standard error without panicking.
 #[macro_export]
 macro_rules! eprintln {
     ($($text:tt)+) => { $crate::eprint!("{}\n", format_args!($($text)+)) };
 }
 
-/// The first error of standard output.
+/// The first error from writing to standard output.
 static UNWRITTEN: OnceLock<io::Error> = OnceLock::new();
 
 /// Writes to standard output.
-pub fn result(text: Arguments<'_>) {
-    // Nothing follows a gap, so that a reader gets at least the true beginning.
+pub fn write_stdout(text: Arguments<'_>) {
+    // Write nothing after an error, so that the output is at least a correct prefix.
     if UNWRITTEN.get().is_none() {
         note(io::stdout().write_fmt(text));
     }
 }
 
 /// Writes to standard error.
-pub fn message(text: Arguments<'_>) {
+pub fn write_stderr(text: Arguments<'_>) {
     // There is no place left to report this error.
     let _ = io::stderr().write_fmt(text);
 }
 
-/// Remembers whether a write to standard output has failed.
+/// Records the error, if a write to standard output has failed.
 pub fn note(written: io::Result<()>) {
     if let Err(error) = written {
         UNWRITTEN.get_or_init(|| error);

@@ -4,10 +4,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-/// Interval in which a sleeping thread checks whether it must end.
+/// How often a waiting thread checks whether it must stop.
 const NAP: Duration = Duration::from_millis(50);
 
-/// Clones share the limit.
+/// A limit on bytes per second. Clones share the limit.
 #[derive(Clone, Debug)]
 pub struct RateLimit {
     bytes_per_second: u64,
@@ -16,7 +16,7 @@ pub struct RateLimit {
 }
 
 impl RateLimit {
-    /// Bytes a second, at least 1.
+    /// Creates a limit of `bytes_per_second`, which is raised to at least 1.
     #[must_use]
     pub fn new(bytes_per_second: u64) -> RateLimit {
         RateLimit {
@@ -40,7 +40,7 @@ impl RateLimit {
         }
     }
 
-    /// Reserves the next time span for these bytes; returns its beginning. Unused time does not accumulate.
+    /// Reserves the next time span for `bytes` bytes, and returns its start. Unused time does not accumulate.
     pub fn reserve(&self, bytes: u64, now: Instant) -> Instant {
         let mut free_at = self.free_at.lock().unwrap_or_else(PoisonError::into_inner);
         let turn = now.max(*free_at);
@@ -54,7 +54,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bytes_leave_at_the_pace_and_pauses_are_not_made_up_for() {
+    fn reservations_follow_the_rate_and_idle_time_does_not_accumulate() {
         let limit = RateLimit::new(1000);
         let start = Instant::now() + Duration::from_secs(1);
         let second = |n: u64| start + Duration::from_secs(n);

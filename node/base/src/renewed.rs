@@ -1,17 +1,18 @@
-//! Files that are renewed while the node runs: certificates, keys and lists.
+//! Polls files that are renewed while the node runs: certificates, keys and revocation lists.
 //!
-//! Tools that renew them overwrite the files, and rarely notify the node. So the node reads them every few seconds.
+//! The tools that renew these files overwrite them and rarely notify the node, so the node rereads them every few
+//! seconds.
 
 use std::time::Duration;
 
 use tokio::sync::watch;
 use tokio::time::{MissedTickBehavior, interval};
 
-/// Interval of reading the files.
+/// How often the files are read.
 const EVERY: Duration = Duration::from_secs(5);
 
-/// Calls `renewed` with the result of `read` whenever that has changed, until `stop` is true. `seen` is the content in use. A fault of the files
-/// is a result as well, and passed on once.
+/// Calls `renewed` whenever the result of `read` changes, until `stop` becomes true. `seen` is the content that is
+/// already in use. A read error also counts as a result, so it is reported only once.
 pub async fn follow<C: PartialEq + Clone, R: Future<Output = C>>(
     mut seen: C,
     read: impl Fn() -> R,

@@ -10,17 +10,17 @@ use std::path::{Path, PathBuf};
 use flate2::Compression;
 use flate2::write::DeflateEncoder;
 
-/// The margin is an eighth of the reserve, and this at most.
+/// The maximum margin. Below this limit, the margin is an eighth of the reserve.
 const MAX_MARGIN_BYTES: u64 = 16 << 20;
 
-/// A [`SizeEstimate`] compresses the first [`SAMPLE_BYTES`] of every so many bytes.
+/// A [`SizeEstimate`] compresses the first [`SAMPLE_BYTES`] of each span of this size.
 const STRIDE_BYTES: u64 = 1 << 20;
 const SAMPLE_BYTES: u64 = 64 << 10;
 
-/// Bytes that this process may still write on the file system of `dir`, and its size.
+/// Returns the bytes available to this process and the total size of the file system that contains `dir`.
 ///
 /// # Errors
-/// The system's error.
+/// Fails if `statvfs` fails.
 pub fn free_and_total(dir: &Path) -> io::Result<(u64, u64)> {
     let disk = rustix::fs::statvfs(dir)?;
     Ok((
@@ -29,14 +29,14 @@ pub fn free_and_total(dir: &Path) -> io::Result<(u64, u64)> {
     ))
 }
 
-/// `path`, or its nearest ancestor that exists: the file system on which `path` would be created.
+/// Returns `path` or its nearest existing ancestor, which is on the file system where `path` would be created.
 #[must_use]
 pub fn nearest_existing(path: &Path) -> &Path {
     let mut ancestors = path.ancestors();
     ancestors.find(|place| place.exists()).unwrap_or(Path::new("."))
 }
 
-/// The part of `free` bytes that bulk writes may use.
+/// Returns how many of the `free` bytes bulk writes may use.
 #[must_use]
 pub fn headroom(free: u64, reserve: u64) -> u64 {
     let margin = (reserve / 8).min(MAX_MARGIN_BYTES);
@@ -57,7 +57,7 @@ impl fmt::Display for Size {
     }
 }
 
-/// A bulk write would reach the reserve.
+/// A bulk write would use the reserved disk space.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "not enough space in {}: at least {needed} more are needed, and {available} are available{}",
@@ -85,14 +85,14 @@ pub struct Reserve {
 }
 
 impl Reserve {
-    /// Keeps `bytes` free at `dir`, which need not exist yet.
+    /// Creates a reserve of `bytes` on the file system of `dir`, which need not exist yet.
     #[must_use]
     pub fn new(dir: &Path, bytes: u64) -> Reserve {
         let dir = dir.to_owned();
         Reserve { dir, bytes }
     }
 
-    /// The directory.
+    /// Returns the directory.
     #[must_use]
     pub fn dir(&self) -> &Path {
         &self.dir
@@ -101,7 +101,7 @@ impl Reserve {
     /// Checks that `needed` more bytes may be written. A file system that does not report its space passes.
     ///
     /// # Errors
-    /// [`NoSpace`] if they would reach the reserve.
+    /// Returns [`NoSpaceError`] if the write would use the reserve.
     pub fn check(&self, needed: u64) -> Result<(), NoSpace> {
         let Ok((free, 1..)) = free_and_total(nearest_existing(&self.dir)) else {
             return Ok(());
@@ -119,7 +119,8 @@ impl Reserve {
     }
 }
 
-/// Estimates from samples how much data takes in a store. It compresses better than the store does, so the estimate is rather too low.
+/// Estimates the compressed size of data in a store from samples. The samples compress better than the store does, so
+/// the estimate tends to be low.
 #[derive(Debug)]
 pub struct SizeEstimate {
     raw: u64,
@@ -149,13 +150,13 @@ impl SizeEstimate {
         }
     }
 
-    /// The bytes that were added.
+    /// Returns the number of bytes that were added.
     #[must_use]
     pub fn raw(&self) -> u64 {
         self.raw
     }
 
-    /// Their compressed size.
+    /// Returns the estimated compressed size of the added bytes.
     #[must_use]
     pub fn compressed(mut self) -> u64 {
         self.samples.try_finish().expect("a sink takes everything");

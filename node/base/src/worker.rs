@@ -1,4 +1,4 @@
-//! A thread that ends when its handle is dropped.
+//! A background thread that stops when its handle is dropped.
 
 use std::io;
 #[cfg(target_os = "linux")]
@@ -14,21 +14,21 @@ use tracing::Span;
 #[cfg(target_os = "linux")]
 use tracing::warn;
 
-/// Dropping it stops the thread, and waits for its end.
+/// The handle of a background thread. Dropping it signals the thread to stop, and joins the thread.
 pub struct Worker {
     stop: Option<SyncSender<()>>,
     thread: Option<JoinHandle<()>>,
 }
 
 impl Worker {
-    /// Starts a thread with this name. It gets a channel that closes when it must end; nothing is ever sent through it, so the
-    /// thread sleeps by receiving with a timeout.
+    /// Starts a named thread. `work` receives a channel that closes when the thread must stop. Nothing is ever sent on
+    /// it, so the thread can sleep by receiving with a timeout.
     ///
     /// # Errors
-    /// The system has no room for another thread.
+    /// Fails if the OS cannot create a thread.
     pub fn start(name: &str, work: impl FnOnce(&Receiver<()>) + Send + 'static) -> io::Result<Worker> {
         let (stop, stopped) = sync_channel(1);
-        // Its lines in the log name the same keyspace.
+        // Inherit the span, so that the thread's log lines name the same keyspace.
         let span = Span::current();
         let thread = thread::Builder::new()
             .name(name.to_owned())
@@ -40,8 +40,8 @@ impl Worker {
     }
 }
 
-/// The nice value of threads with a low priority: beside a normal thread they get a 28th of a processor. There may be
-/// two dozen of them, and together they must not outweigh the others.
+/// The nice value of low-priority threads. Competing with a normal thread, such a thread gets 1/28 of a CPU. There may
+/// be two dozen of them, and together they must not outweigh the normal threads.
 #[cfg(target_os = "linux")]
 const NICE: i32 = 15;
 
@@ -50,12 +50,12 @@ pub fn yield_to_others() {
     // On other systems the priority applies to the whole process.
     #[cfg(target_os = "linux")]
     if *MAY_YIELD && let Err(error) = rustix::process::setpriority_process(None, NICE) {
-        warn!(%error, "a thread that should yield to others keeps its priority");
+        warn!(%error, "failed to lower thread priority");
     }
 }
 
-/// Whether priorities may be changed. The filter of system calls in the systemd unit of 0.1.0 ends every process that tries, so another
-/// process tries first.
+/// Whether the process may change thread priorities. The system call filter in the systemd unit of 0.1.0 kills any
+/// process that tries, so a child process tries first.
 #[cfg(target_os = "linux")]
 static MAY_YIELD: LazyLock<bool> = LazyLock::new(|| {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
@@ -66,7 +66,7 @@ static MAY_YIELD: LazyLock<bool> = LazyLock::new(|| {
     let was_ended = matches!(tried, Some(Ok(status)) if status.signal().is_some());
     if was_ended {
         warn!(
-            "the system call filter forbids setpriority, so work in the background delays clients: install the present systemd unit"
+            "the system call filter forbids setpriority, so background work may delay clients: install the current systemd unit"
         );
     }
     !was_ended
@@ -90,12 +90,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_worker_that_is_dropped_has_ended() {
+    fn dropping_a_worker_joins_its_thread() {
         let ended = Arc::new(AtomicBool::new(false));
-        let told = ended.clone();
+        let flag = ended.clone();
         let worker = Worker::start("worker", move |stopped| {
             assert!(stopped.recv().is_err());
-            told.store(true, Ordering::Relaxed);
+            flag.store(true, Ordering::Relaxed);
         });
         drop(worker.expect("a thread"));
         assert!(ended.load(Ordering::Relaxed));

@@ -1,9 +1,9 @@
-//! Quorum expressions, from their text to a checked configuration.
+//! Fuzzes quorum expressions, from parsing to a validated configuration.
 
 use quorum::planner::Losses;
 use quorum::{Configuration, Epoch, Incarnation, Member, NodeId, NodeSet, Proposal, QuorumSystem, Role, SystemSpec};
 
-/// The name, region and zone of each voter, with the words that the tests use.
+/// The name, region and zone of each voter. The names match those in the seed corpus.
 const VOTERS: [(&str, &str, &str); 6] = [
     ("a", "us", "a"),
     ("b", "us", "b"),
@@ -16,7 +16,7 @@ const VOTERS: [(&str, &str, &str); 6] = [
 /// Runs one input.
 ///
 /// # Panics
-/// If an accepted expression does not read back from its own text, or has two quorums that do not intersect.
+/// If an accepted expression does not round-trip through its text form, or has two quorums that do not intersect.
 pub fn run(input: &[u8]) {
     let Ok(text) = str::from_utf8(input) else { return };
     if let Ok(losses) = text.parse::<Losses>() {
@@ -36,7 +36,7 @@ pub fn run(input: &[u8]) {
     };
     match Configuration::new(proposal) {
         Ok(configuration) => {
-            // Peers and disks get this text.
+            // This text is what is sent to peers and stored on disk.
             assert_eq!(written.parse().as_ref(), Ok(configuration.spec()), "{written}");
             check_intersection(&configuration);
         }
@@ -44,7 +44,7 @@ pub fn run(input: &[u8]) {
     }
 }
 
-/// Tries every set: no phase 1 quorum leaves room for a phase 2 quorum.
+/// Checks for every set of voters that, if it is a phase 1 quorum, its complement is not a phase 2 quorum.
 fn check_intersection(configuration: &Configuration) {
     for bits in 0..1_u32 << VOTERS.len() {
         let side = |bit| -> NodeSet {
@@ -75,7 +75,7 @@ fn members() -> Vec<Member> {
     (1..).zip(VOTERS).map(member).collect()
 }
 
-/// The first inputs: the string literals of the tests of `quorum` that contain a word of the grammar.
+/// Returns the seed corpus: the string literals in the tests of `quorum` that contain a keyword of the grammar.
 #[must_use]
 pub fn seeds() -> Vec<Vec<u8>> {
     let words = ["majority", "counts ", "zones ", "grid ", " of (", "@", " region"];

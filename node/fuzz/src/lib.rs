@@ -1,4 +1,5 @@
-//! The parts of the fuzz targets that need only public interfaces. The others are the modules `fuzz` of `api`, `archive` and `transport`.
+//! The parts of the fuzz targets that need only public interfaces. The other parts are in the `fuzz` modules of `api`,
+//! `archive` and `transport`.
 
 pub mod expression;
 pub mod message;
@@ -7,7 +8,7 @@ use std::fs;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::path::Path;
 
-/// Adds inputs to the directory from which `cargo fuzz` starts this target.
+/// Adds seed inputs to the target's corpus directory.
 ///
 /// # Panics
 /// If there are none, or if they cannot be written.
@@ -22,7 +23,7 @@ pub fn add_seeds(target: &str, seeds: Vec<Vec<u8>>) {
     }
 }
 
-/// The text of each file in a directory of the repository.
+/// Returns the content of each file in a directory of the repository.
 fn test_files(directory: &str) -> Vec<String> {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(directory);
     let entries = fs::read_dir(directory).expect("a directory of tests");

@@ -1,4 +1,4 @@
-//! The payload of a peer's frame: a message of the protocol, and the commands in it.
+//! Fuzzes the payload of a peer's frame: a protocol message, and the commands in it.
 
 use std::collections::HashMap;
 use std::mem::discriminant;
@@ -8,9 +8,9 @@ use paxos::{Envelope, Message, Value};
 use stage::{Cluster, Step};
 use storage::machine::{Command, Compare, CompareResult, CompareTarget, DeleteRange, Op, Put, Range, Txn};
 
-/// Messages of one kind and length are alike, so only this many of them become seeds.
+/// Messages of the same kind and length are similar, so only this many of them become seeds.
 const SEEDS_PER_SHAPE: usize = 2;
-/// The longest seed sets the length of all inputs, and long ones are slow.
+/// The longest seed determines the maximum input length, and long inputs are slow.
 const MAX_SEED_BYTES: usize = 4000;
 
 /// Runs one input, as a message and as a command.
@@ -43,7 +43,7 @@ fn check_command(payload: &Bytes) {
     }
 }
 
-/// The first inputs: the messages that replicas send in the scripts of `paxos`, and some commands.
+/// Returns the seed corpus: the messages that replicas send in the test scripts of `paxos`, and some commands.
 ///
 /// # Panics
 /// If a script fails.

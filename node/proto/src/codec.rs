@@ -1,16 +1,16 @@
-//! How messages are put into bytes: protobuf, with buffers that fit.
+//! A protobuf codec with smaller buffers than tonic's default.
 
 use prost::Message;
 use tonic::codec::BufferSettings;
 use tonic_prost::{ProstCodec, ProstDecoder, ProstEncoder};
 
-/// Initial size of a message's buffer, which grows if necessary. Most messages are smaller. The library's default, 8
-/// KiB for each request and each response, would mostly be allocated and freed unused.
+/// The initial size of a message's buffer, which grows if necessary. Most messages are smaller. tonic's default of 8
+/// KiB for each request and response would mostly be allocated and freed unused.
 const BUFFER: usize = 512;
-/// Bytes of a stream's messages that are gathered before they are passed on.
+/// The number of bytes of a stream's messages that are buffered before they are sent.
 const YIELD: usize = 32 << 10;
 
-/// Protobuf for one kind of request and response.
+/// The protobuf codec for one pair of request and response types.
 #[derive(Debug)]
 pub struct Codec<T, U>(std::marker::PhantomData<(T, U)>);
 

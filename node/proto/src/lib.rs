@@ -4,10 +4,10 @@
 mod codec;
 
 pub use codec::Codec;
-/// Writes and reads the messages: the events in a response to a watch are bytes.
+/// Re-exported for decoding the events of a watch response, which are stored as bytes.
 pub use prost::Message;
 
-/// The descriptors of all files, for the JSON gateway and the reflection service.
+/// The encoded descriptors of all `.proto` files, for the JSON gateway and the reflection service.
 pub const DESCRIBED: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/api.bin"));
 
 /// gRPC's own health service.
