@@ -1,11 +1,12 @@
-//! The same requests to etcd and to Synod must get the same answers: results, revisions, error codes and error texts.
+//! Tests that etcd and Synod give the same responses to the same requests: results, revisions, error codes and error
+//! texts.
 //!
-//! The steps are in `semantics/steps.rs`. etcd's answers to them are recorded in `semantics/answers.txt`, so the
-//! comparison runs everywhere; where etcd is installed, the record itself is checked against it. To record anew after
-//! adding steps: `SYNOD_RECORD_ANSWERS=1 cargo test --release -p synod --test nodes etcd_semantics`.
+//! The steps are in `semantics/steps.rs`. etcd's responses are recorded in `semantics/answers.txt`, so the comparison
+//! runs everywhere. Where etcd is installed, the recording is also checked against it. To record again after adding
+//! steps, run `SYNOD_RECORD_ANSWERS=1 cargo test --release -p synod --test nodes etcd_semantics`.
 //!
-//! The steps run twice: over the real state machine without consensus, so that a difference must come from the API or
-//! the state machine; and at a follower of a real cluster.
+//! The steps run against the real state machine without consensus, where any difference must come from the API or the
+//! state machine. They also run against a follower of a real cluster, and against a keyspace.
 
 #[path = "semantics/alarms.rs"]
 mod alarms;
@@ -17,7 +18,7 @@ mod answers;
 mod behind;
 #[path = "semantics/compaction.rs"]
 mod compaction;
-#[path = "semantics/crowd.rs"]
+#[path = "semantics/load.rs"]
 mod crowd;
 #[path = "semantics/etcd.rs"]
 pub(crate) mod etcd;
@@ -58,7 +59,7 @@ use crate::support::{Cluster, PATIENCE, put};
 
 const ANSWERS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/nodes/semantics/answers.txt");
 
-/// Intended differences of Synod, with reasons.
+/// The steps in which Synod intentionally differs from etcd, each with the reason.
 const DIFFERENCES: [(&str, &str); 6] = [
     (
         "what only root may do",
@@ -80,7 +81,7 @@ const DIFFERENCES: [(&str, &str); 6] = [
     ),
 ];
 
-/// Where a cluster of three differs from one etcd.
+/// The steps in which a three-node cluster differs from a single etcd.
 const CLUSTER_DIFFERENCES: [(&str, &str); 2] = [
     ("the status", "a follower does not lead"),
     ("the members", "there are three of them"),
@@ -133,17 +134,17 @@ async fn a_keyspace_answers_as_etcd_does_beside_a_busy_one() {
         endpoint.expect("a URL").origin(origin)
     };
     let busy = KvClient::new(at("busy").connect().await.expect("it listens"));
-    let mut crowd = JoinSet::new();
+    let mut load = JoinSet::new();
     for number in 0..16 {
         let mut busy = busy.clone();
-        crowd.spawn(async move {
+        load.spawn(async move {
             loop {
-                // Refusals are no concern of this test.
+                // This background load may be rejected.
                 let _ = busy.put(put(&format!("busy/{number}"), "v")).await;
             }
         });
     }
-    // The node may not have heard of the keyspace yet.
+    // The node may not know the keyspace yet.
     let orders = at("orders").connect().await.expect("it listens");
     let mut there = KvClient::new(orders);
     let begun = Instant::now();
@@ -154,7 +155,7 @@ async fn a_keyspace_answers_as_etcd_does_beside_a_busy_one() {
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
     let answers = steps::run_at(at("orders")).await;
-    crowd.shutdown().await;
+    load.shutdown().await;
     let differences = [&DIFFERENCES[..], &CLUSTER_DIFFERENCES].concat();
     let recorded = std::fs::read_to_string(ANSWERS).expect("the recorded answers are in the repository");
     compare("a keyspace", &differences, &answers, &recorded);
@@ -179,7 +180,7 @@ async fn the_recorded_answers_are_etcds() {
     );
 }
 
-/// Fails with every step whose answer differs unexpectedly, or lacks an intended difference.
+/// Asserts that the responses differ from the recording in exactly the `known` steps.
 fn compare(who: &str, known: &[(&str, &str)], answers: &str, recorded: &str) {
     let blocks = |text: &str| {
         text.split("## ")
@@ -203,7 +204,7 @@ fn compare(who: &str, known: &[(&str, &str)], answers: &str, recorded: &str) {
     assert_eq!(
         answers.len(),
         recorded.len(),
-        "steps were added or removed: record the answers anew"
+        "steps were added or removed: record the responses again"
     );
     assert!(answers.len() > 100, "only {} steps ran", answers.len());
 }

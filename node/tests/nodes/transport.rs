@@ -1,4 +1,4 @@
-//! The transport on loopback: real sockets, real certificates, several transports in one process.
+//! Tests the transport on loopback, with real sockets and certificates, and several transports in one process.
 
 mod refusals;
 
@@ -15,10 +15,10 @@ use transport::{Class, Credentials, Identity, Inbound, PeerAddress, QueueLimits,
 
 const CLUSTER: &str = "orders";
 const CLUSTER_ID: u64 = 0x5eed;
-/// Far longer than anything here takes: a test that reaches it hangs.
+/// Far longer than any step takes, so reaching this timeout means that the test hangs.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// A folder with an authority, which issues certificates for the tests.
+/// A CA in a temporary directory, which issues certificates for the tests.
 struct Office {
     dir: TempDir,
     authority: Authority,
@@ -27,7 +27,7 @@ struct Office {
 impl Office {
     fn open(cluster: &str) -> Self {
         let dir = tempfile::tempdir().expect("a temporary folder");
-        let authority = Authority::create(cluster, 1).expect("an authority");
+        let authority = Authority::create(cluster, 1).expect("a CA");
         authority.write(dir.path(), false).expect("written");
         Self { dir, authority }
     }
@@ -51,7 +51,7 @@ fn identity(node: u64) -> Identity {
     Identity::new(CLUSTER, NodeId(node), "eu-west-1").expect("valid")
 }
 
-/// One node: its transport, received frames and metrics.
+/// A node's transport, with its received frames and its metrics.
 struct Node {
     transport: Transport,
     inbound: mpsc::Receiver<Inbound>,
@@ -79,7 +79,7 @@ impl Node {
         self.transport.set_peers(&peers);
     }
 
-    /// The sum of a metric over all series whose labels include these.
+    /// Returns the sum of a metric over all series that have these labels.
     fn metric(&self, name: &str, labels: &[(&str, &str)]) -> f64 {
         let families = self.registry.gather();
         let family = families
@@ -102,7 +102,7 @@ impl Node {
             .sum()
     }
 
-    /// How many series a metric has.
+    /// Returns the number of series of a metric.
     fn series(&self, name: &str) -> usize {
         let families = self.registry.gather();
         let family = families.iter().find(|family| family.name() == name);
@@ -132,12 +132,12 @@ fn peer(node: u64, port: u16) -> PeerAddress {
 }
 
 fn settings(node: u64, credentials: Credentials) -> TransportSettings {
-    // Not port 0: any socket could take that port while a node restarts.
+    // Do not use port 0, because another socket could take such a port while the node restarts.
     let listen = ([127, 0, 0, 1], crate::support::free_port()).into();
     TransportSettings::new(listen, identity(node), 1, CLUSTER_ID, credentials, Vec::new())
 }
 
-/// Waits for a condition that another task fulfils.
+/// Waits until `condition` holds, and panics after the timeout.
 async fn until(what: &str, mut condition: impl FnMut() -> bool) {
     let wait = async {
         while !condition() {
@@ -150,7 +150,7 @@ async fn until(what: &str, mut condition: impl FnMut() -> bool) {
 }
 
 fn frame(from: u64, to: u64, class: Class, number: u32) -> Bytes {
-    // Every tenth frame of the bulk class is large: it takes many packets and the encoder's other path.
+    // Every tenth bulk frame is large, so that it spans many packets and takes the encoder's zero-copy path.
     let padding = if class == Class::Bulk && number.is_multiple_of(10) {
         100_000
     } else {
@@ -164,10 +164,10 @@ fn frame(from: u64, to: u64, class: Class, number: u32) -> Bytes {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn three_nodes_exchange_frames_of_all_classes_in_order() {
     const FRAMES: u32 = 500;
-    let office = Office::open(CLUSTER);
+    let ca = Office::open(CLUSTER);
     let mut nodes = Vec::new();
     for node in 1..=3 {
-        nodes.push(Node::start(settings(node, office.credentials(&identity(node)))).await);
+        nodes.push(Node::start(settings(node, ca.credentials(&identity(node)))).await);
     }
     let ports: Vec<(u64, u16)> = (1..).zip(nodes.iter().map(Node::port)).collect();
     for node in &nodes {
@@ -217,7 +217,7 @@ async fn three_nodes_exchange_frames_of_all_classes_in_order() {
         assert_eq!(next.values().sum::<u32>(), FRAMES * 6, "node {me} has all frames");
         assert_eq!(node.metric("synod_peer_dropped_frames_total", &[]), 0.0);
     }
-    // Where the machine is so busy that a peer seems far, the first frames are compressed.
+    // On a busy machine a peer may seem distant, so that the first frames are compressed.
     let total = |metric: &str| nodes.iter().map(|node| node.metric(metric, &[])).sum::<f64>();
     let received = total("synod_peer_received_bytes_total") + total("synod_peer_saved_bytes_total");
     assert!(received > f64::from(FRAMES / 10 * 100_000 * 2 * 3), "{received}");
@@ -228,11 +228,11 @@ async fn three_nodes_exchange_frames_of_all_classes_in_order() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_starts_or_stops_refuses_no_peer() {
-    let office = Office::open(CLUSTER);
-    let one = Node::start(settings(1, office.credentials(&identity(1)))).await;
-    let two = Node::start(settings(2, office.credentials(&identity(2)))).await;
+    let ca = Office::open(CLUSTER);
+    let one = Node::start(settings(1, ca.credentials(&identity(1)))).await;
+    let two = Node::start(settings(2, ca.credentials(&identity(2)))).await;
     two.meet(&[(1, one.port())]);
-    // Long enough for a dial to arrive; if it comes later, the test is only easier.
+    // This is long enough for a dial to arrive. If the dial arrives later, the test still passes.
     tokio::time::sleep(Duration::from_millis(100)).await;
     assert!(!two.transport.is_connected(NodeId(1)), "node 1 knows no peer yet");
     one.meet(&[(2, two.port())]);
@@ -246,10 +246,10 @@ async fn a_node_that_starts_or_stops_refuses_no_peer() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_is_not_known_yet_is_answered_where_it_dials_from() {
-    let office = Office::open(CLUSTER);
-    let mut one = Node::start(settings(1, office.credentials(&identity(1)))).await;
-    let mut two = Node::start(settings(2, office.credentials(&identity(2)))).await;
+async fn an_unknown_node_is_dialled_back_at_its_source_address() {
+    let ca = Office::open(CLUSTER);
+    let mut one = Node::start(settings(1, ca.credentials(&identity(1)))).await;
+    let mut two = Node::start(settings(2, ca.credentials(&identity(2)))).await;
     one.meet(&[]);
     two.meet(&[(1, one.port())]);
     one.connected(2).await;
@@ -272,7 +272,7 @@ async fn a_node_that_is_not_known_yet_is_answered_where_it_dials_from() {
     one.meet(&[]);
     assert!(one.transport.is_connected(NodeId(2)));
 
-    // After a guest has disconnected, no metric of it remains that could fire an alert.
+    // After a guest has disconnected, none of its gauges may remain, because they could trigger an alert.
     two.transport.shutdown().await;
     until("node 1 forgets its guest", || one.series("synod_peer_up") == 0).await;
     assert!(!one.transport.is_connected(NodeId(2)));
@@ -282,27 +282,27 @@ async fn a_node_that_is_not_known_yet_is_answered_where_it_dials_from() {
     one.transport.shutdown().await;
 }
 
-/// Starts node 2 again at the port that it had.
-async fn restart(office: &Office, port: u16) -> Node {
-    let mut again = settings(2, office.credentials(&identity(2)));
+/// Restarts node 2 on its previous port.
+async fn restart(ca: &Office, port: u16) -> Node {
+    let mut again = settings(2, ca.credentials(&identity(2)));
     again.listen.set_port(port);
     again.incarnation = 2;
-    // The socket closes a moment after the connections, when its driver's task has detected that it is unused.
+    // The socket closes shortly after the connections, once quinn's driver task notices that it is unused.
     let free = || std::net::UdpSocket::bind(again.listen).is_ok();
     until("the port to be free", free).await;
     Node::start(again).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_peer_whose_address_no_longer_resolves_is_dialled_where_it_was() {
-    let office = Office::open(CLUSTER);
-    let one = Node::start(settings(1, office.credentials(&identity(1)))).await;
-    let two = Node::start(settings(2, office.credentials(&identity(2)))).await;
+async fn a_peer_whose_address_no_longer_resolves_is_dialled_at_its_last_address() {
+    let ca = Office::open(CLUSTER);
+    let one = Node::start(settings(1, ca.credentials(&identity(1)))).await;
+    let two = Node::start(settings(2, ca.credentials(&identity(2)))).await;
     let port = two.port();
     two.meet(&[]);
     one.meet(&[(2, port)]);
     one.connected(2).await;
-    // Without a port it is refused before any name server is asked.
+    // An address without a port fails to resolve without any DNS query.
     one.transport.set_peers(&[PeerAddress {
         node: NodeId(2),
         address: "nowhere".to_owned(),
@@ -310,8 +310,8 @@ async fn a_peer_whose_address_no_longer_resolves_is_dialled_where_it_was() {
     two.transport.shutdown().await;
     until("the loss to be noticed", || !one.transport.is_connected(NodeId(2))).await;
 
-    // It knows no peer that it could dial.
-    let two = restart(&office, port).await;
+    // The restarted node has no peers, so it cannot be the one that dials.
+    let two = restart(&ca, port).await;
     two.meet(&[]);
     one.connected(2).await;
     one.transport.shutdown().await;
@@ -320,9 +320,9 @@ async fn a_peer_whose_address_no_longer_resolves_is_dialled_where_it_was() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_restarted_peer_is_dialled_again() {
-    let office = Office::open(CLUSTER);
-    let mut one = Node::start(settings(1, office.credentials(&identity(1)))).await;
-    let two = Node::start(settings(2, office.credentials(&identity(2)))).await;
+    let ca = Office::open(CLUSTER);
+    let mut one = Node::start(settings(1, ca.credentials(&identity(1)))).await;
+    let two = Node::start(settings(2, ca.credentials(&identity(2)))).await;
     let port = two.port();
     one.meet(&[(2, port)]);
     two.meet(&[(1, one.port())]);
@@ -339,7 +339,7 @@ async fn a_restarted_peer_is_dialled_again() {
         1.0
     );
 
-    let two = restart(&office, port).await;
+    let two = restart(&ca, port).await;
     two.meet(&[(1, one.port())]);
     one.connected(2).await;
     two.connected(1).await;
@@ -365,8 +365,8 @@ async fn a_restarted_peer_is_dialled_again() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_full_queue_drops_and_counts_and_classes_do_not_wait_for_each_other() {
-    let office = Office::open(CLUSTER);
-    let mut tight = settings(1, office.credentials(&identity(1)));
+    let ca = Office::open(CLUSTER);
+    let mut tight = settings(1, ca.credentials(&identity(1)));
     tight.bulk = QueueLimits {
         frames: 100,
         bytes: 4 << 20,
@@ -375,7 +375,7 @@ async fn a_full_queue_drops_and_counts_and_classes_do_not_wait_for_each_other() 
     // Node 2's driver reads nothing, so its readers stop and the streams' windows close.
     let (sender, mut inbound) = mpsc::channel::<Inbound>(1);
     let registry = Registry::new();
-    let two = Transport::bind(settings(2, office.credentials(&identity(2))), sender, &registry)
+    let two = Transport::bind(settings(2, ca.credentials(&identity(2))), sender, &registry)
         .await
         .expect("binds");
     two.set_peers(&[peer(1, one.port())]);
@@ -387,7 +387,7 @@ async fn a_full_queue_drops_and_counts_and_classes_do_not_wait_for_each_other() 
     until("the bulk queue to fill", || {
         let sent = one.transport.send(NodeId(2), Class::Bulk, large.clone());
         accepted += u32::from(sent);
-        // The stream's window ends within the 32nd frame. After a drop the queue may take no further one.
+        // The stream's window is exhausted within the 32nd frame. After a drop, the queue may accept no further frames.
         !sent && accepted >= 32
     })
     .await;
@@ -397,7 +397,7 @@ async fn a_full_queue_drops_and_counts_and_classes_do_not_wait_for_each_other() 
             &[("class", "bulk"), ("reason", "full")]
         ) >= 1.0
     );
-    // Replication still leaves node 1, although bulk is stuck: its queue empties onto its own stream.
+    // Replication frames are still sent while bulk is blocked, because each class has its own queue and stream.
     let before = one.metric("synod_peer_sent_bytes_total", &[("class", "replication")]);
     assert!(
         one.transport
@@ -431,14 +431,14 @@ async fn a_full_queue_drops_and_counts_and_classes_do_not_wait_for_each_other() 
     two.shutdown().await;
 }
 
-/// Two nodes that reach each other through a relay only, and the relay.
+/// Starts a relay and two nodes that can reach each other only through it.
 async fn across_a_relay(
-    office: &Office,
+    ca: &Office,
     round_trip: Duration,
     adjust: impl Fn(&mut TransportSettings),
 ) -> (Relay, Node, Node) {
     let start = async |node| {
-        let mut settings = settings(node, office.credentials(&identity(node)));
+        let mut settings = settings(node, ca.credentials(&identity(node)));
         adjust(&mut settings);
         Node::start(settings).await
     };
@@ -458,15 +458,16 @@ async fn across_a_relay(
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_long_lossy_link_still_delivers_everything_in_order() {
-    let office = Office::open(CLUSTER);
+    let ca = Office::open(CLUSTER);
     let round_trip = Duration::from_millis(40);
-    let (relay, one, mut two) = across_a_relay(&office, round_trip, |_| {}).await;
+    let (relay, one, mut two) = across_a_relay(&ca, round_trip, |_| {}).await;
     let measured = one.transport.round_trip(NodeId(2)).expect("connected");
     assert!(measured >= round_trip, "{measured:?}");
     relay.set_loss(NodeId(1), NodeId(2), 0.05);
     relay.set_loss(NodeId(2), NodeId(1), 0.05);
     let mut next = 0;
-    // These frames are alike, so they travel packed. It takes some losses until parity is sent, and more until it has restored bytes.
+    // These frames are similar, so they are compressed. Parity starts only after some losses, and restores bytes only
+    // after more.
     while two.metric("synod_peer_restored_bytes_total", &[("peer", "1")]) == 0.0 {
         assert!(next < 1_000_000, "nothing that was lost is restored");
         let end = next + 2000;
@@ -495,16 +496,16 @@ async fn a_long_lossy_link_still_delivers_everything_in_order() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_cut_in_one_direction_is_noticed_and_heals() {
-    let office = Office::open(CLUSTER);
-    let (relay, one, mut two) = across_a_relay(&office, Duration::from_millis(2), |settings| {
-        // Longer than the pauses of a busy machine, which would end the healed connection.
+async fn a_one_way_partition_is_detected_and_heals() {
+    let ca = Office::open(CLUSTER);
+    let (relay, one, mut two) = across_a_relay(&ca, Duration::from_millis(2), |settings| {
+        // Longer than the pauses of a busy machine, which would otherwise close the healed connection.
         settings.idle_timeout = Duration::from_secs(3);
         settings.keep_alive = Duration::from_millis(100);
     })
     .await;
     relay.cut(NodeId(1), NodeId(2));
-    // Both connections end: node 1 gets no answers, and node 2 does not receive any either.
+    // Both connections time out, because each of them needs both directions.
     until("node 1 to notice", || !one.transport.is_connected(NodeId(2))).await;
     until("node 2 to notice", || !two.transport.is_connected(NodeId(1))).await;
     relay.heal(NodeId(1), NodeId(2));
@@ -523,13 +524,13 @@ async fn a_cut_in_one_direction_is_noticed_and_heals() {
     two.transport.shutdown().await;
 }
 
-/// Not a test: prints how many small frames per second two transports in one process move.
+/// A benchmark that prints the throughput and the round trip of two transports in one process.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "a measurement"]
 async fn throughput() {
-    let office = Office::open(CLUSTER);
-    let one = Node::start(settings(1, office.credentials(&identity(1)))).await;
-    let mut two = Node::start(settings(2, office.credentials(&identity(2)))).await;
+    let ca = Office::open(CLUSTER);
+    let one = Node::start(settings(1, ca.credentials(&identity(1)))).await;
+    let mut two = Node::start(settings(2, ca.credentials(&identity(2)))).await;
     one.meet(&[(2, two.port())]);
     two.meet(&[(1, one.port())]);
     one.connected(2).await;

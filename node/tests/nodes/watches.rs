@@ -1,4 +1,4 @@
-//! Watches of clients: after any failure of a node they miss no event and receive none twice.
+//! Tests that watch clients miss no event and receive none twice when nodes fail.
 
 #[path = "watches/follower.rs"]
 mod follower;
@@ -24,18 +24,18 @@ async fn a_watch_may_begin_at_a_compacted_deletion() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_client_whose_node_dies_goes_on_elsewhere_and_misses_nothing() {
+async fn a_client_whose_node_dies_resumes_on_another_node_and_misses_no_event() {
     let mut cluster = Cluster::start(3, "majority").await;
     let writers = Writers::start(&cluster, 2, 0);
     let follower = Follower::start(&cluster, "w/");
     for round in 0..6 {
         writers.wait_for(&cluster, 60).await;
         follower.wait_for(30).await;
-        // Whichever node it watches, the leader among them.
+        // Kill whichever node the client watches, which may be the leader.
         let victim = follower.at();
         cluster.members[victim].kill();
         if round % 2 == 0 {
-            // The history is compacted while the client looks for another node.
+            // Compact the history while the client is switching to another node.
             let revision = follower.next() - 1;
             let other = &cluster.members[(victim + 1) % 3];
             if let Some(mut client) = other.client().await {
@@ -43,7 +43,7 @@ async fn a_client_whose_node_dies_goes_on_elsewhere_and_misses_nothing() {
                     revision,
                     physical: false,
                 };
-                // It may be refused without a leader.
+                // The compaction may fail while there is no leader.
                 let _ = client.compact(compaction).await;
             }
         }
@@ -52,30 +52,30 @@ async fn a_client_whose_node_dies_goes_on_elsewhere_and_misses_nothing() {
     let acknowledged = writers.stop().await;
     let content = cluster.agreement().await;
     let last = content.iter().map(|(.., revision)| *revision).max().unwrap_or_default();
-    let told = tokio::time::timeout(PATIENCE, follower.finish(last)).await;
-    let told = told.unwrap_or_else(|_| panic!("the client is not told everything\n{}", cluster.logs()));
+    let received = tokio::time::timeout(PATIENCE, follower.finish(last)).await;
+    let received = received.unwrap_or_else(|_| panic!("the client did not receive all events\n{}", cluster.logs()));
     assert!(acknowledged.len() >= 360);
-    // Each key is put once, so the final keys show all events.
+    // Each key is put only once, so the final keys correspond to all events.
     let mut happened: Vec<_> = content.into_iter().filter(|(key, ..)| key.starts_with(b"w/")).collect();
     happened.sort_by_key(|(.., revision)| *revision);
     assert!(
-        told == happened,
+        received == happened,
         "{} of {} events\n{}",
-        told.len(),
+        received.len(),
         happened.len(),
         cluster.logs()
     );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_client_that_needs_a_leader_is_sent_away_when_there_is_none() {
+async fn streams_that_require_a_leader_are_closed_when_there_is_none() {
     let mut cluster = Cluster::start(3, "majority").await;
     let leader = cluster.leader().await;
-    let (lonely, other) = ((leader + 1) % 3, (leader + 2) % 3);
-    let endpoint = cluster.members[lonely].endpoint();
+    let (survivor, other) = ((leader + 1) % 3, (leader + 2) % 3);
+    let endpoint = cluster.members[survivor].endpoint();
     let mut needs = script::Watcher::open(&endpoint, true).await;
-    let mut patient = script::Watcher::open(&endpoint, false).await;
-    for watcher in [&mut needs, &mut patient] {
+    let mut tolerant = script::Watcher::open(&endpoint, false).await;
+    for watcher in [&mut needs, &mut tolerant] {
         watcher.watch("k", "").await;
         assert!(watcher.next().await.expect("it begins").created);
     }
@@ -97,6 +97,6 @@ async fn a_client_that_needs_a_leader_is_sent_away_when_there_is_none() {
             (tonic::Code::Unavailable, "etcdserver: no leader")
         );
     }
-    let silent = tokio::time::timeout(Duration::ZERO, patient.next()).await;
+    let silent = tokio::time::timeout(Duration::ZERO, tolerant.next()).await;
     assert!(silent.is_err(), "a watch that needs no leader stays open: {silent:?}");
 }

@@ -1,4 +1,4 @@
-//! The values of `:authority` and other headers from clients.
+//! Tests unusual values of `:authority`, and long headers.
 
 use bytes::Bytes;
 use http::{HeaderMap, Request};
@@ -9,18 +9,18 @@ use tokio::time::timeout;
 use super::expect;
 use crate::support::{Cluster, PATIENCE};
 
-/// Frames of HTTP/2 by hand: the libraries here would not send such an authority.
+/// Builds an HTTP/2 frame by hand, because the client libraries would not send an invalid authority.
 fn frame(kind: u8, flags: u8, stream: u8, payload: &[u8]) -> Vec<u8> {
     let length = (payload.len() as u32).to_be_bytes();
     [&length[1..], &[kind, flags, 0, 0, 0, stream][..], payload].concat()
 }
 
-/// A field whose name is in the static table, or is spelt out, as Go's encoder sends it the first time.
+/// Encodes a header field with a name from the static table, as Go's encoder does the first time it sends the field.
 fn field(name: u8, value: &str) -> Vec<u8> {
     [&[0x40 | name, value.len() as u8][..], value.as_bytes()].concat()
 }
 
-/// Whether a client with this `:authority` gets an answer.
+/// Returns whether a client that sends this `:authority` gets responses.
 async fn is_served(port: u16, authority: &str) -> bool {
     let mut socket = TcpStream::connect(("127.0.0.1", port)).await.expect("it listens");
     let path = "/etcdserverpb.Maintenance/Status";
@@ -37,7 +37,7 @@ async fn is_served(port: u16, authority: &str) -> bool {
         &frame(4, 0, 0, b""),
         &frame(1, 4, 1, &headers),
         &frame(0, 1, 1, b"\0\0\0\0\0"),
-        // The same from the dynamic table of both ends, where :path is second to last.
+        // The same request again, with its fields taken from the dynamic table.
         &frame(1, 4, 3, b"\x83\x86\xc1\xc0\xbf\xbe"),
         &frame(0, 1, 3, b"\0\0\0\0\0"),
     ]
@@ -53,9 +53,9 @@ async fn is_served(port: u16, authority: &str) -> bool {
         let mut payload = vec![0; length as usize];
         socket.read_exact(&mut payload).await.expect("a whole frame");
         match header[3] {
-            // DATA, with a message.
+            // A DATA frame with a message.
             0 if !payload.is_empty() => answered += 1,
-            // RST_STREAM, GOAWAY.
+            // RST_STREAM or GOAWAY.
             3 | 7 => return false,
             _ => {}
         }
@@ -66,7 +66,7 @@ async fn is_served(port: u16, authority: &str) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_client_may_call_the_node_whatever_it_likes_and_send_long_headers() {
+async fn any_authority_and_long_headers_are_accepted() {
     let cluster = Cluster::start(1, "majority").await;
     let port = cluster.members[0].clients;
     for authority in [
@@ -98,7 +98,8 @@ async fn a_client_may_call_the_node_whatever_it_likes_and_send_long_headers() {
     long_headers(port).await;
 }
 
-/// 20 kB are accepted, as in etcd. With 150 kB only this request is refused, not the others on the connection.
+/// Checks that 20 kB of headers are accepted, as in etcd, and that 150 kB fail only that request and not the whole
+/// connection.
 async fn long_headers(port: u16) {
     let socket = TcpStream::connect(("127.0.0.1", port)).await.expect("it listens");
     let (client, connection) = h2::client::handshake(socket).await.expect("HTTP/2");
@@ -124,7 +125,7 @@ async fn long_headers(port: u16) {
     assert!(longer.is_err() || longer.is_ok_and(|refused| refused.status() == 431));
     first
         .send_data(Bytes::from_static(&[0; 5]), true)
-        .expect("the connection lives");
+        .expect("the connection is still open");
     let beside = timeout(PATIENCE, beside).await.expect("an answer").expect("served");
     assert!(beside.status() == 200 && status(beside.headers()), "{beside:?}");
 }

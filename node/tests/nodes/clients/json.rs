@@ -1,8 +1,8 @@
-//! HTTP/1.1 at the port for clients: etcd's pages, and its gateway for JSON.
+//! Tests HTTP/1.1 on the client port: etcd's HTTP endpoints and its JSON gateway.
 
 use crate::support::{Cluster, Member};
 
-/// The whole answer.
+/// Sends a raw request and returns the raw response.
 async fn exchange(member: &Member, request: &str) -> String {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     let mut stream = tokio::net::TcpStream::connect(("127.0.0.1", member.clients))
@@ -14,7 +14,7 @@ async fn exchange(member: &Member, request: &str) -> String {
     answer
 }
 
-/// The status code and the body.
+/// Sends a raw request and returns the status code and the body.
 async fn ask(member: &Member, request: &str) -> (u16, String) {
     let answer = exchange(member, request).await;
     let code = answer.split(' ').nth(1).and_then(|code| code.parse().ok());
@@ -58,7 +58,7 @@ async fn pages_and_json_are_served_as_etcd_serves_them() {
         let (answered, body) = get(node, path).await;
         assert!(answered == code && body.contains(part), "{path}: {answered} {body}");
     }
-    // Each with the answer of etcd 3.4, without the header's numbers.
+    // The expected responses are those of etcd 3.4, without the ids in the header.
     for (path, json, code, part) in [
         ("kv/put", r#"{"key":"Zm9v","value":"YmFy"}"#, 200, r#""revision":"2""#),
         (
@@ -99,9 +99,9 @@ async fn pages_and_json_are_served_as_etcd_serves_them() {
     }
     let alarm = |action| format!(r#"{{"action":"{action}","memberID":"5","alarm":"NOSPACE"}}"#);
     post(node, "/v3/maintenance/alarm", &alarm("ACTIVATE")).await;
-    let unwell = (503, r#"{"health":"false","reason":"ALARM NOSPACE"}"#.to_owned());
-    assert_eq!(get(node, "/health").await, unwell);
-    assert_eq!(get(node, "/health?exclude=CORRUPT&serializable=true").await, unwell);
+    let unhealthy = (503, r#"{"health":"false","reason":"ALARM NOSPACE"}"#.to_owned());
+    assert_eq!(get(node, "/health").await, unhealthy);
+    assert_eq!(get(node, "/health?exclude=CORRUPT&serializable=true").await, unhealthy);
     assert_eq!(get(node, "/health?exclude=CORRUPT&exclude=NOSPACE").await.0, 200);
     assert_eq!(get(node, "/readyz").await.0, 200);
     post(node, "/v3/maintenance/alarm", &alarm("DEACTIVATE")).await;
@@ -119,11 +119,11 @@ async fn pages_and_json_are_served_as_etcd_serves_them() {
 }
 
 #[tokio::test]
-async fn a_web_page_of_others_writes_nothing() {
+async fn a_cross_origin_page_cannot_write() {
     let cluster = Cluster::start(1, "majority").await;
     let node = &cluster.members[0];
     let own = format!("127.0.0.1:{}", node.clients);
-    // A request that a browser sends for any page without a preflight request.
+    // A browser sends this kind of request for any page, without a preflight request.
     let put = async |host: &str, origin: &str| {
         let json = r#"{"key":"Zm9v","value":"YmFy"}"#;
         let request = format!(
@@ -135,7 +135,7 @@ async fn a_web_page_of_others_writes_nothing() {
     for (host, origin) in [
         (own.as_str(), "Origin: https://example.org\r\n"),
         (&own, "Origin: null\r\n"),
-        // A page whose host name now resolves to this node.
+        // DNS rebinding: the page's host name now resolves to this node.
         ("example.org:2379", "Origin: http://example.org:2379\r\n"),
     ] {
         let (code, body) = put(host, origin).await;
@@ -151,13 +151,13 @@ async fn a_web_page_of_others_writes_nothing() {
 }
 
 #[tokio::test]
-async fn json_may_be_as_large_as_requests_are_and_larger_json_is_refused() {
+async fn json_requests_have_the_same_size_limit_as_grpc_requests() {
     let settings = "[limits]\nmax_request_bytes = \"8MiB\"\nmax_batch_bytes = \"10MiB\"\n";
     let mut cluster = Cluster::prepare_with(1, "majority", &[], settings);
     cluster.members[0].start(true);
     cluster.leader().await;
     let node = &cluster.members[0];
-    // Four letters are three bytes.
+    // Four base64 characters encode three bytes.
     let value = |kibibytes: usize| "AAAA".repeat((kibibytes << 10) / 3);
     for (kibibytes, code, part) in [
         (8190, 200, r#""revision":"2""#),
@@ -175,7 +175,7 @@ async fn json_may_be_as_large_as_requests_are_and_larger_json_is_refused() {
 }
 
 #[tokio::test]
-async fn a_page_of_an_origin_that_was_named_calls_and_reads() {
+async fn only_configured_origins_get_cors_headers() {
     let mut cluster = Cluster::prepare(1, "majority");
     let named = "listen.cors=https://app.example.org, http://localhost:3000";
     cluster.members[0].arguments = vec!["--set".to_owned(), named.to_owned()];

@@ -13,7 +13,7 @@ fn events(member: &Member) -> Vec<Value> {
     log.lines().filter_map(|line| serde_json::from_str(line).ok()).collect()
 }
 
-/// Writes through a node until it has logged an event that is `wanted`.
+/// Writes through a node until it has logged an event that matches `wanted`, and returns that event.
 async fn provoke(cluster: &Cluster, member: &Member, wanted: impl Fn(&Value) -> bool) -> Value {
     let begun = std::time::Instant::now();
     loop {

@@ -1,4 +1,4 @@
-//! `/metrics` at the port for clients, as dashboards made for etcd read it.
+//! Tests that `/metrics` on the client port has the series that etcd's dashboards need.
 
 use std::time::{Duration, Instant};
 
@@ -8,7 +8,7 @@ use crate::watches::script::Watcher;
 
 const WATCH: &str = r#"{grpc_method="Watch",grpc_service="etcdserverpb.Watch",grpc_type="bidi_stream"}"#;
 
-/// The value of a series; `None` if it is not on the page.
+/// Returns the value of a series, or `None` if the page does not have it.
 fn count(page: &str, series: &str) -> Option<f64> {
     let line = page
         .lines()

@@ -1,4 +1,4 @@
-//! The port for clients: under any host name, with and without TLS, with gRPC and with JSON.
+//! Tests the client port: with any host name, with and without TLS, and with gRPC and JSON.
 
 mod authority;
 mod json;
@@ -15,7 +15,8 @@ use std::process::{Command, Output};
 
 const ETCDCTL: &str = "/usr/bin/etcdctl";
 
-/// Runs a command of ours with these files: an authority, a certificate and its key, as many as there are.
+/// Runs a `synod` command. `files` are the CA certificate, the client certificate and its key; trailing ones may be
+/// omitted.
 fn synod(arguments: &[&str], files: &[&str]) -> Output {
     let variables = ["ETCDCTL_CACERT", "ETCDCTL_CERT", "ETCDCTL_KEY"];
     let mut command = Command::new(env!("CARGO_BIN_EXE_synod"));
@@ -30,10 +31,10 @@ fn said(output: &Output) -> String {
     String::from_utf8_lossy(&[&output.stdout[..], &output.stderr[..]].concat()).into_owned()
 }
 
-/// The result of the real `etcdctl`; `None` if it is not installed.
+/// Runs the real `etcdctl`. Returns `None` if it is not installed.
 fn etcdctl(arguments: &[&str]) -> Option<Output> {
     if !Path::new(ETCDCTL).exists() {
-        eprintln!("etcdctl is not installed (Debian: etcd-client): not tried");
+        eprintln!("etcdctl is not installed (Debian: etcd-client): skipped");
         return None;
     }
     let mut command = Command::new(ETCDCTL);
@@ -44,18 +45,18 @@ fn etcdctl(arguments: &[&str]) -> Option<Output> {
     Some(command.output().expect("it runs"))
 }
 
-/// Runs an `etcdctl` command that must be refused, if it is installed.
+/// Asserts that an `etcdctl` command fails and prints `part`. Does nothing if `etcdctl` is not installed.
 fn refused(arguments: &[&str], part: &str) {
     if let Some(output) = etcdctl(arguments) {
-        let said = said(&output);
-        assert!(!output.status.success() && said.contains(part), "{arguments:?}: {said}");
+        let text = said(&output);
+        assert!(!output.status.success() && text.contains(part), "{arguments:?}: {text}");
     }
 }
 
-/// Fails unless it succeeds and prints this.
+/// Asserts that an `etcdctl` command succeeds and prints `part`. Does nothing if `etcdctl` is not installed.
 fn expect(arguments: &[&str], part: &str) {
     if let Some(output) = etcdctl(arguments) {
-        let said = said(&output);
-        assert!(output.status.success() && said.contains(part), "{arguments:?}: {said}");
+        let text = said(&output);
+        assert!(output.status.success() && text.contains(part), "{arguments:?}: {text}");
     }
 }

@@ -1,4 +1,4 @@
-//! Proxies that pass a request on in other frames than its client has sent.
+//! Tests requests that a proxy has split into different frames than the client sent.
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -6,11 +6,11 @@ use proto::etcdserverpb::RangeRequest;
 
 use crate::support::Cluster;
 
-/// More than the library tolerates of empty frames that it takes for a flood.
+/// This exceeds the number of empty frames that hyper tolerates before it assumes a flood.
 const CALLS: usize = 150;
 
 #[tokio::test]
-async fn a_connection_outlasts_many_calls_with_empty_frames() {
+async fn a_connection_survives_many_calls_with_empty_frames() {
     let cluster = Cluster::start(1, "majority").await;
     let socket = tokio::net::TcpStream::connect(("127.0.0.1", cluster.members[0].clients)).await;
     let socket = socket.expect("it listens");
@@ -32,7 +32,7 @@ async fn a_connection_outlasts_many_calls_with_empty_frames() {
     ];
     for (shape, frames) in shapes.into_iter().enumerate() {
         for call in 0..CALLS {
-            // The fast path answers this call, unless its frames are unusual.
+            // The fast path serves this call, unless its frames are unusual.
             let request = http::Request::post("http://node/etcdserverpb.KV/Range");
             let request = request
                 .header("content-type", "application/grpc")

@@ -6,11 +6,11 @@ use tokio::net::TcpStream;
 use super::json::{get, post};
 use crate::support::{Cluster, Member, PATIENCE};
 
-/// A client's end, with frames by hand.
+/// A minimal WebSocket client that builds its frames by hand.
 struct Socket(TcpStream);
 
 impl Socket {
-    /// The headers of the answer, and the connection.
+    /// Sends an upgrade request, and returns the response headers and the connection.
     async fn open(member: &Member, headers: &str) -> (String, Socket) {
         let mut stream = TcpStream::connect(("127.0.0.1", member.clients))
             .await
@@ -27,16 +27,16 @@ impl Socket {
         (String::from_utf8(head).expect("text"), Socket(stream))
     }
 
-    /// Sends a text with a mask of zeros.
+    /// Sends a text frame with an all-zero mask.
     async fn send(&mut self, text: &str) {
         let length = u8::try_from(text.len()).expect("it is short");
-        assert!(length < 126, "longer ones have another head");
+        assert!(length < 126, "longer frames need an extended length field");
         let head = [0x81, 0x80 | length, 0, 0, 0, 0];
         self.0.write_all(&head).await.expect("written");
         self.0.write_all(text.as_bytes()).await.expect("written");
     }
 
-    /// The next text, or nothing at the end.
+    /// Returns the next text frame, or `None` for a close frame.
     async fn next(&mut self) -> Option<String> {
         let kind = self.0.read_u8().await.expect("a frame");
         let length = match self.0.read_u8().await.expect("its length") {
@@ -54,12 +54,12 @@ impl Socket {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_web_socket_takes_watches_one_after_the_other_and_is_told_what_happens() {
+async fn a_websocket_serves_several_watches_and_reports_errors() {
     let mut cluster = Cluster::start(1, "majority").await;
     let node = &cluster.members[0];
     let (head, mut socket) = Socket::open(node, "Sec-WebSocket-Protocol: Bearer, nobody\r\n").await;
     assert!(head.starts_with("HTTP/1.1 101 "), "{head}");
-    // The answer to this key in RFC 6455.
+    // RFC 6455 gives this accept value for the sample key.
     assert!(head.contains("s3pPLMBiTxaQ9kYGzzhZRbK+xOo="), "{head}");
     let protocol = "sec-websocket-protocol: bearer\r\n";
     assert!(head.to_lowercase().contains(protocol), "{head}");
@@ -86,13 +86,13 @@ async fn a_web_socket_takes_watches_one_after_the_other_and_is_told_what_happens
     assert!(foreign.starts_with("HTTP/1.1 403 "), "{foreign}");
     assert_eq!(get(node, "/v3/watch").await.0, 405);
 
-    // An open one does not delay the stop.
+    // An open WebSocket must not delay shutdown.
     let (_, mut last) = Socket::open(node, "").await;
     last.send(r#"{"create_request":{"key":"Zm9v"}}"#).await;
     last.next().await.expect("an answer");
     let stopped = tokio::task::spawn_blocking(move || cluster.members[0].stop());
-    let told = last.next().await.expect("a reason");
-    assert!(told.contains("etcdserver: server stopped"), "{told}");
+    let last_message = last.next().await.expect("a reason");
+    assert!(last_message.contains("etcdserver: server stopped"), "{last_message}");
     let stopped = tokio::time::timeout(PATIENCE, stopped).await;
-    stopped.expect("in time").expect("it stops in order");
+    stopped.expect("in time").expect("a clean shutdown");
 }

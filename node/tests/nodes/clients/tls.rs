@@ -1,4 +1,4 @@
-//! TLS for clients and operators.
+//! Tests TLS on the client port and on the admin port.
 
 use std::net::Ipv4Addr;
 use std::path::Path;
@@ -28,7 +28,7 @@ fn path(folder: &Path, name: &str) -> String {
     folder.join("certs").join(name).display().to_string()
 }
 
-/// A page of the port for operators, which speaks TLS.
+/// Fetches a page from the admin port over TLS.
 async fn page(cluster: &Cluster, path: &str) -> Option<String> {
     let caller = Caller::new(cluster.members[0].http, "127.0.0.1");
     let caller = caller.over(&trusting(cluster.folder.path(), None), "127.0.0.1");
@@ -36,14 +36,14 @@ async fn page(cluster: &Cluster, path: &str) -> Option<String> {
     (status == 200).then_some(body)
 }
 
-/// When the certificate of the port for clients expires.
+/// Returns the expiry of the client port's certificate, according to the metrics.
 async fn expiry(cluster: &Cluster) -> Option<f64> {
     let series = "synod_tls_certificate_expiry_timestamp_seconds{cert=\"client_tls\"}";
     Some(sum_of_series(&page(cluster, "/metrics").await?, series)).filter(|expiry| *expiry > 0.0)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn clients_show_and_see_certificates_and_are_told_what_is_wrong_with_them() {
+async fn mutual_tls_works_and_certificate_errors_are_explained() {
     let mut cluster = Cluster::prepare_with(1, "majority", &[], SETTINGS);
     let folder = cluster.folder.path().to_owned();
     let certs = folder.join("certs");
@@ -60,7 +60,7 @@ async fn clients_show_and_see_certificates_and_are_told_what_is_wrong_with_them(
         .write_to(&CertificateFiles::of_client(&certs, "billing"), false)
         .expect("written");
     let stranger = Authority::create("other", 30)
-        .expect("an authority")
+        .expect("a CA")
         .issue_client("mallory", 30)
         .expect("issued");
     stranger
@@ -88,7 +88,7 @@ async fn clients_show_and_see_certificates_and_are_told_what_is_wrong_with_them(
     expect(&[&known[..], &["put", "a", "1"]].concat(), "OK");
     expect(&[&known[..], &["endpoint", "status"]].concat(), "3.5.");
 
-    // A certificate names its user.
+    // A certificate's common name selects the user.
     let root = [&known[..], &["--user", "root:secret"]].concat();
     expect(&[&known[..], &["user", "add", "root:secret"]].concat(), "root");
     expect(&[&known[..], &["user", "grant-role", "root", "root"]].concat(), "root");
@@ -112,9 +112,9 @@ async fn clients_show_and_see_certificates_and_are_told_what_is_wrong_with_them(
     expect(&[&known[..], &["endpoint", "status"]].concat(), "3.5.");
     expect(&[&root[..], &["auth", "disable"]].concat(), "Disabled");
 
-    // Our own commands, with etcdctl's variables.
-    let operators = format!("https://127.0.0.1:{http}/");
-    let status = synod(&["status", "--endpoint", &operators], &[&ca]);
+    // Synod's commands accept etcdctl's environment variables.
+    let admin = format!("https://127.0.0.1:{http}/");
+    let status = synod(&["status", "--endpoint", &admin], &[&ca]);
     assert!(status.status.success(), "{}", said(&status));
     let file = folder.join("x.snap").display().to_string();
     let save = ["snapshot", "save", &file, "--endpoints", &endpoint];
@@ -125,9 +125,9 @@ async fn clients_show_and_see_certificates_and_are_told_what_is_wrong_with_them(
         &[&ca, &cert, &key],
     );
     assert!(moved.status.success(), "{}", said(&moved));
-    // And with its flags, which win.
+    // They also accept etcdctl's flags, which override the variables.
     let flags = ["--cacert", &ca, "--cert", &cert, "--key", &key];
-    let status = ["status", "--endpoint", &operators, "--cacert", &ca];
+    let status = ["status", "--endpoint", &admin, "--cacert", &ca];
     let moved = [&["move-leader", "--to", "1", "--endpoints", &endpoint][..], &flags].concat();
     let put = [
         "bench",
@@ -144,7 +144,7 @@ async fn clients_show_and_see_certificates_and_are_told_what_is_wrong_with_them(
         assert!(done.status.success(), "{arguments:?}: {}", said(&done));
     }
     let half = synod(
-        &["status", "--endpoint", &operators, "--cacert", &ca, "--cert", &cert],
+        &["status", "--endpoint", &admin, "--cacert", &ca, "--cert", &cert],
         &[],
     );
     assert!(said(&half).contains("--cert and --key"), "{}", said(&half));
@@ -155,12 +155,12 @@ async fn clients_show_and_see_certificates_and_are_told_what_is_wrong_with_them(
         said(&plain)
     );
 
-    // Refused clients, and the reasons.
+    // Rejected clients are logged with the reason.
     std::fs::remove_file(&file).expect("it was saved");
     let (cert, key) = (path(&folder, "client-mallory.pem"), path(&folder, "client-mallory.key"));
     for (files, reason) in [
-        (&[ca.as_str()][..], "it shows no certificate"),
-        (&[&ca, &cert, &key], "is of an authority that this port does not know"),
+        (&[ca.as_str()][..], "the client sent no certificate"),
+        (&[&ca, &cert, &key], "was issued by a CA that this port does not trust"),
     ] {
         let refused = synod(&save, files);
         assert!(!refused.status.success(), "{}", said(&refused));
@@ -174,7 +174,7 @@ async fn clients_show_and_see_certificates_and_are_told_what_is_wrong_with_them(
         );
     }
 
-    // A renewed certificate is used, but not one with a wrong key.
+    // A renewed certificate takes effect without a restart.
     let before = cluster
         .until("the expiry is reported", async || expiry(&cluster).await)
         .await;
@@ -184,7 +184,7 @@ async fn clients_show_and_see_certificates_and_are_told_what_is_wrong_with_them(
     expect(&[&known[..], &["get", "a"]].concat(), "1");
 }
 
-/// The result of a handshake of a client that speaks only `version`.
+/// Performs a handshake as a client that supports only `version`.
 async fn handshake(ca: &Path, port: u16, version: &'static SupportedProtocolVersion) -> std::io::Result<()> {
     let mut roots = RootCertStore::empty();
     let ca = CertificateDer::from_pem_file(ca).expect("it was written");

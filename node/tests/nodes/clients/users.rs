@@ -1,4 +1,4 @@
-//! Synod's commands at a cluster with users switched on.
+//! Tests Synod's commands against a cluster with authentication enabled.
 
 use std::process::{Command, Output};
 
@@ -29,7 +29,7 @@ async fn add(auth: &mut AuthClient<Channel>, name: &str) {
         .expect("granted");
 }
 
-/// Runs `synod` in that folder as the user that the environment names.
+/// Runs `synod` in the cluster's directory, with `user` in the environment variable `ETCDCTL_USER`.
 fn synod(cluster: &Cluster, user: Option<&str>, line: &str) -> Output {
     let mut command = Command::new(env!("CARGO_BIN_EXE_synod"));
     let endpoint = format!("127.0.0.1:{}", cluster.members[0].clients);
@@ -50,7 +50,7 @@ async fn commands_log_in_as_etcdctl_does() {
     let mut auth = AuthClient::new(channel.connect().await.expect("it listens"));
     add(&mut auth, "root").await;
     add(&mut auth, "ann").await;
-    let right = AuthRoleGrantPermissionRequest {
+    let permission = AuthRoleGrantPermissionRequest {
         name: "ann".to_owned(),
         perm: Some(Permission {
             perm_type: Type::Readwrite.into(),
@@ -58,10 +58,10 @@ async fn commands_log_in_as_etcdctl_does() {
             range_end: "l".into(),
         }),
     };
-    auth.role_grant_permission(right).await.expect("a right");
+    auth.role_grant_permission(permission).await.expect("granted");
     let early = synod(&cluster, Some("root:pw"), "snapshot save early.snap");
     assert!(early.status.success(), "no login is needed yet: {}", said(&early));
-    auth.auth_enable(AuthEnableRequest {}).await.expect("switched on");
+    auth.auth_enable(AuthEnableRequest {}).await.expect("authentication is enabled");
 
     // Kubernetes reads the version as an ordinary user.
     let channel = tonic::transport::Channel::from_shared(cluster.members[0].endpoint()).expect("a URL");
@@ -89,19 +89,19 @@ async fn commands_log_in_as_etcdctl_does() {
         let output = synod(&cluster, user, line);
         assert!(output.status.success(), "{line}: {}\n{}", said(&output), cluster.logs());
     }
-    for (user, line, told) in [
+    for (user, line, expected) in [
         (None, "snapshot save c.snap", "etcdserver: user name is empty"),
         (Some("root:no"), "snapshot save c.snap", "root cannot log in"),
         (Some("ann:pw"), "snapshot save c.snap", "etcdserver: permission denied"),
         (Some("root"), "snapshot save c.snap", "the user has no password"),
-        // The only node continues to lead, which the command reports.
-        (Some("root:pw"), "move-leader", "leadership was not handed over"),
+        // The only node stays leader, and the command reports that.
+        (Some("root:pw"), "move-leader", "leadership transfer failed"),
     ] {
         let output = synod(&cluster, user, line);
-        let said = said(&output);
+        let text = said(&output);
         assert!(
-            !output.status.success() && said.contains(told),
-            "{user:?} {line}: {said}"
+            !output.status.success() && text.contains(expected),
+            "{user:?} {line}: {text}"
         );
     }
 }

@@ -1,4 +1,4 @@
-//! Answers of a node without a quorum.
+//! Tests the responses of a node that has no quorum.
 
 use std::time::{Duration, Instant};
 
@@ -8,7 +8,7 @@ use proto::etcdserverpb::{Compare, RangeRequest, RequestOp, TxnRequest};
 use super::json::get;
 use crate::support::{Cluster, PATIENCE, put};
 
-/// Reads `a` if `b` has no version, and `b` otherwise.
+/// Returns a transaction that reads `a` if `b` does not exist, and `b` otherwise.
 fn txn(serializable: [bool; 2]) -> TxnRequest {
     let range = |(key, serializable): (&'static str, bool)| RequestOp {
         request: Some(Op::RequestRange(RangeRequest {
@@ -28,7 +28,7 @@ fn txn(serializable: [bool; 2]) -> TxnRequest {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_without_a_quorum_says_so_and_answers_serializable_reads() {
+async fn a_node_without_a_quorum_is_not_ready_but_serves_serializable_reads() {
     let mut cluster = Cluster::start(3, "majority").await;
     let mut kv = cluster.members[0].client().await.expect("it listens");
     kv.put(put("a", "1")).await.expect("there is a quorum");
@@ -37,7 +37,7 @@ async fn a_node_without_a_quorum_says_so_and_answers_serializable_reads() {
     }
     let node = &cluster.members[0];
     let begin = Instant::now();
-    let told = loop {
+    let readiness = loop {
         let (code, body) = get(node, "/readyz").await;
         if code == 503 {
             break body;
@@ -45,7 +45,7 @@ async fn a_node_without_a_quorum_says_so_and_answers_serializable_reads() {
         assert!(begin.elapsed() < PATIENCE, "still {code} {body}");
         tokio::time::sleep(Duration::from_millis(50)).await;
     };
-    assert!(told.contains("[-]linearizable_read failed: etcdserver: "), "{told}");
+    assert!(readiness.contains("[-]linearizable_read failed: etcdserver: "), "{readiness}");
     for path in [
         "/readyz?exclude=linearizable_read",
         "/livez",
@@ -58,7 +58,7 @@ async fn a_node_without_a_quorum_says_so_and_answers_serializable_reads() {
         let (code, body) = get(node, path).await;
         assert_eq!(code, 200, "{path}: {body}");
     }
-    let read = kv.txn(txn([true; 2])).await.expect("old state will do").into_inner();
+    let read = kv.txn(txn([true; 2])).await.expect("stale state is acceptable").into_inner();
     assert!(read.succeeded);
     for newest in [[true, false], [false, true]] {
         let refusal = kv.txn(txn(newest)).await.expect_err("the newest state is unknown");
@@ -73,8 +73,8 @@ async fn a_node_without_a_quorum_says_so_and_answers_serializable_reads() {
         ("/readyz/linearizable_read", "[-]linearizable_read failed"),
     ] {
         let page = node.get(path).await.expect("it answers");
-        assert!(page.starts_with(begin), "{path} for operators: {page}");
+        assert!(page.starts_with(begin), "{path} on the admin port: {page}");
     }
-    let for_operators = node.get("/readyz").await;
-    assert_eq!(for_operators.as_deref(), Some("ok\n"));
+    let on_admin_port = node.get("/readyz").await;
+    assert_eq!(on_admin_port.as_deref(), Some("ok\n"));
 }

@@ -1,4 +1,4 @@
-//! Clients with recorded answers: whether one order explains all of them, and the times and durations of writes.
+//! Clients that record their operations, to check linearizability and to measure write latency.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
@@ -13,27 +13,27 @@ use tonic::transport::Channel;
 
 use crate::support::{Cluster, Member, progress, put};
 
-/// Operations on one key before the next one is taken, so that no search is long.
+/// The number of operations per key before the clients move to a new key, which keeps the checker's search short.
 const OPERATIONS: u64 = 300;
-/// Keys in use at a time.
+/// The number of keys that are in use at a time.
 const KEYS: u64 = 3;
 const STEPS: u64 = 5_000_000;
-/// A client's timeout.
+/// The timeout of a client's request.
 const ANSWER: Duration = Duration::from_millis(1500);
 
-/// Clients that run.
+/// A group of running clients that record a history.
 pub(crate) struct Witnesses {
     shared: Arc<Shared>,
     tasks: Vec<JoinHandle<()>>,
 }
 
-/// The writes of a time span.
+/// The statistics of the writes in a time span.
 pub(crate) struct Writes {
     pub p50: Duration,
     pub p99: Duration,
-    /// Those that were acknowledged.
+    /// The number of acknowledged writes.
     pub(crate) count: usize,
-    /// Failed ones, after which the client used the next node.
+    /// The number of failed writes, after each of which the client switched to the next node.
     pub(crate) failed: usize,
 }
 
@@ -43,12 +43,12 @@ struct Shared {
     written: AtomicU64,
     next: AtomicU64,
     history: Mutex<History<Register>>,
-    /// The start of each write, and its duration if it was acknowledged at the first try.
+    /// The start time of each write, and its latency if it was acknowledged.
     writes: Mutex<Vec<(Instant, Option<Duration>)>>,
 }
 
 impl Witnesses {
-    /// Starts `count` clients; each writes and reads the same few keys through any node that answers.
+    /// Starts `count` clients, which all write and read the same few keys through any node that responds.
     pub(crate) fn start(cluster: &Cluster, count: u64) -> Witnesses {
         let shared = Arc::new(Shared {
             start: Instant::now(),
@@ -71,7 +71,7 @@ impl Witnesses {
         progress::wait_for(&self.shared.written, more, cluster).await;
     }
 
-    /// The writes that began in this time.
+    /// Returns the statistics of the writes that started between `from` and `to`.
     pub(crate) fn writes_between(&self, from: Instant, to: Instant) -> Writes {
         let writes = self.shared.writes.lock().expect("no client panics");
         let within = writes.iter().filter(|(asked, _)| (from..to).contains(asked));
@@ -87,7 +87,7 @@ impl Witnesses {
         }
     }
 
-    /// Ends the clients, and checks that one order explains all answers.
+    /// Stops the clients, asserts that their history is linearizable, and returns the checker's report.
     pub(crate) async fn judge(self) -> String {
         self.shared.stop.store(true, Ordering::Relaxed);
         for task in self.tasks {
@@ -124,7 +124,7 @@ impl Shared {
         u64::try_from(self.start.elapsed().as_micros()).expect("a test is short")
     }
 
-    /// Writes; returns whether it was acknowledged. Otherwise the outcome counts as unknown.
+    /// Writes a value and returns whether the write was acknowledged. Otherwise its outcome is recorded as unknown.
     async fn write(&self, node: &mut KvClient<Channel>, client: u64, key: String, value: u64) -> bool {
         let called = self.now();
         let call =

@@ -1,4 +1,4 @@
-//! Steps with alarms that are raised by hand. They end with none.
+//! Steps that raise and clear alarms manually. No alarm is active afterwards.
 
 use proto::etcdserverpb::alarm_request::AlarmAction::{self, Activate, Deactivate, Get};
 use proto::etcdserverpb::lease_client::LeaseClient;
@@ -85,7 +85,7 @@ impl Script {
             alarm: alarm.into(),
         };
         let answer = MaintenanceClient::new(self.channel.clone()).alarm(request).await;
-        // Versions of etcd differ in whether there is a header, and none has an order.
+        // etcd versions differ in whether they send a header, and none of them sorts the alarms.
         let alarms = answer.map(|answer| {
             let mut alarms = answer.into_inner().alarms;
             alarms.sort_by_key(|alarm| alarm.member_id);

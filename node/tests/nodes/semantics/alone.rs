@@ -1,4 +1,5 @@
-//! The client API over the real state machine, with every command applied as soon as it is proposed.
+//! Runs the client API over the real state machine without consensus: every command is applied as soon as it is
+//! proposed.
 
 use std::path::Path;
 use std::sync::{Arc, Condvar, Mutex};
@@ -42,7 +43,7 @@ impl Node {
         Node::start_as(NodeStatus::default()).await
     }
 
-    /// Starts a node that has this status.
+    /// Starts a node whose status is based on `known`.
     pub(crate) async fn start_as(known: NodeStatus) -> Node {
         let machine = Machine::open(MemoryTables::new(), 1 << 20).expect("memory does not fail");
         let reader = machine.reader();
@@ -89,12 +90,12 @@ impl Node {
             progress: Duration::from_secs(600),
             leaderless: patience,
         };
-        let sound = |error: &TablesError| panic!("memory does not fail: {error}");
+        let fail = |error: &TablesError| panic!("memory does not fail: {error}");
         let hub = machine.hub(Bounds::default());
         let watches = Watches::new(intervals);
         let dispatcher = watches
-            .serve(hub, WatchMetrics::new(&registry), sound)
-            .expect("there is room for a thread");
+            .serve(hub, WatchMetrics::new(&registry), fail)
+            .expect("the thread starts");
         let log = Log {
             machine,
             slot: Slot::ZERO,
@@ -140,7 +141,8 @@ impl Node {
         }
     }
 
-    /// Chooses a command from another node. This node applies it only when necessary: for a read barrier, or before its own next command.
+    /// Simulates a command that was chosen through another node. This node applies it only when it must: for a read
+    /// barrier, or before its own next command.
     pub(crate) fn choose_elsewhere(&self, command: machine::Command) {
         self.elsewhere.lock().expect("no panic under this lock").push(command);
     }
@@ -151,7 +153,7 @@ impl Node {
     }
 }
 
-/// The ballot under which it leads.
+/// The ballot of the node's leadership.
 const BALLOT: Ballot = Ballot {
     round: 1,
     leader: NodeId(1),
@@ -159,7 +161,7 @@ const BALLOT: Ballot = Ballot {
 
 type Elsewhere = Arc<Mutex<Vec<machine::Command>>>;
 
-/// The chosen commands, and their results.
+/// A log that chooses and applies each command immediately.
 struct Log {
     machine: Machine<MemoryTables>,
     slot: Slot,
@@ -168,7 +170,7 @@ struct Log {
 }
 
 impl Log {
-    /// Chooses a command next, and applies it.
+    /// Chooses a command in the next slot, and applies it.
     fn choose(&mut self, origin: u64, sequence: u64, payload: Bytes) -> Option<Applied> {
         self.slot = self.slot.next();
         let id = CommandId {
@@ -186,7 +188,7 @@ impl Log {
         answer
     }
 
-    /// Applies commands chosen through other nodes.
+    /// Applies the commands that were chosen through other nodes.
     fn catch_up(&mut self) {
         let chosen = std::mem::take(&mut *self.elsewhere.lock().expect("no panic under this lock"));
         for command in chosen {
@@ -238,7 +240,7 @@ async fn serve(mut inbox: Inbox, mut log: Log, keeper: Arc<Keeper>, clock: Clock
     }
 }
 
-/// A read of a range from this key on ends when the gate opens or the client disconnects.
+/// A read of a range with this key prefix blocks until the [`ReadGate`] opens.
 pub(crate) const HELD: &str = "held";
 
 /// Lets a test control the duration of reads.
@@ -255,7 +257,7 @@ struct Held {
 }
 
 impl Gate {
-    /// Waits until this number of reads is blocked.
+    /// Waits until `reads` reads are blocked.
     pub(crate) fn wait_for(&self, reads: usize) {
         let held = self.inner.lock().expect("no panic under this lock");
         let held = self.changed.wait_while(held, |held| held.reads < reads);
@@ -267,7 +269,7 @@ impl Gate {
         self.changed.notify_all();
     }
 
-    /// A long scan; returns whether it completed.
+    /// Simulates a long scan, and returns whether it completed.
     fn pass(&self, range: &Range, wanted: Wanted<'_>) -> Result<bool, Unread> {
         if range.range_end.is_empty() || !range.key.starts_with(HELD.as_bytes()) {
             return Ok(true);
@@ -276,7 +278,7 @@ impl Gate {
             return Ok(false);
         }
         if tokio::runtime::Handle::try_current().is_ok() {
-            // Other requests wait here: the client's timeout fails the test, which would hang otherwise.
+            // Blocking a runtime thread would hang the test, so fail the read instead.
             return Err(Unread::Ending);
         }
         let mut held = self.inner.lock().expect("no panic under this lock");
@@ -343,7 +345,7 @@ impl AppliedState for State {
         found(self.reader.lease_keys(lease).map_err(ReadError::Failed)).map(Option::unwrap_or_default)
     }
 
-    /// Nothing is swept here, so no request waits for it.
+    /// Nothing is purged here, so report that purging is complete.
     fn swept(&self) -> watch::Receiver<i64> {
         watch::channel(i64::MAX).1
     }
@@ -353,13 +355,13 @@ impl AppliedState for State {
     }
 
     fn snapshot(&self, origin: Origin, take: &mut dyn FnMut(Revision, Bytes) -> bool) -> Result<(), Unread> {
-        let sound = |error| -> ! { panic!("the state cannot be read: {error}") };
+        let fail = |error| -> ! { panic!("the state cannot be read: {error}") };
         let frozen = self.reader.freeze();
         let mut source =
-            Source::new(frozen, origin, self.reader.rows(), PIECE_BYTES).unwrap_or_else(|error| sound(error));
+            Source::new(frozen, origin, self.reader.rows(), PIECE_BYTES).unwrap_or_else(|error| fail(error));
         let revision = source.header().progress.revision;
         let mut number = 0;
-        while let Some(piece) = source.piece(number).unwrap_or_else(|error| sound(error)) {
+        while let Some(piece) = source.piece(number).unwrap_or_else(|error| fail(error)) {
             if !take(revision, piece.payload) {
                 break;
             }

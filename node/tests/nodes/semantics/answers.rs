@@ -1,4 +1,4 @@
-//! The format of recorded answers.
+//! Formats responses for the recording.
 
 use std::fmt::Debug;
 
@@ -6,7 +6,7 @@ use proto::etcdserverpb::response_op::Response as OpResponse;
 use proto::etcdserverpb::{DeleteRangeResponse, PutResponse, RangeResponse, ResponseHeader, ResponseOp, TxnResponse};
 use proto::mvccpb::KeyValue;
 
-/// The part of a header that is the same everywhere.
+/// Formats the part of a header that is the same in every cluster.
 pub(crate) fn show_header(header: &Option<ResponseHeader>) -> String {
     header.as_ref().map_or("no header\n".to_owned(), |header| {
         format!("revision {}\n", header.revision)

@@ -1,4 +1,4 @@
-//! A node that has not applied the newest changes of users and leases: its clients get their present rights, not the old ones.
+//! Tests that a node that lags behind changes of users and leases still enforces the current permissions.
 
 use bytes::Bytes;
 use proto::authpb::Permission;
@@ -24,10 +24,10 @@ use super::requests::{key, op, put, span, txn};
 use super::switched_on::{channel, switch_on};
 use super::users::from;
 
-/// A lease that belongs to Ann as long as one of her keys is attached to it.
+/// A lease that only Ann may use while one of her keys is attached to it.
 pub(super) const LEASE: i64 = 7;
 
-/// Users are switched on: Ann has the keys that begin with `a/`, Eve those with `e/`.
+/// A node with authentication enabled. Ann may access the keys with the prefix `a/`, and Eve those with `e/`.
 pub(super) struct Scene {
     pub(super) node: Node,
     pub(super) channel: Channel,
@@ -41,24 +41,25 @@ impl Scene {
         let node = Node::start().await;
         let channel = channel(&node).await;
         let root = switch_on(channel.clone()).await;
-        let mut scene = Scene {
+        let mut fixture = Scene {
             node,
             channel,
             root,
             ann: String::new(),
             eve: String::new(),
         };
-        scene.ann = scene.owner("ann", "a").await;
-        scene.eve = scene.owner("eve", "e").await;
+        fixture.ann = fixture.owner("ann", "a").await;
+        fixture.eve = fixture.owner("eve", "e").await;
         let grant = LeaseGrantRequest { ttl: 600, id: LEASE };
-        let mut leases = LeaseClient::new(scene.channel.clone());
-        leases.lease_grant(from(&scene.ann, grant)).await.expect("granted");
-        // The leader's term is in the log now: from here on the node catches up only for requests of clients.
-        scene.left(&scene.ann).await.expect("it exists");
-        scene
+        let mut leases = LeaseClient::new(fixture.channel.clone());
+        leases.lease_grant(from(&fixture.ann, grant)).await.expect("granted");
+        // After this call the leader's term is in the log, so the node catches up only when a client's request requires
+        // it.
+        fixture.left(&fixture.ann).await.expect("it exists");
+        fixture
     }
 
-    /// Adds a user with a role of the same name; her token.
+    /// Adds a user with the given role, and returns the user's token.
     pub(super) async fn user(&self, name: &str, role: &str) -> String {
         let mut auth = AuthClient::new(self.channel.clone());
         let user = AuthUserAddRequest {
@@ -79,26 +80,26 @@ impl Scene {
         auth.authenticate(login).await.expect("logged in").into_inner().token
     }
 
-    /// Adds a user with all rights to the keys of a folder; returns the token.
-    async fn owner(&self, name: &str, folder: &str) -> String {
+    /// Adds a user that may read and write the keys below a prefix, and returns the user's token.
+    async fn owner(&self, name: &str, prefix: &str) -> String {
         let mut auth = AuthClient::new(self.channel.clone());
         let role = AuthRoleAddRequest { name: name.to_owned() };
         auth.role_add(from(&self.root, role)).await.expect("a role");
-        let right = AuthRoleGrantPermissionRequest {
+        let permission = AuthRoleGrantPermissionRequest {
             name: name.to_owned(),
             perm: Some(Permission {
                 perm_type: Type::Readwrite.into(),
-                key: format!("{folder}/").into(),
-                range_end: format!("{folder}0").into(),
+                key: format!("{prefix}/").into(),
+                range_end: format!("{prefix}0").into(),
             }),
         };
-        auth.role_grant_permission(from(&self.root, right))
+        auth.role_grant_permission(from(&self.root, permission))
             .await
-            .expect("a right");
+            .expect("granted");
         self.user(name, name).await
     }
 
-    /// The token of a user that has just lost the role root, which this node does not know yet.
+    /// Returns the token of a user whose root role was just revoked through another node.
     async fn dismissed(&self, name: &str) -> String {
         let token = self.user(name, "root").await;
         let (user, role) = (name.to_owned(), "root".to_owned());
@@ -107,11 +108,11 @@ impl Scene {
         token
     }
 
-    /// Takes the rights to a folder away from a role, through another node.
-    pub(super) fn take_away(&self, role: &str, folder: &str) {
+    /// Revokes a role's permission on a prefix through another node.
+    pub(super) fn take_away(&self, role: &str, prefix: &str) {
         let keys = Keys {
-            key: format!("{folder}/").into(),
-            range_end: format!("{folder}0").into(),
+            key: format!("{prefix}/").into(),
+            range_end: format!("{prefix}0").into(),
         };
         let role = role.to_owned();
         self.node
@@ -139,7 +140,7 @@ impl Scene {
     }
 }
 
-/// Fails unless the answer is `permission denied`.
+/// Asserts that a call failed with `permission denied`.
 pub(super) fn refused<T>(what: &str, answer: Result<T, Status>) {
     let status = answer.err().unwrap_or_else(|| panic!("{what} was done"));
     assert_eq!(
@@ -151,28 +152,28 @@ pub(super) fn refused<T>(what: &str, answer: Result<T, Status>) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_lease_is_not_revoked_by_a_user_that_may_not_write_all_of_its_present_keys() {
-    let scene = Scene::begin().await;
-    scene.write_elsewhere("a/1", LEASE);
+    let fixture = Scene::begin().await;
+    fixture.write_elsewhere("a/1", LEASE);
     let revoke = || LeaseRevokeRequest { id: LEASE };
-    let mut leases = LeaseClient::new(scene.channel.clone());
-    refused("a revocation", leases.lease_revoke(from(&scene.eve, revoke())).await);
-    let mut kv = KvClient::new(scene.channel.clone());
-    let found = kv.range(from(&scene.ann, key("a/1"))).await.expect("it is hers");
+    let mut leases = LeaseClient::new(fixture.channel.clone());
+    refused("a revocation", leases.lease_revoke(from(&fixture.eve, revoke())).await);
+    let mut kv = KvClient::new(fixture.channel.clone());
+    let found = kv.range(from(&fixture.ann, key("a/1"))).await.expect("it is hers");
     assert_eq!(found.into_inner().count, 1);
     leases
-        .lease_revoke(from(&scene.ann, revoke()))
+        .lease_revoke(from(&fixture.ann, revoke()))
         .await
         .expect("all keys are hers");
-    let found = kv.range(from(&scene.ann, key("a/1"))).await.expect("it is hers");
+    let found = kv.range(from(&fixture.ann, key("a/1"))).await.expect("it is hers");
     assert_eq!(found.into_inner().count, 0);
     drop((leases, kv));
-    scene.end().await;
+    fixture.end().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_lease_is_listed_and_kept_alive_only_for_users_with_rights_to_its_keys() {
-    let scene = Scene::begin().await;
-    let leases = LeaseClient::new(scene.channel.clone());
+async fn a_lease_is_listed_and_kept_alive_only_for_users_with_permissions_on_its_keys() {
+    let fixture = Scene::begin().await;
+    let leases = LeaseClient::new(fixture.channel.clone());
     let list = async |token: &str| {
         let listed = leases.clone().lease_leases(from(token, LeaseLeasesRequest {})).await?;
         Ok::<Vec<_>, Status>(listed.into_inner().leases.iter().map(|lease| lease.id).collect())
@@ -183,43 +184,43 @@ async fn a_lease_is_listed_and_kept_alive_only_for_users_with_rights_to_its_keys
         Ok::<_, Status>(answers.into_inner().message().await?.expect("an answer").ttl)
     };
     for (id, ttl) in [(1, 900), (9, 300)] {
-        let grant = from(&scene.eve, LeaseGrantRequest { ttl, id });
+        let grant = from(&fixture.eve, LeaseGrantRequest { ttl, id });
         leases.clone().lease_grant(grant).await.expect("granted");
     }
-    assert_eq!(keep_alive(&scene.eve).await.expect("it has no keys"), 600);
-    scene.write_elsewhere("a/1", LEASE);
-    refused("a list", list(&scene.eve).await);
-    refused("a keep-alive", keep_alive(&scene.eve).await);
-    for token in [&scene.ann, &scene.root] {
-        assert_eq!(list(token).await.expect("allowed"), [9, LEASE, 1], "by their ends");
+    assert_eq!(keep_alive(&fixture.eve).await.expect("it has no keys"), 600);
+    fixture.write_elsewhere("a/1", LEASE);
+    refused("a list", list(&fixture.eve).await);
+    refused("a keep-alive", keep_alive(&fixture.eve).await);
+    for token in [&fixture.ann, &fixture.root] {
+        assert_eq!(list(token).await.expect("allowed"), [9, LEASE, 1], "sorted by expiry");
         assert_eq!(keep_alive(token).await.expect("allowed"), 600);
     }
-    // The right to read is enough for the list only. This node has not heard of it yet.
+    // Read permission is enough to list the lease, but not to keep it alive. This node has not applied the grant yet.
     let keys = Keys {
         key: "a/".into(),
         range_end: "a0".into(),
     };
-    let right = |access| {
+    let permission = |access| {
         let (role, keys) = ("eve".to_owned(), keys.clone());
-        scene
+        fixture
             .node
             .choose_elsewhere(Command::Auth(AuthChange::GrantPermission { role, keys, access }));
     };
-    right(Access::Read);
-    list(&scene.eve).await.expect("she may read");
-    refused("a keep-alive", keep_alive(&scene.eve).await);
-    right(Access::ReadWrite);
-    keep_alive(&scene.eve).await.expect("she may write");
+    permission(Access::Read);
+    list(&fixture.eve).await.expect("she may read");
+    refused("a keep-alive", keep_alive(&fixture.eve).await);
+    permission(Access::ReadWrite);
+    keep_alive(&fixture.eve).await.expect("she may write");
     drop(leases);
-    scene.end().await;
+    fixture.end().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_user_attaches_no_keys_to_a_lease_that_has_keys_of_others() {
-    let scene = Scene::begin().await;
-    scene.write_elsewhere("a/1", LEASE);
-    let eve = &scene.eve;
-    let mut kv = KvClient::new(scene.channel.clone());
+    let fixture = Scene::begin().await;
+    fixture.write_elsewhere("a/1", LEASE);
+    let eve = &fixture.eve;
+    let mut kv = KvClient::new(fixture.channel.clone());
     let attached = PutRequest {
         lease: LEASE,
         ..put("e/1", "")
@@ -229,7 +230,7 @@ async fn a_user_attaches_no_keys_to_a_lease_that_has_keys_of_others() {
     refused("a transaction", kv.txn(from(eve, nested)).await);
 
     let name = || Bytes::from_static(b"e/jobs");
-    let mut lock = LockClient::new(scene.channel.clone());
+    let mut lock = LockClient::new(fixture.channel.clone());
     let locked = lock.lock(from(
         eve,
         LockRequest {
@@ -238,7 +239,7 @@ async fn a_user_attaches_no_keys_to_a_lease_that_has_keys_of_others() {
         },
     ));
     refused("a lock", locked.await);
-    let mut election = ElectionClient::new(scene.channel.clone());
+    let mut election = ElectionClient::new(fixture.channel.clone());
     let campaign = |lease| CampaignRequest {
         name: name(),
         lease,
@@ -261,33 +262,33 @@ async fn a_user_attaches_no_keys_to_a_lease_that_has_keys_of_others() {
     let own = election.proclaim(from(eve, proclaim(leader.lease))).await;
     own.expect("what she proclaims goes with her own lease");
     drop((kv, lock, election));
-    scene.end().await;
+    fixture.end().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_result_of_a_read_goes_only_to_a_user_that_has_the_right_now() {
-    let scene = Scene::begin().await;
-    let mut kv = KvClient::new(scene.channel.clone());
-    let take_away = |role: &str, folder: &str| {
-        scene.node.choose_elsewhere(Command::Auth(AuthChange::RevokePermission {
+async fn the_result_of_a_read_goes_only_to_a_user_that_still_has_permission() {
+    let fixture = Scene::begin().await;
+    let mut kv = KvClient::new(fixture.channel.clone());
+    let take_away = |role: &str, prefix: &str| {
+        fixture.node.choose_elsewhere(Command::Auth(AuthChange::RevokePermission {
             role: role.to_owned(),
             keys: Keys {
-                key: format!("{folder}/").into(),
-                range_end: format!("{folder}0").into(),
+                key: format!("{prefix}/").into(),
+                range_end: format!("{prefix}0").into(),
             },
         }));
     };
     take_away("eve", "e");
     let read = txn(vec![], vec![op(span("e/", "e0"))], vec![]);
-    refused("a transaction that only reads", kv.txn(from(&scene.eve, read)).await);
-    scene.write_elsewhere("a/1", LEASE);
-    refused("the keys of a lease", scene.left(&scene.eve).await);
-    let told = scene.left(&scene.ann).await.expect("it is hers").into_inner();
-    assert_eq!(told.keys, ["a/1"]);
-    scene.take_away("ann", "a");
-    refused("a read", kv.range(from(&scene.ann, key("a/1"))).await);
-    // A right that was just granted works.
-    scene.node.choose_elsewhere(Command::Auth(AuthChange::GrantPermission {
+    refused("a transaction that only reads", kv.txn(from(&fixture.eve, read)).await);
+    fixture.write_elsewhere("a/1", LEASE);
+    refused("the keys of a lease", fixture.left(&fixture.eve).await);
+    let responses = fixture.left(&fixture.ann).await.expect("it is hers").into_inner();
+    assert_eq!(responses.keys, ["a/1"]);
+    fixture.take_away("ann", "a");
+    refused("a read", kv.range(from(&fixture.ann, key("a/1"))).await);
+    // A permission that was just granted takes effect immediately.
+    fixture.node.choose_elsewhere(Command::Auth(AuthChange::GrantPermission {
         role: "eve".to_owned(),
         keys: Keys {
             key: Bytes::from_static(b"a/1"),
@@ -295,43 +296,43 @@ async fn the_result_of_a_read_goes_only_to_a_user_that_has_the_right_now() {
         },
         access: Access::Read,
     }));
-    kv.range(from(&scene.eve, key("a/1"))).await.expect("she may by now");
+    kv.range(from(&fixture.eve, key("a/1"))).await.expect("she may by now");
     drop(kv);
-    scene.end().await;
+    fixture.end().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_watch_tells_nothing_that_was_written_after_the_right_to_it_was_taken_away() {
-    let scene = Scene::begin().await;
+async fn a_watch_delivers_no_events_after_its_permission_is_revoked() {
+    let fixture = Scene::begin().await;
     let (wants, wanted) = tokio::sync::mpsc::channel(2);
-    let watch = |folder: &str| WatchRequest {
+    let watch = |prefix: &str| WatchRequest {
         request_union: Some(watch_request::RequestUnion::CreateRequest(WatchCreateRequest {
-            key: format!("{folder}/").into(),
-            range_end: format!("{folder}0").into(),
+            key: format!("{prefix}/").into(),
+            range_end: format!("{prefix}0").into(),
             ..WatchCreateRequest::default()
         })),
     };
-    wants.send(watch("e")).await.expect("it is heard");
-    let mut watches = WatchClient::new(scene.channel.clone());
+    wants.send(watch("e")).await.expect("sent");
+    let mut watches = WatchClient::new(fixture.channel.clone());
     let wanted = tokio_stream::wrappers::ReceiverStream::new(wanted);
-    let told = watches.watch(from(&scene.eve, wanted)).await.expect("it begins");
-    let mut told = told.into_inner();
-    assert!(told.message().await.expect("an answer").expect("the first").created);
+    let responses = watches.watch(from(&fixture.eve, wanted)).await.expect("it begins");
+    let mut responses = responses.into_inner();
+    assert!(responses.message().await.expect("an answer").expect("the first").created);
 
-    let mut kv = KvClient::new(scene.channel.clone());
-    kv.put(from(&scene.root, put("e/1", ""))).await.expect("written");
-    assert_eq!(told.message().await.expect("an event").expect("hers").events.len(), 1);
-    scene.take_away("eve", "e");
-    kv.put(from(&scene.root, put("e/2", ""))).await.expect("written");
-    let ended = told.message().await.expect_err("it is not hers");
-    // After this error etcd's clients open another stream, where the forbidden watches are refused.
+    let mut kv = KvClient::new(fixture.channel.clone());
+    kv.put(from(&fixture.root, put("e/1", ""))).await.expect("written");
+    assert_eq!(responses.message().await.expect("an event").expect("hers").events.len(), 1);
+    fixture.take_away("eve", "e");
+    kv.put(from(&fixture.root, put("e/2", ""))).await.expect("written");
+    let ended = responses.message().await.expect_err("it is not hers");
+    // After this error, etcd clients open a new stream, on which the forbidden watches are denied.
     assert_eq!(ended.code(), Code::Unavailable, "{ended}");
 
     let (again, wanted) = tokio::sync::mpsc::channel(2);
-    again.send(watch("e")).await.expect("it is heard");
+    again.send(watch("e")).await.expect("sent");
     let wanted = tokio_stream::wrappers::ReceiverStream::new(wanted);
-    let told = watches.watch(from(&scene.eve, wanted)).await.expect("it begins");
-    let refused = told
+    let responses = watches.watch(from(&fixture.eve, wanted)).await.expect("it begins");
+    let refused = responses
         .into_inner()
         .message()
         .await
@@ -342,35 +343,35 @@ async fn a_watch_tells_nothing_that_was_written_after_the_right_to_it_was_taken_
         "{refused:?}"
     );
     drop((wants, again, watches, kv));
-    scene.end().await;
+    fixture.end().await;
 }
 
-/// A client goes from node to node, and knows revisions and rights of any of them.
+/// A client that switches nodes may rely on revisions and permissions that it saw on any of them.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_client_finds_here_what_it_knows_from_another_node() {
-    let scene = Scene::begin().await;
-    let mut kv = KvClient::new(scene.channel.clone());
+async fn a_lagging_node_honours_revisions_and_permissions_from_other_nodes() {
+    let fixture = Scene::begin().await;
+    let mut kv = KvClient::new(fixture.channel.clone());
     let now = kv
-        .range(from(&scene.ann, key("a/1")))
+        .range(from(&fixture.ann, key("a/1")))
         .await
         .expect("it is hers")
         .into_inner();
-    scene.write_elsewhere("a/1", 0);
+    fixture.write_elsewhere("a/1", 0);
     let at_once = |revision| RangeRequest {
         serializable: true,
         revision,
         ..key("a/1")
     };
     let next = now.header.expect("a header").revision + 1;
-    let found = kv.range(from(&scene.ann, at_once(next))).await.expect("it was written");
+    let found = kv.range(from(&fixture.ann, at_once(next))).await.expect("it was written");
     assert_eq!(found.into_inner().count, 1);
     let early = kv
-        .range(from(&scene.ann, at_once(next + 1)))
+        .range(from(&fixture.ann, at_once(next + 1)))
         .await
         .expect_err("nothing more");
     assert!(early.message().contains("future revision"), "{early}");
 
-    scene.node.choose_elsewhere(Command::Auth(AuthChange::GrantPermission {
+    fixture.node.choose_elsewhere(Command::Auth(AuthChange::GrantPermission {
         role: "eve".to_owned(),
         keys: Keys {
             key: Bytes::from_static(b"a/"),
@@ -384,79 +385,79 @@ async fn a_client_finds_here_what_it_knows_from_another_node() {
         ..WatchCreateRequest::default()
     };
     let request_union = Some(watch_request::RequestUnion::CreateRequest(watch));
-    wants.send(WatchRequest { request_union }).await.expect("it is heard");
+    wants.send(WatchRequest { request_union }).await.expect("sent");
     let wanted = tokio_stream::wrappers::ReceiverStream::new(wanted);
-    let told = WatchClient::new(scene.channel.clone())
-        .watch(from(&scene.eve, wanted))
+    let responses = WatchClient::new(fixture.channel.clone())
+        .watch(from(&fixture.eve, wanted))
         .await;
-    let mut told = told.expect("it begins").into_inner();
-    let begun = told.message().await.expect("an answer").expect("the first");
+    let mut responses = responses.expect("it begins").into_inner();
+    let begun = responses.message().await.expect("an answer").expect("the first");
     assert!(begun.created && !begun.canceled, "{begun:?}");
 
-    // To see who leads takes no right to write.
-    let mut election = ElectionClient::new(scene.channel.clone());
+    // Reading an election's leader needs no write permission.
+    let mut election = ElectionClient::new(fixture.channel.clone());
     let name = Bytes::from_static(b"a/boss");
-    let leader = election.leader(from(&scene.eve, LeaderRequest { name })).await;
+    let leader = election.leader(from(&fixture.eve, LeaderRequest { name })).await;
     assert_eq!(leader.expect_err("there is none").message(), "election: no leader");
-    drop((kv, election, wants, told));
-    scene.end().await;
+    drop((kv, election, wants, responses));
+    fixture.end().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn watches_are_answered_in_the_order_of_the_questions_refused_ones_too() {
-    let scene = Scene::begin().await;
+async fn watch_responses_keep_the_request_order_including_denials() {
+    let fixture = Scene::begin().await;
     let (wants, wanted) = tokio::sync::mpsc::channel(4);
-    let folders = ["e", "a", "e", "a"];
-    for folder in folders {
+    let prefixes = ["e", "a", "e", "a"];
+    for prefix in prefixes {
         let create = WatchCreateRequest {
-            key: format!("{folder}/").into(),
-            range_end: format!("{folder}0").into(),
+            key: format!("{prefix}/").into(),
+            range_end: format!("{prefix}0").into(),
             ..WatchCreateRequest::default()
         };
         let request = WatchRequest {
             request_union: Some(watch_request::RequestUnion::CreateRequest(create)),
         };
-        wants.send(request).await.expect("there is room for all");
+        wants.send(request).await.expect("sent");
     }
-    let mut watches = WatchClient::new(scene.channel.clone());
+    let mut watches = WatchClient::new(fixture.channel.clone());
     let wanted = tokio_stream::wrappers::ReceiverStream::new(wanted);
-    let told = watches.watch(from(&scene.eve, wanted)).await.expect("it begins");
-    let mut told = told.into_inner();
-    for folder in folders {
-        let answer = told.message().await.expect("an answer").expect("to each");
-        assert_eq!((answer.created, answer.canceled), (true, folder == "a"), "{answer:?}");
+    let responses = watches.watch(from(&fixture.eve, wanted)).await.expect("it begins");
+    let mut responses = responses.into_inner();
+    for prefix in prefixes {
+        let answer = responses.message().await.expect("an answer").expect("to each");
+        assert_eq!((answer.created, answer.canceled), (true, prefix == "a"), "{answer:?}");
     }
     drop((wants, watches));
-    scene.end().await;
+    fixture.end().await;
 }
 
-/// None of these calls is a command in the log, where the state machine would check the rights.
+/// None of these calls goes through the log, where the state machine would check the permissions.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_user_that_was_root_a_moment_ago_neither_gets_the_state_nor_changes_the_cluster() {
-    let scene = Scene::begin().await;
-    let mut maintenance = MaintenanceClient::new(scene.channel.clone());
-    let mut cluster = ClusterClient::new(scene.channel.clone());
-    let token = scene.dismissed("one").await;
+    let fixture = Scene::begin().await;
+    let mut maintenance = MaintenanceClient::new(fixture.channel.clone());
+    let mut cluster = ClusterClient::new(fixture.channel.clone());
+    let token = fixture.dismissed("one").await;
     refused(
         "a snapshot",
         maintenance.snapshot(from(&token, SnapshotRequest {})).await,
     );
-    let token = scene.dismissed("two").await;
+    let token = fixture.dismissed("two").await;
     refused("a hash", maintenance.hash(from(&token, HashRequest {})).await);
-    let token = scene.dismissed("three").await;
+    let token = fixture.dismissed("three").await;
     let hash = HashKvRequest { revision: 0 };
     refused("a hash of the keys", maintenance.hash_kv(from(&token, hash)).await);
-    let token = scene.dismissed("four").await;
+    let token = fixture.dismissed("four").await;
     let moves = MoveLeaderRequest { target_id: 2 };
     refused("another leader", maintenance.move_leader(from(&token, moves)).await);
-    let token = scene.dismissed("five").await;
+    let token = fixture.dismissed("five").await;
     let add = MemberAddRequest {
         peer_ur_ls: vec!["http://127.0.0.1:7401?region=there".to_owned()],
         is_learner: true,
     };
     refused("a member more", cluster.member_add(from(&token, add)).await);
     let mut pieces = maintenance
-        .snapshot(from(&scene.root, SnapshotRequest {}))
+        .snapshot(from(&fixture.root, SnapshotRequest {}))
         .await
         .expect("root is root")
         .into_inner();
@@ -466,5 +467,5 @@ async fn a_user_that_was_root_a_moment_ago_neither_gets_the_state_nor_changes_th
     }
     assert!(bytes > 0);
     drop((maintenance, cluster));
-    scene.end().await;
+    fixture.end().await;
 }

@@ -1,4 +1,4 @@
-//! Steps with compactions. They come last, so that the steps before them find the whole history.
+//! Steps that compact the store. They run after the steps that need the whole history.
 
 use proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use proto::etcdserverpb::{CompactionRequest, DefragmentRequest, HashKvRequest, RangeRequest};
@@ -19,7 +19,7 @@ impl Script {
         self.note(name, answer);
     }
 
-    /// The hash itself is another one in every implementation.
+    /// Records a `HashKV` call without the hash itself, which differs between implementations.
     async fn hash(&mut self, name: &str, channel: &Channel, revision: i64) {
         let answer = MaintenanceClient::new(channel.clone())
             .hash_kv(HashKvRequest { revision })

@@ -1,4 +1,4 @@
-//! One client's long reads do not stop other clients.
+//! Tests that one client's long reads do not block other clients.
 
 use proto::etcdserverpb::RangeRequest;
 use proto::etcdserverpb::kv_client::KvClient;
@@ -7,7 +7,7 @@ use tonic::transport::Endpoint;
 use super::alone::{HELD, Node};
 use super::requests::{key, put};
 
-/// Twice as many as there are threads for them, and more than the runtime has.
+/// Twice the number of reader threads, and more than the number of runtime threads.
 const READS: usize = 16;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -22,7 +22,7 @@ async fn puts_and_gets_overtake_long_reads() {
             let range = RangeRequest {
                 key: HELD.into(),
                 range_end: "z".into(),
-                // A small answer may cost as much as a large one.
+                // A read with a small response can cost as much as one with a large response.
                 limit: limit as i64,
                 ..RangeRequest::default()
             };
@@ -32,7 +32,7 @@ async fn puts_and_gets_overtake_long_reads() {
     let gate = node.gate.clone();
     tokio::task::spawn_blocking(move || gate.wait_for(READS / 2))
         .await
-        .expect("so many are held up");
+        .expect("the reads are blocked");
 
     client.put(put("k", "v")).await.expect("writes go on");
     let found = client.range(key("k")).await.expect("other reads go on").into_inner();

@@ -1,4 +1,4 @@
-//! One etcd process on loopback.
+//! Runs a single etcd process on loopback.
 
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
@@ -13,7 +13,7 @@ use crate::support::free_port;
 const BINARY: &str = "/usr/bin/etcd";
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Runs until dropped.
+/// An etcd process, which is killed when this is dropped.
 pub(crate) struct Etcd {
     pub(crate) endpoint: String,
     child: Child,
@@ -21,7 +21,7 @@ pub(crate) struct Etcd {
 }
 
 impl Etcd {
-    /// `None` if etcd is not installed.
+    /// Starts etcd with an empty data directory. Returns `None` if etcd is not installed.
     pub(crate) async fn start() -> Option<Etcd> {
         if !Path::new(BINARY).exists() {
             return None;
@@ -32,7 +32,7 @@ impl Etcd {
         Some(etcd)
     }
 
-    /// Continues with the data in the folder.
+    /// Starts etcd with the given data directory, which may already contain data.
     pub(crate) async fn start_in(folder: &Path) -> Etcd {
         let (client, peer) = (
             format!("http://127.0.0.1:{}", free_port()),
@@ -79,7 +79,7 @@ impl Etcd {
 
 impl Drop for Etcd {
     fn drop(&mut self) {
-        // It may have ended by itself.
+        // The process may already have exited.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }

@@ -1,4 +1,4 @@
-//! Clients that compress.
+//! Tests clients that use gzip compression.
 
 use proto::etcdserverpb::kv_client::KvClient;
 use tonic::Code;
@@ -9,7 +9,7 @@ use super::alone::Node;
 use super::requests::{key, put};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_compressed_request_is_served_and_no_larger_than_others() {
+async fn a_compressed_request_is_served_and_has_the_usual_size_limit() {
     let node = Node::start().await;
     let endpoint = Endpoint::from_shared(node.endpoint.clone()).expect("an address");
     let channel = endpoint.connect().await.expect("the server listens");
@@ -22,7 +22,7 @@ async fn a_compressed_request_is_served_and_no_larger_than_others() {
     assert_eq!(found.metadata().get("grpc-encoding").expect("as etcd"), "gzip");
     assert_eq!(found.get_ref().kvs[0].value, "v".repeat(1_000_000));
 
-    // A few kilobytes on the wire.
+    // This request compresses to a few kilobytes, but the limit applies to its uncompressed size.
     let refused = kv.put(put("k", &"v".repeat(8 << 20))).await.expect_err("too large");
     assert_eq!(refused.code(), Code::ResourceExhausted, "{refused}");
     drop(kv);

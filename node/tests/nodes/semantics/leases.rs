@@ -1,4 +1,4 @@
-//! Steps with leases, and with the locks and elections that use them. They are last, because leases expire.
+//! Steps with leases, and with the locks and elections that use them. They run late, because leases expire.
 
 use std::time::Duration;
 
@@ -49,7 +49,8 @@ impl Script {
         self.note(name, answer.map(|answer| show_header(&answer.into_inner().header)));
     }
 
-    /// The remaining time varies, but must be nearly the full time. etcd lists the keys in any order.
+    /// Records a lease's time to live. The remaining time varies, so it is only checked to be nearly the full TTL. The
+    /// keys are sorted, because etcd lists them in any order.
     async fn time_to_live(&mut self, name: &str, client: &mut LeaseClient<Channel>, id: i64, keys: bool) {
         let answer = client.lease_time_to_live(LeaseTimeToLiveRequest { id, keys }).await;
         let answer = answer.map(|answer| {

@@ -1,4 +1,4 @@
-//! A store that is as large as it may be.
+//! Tests a store that has reached its quota.
 
 use std::fmt::Debug;
 
@@ -19,9 +19,9 @@ use super::users::from;
 
 fn refused<T: Debug>(what: &str, answer: Result<Response<T>, Status>) {
     let refusal = answer.expect_err(what);
-    let told = (refusal.code(), refusal.message());
+    let actual = (refusal.code(), refusal.message());
     let full = (Code::ResourceExhausted, "etcdserver: mvcc: database space exceeded");
-    assert_eq!(told, full, "{what}");
+    assert_eq!(actual, full, "{what}");
 }
 
 fn about_space(action: AlarmAction) -> AlarmRequest {
@@ -33,7 +33,7 @@ fn about_space(action: AlarmAction) -> AlarmRequest {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_full_store_refuses_what_adds_to_it_and_raises_the_alarm_whenever_it_was_lowered() {
+async fn a_full_store_rejects_growth_and_raises_the_alarm_again_after_it_is_cleared() {
     let node = Node::start_as(NodeStatus {
         store_bytes: 100,
         store_quota_bytes: 110,

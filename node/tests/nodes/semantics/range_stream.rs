@@ -1,4 +1,4 @@
-//! A range in pieces is the range.
+//! Tests that `RangeStream` returns the same result as `Range`.
 
 use proto::etcdserverpb::kv_client::KvClient;
 use proto::etcdserverpb::{RangeRequest, RangeResponse};
@@ -8,12 +8,12 @@ use tonic::{Code, Status};
 use super::alone::Node;
 use super::requests::{key, put, span};
 
-/// The number of pieces, and their combined content.
-async fn whole(kv: &mut KvClient<Channel>, range: RangeRequest) -> Result<(usize, RangeResponse), Status> {
+/// Reads a whole stream, and returns the number of chunks and their combined content.
+async fn read_all(kv: &mut KvClient<Channel>, range: RangeRequest) -> Result<(usize, RangeResponse), Status> {
     let mut stream = kv.range_stream(range).await?.into_inner();
     let (mut pieces, mut whole) = (0, RangeResponse::default());
     while let Some(piece) = stream.message().await? {
-        assert!(whole.header.is_none(), "something came behind the end");
+        assert!(whole.header.is_none(), "a chunk followed the last one");
         let mut piece = piece.range_response.expect("there is nothing else in it");
         pieces += 1;
         whole.kvs.append(&mut piece.kvs);
@@ -23,9 +23,9 @@ async fn whole(kv: &mut KvClient<Channel>, range: RangeRequest) -> Result<(usize
     Ok((pieces, whole))
 }
 
-/// Clients watch from the revision that the end names, so writes during the stream must come after it.
+/// Clients watch from the revision in the last chunk, so writes during the stream must have later revisions.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_end_of_a_stream_names_the_revision_of_its_keys() {
+async fn the_last_chunk_has_the_revision_at_which_the_keys_were_read() {
     let node = Node::start().await;
     let endpoint = Endpoint::from_shared(node.endpoint.clone()).expect("an address");
     let mut kv = KvClient::new(endpoint.connect().await.expect("the server listens"));
@@ -60,7 +60,7 @@ async fn the_end_of_a_stream_names_the_revision_of_its_keys() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_pieces_of_a_range_are_the_range() {
+async fn the_chunks_add_up_to_the_range_response() {
     let node = Node::start().await;
     let endpoint = Endpoint::from_shared(node.endpoint.clone()).expect("an address");
     let mut kv = KvClient::new(endpoint.connect().await.expect("the server listens"));
@@ -98,7 +98,7 @@ async fn the_pieces_of_a_range_are_the_range() {
         (by_creation(key("none")), 1),
     ] {
         let expected = kv.range(range.clone()).await.expect("read").into_inner();
-        let (pieces, found) = whole(&mut kv, range.clone()).await.expect("read in pieces");
+        let (pieces, found) = read_all(&mut kv, range.clone()).await.expect("read in pieces");
         assert!(found == expected, "{range:?}");
         assert!(pieces >= least, "{pieces} pieces of {range:?}");
     }
@@ -132,7 +132,7 @@ async fn the_pieces_of_a_range_are_the_range() {
         ),
         (key(""), Code::InvalidArgument, "etcdserver: key is not provided"),
     ] {
-        let refused = whole(&mut kv, range).await.expect_err(text);
+        let refused = read_all(&mut kv, range).await.expect_err(text);
         assert_eq!((refused.code(), refused.message()), (code, text));
     }
     drop(kv);

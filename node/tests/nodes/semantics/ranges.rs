@@ -1,4 +1,4 @@
-//! Steps that read ranges: their ends, limits, orders and filters.
+//! Steps that read ranges with different bounds, limits, sort orders and filters.
 
 use proto::etcdserverpb::RangeRequest;
 use proto::etcdserverpb::range_request::{SortOrder, SortTarget};

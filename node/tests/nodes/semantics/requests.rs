@@ -1,4 +1,4 @@
-//! Requests in few words.
+//! Shorthand constructors for requests.
 
 use proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use proto::etcdserverpb::request_op::Request as Op;
@@ -92,12 +92,12 @@ pub(crate) fn compare(key: &str, result: CompareResult, operand: TargetUnion) ->
     }
 }
 
-/// Holds for any key.
+/// Returns a comparison that always succeeds.
 pub(crate) fn always() -> Compare {
     compare("nowhere", CompareResult::Equal, TargetUnion::Version(0))
 }
 
-/// Holds for no key.
+/// Returns a comparison that always fails.
 pub(crate) fn never() -> Compare {
     compare("nowhere", CompareResult::Greater, TargetUnion::Version(0))
 }

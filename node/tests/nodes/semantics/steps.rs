@@ -1,4 +1,4 @@
-//! The requests, in order.
+//! The sequence of requests that is sent to both etcd and Synod.
 
 use std::fmt::Write;
 
@@ -14,12 +14,12 @@ use tonic::transport::{Channel, Endpoint};
 use super::answers::{show_delete, show_header, show_put, show_range, show_txn};
 use super::requests::{always, delete, key, op, put, span, txn};
 
-/// Runs all steps against a store in which nothing was ever written.
+/// Runs all steps against an empty store, and returns the formatted responses.
 pub(crate) async fn run(endpoint: &str) -> String {
     run_at(Channel::from_shared(endpoint.to_owned()).expect("a URL")).await
 }
 
-/// Runs all steps against an empty store, which the endpoint may name by its origin.
+/// Like [`run`], for an endpoint whose origin may select a keyspace.
 pub(crate) async fn run_at(endpoint: Endpoint) -> String {
     let channel = endpoint.connect().await.expect("it listens");
     let mut script = Script {

@@ -1,4 +1,4 @@
-//! A stream ends when its user loses the right to it.
+//! Tests that a stream is closed when its user loses the required permission.
 
 use futures_util::StreamExt;
 use proto::etcdserverpb::auth_client::AuthClient;
@@ -19,25 +19,25 @@ use super::requests::{key, put, span};
 use super::switched_on::{channel, switch_on};
 use super::users::from;
 
-/// A stream of keep-alives.
+/// A client's keep-alive stream.
 struct KeepAlives {
     questions: mpsc::Sender<LeaseKeepAliveRequest>,
     answers: Streaming<LeaseKeepAliveResponse>,
 }
 
 impl KeepAlives {
-    /// Of a new lease, by a client without a user.
+    /// Grants a new lease and opens a stream for it, without authentication.
     async fn granted(channel: Channel) -> KeepAlives {
         let grant = LeaseGrantRequest { ttl: 600, id: LEASE };
-        let granted = LeaseClient::new(channel.clone()).lease_grant(grant).await;
-        granted.expect("granted");
+        let lease = LeaseClient::new(channel.clone()).lease_grant(grant).await;
+        lease.expect("granted");
         KeepAlives::open(channel, "").await
     }
 
     async fn open(channel: Channel, token: &str) -> KeepAlives {
         let (questions, asked) = mpsc::channel(1);
         let first = questions.try_send(LeaseKeepAliveRequest { id: LEASE });
-        first.expect("there is room for one");
+        first.expect("the channel is empty");
         let request = from(token, ReceiverStream::new(asked));
         let answers = LeaseClient::new(channel).lease_keep_alive(request).await;
         let answers = answers.expect("it is opened").into_inner();
@@ -64,14 +64,14 @@ impl KeepAlives {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_deleted_user_keeps_no_lease_alive() {
-    let scene = Scene::begin().await;
-    let mut anns = KeepAlives::open(scene.channel.clone(), &scene.ann).await;
-    let bob = scene.user("bob", "ann").await;
-    let mut bobs = KeepAlives::open(scene.channel.clone(), &bob).await;
+    let fixture = Scene::begin().await;
+    let mut anns = KeepAlives::open(fixture.channel.clone(), &fixture.ann).await;
+    let bob = fixture.user("bob", "ann").await;
+    let mut bobs = KeepAlives::open(fixture.channel.clone(), &bob).await;
     assert_eq!(anns.ask().await.expect("other users do not matter"), 600);
-    let mut auth = AuthClient::new(scene.channel.clone());
+    let mut auth = AuthClient::new(fixture.channel.clone());
     let gone = AuthUserDeleteRequest { name: "bob".to_owned() };
-    auth.user_delete(from(&scene.root, gone)).await.expect("deleted");
+    auth.user_delete(from(&fixture.root, gone)).await.expect("deleted");
     assert_eq!(bobs.ask().await.expect_err("he is gone").code(), Code::Unauthenticated);
     let change = AuthUserChangePasswordRequest {
         name: "ann".to_owned(),
@@ -79,25 +79,25 @@ async fn a_deleted_user_keeps_no_lease_alive() {
         ..AuthUserChangePasswordRequest::default()
     };
     assert_eq!(anns.ask().await.expect("she is a user"), 600);
-    auth.user_change_password(from(&scene.root, change))
+    auth.user_change_password(from(&fixture.root, change))
         .await
         .expect("changed");
-    let told = anns.ask().await.expect_err("another person may have her old password");
-    assert_eq!(told.message(), "etcdserver: invalid auth token");
+    let error = anns.ask().await.expect_err("another person may have her old password");
+    assert_eq!(error.message(), "etcdserver: invalid auth token");
     drop((anns, bobs, auth));
-    scene.end().await;
+    fixture.end().await;
 }
 
-/// Clients renew their leases elsewhere only after an error.
+/// Clients move their keep-alives to another node only after an error.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_stops_says_so_to_clients_that_keep_leases_alive() {
+async fn a_stopping_node_closes_keep_alive_streams_with_an_error() {
     let node = Node::start().await;
     let channel = channel(&node).await;
     let mut kept = KeepAlives::granted(channel.clone()).await;
     let stopped = tokio::spawn(node.stop());
-    let told = kept.next().await.expect_err("the node stops");
+    let error = kept.next().await.expect_err("the node stops");
     assert_eq!(
-        (told.code(), told.message()),
+        (error.code(), error.message()),
         (Code::Unavailable, "etcdserver: server stopped")
     );
     drop((channel, kept));
@@ -105,7 +105,7 @@ async fn a_node_that_stops_says_so_to_clients_that_keep_leases_alive() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn streams_without_a_user_end_when_users_are_switched_on() {
+async fn anonymous_streams_are_closed_when_authentication_is_enabled() {
     let node = Node::start().await;
     let channel = channel(&node).await;
     let mut kept = KeepAlives::granted(channel.clone()).await;
@@ -121,7 +121,7 @@ async fn streams_without_a_user_end_when_users_are_switched_on() {
     node.stop().await;
 }
 
-/// More than a connection takes while its client does not read.
+/// Enough large keys to exceed what a connection buffers while its client does not read.
 const KEYS: usize = 24;
 
 async fn fill(kv: &mut KvClient<Channel>, token: &str) {
@@ -129,7 +129,7 @@ async fn fill(kv: &mut KvClient<Channel>, token: &str) {
     for number in 0..KEYS {
         let mut value = String::new();
         while value.len() < 900_000 {
-            // Random bytes, which do not compress.
+            // Use pseudo-random data, which hardly compresses.
             digits = digits.wrapping_mul(0x5851_f42d_4c95_7f2d).wrapping_add(1);
             value += &format!("{:08x}", digits >> 32);
         }
@@ -138,7 +138,7 @@ async fn fill(kv: &mut KvClient<Channel>, token: &str) {
     }
 }
 
-/// How many more messages there are.
+/// Reads a stream to its end, and returns the number of remaining messages.
 async fn rest<M>(stream: Streaming<M>) -> Result<usize, Status> {
     let messages = stream.collect::<Vec<_>>().await;
     messages
@@ -148,12 +148,12 @@ async fn rest<M>(stream: Streaming<M>) -> Result<usize, Status> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_user_that_loses_the_right_does_not_get_the_rest_of_a_range_or_a_snapshot() {
-    let scene = Scene::begin().await;
-    let mut kv = KvClient::new(scene.channel.clone());
-    fill(&mut kv, &scene.ann).await;
+async fn a_user_that_loses_permission_does_not_get_the_rest_of_a_range_or_a_snapshot() {
+    let fixture = Scene::begin().await;
+    let mut kv = KvClient::new(fixture.channel.clone());
+    fill(&mut kv, &fixture.ann).await;
     let mut whole = kv
-        .range_stream(from(&scene.ann, span("a/", "a0")))
+        .range_stream(from(&fixture.ann, span("a/", "a0")))
         .await
         .expect("hers")
         .into_inner();
@@ -161,8 +161,8 @@ async fn a_user_that_loses_the_right_does_not_get_the_rest_of_a_range_or_a_snaps
     assert_eq!(first.range_response.expect("keys").kvs.len(), 1);
     assert_eq!(rest(whole).await.expect("they are hers"), KEYS - 1);
 
-    let dean = scene.user("dean", "root").await;
-    let mut maintenance = MaintenanceClient::new(scene.channel.clone());
+    let dean = fixture.user("dean", "root").await;
+    let mut maintenance = MaintenanceClient::new(fixture.channel.clone());
     let mut snapshot = maintenance
         .snapshot(from(&dean, SnapshotRequest {}))
         .await
@@ -170,20 +170,20 @@ async fn a_user_that_loses_the_right_does_not_get_the_rest_of_a_range_or_a_snaps
         .into_inner();
     snapshot.message().await.expect("a piece").expect("of many");
     let mut range = kv
-        .range_stream(from(&scene.ann, span("a/", "a0")))
+        .range_stream(from(&fixture.ann, span("a/", "a0")))
         .await
         .expect("hers")
         .into_inner();
     range.message().await.expect("a piece").expect("of many");
     let (user, role) = ("dean".to_owned(), "root".to_owned());
-    scene
+    fixture
         .node
         .choose_elsewhere(Command::Auth(AuthChange::RevokeRole { user, role }));
-    scene.take_away("ann", "a");
+    fixture.take_away("ann", "a");
     // This node has applied both by then.
-    refused("a read", kv.range(from(&scene.ann, key("a/00"))).await);
+    refused("a read", kv.range(from(&fixture.ann, key("a/00"))).await);
     refused("the rest of a range", rest(range).await);
     refused("the rest of a snapshot", rest(snapshot).await);
     drop((kv, maintenance));
-    scene.end().await;
+    fixture.end().await;
 }

@@ -1,4 +1,4 @@
-//! Requests in progress or abandoned while users are switched on.
+//! Tests requests that are in progress or cancelled while authentication is enabled.
 
 use std::time::Duration;
 
@@ -23,7 +23,7 @@ pub(super) async fn channel(node: &Node) -> Channel {
     endpoint.connect().await.expect("the server listens")
 }
 
-/// Switches users on; returns root's token.
+/// Enables authentication, and returns root's token.
 pub(crate) async fn switch_on(channel: Channel) -> String {
     let mut auth = AuthClient::new(channel);
     let root = || "root".to_owned();
@@ -41,7 +41,7 @@ pub(crate) async fn switch_on(channel: Channel) -> String {
         role: root(),
     };
     auth.user_grant_role(grant).await.expect("granted");
-    auth.auth_enable(AuthEnableRequest {}).await.expect("switched on");
+    auth.auth_enable(AuthEnableRequest {}).await.expect("authentication is enabled");
     let login = AuthenticateRequest {
         name: root(),
         password: "secret".to_owned(),
@@ -50,7 +50,7 @@ pub(crate) async fn switch_on(channel: Channel) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_read_without_a_user_is_not_answered_once_users_are_on() {
+async fn an_anonymous_read_in_progress_fails_once_authentication_is_enabled() {
     let node = Node::start().await;
     let channel = channel(&node).await;
     let mut kv = KvClient::new(channel.clone());
@@ -59,7 +59,7 @@ async fn a_read_without_a_user_is_not_answered_once_users_are_on() {
     let gate = node.gate.clone();
     tokio::task::spawn_blocking(move || gate.wait_for(1))
         .await
-        .expect("it is held up");
+        .expect("the read is blocked");
 
     switch_on(channel).await;
     node.gate.open();
@@ -69,7 +69,7 @@ async fn a_read_without_a_user_is_not_answered_once_users_are_on() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_client_that_gives_up_a_lock_leaves_its_queue_while_users_are_on() {
+async fn a_cancelled_lock_request_leaves_the_queue_with_authentication_enabled() {
     let node = Node::start().await;
     let channel = channel(&node).await;
     let token = switch_on(channel.clone()).await;
@@ -84,7 +84,7 @@ async fn a_client_that_gives_up_a_lock_leaves_its_queue_while_users_are_on() {
         let (mut lock, token) = (lock.clone(), token.clone());
         async move { lock.lock(from(&token, name())).await }
     });
-    let stand_in_line = async |count: i64| {
+    let wait_for_queue_length = async |count: i64| {
         let mut kv = KvClient::new(channel.clone());
         loop {
             let line = kv
@@ -97,17 +97,17 @@ async fn a_client_that_gives_up_a_lock_leaves_its_queue_while_users_are_on() {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
-    let in_time = "they do within a minute";
-    tokio::time::timeout(PATIENCE, stand_in_line(2)).await.expect(in_time);
+    let in_time = "the queue reaches the expected length in time";
+    tokio::time::timeout(PATIENCE, wait_for_queue_length(2)).await.expect(in_time);
     second.abort();
-    tokio::time::timeout(PATIENCE, stand_in_line(1)).await.expect(in_time);
+    tokio::time::timeout(PATIENCE, wait_for_queue_length(1)).await.expect(in_time);
 
-    // The waiting client is woken by the event, not by the end of a lease.
+    // The waiting client is woken by the unlock, not by the expiry of a lease.
     let third = tokio::spawn({
         let (mut lock, token) = (lock.clone(), token.clone());
         async move { lock.lock(from(&token, name())).await }
     });
-    tokio::time::timeout(PATIENCE, stand_in_line(2)).await.expect(in_time);
+    tokio::time::timeout(PATIENCE, wait_for_queue_length(2)).await.expect(in_time);
     let unlock = UnlockRequest { key: held.key };
     lock.unlock(from(&token, unlock)).await.expect("unlocked");
     third.await.expect("no panic").expect("it is the next");
@@ -116,13 +116,13 @@ async fn a_client_that_gives_up_a_lock_leaves_its_queue_while_users_are_on() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_token_counts_alone_and_behind_the_name_of_its_scheme() {
+async fn a_token_is_accepted_with_and_without_the_bearer_prefix() {
     let node = Node::start().await;
     let channel = channel(&node).await;
     let token = switch_on(channel.clone()).await;
     let mut kv = KvClient::new(channel);
     let address = node.endpoint.trim_start_matches("http://").to_owned();
-    for (sent, counts) in [
+    for (sent, is_accepted) in [
         (token.clone(), true),
         (format!("Bearer {token}"), true),
         (format!("bearer {token}"), true),
@@ -132,13 +132,13 @@ async fn a_token_counts_alone_and_behind_the_name_of_its_scheme() {
         let mut request = tonic::Request::new(put("k", "v"));
         let value = sent.parse().expect("ASCII");
         request.metadata_mut().insert("authorization", value);
-        let told = kv.put(request).await.map_err(|refusal| refusal.message().to_owned());
-        let expected = if counts {
+        let result = kv.put(request).await.map_err(|refusal| refusal.message().to_owned());
+        let expected = if is_accepted {
             None
         } else {
             Some("etcdserver: invalid auth token")
         };
-        assert_eq!(told.err().as_deref(), expected, "{sent}");
+        assert_eq!(result.err().as_deref(), expected, "{sent}");
 
         let json = r#"{"key":"aw=="}"#;
         let mut gateway = TcpStream::connect(&address).await.expect("it listens");
@@ -149,7 +149,7 @@ async fn a_token_counts_alone_and_behind_the_name_of_its_scheme() {
         gateway.write_all(call.as_bytes()).await.expect("written");
         let mut answer = String::new();
         gateway.read_to_string(&mut answer).await.expect("text");
-        let code = if counts { "HTTP/1.1 200 " } else { "HTTP/1.1 401 " };
+        let code = if is_accepted { "HTTP/1.1 200 " } else { "HTTP/1.1 401 " };
         assert!(answer.starts_with(code), "{sent}: {answer}");
     }
     drop(kv);

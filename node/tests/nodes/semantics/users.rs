@@ -1,4 +1,4 @@
-//! Steps with users and roles. They begin and end with users switched off.
+//! Steps with users and roles. Authentication is disabled before and after them.
 
 use bytes::Bytes;
 use proto::authpb::permission::Type;
@@ -14,7 +14,7 @@ use super::answers::show_header;
 use super::requests::{delete, key, op, put, span, txn};
 use super::steps::Script;
 
-/// A request with this token, or without one if it is empty.
+/// Wraps a message in a request with this token, or without a token if it is empty.
 pub(super) fn from<M>(token: &str, message: M) -> Request<M> {
     let mut request = Request::new(message);
     if !token.is_empty() {
@@ -36,11 +36,11 @@ struct Users<'s> {
     script: &'s mut Script,
     auth: AuthClient<Channel>,
     kv: KvClient<Channel>,
-    /// The user of the steps' requests.
+    /// The token that the steps' requests carry.
     token: String,
 }
 
-/// A step that only says whether it was done.
+/// Runs a step and records only its header or its error.
 macro_rules! step {
     ($users:expr, $name:expr, $call:ident, $message:expr) => {{
         let request = from(&$users.token, $message);

@@ -1,4 +1,4 @@
-//! Refused peers, and the reports of both sides.
+//! Tests that invalid peers are rejected, and that both sides report it.
 
 use bytes::Bytes;
 use cli::certs::CertificateFiles;
@@ -12,10 +12,10 @@ use transport::{Class, Credentials, Inbound, Transport, TransportError, Transpor
 use super::{CLUSTER, CLUSTER_ID, Node, Office, PATIENCE, identity, settings, until};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_foreign_authority_is_refused_and_counted_on_both_sides() {
+async fn an_untrusted_ca_is_rejected_and_counted_on_both_sides() {
     let (ours, theirs) = (Office::open(CLUSTER), Office::open(CLUSTER));
     let one = Node::start(settings(1, ours.credentials(&identity(1)))).await;
-    // The foreign node trusts the cluster's authority, so that only its own certificate is wrong.
+    // The foreign node trusts the cluster's CA, so that only its own certificate is wrong.
     let stranger = Node::start(settings(2, theirs.credentials_trusting(&identity(2), &ours.ca()))).await;
     stranger.meet(&[]);
     one.meet(&[(2, stranger.port())]);
@@ -30,11 +30,11 @@ async fn a_foreign_authority_is_refused_and_counted_on_both_sides() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_wrong_identity_is_refused_and_counted() {
-    let office = Office::open(CLUSTER);
-    let one = Node::start(settings(1, office.credentials(&identity(1)))).await;
-    let three = Node::start(settings(3, office.credentials(&identity(3)))).await;
+    let issuer = Office::open(CLUSTER);
+    let one = Node::start(settings(1, issuer.credentials(&identity(1)))).await;
+    let three = Node::start(settings(3, issuer.credentials(&identity(3)))).await;
     three.meet(&[]);
-    // Node 1 has the address of node 3 for node 2.
+    // Node 1 is configured with node 3's address for node 2.
     one.meet(&[(2, three.port())]);
     one.counts("synod_peer_rejections_total", "wrong_identity").await;
     assert!(!one.transport.is_connected(NodeId(2)));
@@ -43,10 +43,10 @@ async fn a_wrong_identity_is_refused_and_counted() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn another_cluster_of_the_same_authority_and_name_is_refused() {
-    let office = Office::open(CLUSTER);
-    let one = Node::start(settings(1, office.credentials(&identity(1)))).await;
-    let mut other = settings(2, office.credentials(&identity(2)));
+async fn another_cluster_with_the_same_ca_and_name_is_rejected() {
+    let issuer = Office::open(CLUSTER);
+    let one = Node::start(settings(1, issuer.credentials(&identity(1)))).await;
+    let mut other = settings(2, issuer.credentials(&identity(2)));
     other.cluster_id = CLUSTER_ID + 1;
     let two = Node::start(other).await;
     one.meet(&[(2, two.port())]);
@@ -60,9 +60,9 @@ async fn another_cluster_of_the_same_authority_and_name_is_refused() {
 
 #[tokio::test]
 async fn a_node_does_not_start_with_another_nodes_certificate() {
-    let office = Office::open(CLUSTER);
+    let issuer = Office::open(CLUSTER);
     let (sender, _inbound) = mpsc::channel::<Inbound>(1);
-    let wrong = settings(1, office.credentials(&identity(2)));
+    let wrong = settings(1, issuer.credentials(&identity(2)));
     let error = Transport::bind(wrong, sender, &Registry::new())
         .await
         .expect_err("refused");
@@ -71,9 +71,9 @@ async fn a_node_does_not_start_with_another_nodes_certificate() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_address_in_use_is_a_clear_error() {
-    let office = Office::open(CLUSTER);
-    let one = Node::start(settings(1, office.credentials(&identity(1)))).await;
-    let mut taken = settings(2, office.credentials(&identity(2)));
+    let issuer = Office::open(CLUSTER);
+    let one = Node::start(settings(1, issuer.credentials(&identity(1)))).await;
+    let mut taken = settings(2, issuer.credentials(&identity(2)));
     taken.listen = one.transport.local_address();
     let (sender, _inbound) = mpsc::channel::<Inbound>(1);
     let error = Transport::bind(taken, sender, &Registry::new())
@@ -86,16 +86,16 @@ async fn an_address_in_use_is_a_clear_error() {
 
 #[test]
 fn credential_errors_name_the_file() {
-    let office = Office::open(CLUSTER);
-    office.credentials(&identity(1));
-    let files = CertificateFiles::of_node(office.dir.path(), NodeId(1));
-    let missing = office.dir.path().join("missing.pem");
+    let issuer = Office::open(CLUSTER);
+    issuer.credentials(&identity(1));
+    let files = CertificateFiles::of_node(issuer.dir.path(), NodeId(1));
+    let missing = issuer.dir.path().join("missing.pem");
     for (ca, certificate, key, named) in [
         (&missing, &files.certificate, &files.key, &missing),
-        (&office.ca(), &missing, &files.key, &missing),
-        (&office.ca(), &files.certificate, &missing, &missing),
-        (&office.ca(), &files.key, &files.key, &files.key),
-        (&office.ca(), &files.certificate, &files.certificate, &files.certificate),
+        (&issuer.ca(), &missing, &files.key, &missing),
+        (&issuer.ca(), &files.certificate, &missing, &missing),
+        (&issuer.ca(), &files.key, &files.key, &files.key),
+        (&issuer.ca(), &files.certificate, &files.certificate, &files.certificate),
     ] {
         let error = Credentials::load(ca, certificate, key)
             .expect_err("refused")
@@ -108,14 +108,14 @@ fn credential_errors_name_the_file() {
     }
 }
 
-/// Node 2's configuration for dialling.
-fn bare_quic(office: &Office) -> quinn::ClientConfig {
+/// Returns a plain quinn configuration that dials with node 2's certificate.
+fn bare_quic(issuer: &Office) -> quinn::ClientConfig {
     use rustls_pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject};
-    office.credentials(&identity(2));
-    let files = CertificateFiles::of_node(office.dir.path(), NodeId(2));
+    issuer.credentials(&identity(2));
+    let files = CertificateFiles::of_node(issuer.dir.path(), NodeId(2));
     let mut roots = rustls::RootCertStore::empty();
     roots
-        .add(CertificateDer::from_pem_file(office.ca()).expect("loads"))
+        .add(CertificateDer::from_pem_file(issuer.ca()).expect("loads"))
         .expect("good");
     #[expect(deprecated, reason = "the node uses ring, too")]
     let mut tls = rustls::ClientConfig::builder_with_provider(rustls::crypto::ring::default_provider().into())
@@ -132,12 +132,13 @@ fn bare_quic(office: &Office) -> quinn::ClientConfig {
     quinn::ClientConfig::new(std::sync::Arc::new(crypto))
 }
 
-/// Dials `to` as node 2 with bare QUIC, and writes these bytes to a stream.
-async fn write_raw(office: &Office, to: &Node, bytes: Vec<u8>) -> quinn::ConnectionError {
+/// Dials `to` as node 2 with plain quinn, writes `bytes` to a stream, and returns the reason why the connection was
+/// closed.
+async fn write_raw(issuer: &Office, to: &Node, bytes: Vec<u8>) -> quinn::ConnectionError {
     let endpoint = quinn::Endpoint::client("127.0.0.1:0".parse().expect("an address")).expect("binds");
     let connection = endpoint
         .connect_with(
-            bare_quic(office),
+            bare_quic(issuer),
             to.transport.local_address(),
             &identity(1).server_name(),
         )
@@ -154,8 +155,8 @@ async fn write_raw(office: &Office, to: &Node, bytes: Vec<u8>) -> quinn::Connect
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn garbage_from_an_authenticated_peer_closes_the_connection_and_is_counted() {
-    let office = Office::open(CLUSTER);
-    let mut one = Node::start(settings(1, office.credentials(&identity(1)))).await;
+    let issuer = Office::open(CLUSTER);
+    let mut one = Node::start(settings(1, issuer.credentials(&identity(1)))).await;
     // Nothing listens on port 9: node 2 is known and down.
     one.meet(&[(2, 9)]);
     let hello = Hello {
@@ -180,7 +181,7 @@ async fn garbage_from_an_authenticated_peer_closes_the_connection_and_is_counted
         ("truncated", hello_with(&good[..10])),
         ("kind", unknown_kind),
     ] {
-        let end = write_raw(&office, &one, bytes).await;
+        let end = write_raw(&issuer, &one, bytes).await;
         assert!(
             matches!(end, quinn::ConnectionError::ApplicationClosed(_)),
             "{reason}: {end}"
@@ -201,7 +202,7 @@ async fn garbage_from_an_authenticated_peer_closes_the_connection_and_is_counted
         },
         ..hello
     };
-    let end = write_raw(&office, &one, newer.encode().to_vec()).await.to_string();
+    let end = write_raw(&issuer, &one, newer.encode().to_vec()).await.to_string();
     assert!(
         end.contains(&format!("wire version {next}")) && end.contains("upgrade this node"),
         "{end}"
@@ -212,11 +213,11 @@ async fn garbage_from_an_authenticated_peer_closes_the_connection_and_is_counted
         from: NodeId(3),
         ..hello
     };
-    write_raw(&office, &one, impostor.encode().to_vec()).await;
+    write_raw(&issuer, &one, impostor.encode().to_vec()).await;
     one.counts("synod_peer_rejections_total", "wrong_identity").await;
 
     // A valid frame before the invalid bytes is delivered, and nothing after it.
-    write_raw(&office, &one, hello_with(&[&good[..], &[0xff; 8], &good[..]].concat())).await;
+    write_raw(&issuer, &one, hello_with(&[&good[..], &[0xff; 8], &good[..]].concat())).await;
     let inbound = one.inbound.recv().await.expect("open");
     assert_eq!(
         (inbound.from, inbound.frames),
@@ -226,13 +227,13 @@ async fn garbage_from_an_authenticated_peer_closes_the_connection_and_is_counted
     one.transport.shutdown().await;
 }
 
-/// Builds with three sets of versions: only the first, the first two, and only the second.
+/// Simulates builds that support only version 1, versions 1 and 2, and versions 3 and 4.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_cluster_is_upgraded_node_by_node_and_versions_too_far_apart_say_so() {
-    let office = Office::open(CLUSTER);
+async fn a_cluster_is_upgraded_node_by_node_and_incompatible_versions_are_rejected() {
+    let issuer = Office::open(CLUSTER);
     let build = |node: u64, oldest, newest| TransportSettings {
         speaks: Versions { oldest, newest },
-        ..settings(node, office.credentials(&identity(node)))
+        ..settings(node, issuer.credentials(&identity(node)))
     };
     let version = |of: &Node, to: u64| of.transport.wire_version(NodeId(to));
     let mut one = Node::start(build(1, 1, 1)).await;
@@ -256,10 +257,10 @@ async fn a_cluster_is_upgraded_node_by_node_and_versions_too_far_apart_say_so() 
                 std::slice::from_ref(&frame)
             );
         }
-        // The next node stops, and comes back as a newer build.
+        // Restart the next node as a newer build.
         if round == 0 {
             one.transport.shutdown().await;
-            // Otherwise the next round could take the old connection for the new one.
+            // Otherwise the next round could mistake the old connection for the new one.
             until("node 2 to notice", || !two.transport.is_connected(NodeId(1))).await;
             one = Node::start(build(1, 1, 2)).await;
         } else if round == 1 {
@@ -280,16 +281,16 @@ async fn a_cluster_is_upgraded_node_by_node_and_versions_too_far_apart_say_so() 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn handshakes_that_are_never_completed_leave_places_for_peers() {
-    let office = Office::open(CLUSTER);
-    let one = Node::start(settings(1, office.credentials(&identity(1)))).await;
-    let two = Node::start(settings(2, office.credentials(&identity(2)))).await;
+async fn incomplete_handshakes_do_not_lock_out_peers() {
+    let issuer = Office::open(CLUSTER);
+    let one = Node::start(settings(1, issuer.credentials(&identity(1)))).await;
+    let two = Node::start(settings(2, issuer.credentials(&identity(2)))).await;
     one.meet(&[(2, two.port())]);
     let dialler = quinn::Endpoint::client("127.0.0.1:0".parse().expect("an address")).expect("binds");
-    let config = bare_quic(&office);
+    let config = bare_quic(&issuer);
     let (mut dials, mut sockets, mut asked_to_retry) = (Vec::new(), Vec::new(), Vec::new());
     for _ in 0..70 {
-        // The first datagram of a dial, forwarded from an address that cannot receive the answer.
+        // Forward the first datagram of a dial from an address that never continues the handshake.
         let nobody = tokio::net::UdpSocket::bind("127.0.0.1:0").await.expect("binds");
         let address = nobody.local_addr().expect("bound");
         dials.push(dialler.connect_with(config.clone(), address, &identity(1).server_name()));
@@ -298,9 +299,10 @@ async fn handshakes_that_are_never_completed_leave_places_for_peers() {
         let node = one.transport.local_address();
         nobody.send_to(&datagram[..length], node).await.expect("sent");
         while nobody.recv_from(&mut datagram).await.expect("an answer").1 != node {}
-        // Two bits in a long header are the packet's type; both are set in a Retry, which makes the dialler prove its address.
+        // Two bits of a long header hold the packet type. Both are set in a Retry, which makes the dialler validate its
+        // address.
         asked_to_retry.push(datagram[0] & 0xb0 == 0xb0);
-        // Retransmissions go to this port, so no other socket may get it.
+        // Keep the socket open: retransmissions go to this port, so no other socket may get it.
         sockets.push(nobody);
     }
     assert!(!asked_to_retry[0] && asked_to_retry[69], "{asked_to_retry:?}");

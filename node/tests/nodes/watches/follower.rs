@@ -1,4 +1,4 @@
-//! A client that watches, and continues at another node whenever its stream ends.
+//! A watch client that resumes on another node whenever its stream is closed.
 
 use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
@@ -11,10 +11,10 @@ use tokio::task::JoinHandle;
 use super::script::Watcher;
 use crate::support::Cluster;
 
-/// Key, value and revision of each event.
+/// The key, value and revision of each event.
 type Told = Vec<(Vec<u8>, Vec<u8>, i64)>;
 
-/// It runs until it is finished or dropped.
+/// A watch client that runs in a background task until [`finish`](Self::finish) is called.
 pub(super) struct Follower {
     shared: Arc<Shared>,
     task: JoinHandle<()>,
@@ -22,8 +22,8 @@ pub(super) struct Follower {
 
 #[derive(Default)]
 struct Shared {
-    told: Mutex<Told>,
-    /// The first revision that it has not received.
+    events: Mutex<Told>,
+    /// The first revision that the client has not received yet.
     next: AtomicI64,
     at: AtomicUsize,
 }
@@ -37,9 +37,9 @@ impl Follower {
         Follower { shared, task }
     }
 
-    /// Waits until this number of further events has arrived.
+    /// Waits until `count` more events have arrived.
     pub(super) async fn wait_for(&self, count: usize) {
-        let len = || self.shared.told.lock().expect("no panic under this lock").len();
+        let len = || self.shared.events.lock().expect("no panic under this lock").len();
         let begin = len();
         while len() < begin + count {
             assert!(!self.task.is_finished(), "the client has given up");
@@ -47,7 +47,7 @@ impl Follower {
         }
     }
 
-    /// The node that it watches.
+    /// Returns the index of the node that the client is watching.
     pub(super) fn at(&self) -> usize {
         self.shared.at.load(Ordering::SeqCst)
     }
@@ -56,14 +56,14 @@ impl Follower {
         self.shared.next.load(Ordering::SeqCst)
     }
 
-    /// Waits until it has received `revision`, and returns all its events.
+    /// Waits until the client has received `revision`, and returns all of its events.
     pub(super) async fn finish(self, revision: i64) -> Told {
         while self.next() <= revision {
             assert!(!self.task.is_finished(), "the client has given up");
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
         self.task.abort();
-        std::mem::take(&mut *self.shared.told.lock().expect("no panic under this lock"))
+        std::mem::take(&mut *self.shared.events.lock().expect("no panic under this lock"))
     }
 }
 
@@ -74,13 +74,13 @@ async fn follow(endpoints: Vec<String>, prefix: String, shared: Arc<Shared>) {
         if let Some(mut watcher) = Watcher::try_open(&endpoints[at], true).await {
             watcher.begin(&prefix, &end, shared.next.load(Ordering::SeqCst)).await;
             while let Ok(response) = watcher.next().await {
-                assert!(!response.canceled, "what it needs next is gone: {response:?}");
+                assert!(!response.canceled, "the next revision was compacted: {response:?}");
                 for event in response.events {
-                    let event = Event::decode(event).expect("it is one");
+                    let event = Event::decode(event).expect("a valid event");
                     let kv = event.kv.expect("an event is about a key");
                     shared.next.store(kv.mod_revision + 1, Ordering::SeqCst);
-                    let mut told = shared.told.lock().expect("no panic under this lock");
-                    told.push((kv.key.into(), kv.value.into(), kv.mod_revision));
+                    let mut events = shared.events.lock().expect("no panic under this lock");
+                    events.push((kv.key.into(), kv.value.into(), kv.mod_revision));
                 }
             }
         }

@@ -1,4 +1,4 @@
-//! A client that watches, and its responses.
+//! A simple watch client, and a scenario that uses it.
 
 use proto::etcdserverpb::kv_client::KvClient;
 use proto::etcdserverpb::watch_client::WatchClient;
@@ -13,7 +13,7 @@ use tonic::{Request, Status, Streaming};
 
 use crate::support::{PATIENCE, put};
 
-/// A stream of watches.
+/// A client's watch stream.
 pub(crate) struct Watcher {
     requests: mpsc::Sender<WatchRequest>,
     responses: Streaming<WatchResponse>,
@@ -34,7 +34,7 @@ impl Watcher {
         Watcher::over(channel, needs_leader).await
     }
 
-    /// Opens a stream of watches over a connection that is there.
+    /// Opens a watch stream on an existing connection.
     pub(crate) async fn over(channel: Channel, needs_leader: bool) -> Option<Watcher> {
         let (requests, waiting) = mpsc::channel(16);
         let mut request = Request::new(ReceiverStream::new(waiting));
@@ -69,7 +69,7 @@ impl Watcher {
         .await;
     }
 
-    /// What comes next.
+    /// Returns the next response.
     pub(crate) async fn next(&mut self) -> Result<WatchResponse, Status> {
         let next = tokio::time::timeout(PATIENCE, self.responses.message()).await;
         let next = next.unwrap_or_else(|_| panic!("nothing comes within {PATIENCE:?}"));
@@ -77,7 +77,7 @@ impl Watcher {
     }
 }
 
-/// A watch from below the first revision, one from a compacted deletion, and the progress of all.
+/// Checks a watch from a negative revision, a watch from a compacted deletion, and a progress request.
 pub(crate) async fn run(endpoint: &str) {
     let channel = Channel::from_shared(endpoint.to_owned())
         .expect("a URL")
@@ -108,12 +108,12 @@ pub(crate) async fn run(endpoint: &str) {
     );
     watcher.begin("n", "", revision).await;
     assert!(watcher.next().await.expect("it begins").created);
-    let told = watcher.next().await.expect("the deletion is kept");
-    assert_eq!((told.events.len(), told.watch_id), (1, 0), "{told:?}");
+    let response = watcher.next().await.expect("the deletion is kept");
+    assert_eq!((response.events.len(), response.watch_id), (1, 0), "{response:?}");
     watcher
         .ask(RequestUnion::ProgressRequest(WatchProgressRequest {}))
         .await;
-    let progress = watcher.next().await.expect("all are equally far");
+    let progress = watcher.next().await.expect("all watches are up to date");
     assert_eq!(
         (progress.watch_id, progress.header.map_or(0, |header| header.revision)),
         (-1, revision)
