@@ -126,7 +126,9 @@ impl Caller {
         let (credentials, question) = (self.credentials()?, serde_json::to_vec(question)?);
         let answer = timeout(ANSWER_TIMEOUT, call(&self.transport, &credentials, peer, &question)).await;
         let answer = answer.map_err(|_elapsed| CallError::Timeout)?;
-        Ok(serde_json::from_slice(&answer.map_err(CallError::Connection)?)?)
+        Ok(serde_json::from_slice(
+            &answer.map_err(|error| CallError::Connection(error.to_string()))?,
+        )?)
     }
 
     /// Calls all `peers` concurrently. The nearest usually responds first.

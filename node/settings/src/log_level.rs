@@ -27,7 +27,7 @@ const PLACES: [(&str, &str, &str); 7] = [
     ),
     ("", "archive::", "recover"),
     ("", "server::", "absence group http keyspaces self_join"),
-    ("api::", "api::edge::", "serve"),
+    ("api::edge::", "api::", "serve"),
     ("api::", "api::services::", "cluster"),
     ("api::", "api::reads::", "readers"),
 ];

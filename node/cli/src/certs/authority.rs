@@ -151,7 +151,7 @@ pub struct Authority {
 impl Authority {
     /// Makes a new authority, valid for `days` days.
     pub fn create(cluster: &str, days: u32) -> Result<Self, CertsError> {
-        identity::check_label("cluster name", cluster).map_err(CertsError::Name)?;
+        identity::check_label("cluster name", cluster).map_err(|error| CertsError::Name(error.to_string()))?;
         let key = KeyPair::generate()?;
         let mut params = CertificateParams::default();
         params.distinguished_name = common_name(&authority_name(cluster));
@@ -250,7 +250,7 @@ impl Authority {
 
     /// Issues a certificate for a client of this name. Peers do not accept it, because it names no node.
     pub fn issue_client(&self, name: &str, days: u32) -> Result<Issued, CertsError> {
-        identity::check_label("client's name", name).map_err(CertsError::Name)?;
+        identity::check_label("client's name", name).map_err(|error| CertsError::Name(error.to_string()))?;
         let mut params = CertificateParams::default();
         params.distinguished_name = common_name(name);
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];

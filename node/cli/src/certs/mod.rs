@@ -119,7 +119,8 @@ pub fn run(args: Args) -> Result<(), CertsError> {
             );
         }
         Command::Node(args) => {
-            let identity = Identity::new(&args.cluster, NodeId(args.node), &args.region).map_err(CertsError::Name)?;
+            let identity = Identity::new(&args.cluster, NodeId(args.node), &args.region)
+                .map_err(|error| CertsError::Name(error.to_string()))?;
             let authority = Authority::load(&args.dir, &args.cluster)?;
             let files = authority
                 .issue(&identity, &args.host, args.days)?

@@ -100,7 +100,7 @@ impl Trust {
             ServerVerifier::Insecure
         } else {
             let listed = match &self.cacert {
-                Some(path) => read(path, |pem| pem::certificates("CA certificate", pem))?,
+                Some(path) => read(path, |pem| Ok(pem::certificates("CA certificate", pem)?))?,
                 None => system()?,
             };
             let roots = pem::roots(&listed)?;
@@ -146,7 +146,7 @@ fn client_config(verifier: ServerVerifier, shown: Option<(&Path, &Path)>) -> Res
     let Some((certificate, key)) = shown else {
         return Ok(builder.with_no_client_auth());
     };
-    let chain = read(certificate, |pem| pem::certificates("certificate", pem))?;
+    let chain = read(certificate, |pem| Ok(pem::certificates("certificate", pem)?))?;
     let secret = read(key, |pem| {
         let secret = pem::private_key(pem)?;
         let loaded = provider().key_provider.load_private_key(secret.clone_key());
@@ -174,7 +174,7 @@ fn system() -> Result<Vec<rustls_pki_types::CertificateDer<'static>>, String> {
     let known = SYSTEM.iter().map(PathBuf::from);
     let file = given.into_iter().chain(known).find(|path| path.exists());
     let file = file.ok_or("name the authority of the node's certificate: --cacert FILE, or ETCDCTL_CACERT")?;
-    read(&file, |pem| pem::certificates("CA certificate", pem))
+    read(&file, |pem| Ok(pem::certificates("CA certificate", pem)?))
 }
 
 /// Why there is no TLS.
