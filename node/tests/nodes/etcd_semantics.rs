@@ -18,14 +18,14 @@ mod answers;
 mod behind;
 #[path = "semantics/compaction.rs"]
 mod compaction;
-#[path = "semantics/load.rs"]
-mod crowd;
 #[path = "semantics/etcd.rs"]
 pub(crate) mod etcd;
 #[path = "semantics/gzip.rs"]
 mod gzip;
 #[path = "semantics/leases.rs"]
 mod leases;
+#[path = "semantics/long_reads.rs"]
+mod long_reads;
 #[path = "semantics/quota.rs"]
 mod quota;
 #[path = "semantics/range_stream.rs"]

@@ -143,10 +143,7 @@ async fn mutual_tls_works_and_certificate_errors_are_explained() {
         let done = synod(arguments, &["/no/such/file"]);
         assert!(done.status.success(), "{arguments:?}: {}", said(&done));
     }
-    let half = synod(
-        &["status", "--endpoint", &admin, "--cacert", &ca, "--cert", &cert],
-        &[],
-    );
+    let half = synod(&["status", "--endpoint", &admin, "--cacert", &ca, "--cert", &cert], &[]);
     assert!(said(&half).contains("--cert and --key"), "{}", said(&half));
     let plain = synod(&["status", "--endpoint", &format!("http://127.0.0.1:{http}")], &[]);
     assert!(

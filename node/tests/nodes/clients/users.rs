@@ -61,7 +61,9 @@ async fn commands_log_in_as_etcdctl_does() {
     auth.role_grant_permission(permission).await.expect("granted");
     let early = synod(&cluster, Some("root:pw"), "snapshot save early.snap");
     assert!(early.status.success(), "no login is needed yet: {}", said(&early));
-    auth.auth_enable(AuthEnableRequest {}).await.expect("authentication is enabled");
+    auth.auth_enable(AuthEnableRequest {})
+        .await
+        .expect("authentication is enabled");
 
     // Kubernetes reads the version as an ordinary user.
     let channel = tonic::transport::Channel::from_shared(cluster.members[0].endpoint()).expect("a URL");

@@ -45,7 +45,10 @@ async fn a_node_without_a_quorum_is_not_ready_but_serves_serializable_reads() {
         assert!(begin.elapsed() < PATIENCE, "still {code} {body}");
         tokio::time::sleep(Duration::from_millis(50)).await;
     };
-    assert!(readiness.contains("[-]linearizable_read failed: etcdserver: "), "{readiness}");
+    assert!(
+        readiness.contains("[-]linearizable_read failed: etcdserver: "),
+        "{readiness}"
+    );
     for path in [
         "/readyz?exclude=linearizable_read",
         "/livez",
@@ -58,7 +61,11 @@ async fn a_node_without_a_quorum_is_not_ready_but_serves_serializable_reads() {
         let (code, body) = get(node, path).await;
         assert_eq!(code, 200, "{path}: {body}");
     }
-    let read = kv.txn(txn([true; 2])).await.expect("stale state is acceptable").into_inner();
+    let read = kv
+        .txn(txn([true; 2]))
+        .await
+        .expect("stale state is acceptable")
+        .into_inner();
     assert!(read.succeeded);
     for newest in [[true, false], [false, true]] {
         let refusal = kv.txn(txn(newest)).await.expect_err("the newest state is unknown");

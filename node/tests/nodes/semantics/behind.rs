@@ -270,13 +270,15 @@ async fn the_result_of_a_read_goes_only_to_a_user_that_still_has_permission() {
     let fixture = Scene::begin().await;
     let mut kv = KvClient::new(fixture.channel.clone());
     let take_away = |role: &str, prefix: &str| {
-        fixture.node.choose_elsewhere(Command::Auth(AuthChange::RevokePermission {
-            role: role.to_owned(),
-            keys: Keys {
-                key: format!("{prefix}/").into(),
-                range_end: format!("{prefix}0").into(),
-            },
-        }));
+        fixture
+            .node
+            .choose_elsewhere(Command::Auth(AuthChange::RevokePermission {
+                role: role.to_owned(),
+                keys: Keys {
+                    key: format!("{prefix}/").into(),
+                    range_end: format!("{prefix}0").into(),
+                },
+            }));
     };
     take_away("eve", "e");
     let read = txn(vec![], vec![op(span("e/", "e0"))], vec![]);
@@ -288,14 +290,16 @@ async fn the_result_of_a_read_goes_only_to_a_user_that_still_has_permission() {
     fixture.take_away("ann", "a");
     refused("a read", kv.range(from(&fixture.ann, key("a/1"))).await);
     // A permission that was just granted takes effect immediately.
-    fixture.node.choose_elsewhere(Command::Auth(AuthChange::GrantPermission {
-        role: "eve".to_owned(),
-        keys: Keys {
-            key: Bytes::from_static(b"a/1"),
-            range_end: Bytes::new(),
-        },
-        access: Access::Read,
-    }));
+    fixture
+        .node
+        .choose_elsewhere(Command::Auth(AuthChange::GrantPermission {
+            role: "eve".to_owned(),
+            keys: Keys {
+                key: Bytes::from_static(b"a/1"),
+                range_end: Bytes::new(),
+            },
+            access: Access::Read,
+        }));
     kv.range(from(&fixture.eve, key("a/1"))).await.expect("she may by now");
     drop(kv);
     fixture.end().await;
@@ -317,11 +321,21 @@ async fn a_watch_delivers_no_events_after_its_permission_is_revoked() {
     let wanted = tokio_stream::wrappers::ReceiverStream::new(wanted);
     let responses = watches.watch(from(&fixture.eve, wanted)).await.expect("it begins");
     let mut responses = responses.into_inner();
-    assert!(responses.message().await.expect("an answer").expect("the first").created);
+    assert!(
+        responses
+            .message()
+            .await
+            .expect("an answer")
+            .expect("the first")
+            .created
+    );
 
     let mut kv = KvClient::new(fixture.channel.clone());
     kv.put(from(&fixture.root, put("e/1", ""))).await.expect("written");
-    assert_eq!(responses.message().await.expect("an event").expect("hers").events.len(), 1);
+    assert_eq!(
+        responses.message().await.expect("an event").expect("hers").events.len(),
+        1
+    );
     fixture.take_away("eve", "e");
     kv.put(from(&fixture.root, put("e/2", ""))).await.expect("written");
     let ended = responses.message().await.expect_err("it is not hers");
@@ -363,7 +377,10 @@ async fn a_lagging_node_honours_revisions_and_permissions_from_other_nodes() {
         ..key("a/1")
     };
     let next = now.header.expect("a header").revision + 1;
-    let found = kv.range(from(&fixture.ann, at_once(next))).await.expect("it was written");
+    let found = kv
+        .range(from(&fixture.ann, at_once(next)))
+        .await
+        .expect("it was written");
     assert_eq!(found.into_inner().count, 1);
     let early = kv
         .range(from(&fixture.ann, at_once(next + 1)))
@@ -371,14 +388,16 @@ async fn a_lagging_node_honours_revisions_and_permissions_from_other_nodes() {
         .expect_err("nothing more");
     assert!(early.message().contains("future revision"), "{early}");
 
-    fixture.node.choose_elsewhere(Command::Auth(AuthChange::GrantPermission {
-        role: "eve".to_owned(),
-        keys: Keys {
-            key: Bytes::from_static(b"a/"),
-            range_end: Bytes::from_static(b"a0"),
-        },
-        access: Access::Read,
-    }));
+    fixture
+        .node
+        .choose_elsewhere(Command::Auth(AuthChange::GrantPermission {
+            role: "eve".to_owned(),
+            keys: Keys {
+                key: Bytes::from_static(b"a/"),
+                range_end: Bytes::from_static(b"a0"),
+            },
+            access: Access::Read,
+        }));
     let (wants, wanted) = tokio::sync::mpsc::channel(1);
     let watch = WatchCreateRequest {
         key: "a/1".into(),

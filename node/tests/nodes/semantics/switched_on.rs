@@ -41,7 +41,9 @@ pub(crate) async fn switch_on(channel: Channel) -> String {
         role: root(),
     };
     auth.user_grant_role(grant).await.expect("granted");
-    auth.auth_enable(AuthEnableRequest {}).await.expect("authentication is enabled");
+    auth.auth_enable(AuthEnableRequest {})
+        .await
+        .expect("authentication is enabled");
     let login = AuthenticateRequest {
         name: root(),
         password: "secret".to_owned(),
@@ -98,16 +100,22 @@ async fn a_cancelled_lock_request_leaves_the_queue_with_authentication_enabled()
         }
     };
     let in_time = "the queue reaches the expected length in time";
-    tokio::time::timeout(PATIENCE, wait_for_queue_length(2)).await.expect(in_time);
+    tokio::time::timeout(PATIENCE, wait_for_queue_length(2))
+        .await
+        .expect(in_time);
     second.abort();
-    tokio::time::timeout(PATIENCE, wait_for_queue_length(1)).await.expect(in_time);
+    tokio::time::timeout(PATIENCE, wait_for_queue_length(1))
+        .await
+        .expect(in_time);
 
     // The waiting client is woken by the unlock, not by the expiry of a lease.
     let third = tokio::spawn({
         let (mut lock, token) = (lock.clone(), token.clone());
         async move { lock.lock(from(&token, name())).await }
     });
-    tokio::time::timeout(PATIENCE, wait_for_queue_length(2)).await.expect(in_time);
+    tokio::time::timeout(PATIENCE, wait_for_queue_length(2))
+        .await
+        .expect(in_time);
     let unlock = UnlockRequest { key: held.key };
     lock.unlock(from(&token, unlock)).await.expect("unlocked");
     third.await.expect("no panic").expect("it is the next");
