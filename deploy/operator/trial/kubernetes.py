@@ -1,4 +1,4 @@
-"""Kubernetes' own API server and controllers, with their objects in a Synod of one node."""
+"""A client for the Kubernetes API, and a standalone API server that stores its objects in a single-node Synod cluster."""
 
 import http.client
 import json
@@ -16,14 +16,9 @@ from typing import Any, TypeVar
 Object = dict[str, Any]
 Result = TypeVar("Result")
 
-CONTROLLERS = [
-    "statefulset", "deployment", "replicaset", "disruption", "endpointslice", "serviceaccount", "root-ca-certificate-publisher",
-    "persistentvolume-binder", "persistentvolumeclaim-protection",
-]
 
-
-class Refused(Exception):
-    """The API server has answered with an error."""
+class ApiError(Exception):
+    """An error response from the API server."""
 
     def __init__(self, code: int, message: str) -> None:
         super().__init__(f"{code}: {message}")
@@ -31,21 +26,21 @@ class Refused(Exception):
 
 
 def wait_for(what: str, condition: Callable[[], Result | None], seconds: float = 180) -> Result:
-    """Asks until the answer is true; a server that does not answer yet is no fault."""
+    """Polls until the condition is true. Connection and API errors count as false."""
     end, last = time.monotonic() + seconds, ""
     while time.monotonic() < end:
         try:
             if result := condition():
                 return result
-        except (OSError, Refused) as error:
+        except (OSError, ApiError) as error:
             last = f" ({error})"
         time.sleep(0.3)
     raise TimeoutError(f"{what}: not within {seconds:.0f} s{last}")
 
 
-def start(folder: Path, name: str, *words: str | Path) -> subprocess.Popen[bytes]:
-    with (folder / f"{name}.log").open("ab") as log:
-        return subprocess.Popen(words, cwd=folder, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+def start(directory: Path, name: str, *words: str | Path) -> subprocess.Popen[bytes]:
+    with (directory / f"{name}.log").open("ab") as log:
+        return subprocess.Popen(words, cwd=directory, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
 
 
 def free_port() -> int:
@@ -53,89 +48,89 @@ def free_port() -> int:
         return int(listener.getsockname()[1])
 
 
-class Store:
-    """In the place of etcd, for any number of API servers."""
+class ApiClient:
+    """A client of an API server. Each thread has its own connection."""
 
-    def __init__(self, folder: Path, synod: Path) -> None:
-        folder.mkdir()
-        for words in (["ca"], ["node", "--node=1", "--region=here"]):
-            subprocess.run([synod, "certs", *words, "--dir=.", "--cluster=store"], cwd=folder, check=True, capture_output=True)
-        clients, peers = f"127.0.0.1:{free_port()}", f"127.0.0.1:{free_port()}"
-        self.url = f"http://{clients}"
-        (folder / "synod.toml").write_text(f"""
-            cluster = "store"
-            node = 1
-            data_dir = "{folder}/data"
-            member = [{{ node = 1, name = "store", region = "here", address = "{peers}", client_url = "{self.url}" }}]
-            listen = {{ peers = "{peers}", clients = "{clients}", http = "127.0.0.1:{free_port()}" }}
-            certificates = {{ authority = "{folder}/ca.pem", certificate = "{folder}/node-1.pem", key = "{folder}/node-1.key" }}
-        """)
-        self.process = start(folder, "synod", synod, "start", "--settings=synod.toml", "--bootstrap")
-        wait_for("the store", lambda: self.process.poll() is not None or urllib.request.urlopen(f"{self.url}/health", timeout=5).read())
-
-
-class Kubernetes:
-    """One Kubernetes cluster without machines."""
-
-    def __init__(self, folder: Path, store: Store, host: str = "127.0.0.1") -> None:
-        folder.mkdir()
-        self.folder, self.name, self.host, self.port = folder, folder.name, host, free_port()
-        self.token, self.authority, self.kubeconfig = secrets.token_hex(16), folder / "apiserver.crt", folder / "kubeconfig"
+    def __init__(self, host: str, port: int, token: str, ca_file: Path) -> None:
+        self.host, self.port, self.token, self.ca_file = host, port, token, ca_file
         self.connections = threading.local()
-        (folder / "tokens").write_text(f"{self.token},admin,admin,system:masters\n")
-        subprocess.run(["openssl", "ecparam", "-name", "prime256v1", "-genkey", "-noout", "-out", folder / "accounts.key"], check=True)
-        self.kubeconfig.write_text(json.dumps({
-            "current-context": self.name,
-            "contexts": [{"name": self.name, "context": {"cluster": self.name, "user": self.name}}],
-            "clusters": [{"name": self.name, "cluster": {"server": f"https://{host}:{self.port}", "certificate-authority": str(self.authority)}}],
-            "users": [{"name": self.name, "user": {"token": self.token}}],
-        }))
-        self.processes = [start(
-            folder, "apiserver", "kube-apiserver", f"--etcd-servers={store.url}", f"--etcd-prefix=/{self.name}", "--cert-dir=.",
-            f"--bind-address={host}", f"--advertise-address={host}", f"--secure-port={self.port}", "--endpoint-reconciler-type=none",
-            "--token-auth-file=tokens", "--authorization-mode=RBAC", "--service-cluster-ip-range=172.20.0.0/24",
-            "--service-account-issuer=https://kubernetes.default.svc", "--service-account-key-file=accounts.key",
-            "--service-account-signing-key-file=accounts.key", "--enable-priority-and-fairness=false",
-            # Webhooks are called at their pods' addresses: nothing here gives Services theirs.
-            "--enable-aggregator-routing",
-        )]
-
-    def wait(self) -> None:
-        server = self.processes[0]
-        wait_for(f"the API server in {self.folder}", lambda: server.poll() is not None or self.call("GET", "/readyz"))
-        assert server.poll() is None, (self.folder / "apiserver.log").read_text()[-1000:]
-
-    def start_controllers(self) -> None:
-        self.processes.append(start(
-            self.folder, "controllers", "kube-controller-manager", f"--kubeconfig={self.kubeconfig}", f"--root-ca-file={self.authority}",
-            "--leader-elect=false", "--secure-port=0", f"--controllers={','.join(f'{name}-controller' for name in CONTROLLERS)}",
-        ))
 
     def call(self, method: str, path: str, body: Object | None = None) -> Object:
         """A PATCH is a merge patch."""
         # The server closes idle connections.
         if time.monotonic() > getattr(self.connections, "good_until", 0):
-            context = ssl.create_default_context(cafile=self.authority)
+            context = ssl.create_default_context(cafile=self.ca_file)
             self.connections.open = http.client.HTTPSConnection(self.host, self.port, context=context, timeout=30)
         self.connections.good_until = time.monotonic() + 30
         kind = "application/merge-patch+json" if method == "PATCH" else "application/json"
         try:
             headers = {"Authorization": f"Bearer {self.token}", "Content-Type": kind}
             self.connections.open.request(method, path, None if body is None else json.dumps(body), headers)
-            answer = self.connections.open.getresponse()
-            text = answer.read()
+            response = self.connections.open.getresponse()
+            text = response.read()
         except (OSError, http.client.HTTPException) as error:
             self.connections.good_until = 0
-            raise OSError(f"{self.name}: {error!r}") from error
-        said: Object = json.loads(text) if text.startswith(b"{") else {"message": text.decode()}
-        if answer.status >= 300:
-            raise Refused(answer.status, said["message"])
-        return said
+            raise OSError(f"{self.host}: {error!r}") from error
+        parsed: Object = json.loads(text) if text.startswith(b"{") else {"message": text.decode()}
+        if response.status >= 300:
+            raise ApiError(response.status, parsed["message"])
+        return parsed
 
     def find(self, path: str) -> Object | None:
         try:
             return self.call("GET", path)
-        except Refused as error:
+        except ApiError as error:
             if error.code != 404:
                 raise
             return None
+
+
+class Store:
+    """A Synod node that replaces etcd."""
+
+    def __init__(self, directory: Path, synod: Path) -> None:
+        directory.mkdir()
+        for words in (["ca"], ["node", "--node=1", "--region=here"]):
+            subprocess.run([synod, "certs", *words, "--dir=.", "--cluster=store"], cwd=directory, check=True, capture_output=True)
+        clients, peers = f"127.0.0.1:{free_port()}", f"127.0.0.1:{free_port()}"
+        self.url = f"http://{clients}"
+        (directory / "synod.toml").write_text(f"""
+            cluster = "store"
+            node = 1
+            data_dir = "{directory}/data"
+            member = [{{ node = 1, name = "store", region = "here", address = "{peers}", client_url = "{self.url}" }}]
+            listen = {{ peers = "{peers}", clients = "{clients}", http = "127.0.0.1:{free_port()}" }}
+            certificates = {{ authority = "{directory}/ca.pem", certificate = "{directory}/node-1.pem", key = "{directory}/node-1.key" }}
+        """)
+        self.process = start(directory, "synod", synod, "start", "--settings=synod.toml", "--bootstrap")
+        wait_for("the store", lambda: self.process.poll() is not None or urllib.request.urlopen(f"{self.url}/health", timeout=5).read())
+
+
+class Kubernetes(ApiClient):
+    """An API server without controllers or machines."""
+
+    def __init__(self, directory: Path, store: Store) -> None:
+        directory.mkdir()
+        host = "127.0.0.1"
+        super().__init__(host, free_port(), secrets.token_hex(16), directory / "apiserver.crt")
+        self.directory, self.name, self.kubeconfig = directory, directory.name, directory / "kubeconfig"
+        (directory / "tokens").write_text(f"{self.token},admin,admin,system:masters\n")
+        subprocess.run(["openssl", "ecparam", "-name", "prime256v1", "-genkey", "-noout", "-out", directory / "accounts.key"], check=True)
+        self.kubeconfig.write_text(json.dumps({
+            "current-context": self.name,
+            "contexts": [{"name": self.name, "context": {"cluster": self.name, "user": self.name}}],
+            "clusters": [{"name": self.name, "cluster": {"server": f"https://{host}:{self.port}", "certificate-authority": str(self.ca_file)}}],
+            "users": [{"name": self.name, "user": {"token": self.token}}],
+        }))
+        self.processes = [start(
+            directory, "apiserver", "kube-apiserver", f"--etcd-servers={store.url}", f"--etcd-prefix=/{self.name}", "--cert-dir=.",
+            f"--bind-address={host}", f"--advertise-address={host}", f"--secure-port={self.port}", "--endpoint-reconciler-type=none",
+            "--token-auth-file=tokens", "--authorization-mode=RBAC", "--service-cluster-ip-range=172.20.0.0/24",
+            "--service-account-issuer=https://kubernetes.default.svc", "--service-account-key-file=accounts.key",
+            "--service-account-signing-key-file=accounts.key", "--enable-priority-and-fairness=false",
+        )]
+
+    def wait(self) -> None:
+        server = self.processes[0]
+        wait_for(f"the API server in {self.directory}", lambda: server.poll() is not None or self.call("GET", "/readyz"))
+        assert server.poll() is None, (self.directory / "apiserver.log").read_text()[-1000:]

@@ -1,66 +1,86 @@
 #!/usr/bin/env python3
-"""Follows docs/operator.md in three Kubernetes clusters on this machine, while clients write. It needs root.
+"""Follows docs/operator.md in three real Kubernetes clusters on this machine, while clients write. No acknowledged write may be lost.
 
-API servers, controllers, Helm, kubectl, the operator and the nodes are real. kubelet.py stands in for the machines. All of it runs in
-namespaces that reach nothing outside and end with this program.
+deploy/test/kubernetes/README.md describes the clusters and what they require. Exits with 0, and says so, on a machine that cannot run them.
 """
 
 import argparse
 import os
 import shutil
+import signal
 import subprocess
 import sys
 import tempfile
-import traceback
 from pathlib import Path
 
-from events import STORIES
-from world import World
+from steps import SCENARIOS
+from world import ADOPTED, MACHINES, NEW, OLD, OPERATOR, REGIONS, RIG, ROOT, World
 
-ALONE = ["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]
+# The slower scenario takes about half an hour on two CPUs.
+LIFETIME_SECONDS = 7200
 
 
-def arguments() -> argparse.Namespace:
+def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--synod", required=True, type=Path)
     parser.add_argument("--operator", required=True, type=Path)
-    parser.add_argument("--old", type=Path, help="the program before the upgrade, such as a released one; by default the same")
-    parser.add_argument("--story", choices=STORIES, help="only this one")
-    parser.add_argument("--only", nargs="+", choices=sorted({event.__name__ for story in STORIES.values() for event in story[1:]}))
-    parser.add_argument("--keep", action="store_true", help="leave the logs, and say where")
+    parser.add_argument("--old", type=Path, help="the binary before the upgrade, such as a released one; by default the same")
+    parser.add_argument("--scenario", choices=SCENARIOS, help="run only this scenario")
+    steps = sorted({step.__name__ for scenario in SCENARIOS.values() for step in scenario[1:]})
+    parser.add_argument("--only", nargs="+", choices=steps, help="the steps after the installation")
+    parser.add_argument("--keep", action="store_true", help="keep the logs after a success too")
     parser.add_argument("--inside", type=Path, help=argparse.SUPPRESS)
     return parser.parse_args()
 
 
-def tell(given: argparse.Namespace) -> int:
-    """One story, inside the namespaces."""
-    first, *others = STORIES[given.story]
+def run_steps(arguments: argparse.Namespace) -> None:
+    """Runs in the network namespace of the clusters."""
+    first, *others = SCENARIOS[arguments.scenario]
+    world = World(arguments.inside)
+    for step in [first, *(step for step in others if not arguments.only or step.__name__ in arguments.only)]:
+        world.run_step(step)
+
+
+def start_clusters(arguments: argparse.Namespace, scenario: str, directory: Path) -> None:
+    """Also leaves the current `synod` in `directory`/bin, for the manual's commands."""
+    subprocess.run([RIG, "up", str(len(MACHINES)), *REGIONS], check=True)
+    (directory / "bin").mkdir()
+    synod = directory / "bin/synod"
+    for image, binary in ((ADOPTED if scenario == "adoption" else OLD, arguments.old or arguments.synod), (NEW, arguments.synod)):
+        shutil.copy(binary, synod)
+        subprocess.run([RIG, "image", image, ROOT / "deploy/container/Containerfile", synod], check=True)
+    operator = shutil.copy(arguments.operator, directory / "bin/synod-operator")
+    subprocess.run([RIG, "image", OPERATOR, ROOT / "deploy/operator/Containerfile", operator, synod], check=True)
+
+
+def run_scenario(arguments: argparse.Namespace, scenario: str) -> bool:
+    directory = Path(tempfile.mkdtemp(prefix=f"synod-{scenario}-", dir="/var/tmp"))
+    os.environ.update(CLUSTER_STATE=str(directory / "kubernetes"), CLUSTER_LIFETIME=str(LIFETIME_SECONDS))
     try:
-        world = World(given.inside, given.synod, given.old or given.synod, given.operator)
-        for event in [first, *(event for event in others if not given.only or event.__name__ in given.only)]:
-            world.play(event)
-    except (AssertionError, TimeoutError):
-        traceback.print_exc()
-        return 1
-    return 0
+        start_clusters(arguments, scenario, directory)
+        inside: list[str | Path] = [RIG, "run", sys.executable, "-B", *sys.argv, f"--scenario={scenario}", f"--inside={directory}"]
+        passed = subprocess.run(inside, check=False).returncode == 0
+    finally:
+        subprocess.run([RIG, "down"], check=True)
+    if passed and not arguments.keep:
+        shutil.rmtree(directory)
+    else:
+        print(f"The logs of {scenario} are in {directory}", file=sys.stderr)
+    return passed
 
 
 def main() -> int:
-    given = arguments()
-    if given.inside:
-        return tell(given)
-    if os.geteuid() != 0:
-        sys.exit("The trial gives each pod a network and a user of its own: run it as root.")
-    failed = 0
-    for story in [given.story] if given.story else STORIES:
-        folder = tempfile.mkdtemp(prefix=f"synod-{story}-")
-        code = subprocess.run([*ALONE, sys.executable, "-B", *sys.argv, f"--story={story}", f"--inside={folder}"], check=False).returncode
-        failed += code != 0
-        if code or given.keep:
-            print(f"The logs of {story} are in {folder}", file=sys.stderr)
-        else:
-            shutil.rmtree(folder)
-    return 1 if failed else 0
+    arguments = parse_arguments()
+    if arguments.inside:
+        run_steps(arguments)
+        return 0
+    if (check := subprocess.run([RIG, "check"], capture_output=True, text=True)).returncode != 0:
+        print(f"LEFT OUT: this machine cannot run Kubernetes: {check.stderr.strip()}", file=sys.stderr)
+        return 0
+    # Stops the clusters after SIGTERM too.
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    results = [run_scenario(arguments, scenario) for scenario in ([arguments.scenario] if arguments.scenario else SCENARIOS)]
+    return 0 if all(results) else 1
 
 
 if __name__ == "__main__":

@@ -1,32 +1,34 @@
-"""Three regions on this machine, and the desk of a person who follows the handbook."""
+"""The three regions under test, and a shell for the manual's commands."""
 
 import json
 import os
 import re
 import shutil
-import signal
 import subprocess
 import time
 import urllib.request
 from collections.abc import Callable
 from pathlib import Path
 
-import sandbox
-from container import Image
-from kubelet import REGIONS, Kubelet, address_of
-from kubernetes import Kubernetes, Object, Store, wait_for
+from kubernetes import ApiClient, Object, wait_for
+from pods import PodTracker
 from writers import Writers
 
 ROOT = Path(__file__).resolve().parents[3]
+RIG = ROOT / "deploy/test/kubernetes/cluster"
 MANUAL = "docs/operator.md"
-# The image of the manifests that are adopted, that of the manual's installation, and that of its upgrade.
+REGIONS = ["us-east-1", "eu-west-1", "ap-northeast-1"]
+MACHINES = ["machine-1", "machine-2", "machine-3"]
+# The image of the adopted manifests, that of the manual's installation, and that of its upgrade.
 ADOPTED, OLD, NEW = (f"registry.example.com/synod:{tag}" for tag in ("0.1.0", "0.2.0", "0.2.1"))
+OPERATOR = "registry.example.com/synod-operator:0.2.0"
+COMMAND_TIMEOUT_SECONDS = 1200
 RESOURCES = "/apis/synod.dev/v1alpha1/namespaces"
 CLUSTER = f"{RESOURCES}/synod/synodclusters/main"
 
 
 def block(words: str, page: str = MANUAL) -> str:
-    """The one block of a page that has these words."""
+    """The only code block of a page that contains these words."""
     blocks = re.findall(r"^```\w*\n(.*?)^```$", (ROOT / page).read_text(), re.MULTILINE | re.DOTALL)
     found = [text for text in blocks if words in text]
     assert len(found) == 1, f"{page} has {len(found)} blocks with {words!r}"
@@ -34,74 +36,70 @@ def block(words: str, page: str = MANUAL) -> str:
 
 
 class World:
-    def __init__(self, folder: Path, synod: Path, old: Path, operator: Path) -> None:
-        self.desk, tools = folder / "desk", folder / "bin"
-        tools.mkdir()
-        synod, old, operator = (Path(shutil.copy(path, tools / name)) for path, name in ((synod, "synod"), (old, "old"), (operator, "operator")))
-        images = {
-            ADOPTED: Image({"synod": old}),
-            OLD: Image({"synod": old}),
-            NEW: Image({"synod": synod}),
-            "registry.example.com/synod-operator:0.2.0": Image({"synod-operator": operator, "synod": synod}),
-        }
-        hosts = {region: address_of(region, 99) for region in REGIONS}
-        sandbox.build_network(list(hosts.values()))
-        store = Store(folder / "store", synod)
-        self.regions = {region: Kubernetes(folder / region, store, host) for region, host in hosts.items()}
-        for kubernetes in self.regions.values():
-            kubernetes.wait()
-            kubernetes.start_controllers()
-        self.kubelets = {region: Kubelet(kubernetes, images) for region, kubernetes in self.regions.items()}
-        for kubelet in self.kubelets.values():
-            kubelet.start()
+    def __init__(self, directory: Path) -> None:
+        """Connects to the running clusters. Commands run in `directory`, which has bin/synod."""
+        self.directory, self.state = directory, Path(os.environ["CLUSTER_STATE"])
+        token = (self.state / "pki/tokens").read_text().partition(",")[0]
+        self.regions = {region: ApiClient(f"10.{number}.0.1", 6443, token, self.state / "pki/ca.crt") for number, region in enumerate(REGIONS, 1)}
+        self.trackers = {region: PodTracker(api) for region, api in self.regions.items()}
+        # Kubernetes needs almost a minute to notice that these regions' pods are not ready.
+        self.powered_off: set[str] = set()
+        for tracker in self.trackers.values():
+            tracker.poll()
+            tracker.start()
         self.writers = Writers(REGIONS, self.ready)
-        shutil.copytree(ROOT / "deploy", self.desk / "deploy", symlinks=True, ignore=shutil.ignore_patterns("target"))
-        kubeconfig = ":".join(str(kubernetes.kubeconfig) for kubernetes in self.regions.values())
-        self.environment = {"PATH": f"{tools}:{os.environ['PATH']}", "HOME": str(self.desk), "KUBECONFIG": kubeconfig}
+        shutil.copytree(ROOT / "deploy", directory / "deploy", ignore=shutil.ignore_patterns("target"), dirs_exist_ok=True)
+        self.environment = {"PATH": f"{directory}/bin:{os.environ['PATH']}", "HOME": str(directory), "KUBECONFIG": os.environ["KUBECONFIG"]}
 
-    def type(self, commands: str) -> str:
-        """Runs commands at the desk until one fails; what they print."""
-        shell = ["bash", "-e", "-o", "pipefail", "-c", commands]
-        done = subprocess.run(shell, cwd=self.desk, env=self.environment, input="", stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
-        with (self.desk.parent / "desk.log").open("a") as log:
+    def shell(self, commands: str) -> str:
+        """Runs commands until one fails, and returns their output."""
+        shell = ["timeout", str(COMMAND_TIMEOUT_SECONDS), "bash", "-e", "-o", "pipefail", "-c", commands]
+        done = subprocess.run(shell, cwd=self.directory, env=self.environment, input="", stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
+        with (self.directory / "shell.log").open("a") as log:
             print(commands, done.stdout, sep="\n", file=log)
         assert done.returncode == 0, f"{commands}\nhas failed:\n{done.stdout[-2000:]}"
         return done.stdout
 
     def ready(self, region: str) -> list[str]:
-        return sorted(container.address for container in self.kubelets[region].nodes().values() if container.ready)
+        """The addresses of a region's ready pods."""
+        return sorted(pod.address for pod in self.trackers[region].pods.values() if pod.ready and region not in self.powered_off)
 
     def all_ready(self, nodes: int = 9) -> None:
-        wait_for(f"{nodes} pods are ready", lambda: sum(len(self.ready(region)) for region in REGIONS) == nodes)
+        wait_for(f"{nodes} pods are ready", lambda: sum(len(self.ready(region)) for region in REGIONS) == nodes, 400)
 
     def node(self) -> str:
         """The address of any node that is ready."""
         return wait_for("a node is ready", lambda: next((address for region in REGIONS for address in self.ready(region)), None))
 
-    def ask(self, path: str) -> Object:
-        with urllib.request.urlopen(f"http://{self.node()}:7480{path}", timeout=10) as answer:
-            return dict(json.load(answer))
+    def get(self, path: str) -> Object:
+        """Reads from the admin port of any ready node."""
+
+        def read() -> Object:
+            with urllib.request.urlopen(f"http://{self.node()}:7480{path}", timeout=10) as response:
+                return dict(json.load(response))
+
+        return wait_for(f"a node responds to {path}", read)
 
     def members(self) -> dict[str, Object]:
-        return {member["name"]: member for member in self.ask("/v1/status")["members"]}
+        return {member["name"]: member for member in self.get("/v1/status")["members"]}
 
-    def made_since(self, since: float) -> list[tuple[str, str, str]]:
-        """Region, name and image of the nodes' pods that were made since then, in their order."""
-        pods = sorted((when, region, name, image) for region, kubelet in self.kubelets.items() for when, name, image in kubelet.history)
-        return [(region, name, image) for when, region, name, image in pods if when > since and "operator" not in name]
+    def created_since(self, since: float) -> list[tuple[str, str, str]]:
+        """The region, name and image of each Synod pod that was created after `since`, oldest first."""
+        pods = sorted((when, region, name, image) for region, tracker in self.trackers.items() for when, name, image in tracker.history.values())
+        return [(region, name, image) for when, region, name, image in pods if when > since]
 
     def patch(self, spec: Object, path: str = CLUSTER, regions: list[str] = REGIONS) -> None:
         for region in regions:
             self.regions[region].call("PATCH", path, {"spec": spec})
 
     def condition(self, region: str, kind: str, holds: bool, words: str = "", path: str = CLUSTER, seconds: float = 180) -> None:
-        """Waits until a resource has a condition, for its present spec, with these words in its reason or message."""
+        """Waits until a resource has a condition, for its current spec, with these words in its reason or message."""
         found: Object = {}
 
         def met() -> bool:
             nonlocal found
             resource = self.regions[region].call("GET", path)
-            found = next((one for one in resource["status"].get("conditions", []) if one["type"] == kind), {})
+            found = next((one for one in resource.get("status", {}).get("conditions", []) if one["type"] == kind), {})
             is_current = found.get("observedGeneration") == resource["metadata"]["generation"]
             return is_current and found["status"] == str(holds) and words in f"{found['reason']} {found['message']}"
 
@@ -116,23 +114,38 @@ class World:
             self.condition(region, "Stalled", False)
             self.condition(region, "Ready", True)
 
-    def power(self, region: str, on: bool) -> None:
-        """A whole region goes dark, or comes back."""
-        kubelet = self.kubelets[region]
-        if not on:
-            kubelet.cut_power()
-        for process in self.regions[region].processes:
-            process.send_signal(signal.SIGCONT if on else signal.SIGSTOP)
-        if on:
-            kubelet.restore_power()
+    def power_machine(self, region: str, machine: str, on: bool) -> None:
+        subprocess.run([RIG, "power-on" if on else "power-off", f"{region}/{machine.removeprefix('machine-')}"], check=True)
 
-    def play(self, event: Callable[["World"], str]) -> None:
-        """Runs an event, and then looks for every write that was ever acknowledged."""
+    def power_region(self, region: str, on: bool) -> None:
+        """Cuts or restores the power of all machines of a region. Its control plane keeps running."""
+        tracker = self.trackers[region]
+        before = tracker.pods
+        self.powered_off.add(region)
+        for machine in MACHINES:
+            self.power_machine(region, machine, on)
+        if on:
+            wait_for(f"the nodes of {region} restart", lambda: all(pod.restarts > before[pod.name].restarts for pod in tracker.pods.values()))
+            self.powered_off.remove(region)
+
+    def print_state(self) -> None:
+        for region in REGIONS:
+            kubectl = f"kubectl --context {region} -n synod --request-timeout 20s"
+            logs = f"{kubectl} logs deployment/synod-operator --tail 15"
+            print(self.shell(f"{kubectl} get pods,pvc,synodcluster -o wide || true; {kubectl} events | tail -n 15; {logs} || true"), flush=True)
+
+    def run_step(self, step: Callable[["World"], str]) -> None:
+        """Runs a step, then checks that every write that was ever acknowledged is still there."""
         begun, had_writes = time.monotonic(), bool(self.writers.acknowledged)
-        said = event(self)
-        before = len(self.writers.acknowledged)
-        wait_for("writes go on", lambda: len(self.writers.acknowledged) > before + 10)
+        try:
+            summary = step(self)
+            before = len(self.writers.acknowledged)
+            wait_for("writes continue", lambda: len(self.writers.acknowledged) > before + 10)
+        except (AssertionError, TimeoutError):
+            self.print_state()
+            raise
         pause = self.writers.longest_pause(begun if had_writes else self.writers.acknowledged[0][0])
-        took, lost = time.monotonic() - begun, self.writers.lost(self.node())
+        took = time.monotonic() - begun
+        (lost,) = wait_for("the writes are read back", lambda: [self.writers.lost(self.node())])
         assert not lost, f"{len(lost)} acknowledged writes are lost, such as {min(lost)}"
-        print(f"{event.__name__}: {said}; {took:.0f} s, longest pause {pause:.2f} s, all {before} writes are there", flush=True)
+        print(f"{step.__name__}: {summary}; {took:.0f} s, longest pause {pause:.2f} s, all {before} writes are there", flush=True)

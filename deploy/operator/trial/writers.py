@@ -1,4 +1,4 @@
-"""Clients that write all the time, one in each region, and remember what was acknowledged when."""
+"""One client per region that writes continuously, and records each acknowledged write with its time."""
 
 import itertools
 import json
@@ -10,7 +10,7 @@ from collections.abc import Callable
 
 from kubernetes import Object
 
-# For every call: the token of a user, while users are switched on.
+# Headers for every call: the auth token, once authentication is enabled.
 LOGIN: dict[str, str] = {}
 
 
@@ -37,11 +37,11 @@ def keys(address: str, prefix: str, host: str | None = None) -> set[str]:
 
 
 class Writers:
-    # Seconds between two writes of one client, and after which it tries another node.
-    INTERVAL, TIMEOUT = 0.1, 0.5
+    # The seconds between two writes of one client, and the timeout after which it tries another node.
+    INTERVAL, TIMEOUT = 0.25, 1
 
     def __init__(self, regions: list[str], ready: Callable[[str], list[str]]) -> None:
-        """`ready` has the addresses that a client in a region may use, as a Service would."""
+        """`ready` returns the addresses of a region's ready pods, which its Service would use."""
         self.acknowledged: list[tuple[float, str]] = []
         for region in regions:
             threading.Thread(target=self.write, args=(region, ready), daemon=True).start()

@@ -1,85 +1,130 @@
 # shellcheck shell=bash
-# The control plane and DNS. Their network namespace is also the router between the machines.
+# The control planes and DNS. Their network namespace is also the router between all machines.
+#
+# Cluster C has the network 10.C.0.0/16. Its API server and DNS server are at 10.C.0.1, and its Services in 10.(100+C).0.0/24.
 
-CONTROL_PLANE_ADDRESS=10.1.0.1
-SERVICE_NETWORK=10.101.0.0/24
-
-# add_user NAME GROUP KUBECONFIG
-add_user() {
-    local token
-    token=$(openssl rand -hex 16)
-    echo "$token,$1,$1,$2" >>pki/tokens
-    install -m 600 /dev/stdin "$3" <<END
-apiVersion: v1
-kind: Config
-current-context: local
-clusters:
-  - {name: local, cluster: {server: "https://$CONTROL_PLANE_ADDRESS:6443", certificate-authority: "$CLUSTER_STATE/pki/ca.crt"}}
-users:
-  - {name: user, user: {token: "$token"}}
-contexts:
-  - {name: local, context: {cluster: local, user: user}}
-END
+# write_kubeconfig FILE TOKEN CLUSTER...: the contexts are named after the regions, and the first is the default.
+write_kubeconfig() {
+    local cluster region
+    install -m 600 /dev/null "$1"
+    {
+        printf 'apiVersion: v1\nkind: Config\ncurrent-context: %s\n' "$(region_of "$3")"
+        printf 'users:\n  - {name: user, user: {token: "%s"}}\nclusters:\n' "$2"
+        for cluster in "${@:3}"; do
+            echo "  - {name: $(region_of "$cluster"), cluster: {server: 'https://10.$cluster.0.1:6443', certificate-authority: '$CLUSTER_STATE/pki/ca.crt'}}"
+        done
+        echo contexts:
+        for cluster in "${@:3}"; do
+            region=$(region_of "$cluster")
+            echo "  - {name: $region, context: {cluster: $region, user: user}}"
+        done
+    } >>"$1"
 }
 
+# add_user NAME GROUP FILE: writes the kubeconfig pki/FILE-CLUSTER for each cluster, and prints the user's token.
+add_user() {
+    local cluster token
+    token=$(openssl rand -hex 16)
+    echo "$token,$1,$1,$2" >>pki/tokens
+    for cluster in $(clusters); do write_kubeconfig "pki/$3-$cluster" "$token" "$cluster"; done
+    echo "$token"
+}
+
+# All clusters share one CA and one list of users.
 create_credentials() {
-    local number issue=(openssl req -x509 -nodes -days 2 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1)
+    local all cluster number names=DNS:kubernetes.default.svc
+    local issue=(openssl req -x509 -nodes -days 2 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1)
+    mapfile -t all < <(clusters)
+    for cluster in "${all[@]}"; do names+=",IP:10.$cluster.0.1,IP:10.$((100 + cluster)).0.1"; done
     {
         "${issue[@]}" -subj /CN=kubernetes-ca -keyout pki/ca.key -out pki/ca.crt
         "${issue[@]}" -subj /CN=apiserver -keyout pki/apiserver.key -out pki/apiserver.crt -CA pki/ca.crt -CAkey pki/ca.key \
-            -addext basicConstraints=CA:FALSE \
-            -addext "subjectAltName=DNS:kubernetes.default.svc,IP:$CONTROL_PLANE_ADDRESS,IP:${SERVICE_NETWORK%.*}.1"
+            -addext basicConstraints=CA:FALSE -addext "subjectAltName=$names"
     } 2>logs/openssl.log
-    add_user admin system:masters "$KUBECONFIG"
-    for number in $(machines); do add_user "system:node:machine-$number" system:nodes "pki/machine-$number"; done
+    write_kubeconfig "$KUBECONFIG" "$(add_user admin system:masters admin)" "${all[@]}"
+    for number in $(machines); do add_user "system:node:machine-$number" system:nodes "kubelet-$number" >/dev/null; done
 }
 
-run_control_plane() {
-    local number
-    isolate_kernel
-    # Only the state directory is writable.
-    mount --bind "$CLUSTER_STATE" "$CLUSTER_STATE"
-    mount -o remount,bind,ro /
-    mount --bind /dev/null /dev/kmsg
-    echo "nameserver $CONTROL_PLANE_ADDRESS" >/run/resolv.conf
-    mount --bind /run/resolv.conf /etc/resolv.conf
-    export HOME=/run TMPDIR=/run
-    cd "$CLUSTER_STATE" || return
-    mount -t tmpfs tmpfs etcd
-    ip address add "$CONTROL_PLANE_ADDRESS/32" dev lo
-
-    supervise etcd etcd --data-dir=etcd --logger=zap --log-level=warn &
-    supervise apiserver kube-apiserver --etcd-servers=http://127.0.0.1:2379 \
-        --bind-address="$CONTROL_PLANE_ADDRESS" --advertise-address="$CONTROL_PLANE_ADDRESS" --service-cluster-ip-range="$SERVICE_NETWORK" \
-        --tls-cert-file=pki/apiserver.crt --tls-private-key-file=pki/apiserver.key --token-auth-file=pki/tokens --authorization-mode=Node,RBAC \
-        --service-account-issuer=https://kubernetes.default.svc --service-account-key-file=pki/apiserver.crt \
-        --service-account-signing-key-file=pki/apiserver.key --kubelet-preferred-address-types=InternalIP \
-        --enable-aggregator-routing --enable-priority-and-fairness=false &
-    wait_for 300 "the API server" kubectl get --raw /readyz
-    local client=(--kubeconfig="$KUBECONFIG" --leader-elect=false --secure-port=0)
-    supervise scheduler kube-scheduler "${client[@]}" &
-    supervise controllers kube-controller-manager "${client[@]}" --root-ca-file=pki/ca.crt \
-        --service-account-private-key-file=pki/apiserver.key --flex-volume-plugin-dir=/run/flex &
-    # The times to live are kubeadm's. Names outside the cluster do not exist.
-    cat >/run/Corefile <<END
+# Prints the configuration of CoreDNS. The TTLs are kubeadm's. Names of other regions resolve to pod addresses, in the forms of GKE's
+# multi-cluster Services and of the component lb-per-pod. No other name exists.
+print_corefile() {
+    local cluster label='([^.]+)' addresses
+    addresses=$(clusters | sed 's/.*/10.&.0.1/' | xargs)
+    for cluster in $(clusters); do
+        cat <<END
 cluster.local {
-    bind $CONTROL_PLANE_ADDRESS
+    bind 10.$cluster.0.1
     kubernetes {
-        kubeconfig $KUBECONFIG
+        kubeconfig pki/admin-$cluster
         ttl 30
     }
     cache 30
 }
+$(region_of "$cluster").fleet:1053 {
+    bind 127.0.0.1
+    kubernetes {
+        kubeconfig pki/admin-$cluster
+        ttl 10
+    }
+}
+END
+    done
+    cat <<END
+clusterset.local synod.example.com {
+    bind $addresses
+    rewrite stop name regex ^$label\.$label\.[^.]+\.$label\.$label\.svc\.clusterset\.local\.\$ {1}.{3}.{4}.svc.{2}.fleet. answer auto
+    rewrite stop name regex ^$label\.$label\.synod\.example\.com\.\$ {1}.synod-peers.synod.svc.{2}.fleet. answer auto
+    forward . 127.0.0.1:1053
+}
 . {
-    bind $CONTROL_PLANE_ADDRESS
+    bind $addresses
+    template ANY ANY {
+        rcode NXDOMAIN
+    }
+}
+.:1053 {
+    bind 127.0.0.1
     template ANY ANY {
         rcode NXDOMAIN
     }
 }
 END
+}
+
+start_cluster() {
+    local number address=10.$1.0.1 client=(--kubeconfig="pki/admin-$1" --leader-elect=false --secure-port=0)
+    supervise "apiserver-$1" kube-apiserver --etcd-servers=http://127.0.0.1:2379 --etcd-prefix="/cluster-$1" \
+        --bind-address="$address" --advertise-address="$address" --service-cluster-ip-range="10.$((100 + $1)).0.0/24" \
+        --tls-cert-file=pki/apiserver.crt --tls-private-key-file=pki/apiserver.key --token-auth-file=pki/tokens --authorization-mode=Node,RBAC \
+        --service-account-issuer=https://kubernetes.default.svc --service-account-key-file=pki/apiserver.crt \
+        --service-account-signing-key-file=pki/apiserver.key --kubelet-preferred-address-types=InternalIP \
+        --enable-aggregator-routing --enable-priority-and-fairness=false &
+    wait_for 300 "the API server" kubectl --kubeconfig="pki/admin-$1" get --raw /readyz
+    supervise "scheduler-$1" kube-scheduler "${client[@]}" &
+    supervise "controllers-$1" kube-controller-manager "${client[@]}" --root-ca-file=pki/ca.crt \
+        --service-account-private-key-file=pki/apiserver.key --flex-volume-plugin-dir=/run/flex &
+    supervise "provider-$1" python3 -B "$HERE/provider.py" "https://$address:6443" "policies$1" &
+    for number in $(machines); do supervise "machine-$1-$number" "$SCRIPT" internal launch_machine "$1-$number" & done
+}
+
+run_control_plane() {
+    local cluster
+    isolate_kernel
+    # Only the state directory is writable.
+    mount --bind "$CLUSTER_STATE" "$CLUSTER_STATE"
+    mount -o remount,bind,ro /
+    mount --bind /dev/null /dev/kmsg
+    echo "nameserver 10.1.0.1" >/run/resolv.conf
+    mount --bind /run/resolv.conf /etc/resolv.conf
+    export HOME=/run TMPDIR=/run
+    cd "$CLUSTER_STATE" || return
+    mount -t tmpfs tmpfs etcd
+    for cluster in $(clusters); do ip address add "10.$cluster.0.1/32" dev lo; done
+
+    supervise etcd etcd --data-dir=etcd --logger=zap --log-level=warn &
+    for cluster in $(clusters); do start_cluster "$cluster" & done
+    print_corefile >/run/Corefile
     supervise dns coredns -conf /run/Corefile &
-    supervise provider python3 -B "$HERE/provider.py" "https://$CONTROL_PLANE_ADDRESS:6443" &
-    for number in $(machines); do supervise "machine-$number" "$SCRIPT" internal launch_machine "$number" & done
-    # This is the first process of the PID namespace: its end ends all others.
+    # This is the first process of the PID namespace: when it exits, the kernel kills all others.
     sleep "$CLUSTER_LIFETIME"
 }

@@ -52,15 +52,22 @@ END
 # build_image NAME CONTAINERFILE BINARY...: builds the last stage of a Containerfile, and loads it into all running machines.
 # The binaries replace the output of its stage `build`, and their libraries replace its base image.
 build_image() {
-    local context number
+    local context cluster number imports=()
     context=$(new_context "${@:3}")
+    # Every machine stores the image twice, and symbols are most of its size.
+    strip "$context"/out/usr/bin/*
     {
         printf 'FROM scratch\nCOPY base/ /\n'
         tac "$2" | sed '/^FROM /,$d' | tac | sed 's#^COPY --from=build /out/#COPY out/#'
     } | build "$1" "$context"
-    for number in $(machines); do
-        [ -e "$CLUSTER_STATE/stopped/machine-$number" ] || on_machine "$number" "$SCRIPT" internal import_images
+    for cluster in $(clusters); do
+        for number in $(machines); do
+            [ ! -e "$CLUSTER_STATE/stopped/machine-$cluster-$number" ] || continue
+            on_machine "$cluster-$number" "$SCRIPT" internal import_images &
+            imports+=($!)
+        done
     done
+    for number in "${imports[@]}"; do wait "$number"; done
 }
 
 # Runs on a machine.

@@ -1,8 +1,7 @@
 # shellcheck shell=bash
 # A machine: containerd, kube-proxy and a kubelet. Its disk survives a power cut.
 
-# Machine N has the address 10.1.0.1N, and its pods 10.1.N.0/24.
-POD_NETWORK=10.1.0.0/16
+# Machine N of cluster C has the ID C-N and the address 10.C.0.1N. Its pods are in 10.C.N.0/24.
 ZONES=(a b c)
 
 launch_machine() {
@@ -13,19 +12,19 @@ launch_machine() {
     exec "${NEW_NAMESPACES[@]}" "$SCRIPT" internal run_machine "$1" 3</proc/self/ns/net
 }
 
-# connect_machine NAME ADDRESS POD_RANGE. File descriptor 3 is the router's network namespace.
+# connect_machine LINK ADDRESS POD_RANGE GATEWAY. File descriptor 3 is the router's network namespace.
 connect_machine() {
     local router=(nsenter --net=/proc/self/fd/3 ip)
     "${router[@]}" link add "$1" up type veth peer name eth0 netns 1
-    "${router[@]}" route add "$2/32" dev "$1" src "$CONTROL_PLANE_ADDRESS"
-    "${router[@]}" route add "$3" via "$2" dev "$1" onlink src "$CONTROL_PLANE_ADDRESS"
+    "${router[@]}" route add "$2/32" dev "$1" src "$4"
+    "${router[@]}" route add "$3" via "$2" dev "$1" onlink src "$4"
     exec 3<&-
     ip address add "$2/32" dev eth0
     ip link set eth0 up
-    ip route add default via "$CONTROL_PLANE_ADDRESS" dev eth0 onlink
+    ip route add default via "$4" dev eth0 onlink
 }
 
-# configure_machine POD_RANGE: writes the configuration files into the current directory.
+# configure_machine POD_RANGE CLUSTER: writes the configuration files into the current directory.
 configure_machine() {
     cat >cni/pods.conflist <<END
 {
@@ -54,7 +53,7 @@ authentication:
   webhook: {enabled: false}
 authorization: {mode: AlwaysAllow}
 cgroupDriver: cgroupfs
-clusterDNS: [$CONTROL_PLANE_ADDRESS]
+clusterDNS: [10.$2.0.1]
 clusterDomain: cluster.local
 evictionHard: {imagefs.available: 0%, imagefs.inodesFree: 0%, memory.available: 0%, nodefs.available: 0%, nodefs.inodesFree: 0%}
 failSwapOn: false
@@ -68,8 +67,8 @@ END
     cat >kube-proxy.yaml <<END
 apiVersion: kubeproxy.config.k8s.io/v1alpha1
 kind: KubeProxyConfiguration
-clientConnection: {kubeconfig: $KUBECONFIG}
-clusterCIDR: $POD_NETWORK
+clientConnection: {kubeconfig: $CLUSTER_STATE/pki/admin-$2}
+clusterCIDR: 10.$2.0.0/16
 conntrack: {maxPerCore: 0, tcpCloseWaitTimeout: 0s, tcpEstablishedTimeout: 0s}
 mode: nftables
 oomScoreAdj: 0
@@ -77,10 +76,12 @@ END
 }
 
 run_machine() {
-    local name=machine-$1 address=10.1.0.1$1 pods=10.1.$1.0/24 zone=${ZONES[($1 - 1) % 3]}
-    hostname "$name"
+    local cluster=${1%-*} number=${1#*-} region
+    local name=machine-$1 address=10.$cluster.0.1$number pods=10.$cluster.$number.0/24 zone=${ZONES[(number - 1) % 3]}
+    region=$(region_of "$cluster")
+    hostname "machine-$number"
     isolate_kernel
-    connect_machine "$name" "$address" "$pods"
+    connect_machine "$name" "$address" "$pods" "10.$cluster.0.1"
     mkdir -p "$CLUSTER_STATE/disks/$name"/{cni,lib,log}
     cd "$CLUSTER_STATE/disks/$name" || return
     # The addresses of the pods before a power cut.
@@ -88,17 +89,17 @@ run_machine() {
     mount --bind lib /var/lib
     mount --bind log /var/log
     mount --make-rshared /
-    configure_machine "$pods"
+    configure_machine "$pods" "$cluster"
     supervise "containerd-$1" containerd --config=containerd.toml &
     wait_for 120 containerd ctr version
     import_images
     supervise "kube-proxy-$1" kube-proxy --config=kube-proxy.yaml &
-    supervise "kubelet-$1" kubelet --config=kubelet.yaml --kubeconfig="$CLUSTER_STATE/pki/$name" --node-ip="$address" \
-        --housekeeping-interval=30s --node-labels="topology.kubernetes.io/region=local,topology.kubernetes.io/zone=local-$zone" &
+    supervise "kubelet-$1" kubelet --config=kubelet.yaml --kubeconfig="$CLUSTER_STATE/pki/kubelet-$number-$cluster" --node-ip="$address" \
+        --housekeeping-interval=30s --node-labels="topology.kubernetes.io/region=$region,topology.kubernetes.io/zone=$region-$zone" &
     wait
 }
 
-# on_machine NUMBER COMMAND...
+# on_machine ID COMMAND...
 on_machine() {
     local launcher pid
     launcher=$(cat "$CLUSTER_STATE/pids/machine-$1")

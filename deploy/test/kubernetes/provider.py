@@ -1,6 +1,6 @@
 """Stands in for a cloud provider: provisions volumes as directories in one zone, and enforces NetworkPolicies at the router.
 
-    provider.py API_SERVER_URL      in the state directory of `cluster`
+    provider.py API_SERVER_URL NFTABLES_TABLE      in the state directory of `cluster`
 """
 
 import json
@@ -28,7 +28,8 @@ class Api:
         self.headers = {"Authorization": f"Bearer {admin_token}", "Content-Type": "application/json"}
 
     def call(self, method: str, path: str, body: Object | None = None) -> Object:
-        request = urllib.request.Request(f"{self.url}/{path}", json.dumps(body).encode() if body else None, self.headers, method=method)
+        headers = self.headers | ({"Content-Type": "application/merge-patch+json"} if method == "PATCH" else {})
+        request = urllib.request.Request(f"{self.url}/{path}", json.dumps(body).encode() if body else None, headers, method=method)
         with urllib.request.urlopen(request, context=self.tls, timeout=30) as response:
             return dict(json.load(response))
 
@@ -36,10 +37,20 @@ class Api:
         return list(self.call("GET", path)["items"])
 
 
+def expand_volume(api: Api, claim: Object) -> None:
+    """Reports the requested size as the capacity: a directory has no size limit."""
+    metadata, size = claim["metadata"], claim["spec"]["resources"]["requests"]
+    if claim["status"]["capacity"] != size:
+        api.call("PATCH", f"{VOLUMES}/{claim['spec']['volumeName']}", {"spec": {"capacity": size}})
+        api.call("PATCH", f"api/v1/namespaces/{metadata['namespace']}/persistentvolumeclaims/{metadata['name']}/status", {"status": {"capacity": size}})
+
+
 def provision_volumes(api: Api) -> None:
     """Serves every StorageClass, once the scheduler has chosen a machine."""
     for claim in api.items("api/v1/persistentvolumeclaims"):
         metadata, spec = claim["metadata"], claim["spec"]
+        if claim["status"].get("phase") == "Bound":
+            expand_volume(api, claim)
         machine = metadata.get("annotations", {}).get("volume.kubernetes.io/selected-node")
         if not machine or "volumeName" in spec:
             continue
@@ -99,12 +110,12 @@ class Firewall:
                     yield from (f"ip {local} {address} {peer} {port} return" for address in selected for port in ports or [""])
         yield from (f"ip {local} {address} drop" for address in sorted(isolated))
 
-    def script(self) -> str:
-        lines = ["add table ip policies", "flush table ip policies", "add chain ip policies filter { type filter hook forward priority 0; }"]
-        lines.append("add rule ip policies filter ct state established,related accept")
+    def script(self, table: str) -> str:
+        lines = [f"add table ip {table}", f"flush table ip {table}", f"add chain ip {table} filter {{ type filter hook forward priority 0; }}"]
+        lines.append(f"add rule ip {table} filter ct state established,related accept")
         for direction in ("Ingress", "Egress"):
-            lines += [f"add chain ip policies {direction}", f"add rule ip policies filter jump {direction}"]
-            lines += [f"add rule ip policies {direction} {rule}" for rule in self.chain(direction)]
+            lines += [f"add chain ip {table} {direction}", f"add rule ip {table} filter jump {direction}"]
+            lines += [f"add rule ip {table} {direction} {rule}" for rule in self.chain(direction)]
         return "\n".join(lines) + "\n"
 
 
@@ -112,7 +123,7 @@ def main() -> None:
     api, applied = Api(sys.argv[1]), ""
     while True:
         try:
-            if (script := Firewall(api).script()) != applied:
+            if (script := Firewall(api).script(sys.argv[2])) != applied:
                 subprocess.run(["nft", "--file", "-"], input=script, text=True, check=True)
                 applied = script
             delete_released_volumes(api)
