@@ -1,87 +1,91 @@
-//! Changes through the program `synod`, so that they pass the same checks of risks as a person's.
+//! Applies changes by running the `synod` CLI, so that they pass the same risk checks as an administrator's.
 
 use std::fmt::Write;
 use std::process::Stdio;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use plan::{Note, Reason};
+use plan::{Reason, StatusNote};
 use quorum::Configuration;
 use serde_json::Value;
 use tokio::io::AsyncWriteExt;
 use tokio::process::Command;
 
-use crate::nodes::{Access, Node};
+use crate::nodes::{Node, NodeClient};
 
-/// A change that takes longer is continued in the next round.
-const PATIENCE: &str = "--patience=20s";
-const TIMEOUT: Duration = Duration::from_secs(60);
+/// How long the CLI waits for a quorum change. A slower change continues in the next reconciliation.
+const WAIT_OPTION: &str = "--patience=20s";
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The program, for the nodes of this region.
-pub(crate) struct Commands<'a> {
-    pub(crate) access: &'a Access,
+/// Runs the `synod` CLI against the nodes of this region.
+pub(crate) struct CliRunner<'a> {
+    pub(crate) node_client: &'a NodeClient,
     pub(crate) nodes: &'a [Node],
 }
 
-impl Commands<'_> {
-    pub(crate) async fn reconfigure(&self, goal: &Configuration, risks: &[String]) -> Result<(), Note> {
-        self.run(&["quorum", "apply", "/dev/stdin", PATIENCE], risks, &file(goal))
-            .await
+impl CliRunner<'_> {
+    pub(crate) async fn reconfigure(&self, goal: &Configuration, risks: &[String]) -> Result<(), StatusNote> {
+        self.run(
+            &["quorum", "apply", "/dev/stdin", WAIT_OPTION],
+            risks,
+            &render_configuration(goal),
+        )
+        .await
     }
 
-    pub(crate) async fn create_keyspace(&self, name: &str, spec: &plan::keyspace::Spec) -> Result<(), Note> {
+    pub(crate) async fn create_keyspace(&self, name: &str, spec: &plan::keyspace::Spec) -> Result<(), StatusNote> {
         let (home, system) = (
             format!("--home={}", spec.home),
             spec.system.as_ref().map(|system| format!("--system={system}")),
         );
-        let mut words = vec!["keyspace", "create", name, &home];
-        words.extend(system.as_deref());
-        self.run(&words, &spec.accept_risks, "").await
+        let mut args = vec!["keyspace", "create", name, &home];
+        args.extend(system.as_deref());
+        self.run(&args, &spec.accept_risks, "").await
     }
 
-    pub(crate) async fn move_keyspace(&self, name: &str, home: &str) -> Result<(), Note> {
+    pub(crate) async fn move_keyspace(&self, name: &str, home: &str) -> Result<(), StatusNote> {
         self.run(&["keyspace", "move", name, &format!("--home={home}")], &[], "")
             .await
     }
 
-    pub(crate) async fn reconfigure_keyspace(&self, name: &str, spec: &plan::keyspace::Spec) -> Result<(), Note> {
+    pub(crate) async fn reconfigure_keyspace(&self, name: &str, spec: &plan::keyspace::Spec) -> Result<(), StatusNote> {
         let system = format!("--system={}", spec.system.as_deref().unwrap_or_default());
         self.run(
-            &["quorum", "apply", "--keyspace", name, &system, PATIENCE],
+            &["quorum", "apply", "--keyspace", name, &system, WAIT_OPTION],
             &spec.accept_risks,
             "",
         )
         .await
     }
 
-    pub(crate) async fn delete_keyspace(&self, name: &str) -> Result<(), Note> {
+    pub(crate) async fn delete_keyspace(&self, name: &str) -> Result<(), StatusNote> {
         self.run(&["keyspace", "delete", name], &[], "").await
     }
 
-    async fn run(&self, words: &[&str], risks: &[String], input: &str) -> Result<(), Note> {
-        match self.complaint(words, risks, input).await {
+    async fn run(&self, args: &[&str], risks: &[String], input: &str) -> Result<(), StatusNote> {
+        match self.try_run(args, risks, input).await {
             Ok(None) => Ok(()),
-            Ok(Some(complaint)) => Err(note(&complaint)),
-            Err(reason) => Err(Note::new(
+            Ok(Some(failure)) => Err(note(&failure)),
+            Err(reason) => Err(StatusNote::new(
                 Reason::Retrying,
-                format!("synod {}: {reason:#}", words.join(" ")),
+                format!("synod {}: {reason:#}", args.join(" ")),
             )),
         }
     }
 
-    /// What the program says if it fails.
-    async fn complaint(&self, words: &[&str], risks: &[String], input: &str) -> Result<Option<String>> {
+    /// Runs the CLI, and returns its error output if it fails.
+    async fn try_run(&self, args: &[&str], risks: &[String], input: &str) -> Result<Option<String>> {
         let mut command = Command::new("synod");
         command
-            .args(words)
+            .args(args)
             .args(risks.iter().map(|risk| format!("--accept-risk={risk}")));
         let nodes = self.nodes.iter().filter(|node| node.has_token);
         command.args(nodes.map(|node| format!("--endpoint={}", node.http)));
         command.envs(
-            self.access
+            self.node_client
                 .token_file
                 .iter()
-                .map(|file| ("SYNOD_OPERATORS_TOKEN_FILE", file)),
+                .map(|render_configuration| ("SYNOD_OPERATORS_TOKEN_FILE", render_configuration)),
         );
         command
             .stdin(Stdio::piped())
@@ -91,20 +95,21 @@ impl Commands<'_> {
         child
             .stdin
             .take()
-            .context("no input")?
+            .context("the child process has no stdin")?
             .write_all(input.as_bytes())
             .await?;
-        let done = tokio::time::timeout(TIMEOUT, child.wait_with_output()).await??;
+        let done = tokio::time::timeout(COMMAND_TIMEOUT, child.wait_with_output()).await??;
         Ok((!done.status.success()).then(|| String::from_utf8_lossy(&done.stderr).into_owned()))
     }
 }
 
-/// A refusal because of a risk lasts until somebody accepts it.
-fn note(complaint: &str) -> Note {
-    let Some((_, options)) = complaint.split_once("To accept it:") else {
-        return Note::new(
+/// Converts the CLI's error to a status note. A rejection because of risks persists until an administrator accepts
+/// them.
+fn note(failure: &str) -> StatusNote {
+    let Some((_, options)) = failure.split_once("To accept it:") else {
+        return StatusNote::new(
             Reason::Retrying,
-            complaint.split_whitespace().collect::<Vec<_>>().join(" "),
+            failure.split_whitespace().collect::<Vec<_>>().join(" "),
         );
     };
     let risks: Vec<&str> = options
@@ -113,14 +118,15 @@ fn note(complaint: &str) -> Note {
         .filter_map(|rest| rest.split_whitespace().next())
         .collect();
     let message = format!(
-        "the change adds a risk. Name another system, or add to acceptRisks: {}",
+        "the change adds a risk. Choose another quorum system, or add to acceptRisks: {}",
         risks.join(", ")
     );
-    Note::new(Reason::NeedsDecision, message)
+    StatusNote::new(Reason::NeedsDecision, message)
 }
 
-/// For `synod quorum apply`, without incarnations: a node may have got a new one since it was seen.
-fn file(goal: &Configuration) -> String {
+/// Renders the input file of `synod quorum apply`. Incarnations are omitted, because a node may have been given a new
+/// one since it was observed.
+fn render_configuration(goal: &Configuration) -> String {
     let mut text = format!("system = {}\n", Value::from(goal.spec().to_string()));
     for member in goal.members() {
         let _ = writeln!(text, "[[member]]\nnode = {}\nrole = \"{}\"", member.node.0, member.role);
@@ -129,7 +135,7 @@ fn file(goal: &Configuration) -> String {
             ("region", &member.region),
             ("address", &member.address),
         ] {
-            // A string of JSON is one of TOML.
+            // A JSON string is also a valid TOML string.
             let _ = writeln!(text, "{key} = {}", Value::from(value.as_str()));
         }
     }
@@ -149,7 +155,7 @@ mod tests {
         assert!(risk.message.ends_with("acceptRisks: one-zone, behind"), "{risk:?}");
         assert_eq!(
             note("synod quorum apply: no node\n  answers\n"),
-            Note::new(Reason::Retrying, "synod quorum apply: no node answers")
+            StatusNote::new(Reason::Retrying, "synod quorum apply: no node answers")
         );
     }
 }

@@ -1,36 +1,36 @@
-//! A round for the `SynodKeyspace`s, of all namespaces, that name this cluster.
+//! Reconciles the `SynodKeyspace`s, in all namespaces, that refer to this cluster.
 
 use anyhow::Result;
 use kube::ResourceExt;
 use plan::health::{self, Condition};
-use plan::keyspace::{self, Listed, Owners, Step, Store};
-use plan::{Note, Reason, Synod};
+use plan::keyspace::{self, KeyspaceContext, KeyspaceListing, Owners, Step};
+use plan::{ClusterState, Reason, StatusNote};
 use serde_json::json;
 
-use crate::command::Commands;
-use crate::nodes::{Node, Stored};
+use crate::command::CliRunner;
+use crate::nodes::{Node, StoredValue};
 use crate::resource::{KEYSPACE, Resource};
-use crate::view::View;
-use crate::{Operator, Pace, cluster};
+use crate::view::ClusterView;
+use crate::{Operator, PollRate, cluster};
 
-/// The name of the owners' key.
-const OWNERS: &str = "keyspaces";
+/// The name of the key that holds the [`Owners`].
+const OWNERS_KEY: &str = "keyspaces";
 const FINALIZER: &str = "synod.dev/delete-keyspace";
 
-/// A resource, and what a plan needs of it.
-type Tenant = (Resource, keyspace::Resource);
+/// A `SynodKeyspace`, and the parts of it that the planner reads.
+type TenantResource = (Resource, keyspace::Resource);
 
-/// The cluster during a round.
-struct Desk<'a> {
+/// Reconciles keyspaces against one observation of the cluster.
+struct KeyspaceReconciler<'a> {
     operator: &'a Operator,
     region: String,
-    synod: Synod,
-    listed: Vec<Listed>,
+    synod: ClusterState,
+    listed: Vec<KeyspaceListing>,
     nodes: Vec<Node>,
-    owners: Stored<Owners>,
+    owners: StoredValue<Owners>,
 }
 
-pub(crate) async fn round(operator: &Operator) -> Result<Pace> {
+pub(crate) async fn reconcile(operator: &Operator) -> Result<PollRate> {
     let namespace = operator.client.default_namespace();
     let clusters = cluster::resources(operator).await?;
     let own = clusters
@@ -43,8 +43,8 @@ pub(crate) async fn round(operator: &Operator) -> Result<Pace> {
         if Some(named) == own.as_ref() {
             tenants.push(tenant);
         } else if named.split('/').next() == Some(namespace) {
-            let note = Note::new(Reason::WaitsForSynod, format!("there is no SynodCluster {named}"));
-            wait(&tenant, "NoCluster", note).await?;
+            let note = StatusNote::new(Reason::WaitsForSynod, format!("there is no SynodCluster {named}"));
+            report_unavailable(&tenant, "NoCluster", note).await?;
         }
     }
     if clusters
@@ -52,54 +52,54 @@ pub(crate) async fn round(operator: &Operator) -> Result<Pace> {
         .is_none_or(|cluster| cluster.object.data["spec"]["paused"] == true)
     {
         for tenant in &tenants {
-            wait(
+            report_unavailable(
                 tenant,
                 "Paused",
-                Note::new(Reason::WaitsForSynod, "the SynodCluster is paused"),
+                StatusNote::new(Reason::WaitsForSynod, "the SynodCluster is paused"),
             )
             .await?;
         }
-        return Ok(Pace::Idle);
+        return Ok(PollRate::Idle);
     }
-    match Desk::open(operator).await {
-        Ok(desk) => desk.serve(&tenants).await,
+    match KeyspaceReconciler::open(operator).await {
+        Ok(reconciler) => reconciler.reconcile_all(&tenants).await,
         Err(reason) => {
             for tenant in &tenants {
-                wait(
+                report_unavailable(
                     tenant,
                     "NoAnswer",
-                    Note::new(Reason::WaitsForSynod, format!("{reason:#}")),
+                    StatusNote::new(Reason::WaitsForSynod, format!("{reason:#}")),
                 )
                 .await?;
             }
-            Ok(Pace::Idle)
+            Ok(PollRate::Idle)
         }
     }
 }
 
-/// The schema admits no resource whose `spec` cannot be read.
-fn tenant(resource: Resource) -> Option<Tenant> {
+/// Parses a `SynodKeyspace`. The CRD's schema rejects every `spec` that would fail to parse.
+fn tenant(resource: Resource) -> Option<TenantResource> {
     let object = &resource.object;
     let planned = keyspace::Resource {
         namespace: object.namespace()?,
         name: object.name_any(),
         spec: resource.spec().ok()?,
         deleting: object.metadata.deletion_timestamp.is_some(),
-        held: object.finalizers().iter().any(|finalizer| finalizer == FINALIZER),
+        has_finalizer: object.finalizers().iter().any(|finalizer| finalizer == FINALIZER),
     };
     Some((resource, planned))
 }
 
-/// Does what needs no cluster, and says why there is none.
-async fn wait((resource, planned): &Tenant, reason: &str, note: Note) -> Result<()> {
-    if let Some(Step::Hold(held)) = keyspace::hold(planned) {
-        hold(resource, held).await?;
+/// Updates the finalizer, which needs no cluster, and reports why the cluster is unavailable.
+async fn report_unavailable((resource, planned): &TenantResource, reason: &str, note: StatusNote) -> Result<()> {
+    if let Some(Step::SetFinalizer(has_finalizer)) = keyspace::finalizer_step(planned) {
+        set_finalizer(resource, has_finalizer).await?;
     }
     let ready = Condition::new("Ready", false, reason, &note.message);
     resource.report(json!({ "leader": null }), vec![ready], &[note]).await
 }
 
-async fn hold(resource: &Resource, held: bool) -> Result<()> {
+async fn set_finalizer(resource: &Resource, has_finalizer: bool) -> Result<()> {
     let others = resource
         .object
         .finalizers()
@@ -107,14 +107,14 @@ async fn hold(resource: &Resource, held: bool) -> Result<()> {
         .map(String::as_str)
         .filter(|name| *name != FINALIZER);
     resource
-        .set_finalizers(&others.chain(held.then_some(FINALIZER)).collect::<Vec<_>>())
+        .set_finalizers(&others.chain(has_finalizer.then_some(FINALIZER)).collect::<Vec<_>>())
         .await
 }
 
-impl<'a> Desk<'a> {
-    async fn open(operator: &'a Operator) -> Result<Desk<'a>> {
-        let view = View::<Owners>::read(operator, OWNERS).await?;
-        Ok(Desk {
+impl<'a> KeyspaceReconciler<'a> {
+    async fn open(operator: &'a Operator) -> Result<KeyspaceReconciler<'a>> {
+        let view = ClusterView::<Owners>::read(operator, OWNERS_KEY).await?;
+        Ok(KeyspaceReconciler {
             operator,
             region: operator.workload.region().await?,
             owners: view.stored?,
@@ -124,8 +124,8 @@ impl<'a> Desk<'a> {
         })
     }
 
-    fn store(&self) -> Store<'_> {
-        Store {
+    fn store(&self) -> KeyspaceContext<'_> {
+        KeyspaceContext {
             region: &self.region,
             namespace: self.operator.client.default_namespace(),
             synod: &self.synod,
@@ -134,53 +134,59 @@ impl<'a> Desk<'a> {
         }
     }
 
-    async fn serve(mut self, tenants: &[Tenant]) -> Result<Pace> {
+    async fn reconcile_all(mut self, tenants: &[TenantResource]) -> Result<PollRate> {
         let planned: Vec<_> = tenants.iter().map(|(_, planned)| planned.clone()).collect();
-        let tidied = self.store().tidied(&planned);
-        if tidied != self.owners.value {
-            self.operator.access.replace(&mut self.owners, tidied).await?;
+        let pruned_owners = self.store().pruned_owners(&planned);
+        if pruned_owners != self.owners.value {
+            self.operator
+                .node_client
+                .replace(&mut self.owners, pruned_owners)
+                .await?;
         }
-        let mut pace = Pace::Idle;
+        let mut pace = PollRate::Idle;
         for tenant in tenants {
             let note = match keyspace::plan(&tenant.1, self.store()) {
-                Ok(Some(step)) => Some(self.take(tenant, step).await),
+                Ok(Some(step)) => Some(self.execute(tenant, step).await),
                 Ok(None) => None,
                 Err(note) => Some(note),
             };
             if note.as_ref().is_some_and(|note| note.reason == Reason::Changing) {
-                pace = Pace::Busy;
+                pace = PollRate::Busy;
             }
             self.report(tenant, note).await?;
         }
         Ok(pace)
     }
 
-    /// The note says what has happened.
-    async fn take(&mut self, (resource, planned): &Tenant, step: Step) -> Note {
-        let (name, spec, access) = (&planned.name, &planned.spec, &self.operator.access);
-        let commands = Commands {
-            access,
+    /// Executes a step, and returns a note that describes the outcome.
+    async fn execute(&mut self, (resource, planned): &TenantResource, step: Step) -> StatusNote {
+        let (name, spec, node_client) = (&planned.name, &planned.spec, &self.operator.node_client);
+        let commands = CliRunner {
+            node_client,
             nodes: &self.nodes,
         };
-        let retry = |reason: anyhow::Error| Note::new(Reason::Retrying, format!("{reason:#}"));
+        let retry = |reason: anyhow::Error| StatusNote::new(Reason::Retrying, format!("{reason:#}"));
         let (doing, done) = match step {
-            Step::Hold(held) => ("its finalizer is set", hold(resource, held).await.map_err(retry)),
-            Step::Record(owners) => (
-                "its name is registered",
-                access.replace(&mut self.owners, owners).await.map_err(retry),
+            Step::SetFinalizer(has_finalizer) => (
+                "updating the finalizer",
+                set_finalizer(resource, has_finalizer).await.map_err(retry),
             ),
-            Step::Create => ("it is created", commands.create_keyspace(name, spec).await),
-            Step::Move => ("it moves", commands.move_keyspace(name, &spec.home).await),
+            Step::Record(owners) => (
+                "registering the keyspace's owner",
+                node_client.replace(&mut self.owners, owners).await.map_err(retry),
+            ),
+            Step::Create => ("creating the keyspace", commands.create_keyspace(name, spec).await),
+            Step::Move => ("moving the keyspace", commands.move_keyspace(name, &spec.home).await),
             Step::Reconfigure => (
-                "it gets another quorum system",
+                "changing the quorum system",
                 commands.reconfigure_keyspace(name, spec).await,
             ),
-            Step::Delete => ("it is deleted", commands.delete_keyspace(name).await),
+            Step::Delete => ("deleting the keyspace", commands.delete_keyspace(name).await),
         };
-        done.err().unwrap_or_else(|| Note::new(Reason::Changing, doing))
+        done.err().unwrap_or_else(|| StatusNote::new(Reason::Changing, doing))
     }
 
-    async fn report(&self, (resource, planned): &Tenant, note: Option<Note>) -> Result<()> {
+    async fn report(&self, (resource, planned): &TenantResource, note: Option<StatusNote>) -> Result<()> {
         let name = &planned.name;
         let serves = self
             .listed

@@ -1,11 +1,12 @@
-//! The operator of a Synod cluster in one Kubernetes cluster. docs/operator.md is its manual.
+//! The Kubernetes operator for Synod. One instance runs in each Kubernetes cluster; docs/operator.md is the manual.
 //!
-//! A chart makes the objects, and Synod decides who may be away: the operator only decides when things happen. It runs in the namespace
-//! of the nodes, and talks only to those pods and to its own API server. Its decisions are in the crate `plan`; this one reads what they
-//! need (`workload`, `nodes`, `view`), takes their steps (`cluster`, `keyspaces`, `command`) and reports (`resource`).
+//! The Helm chart creates the objects, and Synod decides which nodes may be down, so the operator only decides when
+//! each change happens. It runs in the nodes' namespace, and talks only to their pods and to its own API server. The
+//! crate `plan` makes the decisions. This crate reads their inputs (`workload`, `nodes`, `view`), executes the steps
+//! (`cluster`, `keyspaces`, `command`) and reports the status (`resource`).
 //!
-//! Every round reads everything anew, a handful of small objects. So there is no cache that could let two nodes go at once, and no
-//! election of a leader.
+//! Every reconciliation reads all its inputs again, which are a few small objects. There is thus no stale cache that
+//! could let two nodes stop at once, and no need for leader election.
 
 mod cluster;
 mod command;
@@ -27,22 +28,22 @@ use clap::{Arg, ArgMatches, Command, value_parser};
 use tokio::signal::unix::{SignalKind, signal};
 use tracing::{error, info, warn};
 
-use nodes::Access;
+use nodes::NodeClient;
 use workload::Workload;
 
-/// What all tasks work with.
+/// The state that all tasks share.
 struct Operator {
     client: kube::Client,
     workload: Workload,
-    access: Access,
+    node_client: NodeClient,
 }
 
-/// How soon the next round follows.
+/// How soon the next reconciliation starts.
 #[derive(Copy, Clone, PartialEq, Eq, PartialOrd, Ord)]
-enum Pace {
-    /// Something is under way.
+enum PollRate {
+    /// A change is in progress.
     Busy,
-    /// All is as it should be.
+    /// There is nothing to do.
     Idle,
     /// A step has failed.
     Failed,
@@ -58,16 +59,17 @@ fn arguments() -> Command {
     Command::new("synod-operator")
         .version(env!("CARGO_PKG_VERSION"))
         .about("Operates the Synod nodes in the namespace of its own pod")
-        .arg(file("token-file").help("The nodes' token for operators; the file need not exist yet"))
+        .arg(file("token-file").help("The nodes' admin token; the file need not exist yet"))
         .arg(
-            file("user-file")
-                .help("NAME:PASSWORD for the operator's keys, once users are switched on; the file need not exist yet"),
+            file("user-file").help(
+                "NAME:PASSWORD for the operator's keys, if authentication is enabled; the file need not exist yet",
+            ),
         )
         .arg(
             Arg::new("webhook")
                 .long("webhook")
                 .value_name("NAME")
-                .help("Judges evictions, for the ValidatingWebhookConfiguration of this name"),
+                .help("Serves the eviction webhook for the ValidatingWebhookConfiguration of this name"),
         )
 }
 
@@ -86,20 +88,20 @@ async fn main() -> ExitCode {
 
 async fn run(arguments: &ArgMatches) -> Result<()> {
     let mut config =
-        kube::Config::incluster().context("it runs only in a pod: install the chart deploy/operator/chart")?;
+        kube::Config::incluster().context("the operator must run in a pod: install the chart deploy/operator/chart")?;
     config.connect_timeout = Some(Duration::from_secs(5));
     config.read_timeout = Some(Duration::from_secs(30));
     let client = kube::Client::try_from(config)?;
     let file = |name| arguments.get_one::<PathBuf>(name).cloned();
     let operator = Arc::new(Operator {
         workload: Workload::new(&client),
-        access: Access::new(file("token-file"), file("user-file")),
+        node_client: NodeClient::new(file("token-file"), file("user-file")),
         client,
     });
     info!(
         namespace = operator.client.default_namespace(),
         version = env!("CARGO_PKG_VERSION"),
-        "operating"
+        "operator started"
     );
     let webhook = async {
         match arguments.get_one::<String>("webhook") {
@@ -109,27 +111,27 @@ async fn run(arguments: &ArgMatches) -> Result<()> {
     };
     let mut stop = signal(SignalKind::terminate())?;
     tokio::select! {
-        () = repeat("SynodCluster", async || cluster::round(&operator).await) => Ok(()),
-        () = repeat("SynodKeyspace", async || keyspaces::round(&operator).await) => Ok(()),
+        () = repeat("SynodCluster", async || cluster::reconcile(&operator).await) => Ok(()),
+        () = repeat("SynodKeyspace", async || keyspaces::reconcile(&operator).await) => Ok(()),
         ended = webhook => ended,
         _ = stop.recv() => Ok(()),
     }
 }
 
-/// Runs rounds for ever. A failure that lasts is logged once.
-async fn repeat(task: &str, round: impl AsyncFn() -> Result<Pace>) {
+/// Reconciles in an endless loop. A repeated error is logged only once.
+async fn repeat(task: &str, reconcile: impl AsyncFn() -> Result<PollRate>) {
     let mut last = None;
     loop {
-        let done = round().await;
+        let done = reconcile().await;
         let failure = done.as_ref().err().map(|reason| format!("{reason:#}"));
         if let Some(reason) = failure.as_ref().filter(|_| failure != last) {
-            warn!(task, "{reason}");
+            warn!(task, error = %reason, "reconciliation failed");
         }
         last = failure;
-        let seconds = match done.unwrap_or(Pace::Failed) {
-            Pace::Busy => 1,
-            Pace::Idle => 4,
-            Pace::Failed => 8,
+        let seconds = match done.unwrap_or(PollRate::Failed) {
+            PollRate::Busy => 1,
+            PollRate::Idle => 4,
+            PollRate::Failed => 8,
         };
         tokio::time::sleep(Duration::from_secs(seconds)).await;
     }

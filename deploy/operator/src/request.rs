@@ -1,4 +1,4 @@
-//! One HTTP request to a node.
+//! A minimal HTTP client for requests to nodes.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -12,24 +12,30 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::net::TcpStream;
 
-/// Nodes are near, but some answers need a quorum in other regions.
-const TIMEOUT: Duration = Duration::from_secs(3);
-const LONGEST: usize = 8 << 20;
+/// The nodes are in the same region, but some responses need a quorum that spans regions.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
+const MAX_BODY_BYTES: usize = 8 << 20;
 
-pub(crate) struct Answer {
+pub(crate) struct NodeResponse {
     pub(crate) code: StatusCode,
     pub(crate) text: String,
 }
 
-pub(crate) async fn get(address: SocketAddr, path: &str) -> Result<Answer> {
+pub(crate) async fn get(address: SocketAddr, path: &str) -> Result<NodeResponse> {
     send(address, Method::GET, path, String::new(), None).await
 }
 
-pub(crate) async fn post(address: SocketAddr, path: &str, body: &Value, token: Option<&str>) -> Result<Answer> {
+pub(crate) async fn post(address: SocketAddr, path: &str, body: &Value, token: Option<&str>) -> Result<NodeResponse> {
     send(address, Method::POST, path, body.to_string(), token).await
 }
 
-async fn send(address: SocketAddr, method: Method, path: &str, body: String, token: Option<&str>) -> Result<Answer> {
+async fn send(
+    address: SocketAddr,
+    method: Method,
+    path: &str,
+    body: String,
+    token: Option<&str>,
+) -> Result<NodeResponse> {
     let mut request = Request::builder()
         .method(method)
         .uri(path)
@@ -42,33 +48,33 @@ async fn send(address: SocketAddr, method: Method, path: &str, body: String, tok
     let exchange = async {
         let stream = TokioIo::new(TcpStream::connect(address).await?);
         let (mut sender, connection) = hyper::client::conn::http1::handshake(stream).await?;
-        // It ends with its sender.
+        // The connection task exits when `sender` is dropped.
         tokio::spawn(connection);
         let (head, body) = sender.send_request(request).await?.into_parts();
-        let body = Limited::new(body, LONGEST)
+        let body = Limited::new(body, MAX_BODY_BYTES)
             .collect()
             .await
             .map_err(|reason| anyhow!(reason))?;
         let text = String::from_utf8_lossy(&body.to_bytes()).into_owned();
-        Ok(Answer {
+        Ok(NodeResponse {
             code: head.status,
             text,
         })
     };
-    let answer = tokio::time::timeout(TIMEOUT, exchange).await;
-    answer
-        .unwrap_or_else(|_| Err(anyhow!("no answer in time")))
+    let response = tokio::time::timeout(REQUEST_TIMEOUT, exchange).await;
+    response
+        .unwrap_or_else(|_| Err(anyhow!("request timed out")))
         .with_context(|| format!("{address}{path}"))
 }
 
-impl Answer {
-    /// The content of a success.
+impl NodeResponse {
+    /// Parses the body of a successful response.
     pub(crate) fn json<T: DeserializeOwned>(&self) -> Result<T> {
         ensure!(self.code.is_success(), "{}", self.reason());
-        serde_json::from_str(&self.text).context("a node's answer is not understood")
+        serde_json::from_str(&self.text).context("cannot parse the node's response")
     }
 
-    /// The sentence of a refusal, in the form for operators, in that of etcd's gateway, or in plain text.
+    /// Returns the error message, from the admin API's JSON, the etcd gateway's JSON, or a plain text body.
     pub(crate) fn reason(&self) -> String {
         let json: Value = serde_json::from_str(&self.text).unwrap_or_default();
         let reason = json["reason"]

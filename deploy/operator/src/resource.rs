@@ -1,29 +1,30 @@
-//! The operator's own resources, and their status.
+//! The operator's custom resources, and their status.
 
 use anyhow::{Context, Result};
 use k8s_openapi::jiff::Timestamp;
 use kube::api::{ApiResource, DynamicObject, GroupVersionKind, ListParams, Patch};
 use kube::{Api, Client, ResourceExt};
-use plan::Note;
+use plan::StatusNote;
 use plan::health::{self, Condition};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use tracing::info;
 
-use crate::workload::as_operator;
+use crate::workload::patch_params;
 
 pub(crate) const CLUSTER: &str = "SynodCluster";
 pub(crate) const KEYSPACE: &str = "SynodKeyspace";
 
-/// A resource without a type of its own: so one that cannot be read, or a status of another build, does not hide the others.
+/// A custom resource. It is untyped, so that one unparsable resource, or a status written by another version, does not
+/// fail the whole list.
 pub(crate) struct Resource {
     pub(crate) object: DynamicObject,
     api: Api<DynamicObject>,
 }
 
 impl Resource {
-    /// Those of a kind in one namespace or in all, the oldest first.
+    /// Lists the resources of a kind in one namespace or in all, oldest first.
     pub(crate) async fn list(client: &Client, kind: &str, namespace: Option<&str>) -> Result<Vec<Resource>> {
         let kind = ApiResource::from_gvk(&GroupVersionKind::gvk("synod.dev", "v1alpha1", kind));
         let within = |namespace: &str| Api::namespaced_with(client.clone(), namespace, &kind);
@@ -46,19 +47,27 @@ impl Resource {
         let patch =
             json!({ "metadata": { "resourceVersion": self.object.resource_version(), "finalizers": finalizers } });
         self.api
-            .patch(&self.object.name_any(), &as_operator(), &Patch::Merge(patch))
+            .patch(&self.object.name_any(), &patch_params(), &Patch::Merge(patch))
             .await?;
         Ok(())
     }
 
     /// Writes the status if it has changed. A field that is null is removed.
-    pub(crate) async fn report(&self, mut status: Value, mut conditions: Vec<Condition>, notes: &[Note]) -> Result<()> {
+    pub(crate) async fn report(
+        &self,
+        mut status: Value,
+        mut conditions: Vec<Condition>,
+        notes: &[StatusNote],
+    ) -> Result<()> {
         let (before, name) = (&self.object.data["status"], self.object.name_any());
         conditions.extend(health::progress(notes));
         let doing = notes.iter().min_by_key(|note| note.reason).map(|note| &note.message);
         status["doing"] = json!(doing);
         status["observedGeneration"] = json!(self.object.metadata.generation);
-        status["conditions"] = conditions.iter().map(|condition| self.stamped(condition)).collect();
+        status["conditions"] = conditions
+            .iter()
+            .map(|condition| self.condition_json(condition))
+            .collect();
         if status
             .as_object()
             .into_iter()
@@ -68,20 +77,26 @@ impl Resource {
             return Ok(());
         }
         if before["doing"] != status["doing"] {
-            info!(resource = name, "{}", doing.map_or("done", String::as_str));
+            info!(
+                resource = name,
+                activity = doing.map_or("none", String::as_str),
+                "status changed"
+            );
         }
         match self
             .api
-            .patch_status(&name, &as_operator(), &Patch::Merge(json!({ "status": status })))
+            .patch_status(&name, &patch_params(), &Patch::Merge(json!({ "status": status })))
             .await
         {
             Err(kube::Error::Api(status)) if status.code == 404 => Ok(()),
-            done => done.map(drop).with_context(|| format!("the status of {name}")),
+            done => done
+                .map(drop)
+                .with_context(|| format!("cannot update the status of {name}")),
         }
     }
 
-    /// A condition, with the time since which it has had its status.
-    fn stamped(&self, condition: &Condition) -> Value {
+    /// Serializes a condition, and keeps its `lastTransitionTime` if its status is unchanged.
+    fn condition_json(&self, condition: &Condition) -> Value {
         let holds = if condition.holds { "True" } else { "False" };
         let mut before = self.object.data["status"]["conditions"]
             .as_array()

@@ -1,11 +1,11 @@
-//! The cluster as the nodes of this region see it.
+//! Reads the cluster's state from the nodes of this region.
 
 use std::collections::BTreeMap;
 
 use anyhow::{Context, Result};
 use http::StatusCode;
-use plan::keyspace::Listed;
-use plan::{Log, Synod};
+use plan::keyspace::KeyspaceListing;
+use plan::{ClusterState, KeyspaceState};
 use quorum::{Configuration, NodeId, Proposal};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -13,20 +13,20 @@ use serde_json::Value;
 use tokio::task::JoinSet;
 
 use crate::Operator;
-use crate::nodes::{Node, Stored};
+use crate::nodes::{Node, StoredValue};
 use crate::request::get;
 
-/// One of the operator's keys, and the cluster right after it was read.
-pub(crate) struct View<T> {
-    /// The key needs a quorum, the rest does not.
-    pub(crate) stored: Result<Stored<T>>,
-    pub(crate) synod: Synod,
-    pub(crate) listed: Vec<Listed>,
-    /// The nodes that answer, the best informed first.
+/// One of the operator's keys, and the cluster's state immediately after that key was read.
+pub(crate) struct ClusterView<T> {
+    /// Reading the key needs a quorum; the other fields do not.
+    pub(crate) stored: Result<StoredValue<T>>,
+    pub(crate) synod: ClusterState,
+    pub(crate) listed: Vec<KeyspaceListing>,
+    /// The nodes that respond, the most up to date first.
     pub(crate) nodes: Vec<Node>,
 }
 
-/// `GET /v1/status`, as far as it is needed. Fields with a default are missing in older builds.
+/// The fields of `GET /v1/status` that the operator uses. Those with a default are missing in older versions.
 #[derive(Deserialize)]
 struct Status {
     leader: Option<u64>,
@@ -38,12 +38,12 @@ struct Status {
     draining: bool,
     may_stop: Option<u64>,
     epoch: u64,
-    configurations: Vec<Configured>,
+    configurations: Vec<ConfigurationEntry>,
     members: Vec<Peer>,
 }
 
 #[derive(Deserialize)]
-struct Configured {
+struct ConfigurationEntry {
     configuration: Proposal,
 }
 
@@ -53,28 +53,28 @@ struct Peer {
     connected: bool,
 }
 
-impl<T: DeserializeOwned + Default> View<T> {
+impl<T: DeserializeOwned + Default> ClusterView<T> {
     /// `key` is the name of the operator's key.
-    pub(crate) async fn read(operator: &Operator, key: &str) -> Result<View<T>> {
-        let nodes = ranked(operator.workload.nodes().await?).await;
-        let best = nodes.first().context("no node of this region answers")?;
-        let stored = operator.access.read(best, key).await;
-        let stored = stored.context("the operators' key cannot be read");
-        let default = status(best).await?.into_log("default")?;
-        let listed: Vec<Listed> = get(best.http, "/v1/keyspaces").await?.json()?;
+    pub(crate) async fn read(operator: &Operator, key: &str) -> Result<ClusterView<T>> {
+        let nodes = rank_nodes(operator.workload.nodes().await?).await;
+        let best = nodes.first().context("no node of this region responds")?;
+        let stored = operator.node_client.read(best, key).await;
+        let stored = stored.context("cannot read the operators' shared key");
+        let default = status(best).await?.into_keyspace("default")?;
+        let listed: Vec<KeyspaceListing> = get(best.http, "/v1/keyspaces").await?.json()?;
         let mut others = Vec::new();
         for keyspace in &listed {
             if keyspace.name != "default" && keyspace.deleted.is_none() {
-                others.extend(log(&nodes, &keyspace.name).await?);
+                others.extend(read_keyspace(&nodes, &keyspace.name).await?);
             }
         }
-        let synod = Synod {
+        let synod = ClusterState {
             default,
             others,
-            leaves: leaves(best).await?,
-            takes_changes: nodes.iter().any(|node| node.has_token),
+            permits: permits(best).await?,
+            has_admin_token: nodes.iter().any(|node| node.has_token),
         };
-        Ok(View {
+        Ok(ClusterView {
             stored,
             synod,
             listed,
@@ -83,14 +83,15 @@ impl<T: DeserializeOwned + Default> View<T> {
     }
 }
 
-/// The nodes that answer: first members that serve clients and have a leader, and of those the one that hears most.
-async fn ranked(nodes: Vec<Node>) -> Vec<Node> {
+/// Returns the nodes that respond. Members that serve clients and have a leader come first, ordered by epoch and by how
+/// many peers they reach.
+async fn rank_nodes(nodes: Vec<Node>) -> Vec<Node> {
     let asked = nodes
         .into_iter()
         .map(async |node| Some((status(&node).await.ok()?, node)));
-    let answers = asked.collect::<JoinSet<_>>().join_all().await;
-    let mut answers: Vec<(Status, Node)> = answers.into_iter().flatten().collect();
-    answers.sort_by_key(|(status, node)| {
+    let responses = asked.collect::<JoinSet<_>>().join_all().await;
+    let mut responses: Vec<(Status, Node)> = responses.into_iter().flatten().collect();
+    responses.sort_by_key(|(status, node)| {
         let serves = status.may_stop.is_none() && !status.draining;
         std::cmp::Reverse((
             serves,
@@ -100,46 +101,47 @@ async fn ranked(nodes: Vec<Node>) -> Vec<Node> {
             node.http,
         ))
     });
-    answers.into_iter().map(|(_, node)| node).collect()
+    responses.into_iter().map(|(_, node)| node).collect()
 }
 
 async fn status(node: &Node) -> Result<Status> {
     get(node.http, "/v1/status").await?.json()
 }
 
-/// A keyspace's log, at the first node that serves it. If none does, no node of this region votes in it.
-async fn log(nodes: &[Node], name: &str) -> Result<Option<Log>> {
+/// Reads a keyspace's state from the first node that serves it. Returns `None` if no node of this region votes in it.
+async fn read_keyspace(nodes: &[Node], name: &str) -> Result<Option<KeyspaceState>> {
     for node in nodes {
-        let answer = get(node.http, &format!("/keyspaces/{name}/v1/status")).await?;
-        if ![StatusCode::SERVICE_UNAVAILABLE, StatusCode::NOT_FOUND].contains(&answer.code) {
-            return answer.json::<Status>()?.into_log(name).map(Some);
+        let response = get(node.http, &format!("/keyspaces/{name}/v1/status")).await?;
+        if ![StatusCode::SERVICE_UNAVAILABLE, StatusCode::NOT_FOUND].contains(&response.code) {
+            return response.json::<Status>()?.into_keyspace(name).map(Some);
         }
     }
     Ok(None)
 }
 
-async fn leaves(node: &Node) -> Result<Vec<String>> {
-    let answer = get(node.http, "/v1/absence").await?;
-    // Older builds know no leaves. Without a quorum there is no list, and nothing is planned that needs it.
-    let list: Value = if answer.code.is_success() {
-        answer.json()?
+async fn permits(node: &Node) -> Result<Vec<String>> {
+    let response = get(node.http, "/v1/absence").await?;
+    // Older versions have no maintenance permits. Without a quorum the list is unavailable, but then no step that
+    // depends on it is planned.
+    let list: Value = if response.code.is_success() {
+        response.json()?
     } else {
         Value::Null
     };
-    let leaves = list["leaves"].as_array().into_iter().flatten();
-    Ok(leaves
-        .filter_map(|leave| leave["node"].as_str())
+    let permits = list["leaves"].as_array().into_iter().flatten();
+    Ok(permits
+        .filter_map(|permit| permit["node"].as_str())
         .map(str::to_owned)
         .collect())
 }
 
-/// When the first certificate of these nodes expires, in seconds since 1970.
+/// Returns the earliest expiry of these nodes' certificates, as a Unix timestamp.
 pub(crate) async fn first_expiry(nodes: &[Node]) -> Option<i64> {
     let mut times = Vec::new();
     for node in nodes {
         let metrics = get(node.http, "/metrics")
             .await
-            .map_or_else(|_| String::new(), |answer| answer.text);
+            .map_or_else(|_| String::new(), |response| response.text);
         let lines = metrics
             .lines()
             .filter(|line| line.starts_with("synod_tls_certificate_expiry_timestamp_seconds{"));
@@ -161,18 +163,18 @@ impl Status {
         present.map(|peer| NodeId(peer.node))
     }
 
-    fn into_log(self, name: &str) -> Result<Log> {
+    fn into_keyspace(self, name: &str) -> Result<KeyspaceState> {
         let (present, commits) = (self.present().collect(), self.commits());
         let configurations = self
             .configurations
             .into_iter()
             .map(|known| Configuration::new(known.configuration));
         let mut earlier = configurations.collect::<Result<Vec<_>, _>>()?;
-        Ok(Log {
+        Ok(KeyspaceState {
             name: name.to_owned(),
             newest: earlier
                 .pop()
-                .with_context(|| format!("the node is still reading the log of {name}"))?,
+                .with_context(|| format!("the node is still replaying the log of {name}"))?,
             earlier,
             present,
             leader: self.leader.map(NodeId),

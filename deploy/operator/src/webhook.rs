@@ -1,7 +1,8 @@
-//! Answers the API server's questions about evictions.
+//! The admission webhook for pod evictions.
 //!
-//! A pod that may not go now would wait in its `preStop` hook, and hold up its machine without saying why. Here the eviction is refused
-//! with the reason, and with the code after which `kubectl drain` and autoscalers try again.
+//! Without it, a pod that the quorums need would wait in its `preStop` hook, and block the drain of its machine without
+//! showing why. The webhook rejects the eviction with the reason, and with status 429, which makes `kubectl drain` and
+//! autoscalers retry.
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
@@ -19,7 +20,7 @@ use hyper_util::rt::TokioIo;
 use k8s_openapi::api::admissionregistration::v1::ValidatingWebhookConfiguration;
 use kube::Api;
 use kube::api::Patch;
-use plan::{Ledger, State};
+use plan::{PodState, SharedState};
 use rustls::pki_types::PrivateKeyDer;
 use serde_json::{Value, json};
 use tokio::net::{TcpListener, TcpStream};
@@ -28,43 +29,46 @@ use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 use tracing::{info, warn};
 
-use crate::cluster::LEDGER;
-use crate::view::View;
-use crate::workload::{as_operator, index};
-use crate::{Operator, Pace, repeat};
+use crate::cluster::SHARED_STATE_KEY;
+use crate::view::ClusterView;
+use crate::workload::{index, patch_params};
+use crate::{Operator, PollRate, repeat};
 
 const PORT: u16 = 9443;
-const CONNECTIONS: usize = 64;
-const LONGEST: usize = 1 << 20;
-/// Less than the webhook's `timeoutSeconds`, after which the API server would let the eviction pass.
-const PATIENCE: Duration = Duration::from_secs(12);
-/// Short, because the disruption budget may still refuse the eviction. The pod asks again before it stops.
-const LEAVE_SECONDS: u32 = 60;
+const MAX_CONNECTIONS: usize = 64;
+const MAX_BODY_BYTES: usize = 1 << 20;
+/// Shorter than the webhook's `timeoutSeconds`, after which the API server would allow the eviction.
+const REVIEW_TIMEOUT: Duration = Duration::from_secs(12);
+/// The permit is short, because the PodDisruptionBudget may still reject the eviction. The pod renews it before it
+/// stops.
+const PERMIT_SECONDS: u32 = 60;
 
-/// Serves with a certificate of its own, which it puts into the configuration of this name: so it needs no cert-manager.
+/// Serves the webhook with a self-signed certificate, and writes that certificate into the named webhook configuration,
+/// so cert-manager is not needed.
 pub(crate) async fn serve(operator: &Arc<Operator>, configuration: &str) -> Result<()> {
     let host = format!("synod-operator.{}.svc", operator.client.default_namespace());
-    let made = rcgen::generate_simple_self_signed([host])?;
-    let key = PrivateKeyDer::Pkcs8(made.signing_key.serialize_der().into());
+    let generated = rcgen::generate_simple_self_signed([host])?;
+    let key = PrivateKeyDer::Pkcs8(generated.signing_key.serialize_der().into());
     #[expect(deprecated, reason = "the node uses ring, too")]
     let tls = rustls::ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
     let tls = tls.with_safe_default_protocol_versions()?.with_no_client_auth();
-    let acceptor = TlsAcceptor::from(Arc::new(tls.with_single_cert(vec![made.cert.der().clone()], key)?));
+    let acceptor = TlsAcceptor::from(Arc::new(tls.with_single_cert(vec![generated.cert.der().clone()], key)?));
     let listener = match TcpListener::bind((Ipv6Addr::UNSPECIFIED, PORT)).await {
         Ok(listener) => listener,
         Err(_) => TcpListener::bind((Ipv4Addr::UNSPECIFIED, PORT))
             .await
-            .context("the webhook's port")?,
+            .context("cannot listen on the webhook's port")?,
     };
-    let certificate = made.cert.pem();
+    let certificate = generated.cert.pem();
     tokio::select! {
-        () = repeat("webhook", async || publish(operator, configuration, &certificate).await) => Ok(()),
+        () = repeat("webhook", async || publish_certificate(operator, configuration, &certificate).await) => Ok(()),
         ended = accept(operator, &listener, &acceptor) => ended,
     }
 }
 
-/// Again and again, because a tool that applies the configuration anew may remove the certificate.
-async fn publish(operator: &Operator, name: &str, certificate: &str) -> Result<Pace> {
+/// Sets the webhook's `caBundle`. This runs repeatedly, because a tool that reapplies the configuration may remove the
+/// certificate.
+async fn publish_certificate(operator: &Operator, name: &str, certificate: &str) -> Result<PollRate> {
     let api: Api<ValidatingWebhookConfiguration> = Api::all(operator.client.clone());
     for webhook in api.get(name).await?.webhooks.into_iter().flatten() {
         if webhook
@@ -76,30 +80,31 @@ async fn publish(operator: &Operator, name: &str, certificate: &str) -> Result<P
                 json!({ "name": webhook.name, "clientConfig": { "caBundle": BASE64_STANDARD.encode(certificate) } });
             api.patch(
                 name,
-                &as_operator(),
+                &patch_params(),
                 &Patch::Strategic(json!({ "webhooks": [trusted] })),
             )
             .await?;
         }
     }
-    Ok(Pace::Idle)
+    Ok(PollRate::Idle)
 }
 
 async fn accept(operator: &Arc<Operator>, listener: &TcpListener, acceptor: &TlsAcceptor) -> Result<()> {
-    let places = Arc::new(Semaphore::new(CONNECTIONS));
+    let slots = Arc::new(Semaphore::new(MAX_CONNECTIONS));
     loop {
-        let place = places.clone().acquire_owned().await?;
-        let (stream, _) = listener.accept().await.context("the webhook's port")?;
-        let exchange = exchange(operator.clone(), acceptor.clone(), stream);
+        let slot = slots.clone().acquire_owned().await?;
+        let (stream, _) = listener.accept().await.context("cannot listen on the webhook's port")?;
+        let connection = serve_connection(operator.clone(), acceptor.clone(), stream);
         tokio::spawn(async move {
-            // Probes connect and say nothing; the API server reports its own failures.
-            let _ = timeout(2 * PATIENCE, exchange).await;
-            drop(place);
+            // Errors are ignored: TCP probes connect without sending anything, and the API server reports its own
+            // failures.
+            let _ = timeout(2 * REVIEW_TIMEOUT, connection).await;
+            drop(slot);
         });
     }
 }
 
-async fn exchange(operator: Arc<Operator>, acceptor: TlsAcceptor, stream: TcpStream) -> Result<()> {
+async fn serve_connection(operator: Arc<Operator>, acceptor: TlsAcceptor, stream: TcpStream) -> Result<()> {
     let stream = TokioIo::new(acceptor.accept(stream).await?);
     let service = service_fn(move |request| review(operator.clone(), request));
     Ok(http1::Builder::new()
@@ -108,22 +113,22 @@ async fn exchange(operator: Arc<Operator>, acceptor: TlsAcceptor, stream: TcpStr
         .await?)
 }
 
-/// Answers an `AdmissionReview`.
+/// Handles an `AdmissionReview`.
 async fn review(operator: Arc<Operator>, request: Request<Incoming>) -> Result<Response<Full<Bytes>>> {
-    let body = Limited::new(request.into_body(), LONGEST).collect().await;
+    let body = Limited::new(request.into_body(), MAX_BODY_BYTES).collect().await;
     let review: Value = serde_json::from_slice(&body.map_err(|reason| anyhow!(reason))?.to_bytes())?;
     let request = &review["request"];
     let pod = request["name"].as_str().unwrap_or_default();
     let dry_run = request["dryRun"] == true || !request["object"]["deleteOptions"]["dryRun"][0].is_null();
-    let verdict = timeout(PATIENCE, judge(&operator, pod, dry_run)).await;
-    let response = match verdict.unwrap_or_else(|_| Err(anyhow!("the nodes did not answer in time"))) {
+    let outcome = timeout(REVIEW_TIMEOUT, check_eviction(&operator, pod, dry_run)).await;
+    let response = match outcome.unwrap_or_else(|_| Err(anyhow!("the nodes did not respond in time"))) {
         Ok(()) => {
-            info!(pod, dry_run, "an eviction is allowed");
+            info!(pod, dry_run, "eviction allowed");
             json!({ "uid": request["uid"], "allowed": true })
         }
         Err(reason) => {
-            info!(pod, dry_run, "an eviction is refused: {reason:#}");
-            let status = json!({ "code": 429, "reason": "TooManyRequests", "message": format!("not now: {reason:#}") });
+            info!(pod, dry_run, reason = format!("{reason:#}"), "eviction rejected");
+            let status = json!({ "code": 429, "reason": "TooManyRequests", "message": format!("cannot evict the pod yet: {reason:#}") });
             json!({ "uid": request["uid"], "allowed": false, "status": status })
         }
     };
@@ -132,34 +137,38 @@ async fn review(operator: Arc<Operator>, request: Request<Incoming>) -> Result<R
     Ok(head.body(Full::from(answer.to_string()))?)
 }
 
-/// The error says why the pod is to stay.
-async fn judge(operator: &Operator, pod: &str, dry_run: bool) -> Result<()> {
+/// Returns an error with the reason if the pod must not be evicted now.
+async fn check_eviction(operator: &Operator, pod: &str, dry_run: bool) -> Result<()> {
     let Some(index) = index(pod) else {
         return Ok(());
     };
-    let view = View::<Ledger>::read(operator, LEDGER).await;
-    let seen = operator.workload.see().await?.seen;
+    let view = ClusterView::<SharedState>::read(operator, SHARED_STATE_KEY).await;
+    let seen = operator.workload.observe().await?.seen;
     if seen
         .pods
         .get(&index)
-        .is_none_or(|pod| matches!(pod.state, State::Dead | State::Stopping))
+        .is_none_or(|pod| matches!(pod.state, PodState::Dead | PodState::Stopping))
     {
         return Ok(());
     }
     let view = match view {
         Ok(view) => view,
         Err(reason) => {
-            warn!(pod, "only the pod's own hook guards this eviction: {reason:#}");
+            warn!(
+                pod,
+                error = format!("{reason:#}"),
+                "cannot read the cluster's state, leaving the quorum check to the preStop hook"
+            );
             return Ok(());
         }
     };
-    let ledger = view.stored.as_ref().ok().map(|stored| &stored.value);
-    plan::may_evict(&seen, &view.synod, ledger, index).map_err(anyhow::Error::msg)?;
+    let shared_state = view.stored.as_ref().ok().map(|stored| &stored.value);
+    plan::may_evict(&seen, &view.synod, shared_state, index)?;
     if dry_run {
         return Ok(());
     }
     operator
-        .access
-        .ask_leave(&view.nodes, &seen.member(index), LEAVE_SECONDS)
+        .node_client
+        .request_permit(&view.nodes, &seen.member(index), PERMIT_SECONDS)
         .await
 }

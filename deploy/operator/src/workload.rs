@@ -1,4 +1,4 @@
-//! The objects of the nodes in Kubernetes. They have the fixed names of deploy/base.
+//! The nodes' Kubernetes objects, which have the fixed names of deploy/base.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -11,15 +11,15 @@ use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::jiff::Timestamp;
 use kube::api::{DeleteParams, ListParams, Patch, PatchParams, Preconditions};
 use kube::{Api, Client, ResourceExt};
-use plan::{Bytes, Claim, Seen, State};
+use plan::{ByteSize, ClaimState, PodState, WorkloadState};
 use serde_json::{Value, json};
 
 use crate::nodes::Node;
 
-/// Of the StatefulSet, and of the node's container.
+/// The name of the StatefulSet, and of the node's container.
 const NAME: &str = "synod";
 
-/// A pod that waits longer than this for a machine or its volumes is reported.
+/// A pod that waits longer than this to be scheduled or to mount its volumes is reported.
 const VOLUME_TIMEOUT_SECONDS: i64 = 300;
 
 pub(crate) struct Workload {
@@ -30,21 +30,22 @@ pub(crate) struct Workload {
     jobs: Api<CronJob>,
 }
 
-/// What was seen, and the pods that a step means: never their successors of the same name.
-pub(crate) struct Sight {
-    pub(crate) seen: Seen,
+/// An observation of the workload. It keeps the pod objects, so that a step never affects a newer pod with the same
+/// name.
+pub(crate) struct WorkloadSnapshot {
+    pub(crate) seen: WorkloadState,
     pods: BTreeMap<u32, Pod>,
 }
 
 /// Names the operator in `managedFields`, and so in the conflicts that other tools report.
-pub(crate) fn as_operator() -> PatchParams {
+pub(crate) fn patch_params() -> PatchParams {
     PatchParams {
         field_manager: Some("synod-operator".to_owned()),
         ..PatchParams::default()
     }
 }
 
-/// The number of a node's pod.
+/// Parses the ordinal from the name of a node's pod.
 pub(crate) fn index(pod: &str) -> Option<u32> {
     pod.strip_prefix("synod-")?.parse().ok()
 }
@@ -63,23 +64,21 @@ impl Workload {
     pub(crate) async fn region(&self) -> Result<String> {
         let map = self.maps.get_opt("synod-region").await?;
         let region = map.and_then(|map| map.data?.remove("region"));
-        region.context(
-            "this namespace has no ConfigMap synod-region: install the nodes here, by their chart or manifests",
-        )
+        region.context("this namespace has no ConfigMap synod-region: install Synod's chart or manifests here")
     }
 
-    /// The nodes that may answer.
+    /// Returns the nodes whose containers are running.
     pub(crate) async fn nodes(&self) -> Result<Vec<Node>> {
         Ok(self
             .pods()
             .await?
             .values()
-            .filter(|pod| runs(pod))
+            .filter(|pod| is_running(pod))
             .filter_map(node)
             .collect())
     }
 
-    pub(crate) async fn see(&self) -> Result<Sight> {
+    pub(crate) async fn observe(&self) -> Result<WorkloadSnapshot> {
         let region = self.region().await?;
         let set = self
             .sets
@@ -102,14 +101,14 @@ impl Workload {
             let index = index(ResourceExt::name_any(found).strip_prefix("data-")?)?;
             let is_stuck = pods.get(&index).is_some_and(|pod| lacks_volume(pod, Timestamp::now()));
             match claim(found) {
-                Claim::Bound { .. } if is_stuck => Some((index, Claim::Unusable)),
+                ClaimState::Bound { .. } if is_stuck => Some((index, ClaimState::Unusable)),
                 claim => Some((index, claim)),
             }
         };
-        let seen = Seen {
+        let seen = WorkloadState {
             region,
             image: image.context("the StatefulSet has no container synod")?,
-            ran: None,
+            last_ready_image: None,
             replicas: spec.replicas.unwrap_or(1).unsigned_abs(),
             on_delete: spec
                 .update_strategy
@@ -119,17 +118,17 @@ impl Workload {
             pods: pods.iter().map(|(index, pod)| (*index, described(pod))).collect(),
             claims: claims.iter().filter_map(numbered).collect(),
         };
-        Ok(Sight { seen, pods })
+        Ok(WorkloadSnapshot { seen, pods })
     }
 
-    /// If this region makes backups: when the last one succeeded.
+    /// Returns `None` if this region has no backup CronJob, and otherwise the time of its last success, if any.
     pub(crate) async fn last_backup(&self) -> Result<Option<Option<Timestamp>>> {
         let job = self.jobs.get_opt("synod-backup").await?;
         Ok(job.map(|job| Some(job.status?.last_successful_time?.0)))
     }
 
-    pub(crate) async fn take_over(&self) -> Result<()> {
-        // Kubernetes refuses `OnDelete` beside the settings of rolling updates.
+    pub(crate) async fn use_on_delete_strategy(&self) -> Result<()> {
+        // Kubernetes rejects `OnDelete` while `rollingUpdate` is set.
         self.patch(json!({ "updateStrategy": { "type": "OnDelete", "rollingUpdate": null } }))
             .await
     }
@@ -143,17 +142,17 @@ impl Workload {
         self.patch(json!({ "replicas": replicas })).await
     }
 
-    pub(crate) async fn enlarge(&self, index: u32, size: Bytes) -> kube::Result<()> {
+    pub(crate) async fn expand_volume(&self, index: u32, size: ByteSize) -> kube::Result<()> {
         let patch = Patch::Merge(json!({ "spec": { "resources": { "requests": { "storage": size.to_string() } } } }));
         self.claims
-            .patch(&format!("data-synod-{index}"), &as_operator(), &patch)
+            .patch(&format!("data-synod-{index}"), &patch_params(), &patch)
             .await
             .map(drop)
     }
 
-    /// Deletes the pod that was seen; with `unchanged`, only if nothing has happened to it since.
-    pub(crate) async fn delete(&self, sight: &Sight, index: u32, unchanged: bool) -> Result<()> {
-        let pod = sight.pods.get(&index).context("the pod is gone")?;
+    /// Deletes the observed pod. With `unchanged`, only if its `resourceVersion` is still the observed one.
+    pub(crate) async fn delete(&self, snapshot: &WorkloadSnapshot, index: u32, unchanged: bool) -> Result<()> {
+        let pod = snapshot.pods.get(&index).context("the pod is gone")?;
         let options = DeleteParams::default().preconditions(Preconditions {
             uid: pod.uid(),
             resource_version: pod.resource_version().filter(|_| unchanged),
@@ -166,7 +165,7 @@ impl Workload {
 
     async fn patch(&self, spec: Value) -> Result<()> {
         self.sets
-            .patch(NAME, &as_operator(), &Patch::Strategic(json!({ "spec": spec })))
+            .patch(NAME, &patch_params(), &Patch::Strategic(json!({ "spec": spec })))
             .await?;
         Ok(())
     }
@@ -187,7 +186,7 @@ fn container(pod: &PodSpec) -> Option<&Container> {
     pod.containers.iter().find(|container| container.name == NAME)
 }
 
-fn runs(pod: &Pod) -> bool {
+fn is_running(pod: &Pod) -> bool {
     let mut containers = pod
         .status
         .iter()
@@ -198,20 +197,20 @@ fn runs(pod: &Pod) -> bool {
     })
 }
 
-fn state(pod: &Pod, min_ready_seconds: i32) -> State {
+fn state(pod: &Pod, min_ready_seconds: i32) -> PodState {
     let mut conditions = pod.status.iter().flat_map(|status| &status.conditions).flatten();
     let ready = conditions.find(|condition| condition.type_ == "Ready" && condition.status == "True");
     let since = ready.and_then(|ready| ready.last_transition_time.as_ref());
     match since.map(|since| Timestamp::now().as_second() - since.0.as_second()) {
-        _ if pod.metadata.deletion_timestamp.is_some() => State::Stopping,
-        Some(seconds) if seconds >= min_ready_seconds.into() => State::Ready,
-        _ if runs(pod) => State::Unready,
-        _ => State::Dead,
+        _ if pod.metadata.deletion_timestamp.is_some() => PodState::Stopping,
+        Some(seconds) if seconds >= min_ready_seconds.into() => PodState::Ready,
+        _ if is_running(pod) => PodState::Unready,
+        _ => PodState::Dead,
     }
 }
 
-/// Whether a pod has waited too long at one of the two steps that a lost disk blocks: scheduling, if its machine is gone too, and the
-/// creation of the sandbox, which follows the mounts and precedes the pull of the image.
+/// Returns whether a pod has waited too long at one of the two steps that a lost disk blocks: scheduling, if its
+/// machine is gone too, and sandbox creation, which follows the volume mounts and precedes the image pull.
 fn lacks_volume(pod: &Pod, now: Timestamp) -> bool {
     let mut conditions = pod.status.iter().flat_map(|status| &status.conditions).flatten();
     conditions.any(|condition| {
@@ -237,13 +236,15 @@ fn node(pod: &Pod) -> Option<Node> {
     Some(Node {
         http: port("http")?,
         clients: port("clients")?,
-        has_token: variable("SYNOD_OPERATORS_TOKEN_FILE").is_some(),
+        has_token: variable("SYNOD_ADMIN_TOKEN_FILE")
+            .or(variable("SYNOD_OPERATORS_TOKEN_FILE"))
+            .is_some(),
         domain: variable("SYNOD_LISTEN_DOMAIN").and_then(|variable| variable.value.clone()),
     })
 }
 
-fn claim(claim: &PersistentVolumeClaim) -> Claim {
-    let size = |sizes: Option<&BTreeMap<String, Quantity>>| Bytes::try_from(sizes?.get("storage")?.0.clone()).ok();
+fn claim(claim: &PersistentVolumeClaim) -> ClaimState {
+    let size = |sizes: Option<&BTreeMap<String, Quantity>>| ByteSize::try_from(sizes?.get("storage")?.0.clone()).ok();
     let requested = size(
         claim
             .spec
@@ -256,9 +257,9 @@ fn claim(claim: &PersistentVolumeClaim) -> Claim {
         requested,
         capacity,
     ) {
-        (Some("Lost"), _, _) => Claim::Lost,
-        (Some("Bound"), Some(requested), Some(capacity)) => Claim::Bound { requested, capacity },
-        _ => Claim::Pending,
+        (Some("Lost"), _, _) => ClaimState::Lost,
+        (Some("Bound"), Some(requested), Some(capacity)) => ClaimState::Bound { requested, capacity },
+        _ => ClaimState::Pending,
     }
 }
 

@@ -128,7 +128,7 @@ def lose_region(world: World) -> str:
     world.condition(other, "Ready", True)
     # A change of the pod template waits until the region is back. The test reverts the change before then.
     world.regions[other].call("PATCH", SET, {"spec": {"template": {"metadata": {"annotations": {"trial": "changed"}}}}})
-    world.condition(other, "Reconciling", True, f"while {lost} does not answer")
+    world.condition(other, "Reconciling", True, f"while {lost} is unreachable")
     world.regions[other].call("PATCH", SET, {"spec": {"template": {"metadata": {"annotations": None}}}})
     world.condition(other, "Reconciling", False)
     world.power_region(lost, on=True)
@@ -142,7 +142,7 @@ def lose_region(world: World) -> str:
 def grow(world: World) -> str:
     begun = time.monotonic()
     world.patch({"regions": [{"name": region, "nodes": 4 if region == "eu-west-1" else 3} for region in ORDER]}, regions=["eu-west-1"])
-    world.condition("eu-west-1", "Stalled", True, "Name a quorums.system that fits")
+    world.condition("eu-west-1", "Stalled", True, "Choose a quorums.system that fits")
     world.shell(block("--node 10"))
     status = world.get("/v1/status")
     assert status["quorum_system"] == "majority" and sum(member["voter"] for member in status["members"]) == 10, status
@@ -160,7 +160,7 @@ def keyspace(world: World) -> str:
     kubernetes, foreign = world.regions["us-east-1"], f"{RESOURCES}/default/synodkeyspaces"
     spec = {"cluster": "synod/main", "home": "us-east-1", "whenDeleted": "Delete"}
     kubernetes.call("POST", foreign, {"apiVersion": "synod.dev/v1alpha1", "kind": "SynodKeyspace", "metadata": {"name": "orders"}, "spec": spec})
-    world.condition("us-east-1", "Stalled", True, "take another name", f"{foreign}/orders")
+    world.condition("us-east-1", "Stalled", True, "choose another name", f"{foreign}/orders")
     world.shell("kubectl --context us-east-1 -n default delete synodkeyspace orders --timeout 3m")
 
     world.patch({"system": "counts 9/2" if len(world.members()) == 10 else "counts 8/2"}, KEYSPACE)
@@ -202,7 +202,7 @@ def bad_image(world: World) -> str:
     good = world.regions[first].call("GET", SET)["spec"]["template"]["spec"]["containers"][0]["image"]
     world.patch({"image": "registry.example.com/synod:none"})
     wait_for("a pod with the image that does not exist", lambda: world.created_since(begun))
-    world.condition(ORDER[1], "Reconciling", True, f"{first} is upgraded first")
+    world.condition(ORDER[1], "Reconciling", True, f"waiting for the upgrade of {first}")
     world.patch({"image": good})
     world.settle()
     assert len(world.created_since(begun)) == 2, world.created_since(begun)

@@ -1,29 +1,29 @@
-//! Disks that are too small, or lost.
+//! Expands volumes, and reports lost ones.
 
-use crate::{Claim, Plan, Reason, Seen, Spec, Step};
+use crate::{ClaimState, Plan, Reason, Spec, Step, WorkloadState};
 
-/// Claims are enlarged one by one, also those of new pods: a StatefulSet's pattern for them cannot change. A node on a new, empty disk
-/// gets its new identity from the cluster, without the operator.
-pub(crate) fn plan(spec: &Spec, seen: &Seen, plan: &mut Plan) {
+/// Each claim is expanded separately, including those of new pods, because a StatefulSet's `volumeClaimTemplates` are
+/// immutable. A node on a new, empty disk gets its new incarnation from the cluster, without the operator.
+pub(crate) fn plan(spec: &Spec, seen: &WorkloadState, plan: &mut Plan) {
     for (&index, claim) in seen.claims.range(..seen.replicas) {
         let remedy = format!("kubectl delete --wait=false pvc/data-synod-{index} pod/synod-{index}");
         match (*claim, spec.storage) {
-            (Claim::Unusable, _) => {
+            (ClaimState::Unusable, _) => {
                 let message = format!(
-                    "synod-{index} does not get a machine or its volume; kubectl describe pod shows why. \
-                     Only if its disk is lost, go on with an empty one: {remedy}"
+                    "synod-{index} cannot be scheduled or cannot mount its volume; kubectl describe pod shows why. \
+                     If its disk is permanently lost, replace it with an empty one: {remedy}"
                 );
                 plan.note(Reason::NeedsDecision, message);
             }
-            (Claim::Lost, _) => {
-                let message = format!("the volume of synod-{index} is lost. To go on with an empty one: {remedy}");
+            (ClaimState::Lost, _) => {
+                let message = format!("the volume of synod-{index} is lost. To replace it with an empty one: {remedy}");
                 plan.note(Reason::NeedsDecision, message);
             }
-            (Claim::Bound { requested, capacity }, Some(size)) if capacity < size => {
+            (ClaimState::Bound { requested, capacity }, Some(size)) if capacity < size => {
                 if requested < size {
-                    plan.steps.push(Step::Enlarge(index, size));
+                    plan.steps.push(Step::ExpandVolume(index, size));
                 }
-                plan.note(Reason::Enlarging, format!("data-synod-{index} grows to {size}"));
+                plan.note(Reason::Enlarging, format!("expanding data-synod-{index} to {size}"));
             }
             _ => {}
         }

@@ -1,32 +1,33 @@
-//! The conditions of the resources.
+//! Computes the status conditions of the resources.
 
 use quorum::Phase;
 use quorum::resilience::Domain;
 
-use crate::synod::{lacks, those};
-use crate::{Log, Note, Reason, Synod};
+use crate::cluster::{missing_quorum, select_members};
+use crate::{ClusterState, KeyspaceState, Reason, StatusNote};
 
 const HOUR: i64 = 3600;
-/// As for the alert `SynodBackupStale`.
-const BACKUP_AGE: i64 = 26 * HOUR;
-/// As for the alert about certificates: cert-manager renews a month ahead, so less than this means that nobody does.
-const CERTIFICATE_RESERVE: i64 = 21 * 24 * HOUR;
+/// The same threshold as in the alert `SynodBackupStale`, in seconds.
+const MAX_BACKUP_AGE: i64 = 26 * HOUR;
+/// The same threshold as in the certificate expiry alert, in seconds. cert-manager renews a month ahead, so a shorter
+/// validity means that renewal is not working.
+const MIN_CERTIFICATE_VALIDITY: i64 = 21 * 24 * HOUR;
 
 /// A condition in a resource's status.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Condition {
-    /// Its type.
+    /// The condition's `type`.
     pub kind: &'static str,
-    /// Its status.
+    /// The condition's `status`.
     pub holds: bool,
-    /// For programs.
+    /// A machine-readable reason.
     pub reason: String,
-    /// For people.
+    /// A human-readable message.
     pub message: String,
 }
 
 impl Condition {
-    /// A condition.
+    /// Creates a condition.
     pub fn new(kind: &'static str, holds: bool, reason: &str, message: impl Into<String>) -> Condition {
         let (reason, message) = (reason.to_owned(), message.into());
         Condition {
@@ -38,9 +39,9 @@ impl Condition {
     }
 }
 
-/// `Reconciling` and `Stalled`, as Flux and other users of kstatus read them.
+/// Returns the conditions `Reconciling` and `Stalled`, with the meaning that Flux and other users of kstatus expect.
 #[must_use]
-pub fn progress(notes: &[Note]) -> [Condition; 2] {
+pub fn progress(notes: &[StatusNote]) -> [Condition; 2] {
     [("Reconciling", false, "Done"), ("Stalled", true, "No")].map(|(kind, needs_decision, otherwise)| {
         let notes = notes
             .iter()
@@ -56,13 +57,14 @@ pub fn progress(notes: &[Note]) -> [Condition; 2] {
     })
 }
 
-/// `Ready`: whether writes work. It does not ask for all pods, or every upgrade would look like a failure.
+/// Returns the condition `Ready`: whether writes work. It does not require all pods to be ready, or every upgrade would
+/// look like a failure.
 #[must_use]
-pub fn ready(log: &Log) -> Condition {
+pub fn ready(log: &KeyspaceState) -> Condition {
     let is_present = |member: &quorum::Member| log.present.contains(&member.node);
     let lacking = log
         .configurations()
-        .find_map(|configuration| lacks(configuration, is_present));
+        .find_map(|configuration| missing_quorum(configuration, is_present));
     let (reason, message) = match lacking {
         _ if log.commits => ("WritesWork", "writes work".to_owned()),
         Some(_) if log.disk_full => ("DisksFull", "too many disks are full".to_owned()),
@@ -72,51 +74,54 @@ pub fn ready(log: &Log) -> Condition {
     Condition::new("Ready", log.commits, reason, message)
 }
 
-/// `CanElect` and `SurvivesRegion`, of the worst keyspace.
+/// Returns the conditions `CanElect` and `SurvivesRegion`, which must hold for every keyspace.
 #[must_use]
-pub fn reserves(synod: &Synod) -> [Condition; 2] {
+pub fn resilience(synod: &ClusterState) -> [Condition; 2] {
     let stuck = synod
-        .logs()
+        .keyspaces()
         .find(|log| slack(log, &[Phase::One], Domain::Node).is_none());
     let exposed = synod
-        .logs()
+        .keyspaces()
         .find(|log| slack(log, &Phase::BOTH, Domain::Region) < Some(1));
-    let judge = |kind, worst: Option<&Log>, reason, fault| match worst {
+    let condition = |kind, worst: Option<&KeyspaceState>, reason, fault| match worst {
         Some(log) => Condition::new(kind, false, reason, format!("{} {fault}", log.name)),
         None => Condition::new(kind, true, "AllKeyspaces", ""),
     };
     [
-        judge("CanElect", stuck, "NoQuorum", "could not elect a new leader"),
-        judge(
+        condition("CanElect", stuck, "NoQuorum", "could not elect a new leader"),
+        condition(
             "SurvivesRegion",
             exposed,
             "NoReserve",
-            "may stop with the loss of a region",
+            "may become unavailable if a region fails",
         ),
     ]
 }
 
-/// How many more nodes, whichever they are, every keyspace can lose; nothing if one lacks a quorum.
+/// Returns how many more arbitrary nodes every keyspace can lose, or `None` if a keyspace has no quorum.
 #[must_use]
-pub fn spare(synod: &Synod) -> Option<u32> {
-    synod.logs().map(|log| slack(log, &Phase::BOTH, Domain::Node)).min()?
+pub fn spare(synod: &ClusterState) -> Option<u32> {
+    synod
+        .keyspaces()
+        .map(|log| slack(log, &Phase::BOTH, Domain::Node))
+        .min()?
 }
 
-fn slack(log: &Log, phases: &[Phase], domain: Domain) -> Option<u32> {
+fn slack(log: &KeyspaceState, phases: &[Phase], domain: Domain) -> Option<u32> {
     let each = log.configurations().flat_map(|configuration| {
-        let present = those(configuration, |member| log.present.contains(&member.node));
-        // A system that is too intricate to count has its quorum, and nothing more is promised.
+        let present = select_members(configuration, |member| log.present.contains(&member.node));
+        // If a quorum system is too complex to analyse, assume that it has a quorum but no slack.
         let of = move |phase: &Phase| configuration.slack(*phase, domain, present).unwrap_or(Some(0));
         phases.iter().map(of)
     });
     each.min()?
 }
 
-/// `BackedUp`, from the seconds since the last success of the CronJob.
+/// Returns the condition `BackedUp`, given the seconds since the CronJob's last success.
 #[must_use]
 pub fn backed_up(age: Option<i64>) -> Condition {
     match age {
-        Some(age) if age <= BACKUP_AGE => Condition::new("BackedUp", true, "Recent", ""),
+        Some(age) if age <= MAX_BACKUP_AGE => Condition::new("BackedUp", true, "Recent", ""),
         Some(age) => Condition::new(
             "BackedUp",
             false,
@@ -127,10 +132,10 @@ pub fn backed_up(age: Option<i64>) -> Condition {
     }
 }
 
-/// `CertificatesValid`, from the seconds that the first certificate to expire has left.
+/// Returns the condition `CertificatesValid`, given the seconds until the first certificate expires.
 #[must_use]
 pub fn certificates_valid(left: i64, until: &str) -> Condition {
-    let holds = left >= CERTIFICATE_RESERVE;
+    let holds = left >= MIN_CERTIFICATE_VALIDITY;
     let reason = if holds { "Valid" } else { "Expiring" };
-    Condition::new("CertificatesValid", holds, reason, format!("until {until}"))
+    Condition::new("CertificatesValid", holds, reason, format!("valid until {until}"))
 }

@@ -1,127 +1,127 @@
-//! The resource `SynodKeyspace`.
+//! Plans the steps for a `SynodKeyspace`.
 //!
-//! A keyspace has one name in the whole cluster, but its resource is in a namespace, and may be applied in several regions. [`Owners`]
-//! says which namespace has each name, and what each region asks for. So a tenant cannot move or delete another's keyspace, regions
-//! do not undo each other's changes, and a keyspace is deleted only with its last resource.
+//! A keyspace's name is unique in the whole cluster, but its resource is namespaced, and may be applied in several
+//! regions. [`Owners`] records which namespace owns each name, and what each region requests. As a result, a tenant
+//! cannot move or delete another tenant's keyspace, regions do not undo each other's changes, and a keyspace is deleted
+//! only with its last resource.
 
 use std::collections::BTreeMap;
 
 use quorum::{Proposal, SystemSpec};
 use serde::{Deserialize, Serialize};
 
-use crate::{Note, Reason, Synod};
+use crate::{ClusterState, Reason, StatusNote};
 
-/// What a keyspace is to be.
+/// The desired state of a keyspace.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Spec {
     /// `NAMESPACE/NAME` of the `SynodCluster`.
     pub cluster: String,
-    /// The region from which it is led.
+    /// The home region, where the keyspace's leader runs.
     pub home: String,
-    /// Without one, Synod chooses when it creates the keyspace.
+    /// The quorum system. If unset, Synod chooses one when it creates the keyspace.
     pub system: Option<String>,
-    /// As `synod keyspace create --accept-risk` names them.
+    /// Values for `synod keyspace create --accept-risk`.
     pub accept_risks: Vec<String>,
-    /// What the deletion of the resource means for the data.
+    /// What happens to the data when the resource is deleted.
     pub when_deleted: WhenDeleted,
 }
 
-/// What the deletion of a resource means for the data.
+/// What happens to a keyspace when its last resource is deleted.
 #[derive(Copy, Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 pub enum WhenDeleted {
-    /// Nothing.
+    /// The keyspace is kept.
     #[default]
     Keep,
-    /// `synod keyspace delete`, which can be undone for a day.
+    /// The operator runs `synod keyspace delete`, which can be undone for a day.
     Delete,
 }
 
-/// A resource.
+/// A `SynodKeyspace` resource.
 #[derive(Clone, Debug)]
 pub struct Resource {
-    /// Its namespace.
+    /// The resource's namespace.
     pub namespace: String,
-    /// Its name, and that of the keyspace.
+    /// The name of both the resource and the keyspace.
     pub name: String,
-    /// What it asks for.
+    /// The desired state.
     pub spec: Spec,
-    /// Whether it is being deleted.
+    /// Whether the resource is being deleted.
     pub deleting: bool,
-    /// Whether it has the operator's finalizer.
-    pub held: bool,
+    /// Whether the resource has the operator's finalizer.
+    pub has_finalizer: bool,
 }
 
-/// A keyspace in `GET /v1/keyspaces`.
+/// An entry of `GET /v1/keyspaces`.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
-pub struct Listed {
-    /// Its name.
+pub struct KeyspaceListing {
+    /// The keyspace's name.
     pub name: String,
-    /// The region where it is at home.
+    /// The keyspace's home region.
     pub home: String,
-    /// When it was deleted.
+    /// When the keyspace was deleted.
     pub deleted: Option<u64>,
-    /// Whether a backup is being restored into it.
+    /// Whether a backup is being restored into the keyspace.
     pub restoring: bool,
-    /// How its members are to change until they are those of the cluster.
+    /// Describes the pending change that makes the keyspace's members match the cluster's.
     pub following: Option<String>,
-    /// Whether they cannot, until somebody does what `following` says.
+    /// Whether that change needs an administrator to do what `following` describes.
     pub blocked: bool,
 }
 
-/// A key in Synod: the owners by the names of their keyspaces.
+/// The owner of each keyspace, by name. Stored in a key in Synod.
 pub type Owners = BTreeMap<String, Owner>;
 
-/// Whose a keyspace is. It stays so for as long as the keyspace exists.
+/// The namespace that owns a keyspace. Ownership lasts as long as the keyspace exists.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Owner {
     namespace: String,
-    /// One that has existed is never created again: somebody may be restoring it.
+    /// A keyspace that has existed is never recreated, because an administrator may be restoring it.
     existed: bool,
-    /// Home and system, by the regions that have a resource.
-    wishes: BTreeMap<String, (String, Option<String>)>,
+    /// The requested home and quorum system, for each region that has a resource.
+    #[serde(rename = "wishes")]
+    requests: BTreeMap<String, (String, Option<String>)>,
 }
 
-/// All that an operator ever does for a keyspace.
+/// An action of the operator on a keyspace.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// The resource gets the finalizer, or loses it.
-    Hold(bool),
-    /// The owners are replaced if they have not changed since they were read.
+    /// Adds or removes the resource's finalizer.
+    SetFinalizer(bool),
+    /// Compares and swaps the owners.
     Record(Owners),
-    /// The keyspace is created.
+    /// Creates the keyspace.
     Create,
-    /// It gets the resource's home.
+    /// Moves the keyspace to the resource's home region.
     Move,
-    /// It gets the resource's quorum system.
+    /// Applies the resource's quorum system.
     Reconfigure,
-    /// It is deleted.
+    /// Deletes the keyspace.
     Delete,
 }
 
-/// A cluster as its operator in one region sees it. The list must be read after the owners, and at the same node.
+/// The inputs for planning in one region. The keyspace list must be read after the owners, and from the same node.
 #[derive(Copy, Clone, Debug)]
-pub struct Store<'a> {
+pub struct KeyspaceContext<'a> {
     /// The operator's region.
     pub region: &'a str,
-    /// The namespace of the nodes. Only resources there may take over keyspaces that exist.
+    /// The nodes' namespace. Only resources in it may adopt existing keyspaces.
     pub namespace: &'a str,
-    /// Its logs.
-    pub synod: &'a Synod,
-    /// Its keyspaces.
-    pub listed: &'a [Listed],
-    /// Their owners.
+    /// The state of the cluster and its keyspaces.
+    pub synod: &'a ClusterState,
+    /// The keyspace list.
+    pub listed: &'a [KeyspaceListing],
+    /// The keyspaces' owners.
     pub owners: &'a Owners,
 }
 
-/// The next step for a resource; none if all is as it asks.
-///
-/// # Errors
-/// Why no step is possible now.
-pub fn plan(resource: &Resource, store: Store<'_>) -> Result<Option<Step>, Note> {
-    if let Some(step) = hold(resource) {
+/// Returns the next step for a resource, or `None` if the keyspace matches it. An error explains why no step is
+/// possible now.
+pub fn plan(resource: &Resource, store: KeyspaceContext<'_>) -> Result<Option<Step>, StatusNote> {
+    if let Some(step) = finalizer_step(resource) {
         return Ok(Some(step));
     }
     let step = if resource.deleting {
@@ -130,43 +130,51 @@ pub fn plan(resource: &Resource, store: Store<'_>) -> Result<Option<Step>, Note>
         store.keep(resource)?
     };
     match step {
-        Some(Step::Create | Step::Move | Step::Reconfigure | Step::Delete) if !store.synod.takes_changes => {
-            Err(Note::without_token())
+        Some(Step::Create | Step::Move | Step::Reconfigure | Step::Delete) if !store.synod.has_admin_token => {
+            Err(StatusNote::without_token())
         }
         step => Ok(step),
     }
 }
 
-/// The step that needs no cluster: only a resource whose deletion deletes data has the finalizer.
+/// Returns the step that updates the finalizer, which needs no cluster. Only a resource with `whenDeleted: Delete` has
+/// the finalizer.
 #[must_use]
-pub fn hold(resource: &Resource) -> Option<Step> {
+pub fn finalizer_step(resource: &Resource) -> Option<Step> {
     let deletes = resource.spec.when_deleted == WhenDeleted::Delete;
-    (resource.held != deletes && !(deletes && resource.deleting)).then_some(Step::Hold(deletes))
+    (resource.has_finalizer != deletes && !(deletes && resource.deleting)).then_some(Step::SetFinalizer(deletes))
 }
 
-impl Store<'_> {
-    /// Whether the keyspace of this name is the resource's.
+impl KeyspaceContext<'_> {
+    /// Returns whether the resource's namespace owns the keyspace of its name.
     #[must_use]
     pub fn is_owned_by(&self, resource: &Resource) -> bool {
         let owner = self.owners.get(&resource.name);
         owner.is_some_and(|owner| owner.namespace == resource.namespace)
     }
 
-    /// The owners without the wishes of resources and regions that are gone, and without names that are free again.
+    /// Returns the owners without the requests of deleted resources and removed regions, and without names that are
+    /// free again.
     #[must_use]
-    pub fn tidied(&self, resources: &[Resource]) -> Owners {
+    pub fn pruned_owners(&self, resources: &[Resource]) -> Owners {
         let mut owners = self.owners.clone();
-        for (name, Owner { namespace, wishes, .. }) in &mut owners {
+        for (
+            name,
+            Owner {
+                namespace, requests, ..
+            },
+        ) in &mut owners
+        {
             let is_here = resources
                 .iter()
                 .any(|here| here.name == *name && here.namespace == *namespace);
-            wishes.retain(|region, _| self.has_region(region) && (region != self.region || is_here));
+            requests.retain(|region, _| self.has_region(region) && (region != self.region || is_here));
         }
-        owners.retain(|name, owner| !owner.wishes.is_empty() || self.find(name).is_some());
+        owners.retain(|name, owner| !owner.requests.is_empty() || self.find(name).is_some());
         owners
     }
 
-    fn find(&self, name: &str) -> Option<&Listed> {
+    fn find(&self, name: &str) -> Option<&KeyspaceListing> {
         self.listed.iter().find(|listed| listed.name == name)
     }
 
@@ -186,58 +194,58 @@ impl Store<'_> {
     }
 
     fn delete(&self, resource: &Resource) -> Option<Step> {
-        if !resource.held {
+        if !resource.has_finalizer {
             return None;
         }
         let Some(owner) = self.owners.get(&resource.name).filter(|_| self.is_owned_by(resource)) else {
-            return Some(Step::Hold(false));
+            return Some(Step::SetFinalizer(false));
         };
         let mut without = owner.clone();
-        without.wishes.remove(self.region);
+        without.requests.remove(self.region);
         let is_there = self.find(&resource.name).is_some_and(|listed| listed.deleted.is_none());
-        // The wish goes first: of two regions that delete at once, the second then knows that it is the last.
+        // The request is removed first: if two regions delete at once, the second then sees that it is the last.
         Some(if without != *owner {
             self.record(&resource.name, without)
-        } else if is_there && owner.wishes.is_empty() {
+        } else if is_there && owner.requests.is_empty() {
             Step::Delete
         } else {
-            Step::Hold(false)
+            Step::SetFinalizer(false)
         })
     }
 
-    fn keep(&self, resource: &Resource) -> Result<Option<Step>, Note> {
-        let decide = |message: String| Note::new(Reason::NeedsDecision, message);
+    fn keep(&self, resource: &Resource) -> Result<Option<Step>, StatusNote> {
         let (name, spec) = (&resource.name, &resource.spec);
-        let owner = self.claim(resource).map_err(decide)?;
+        let owner = self.claim(resource)?;
         if self.owners.get(name) != Some(&owner) {
             return Ok(Some(self.record(name, owner)));
         }
         if let Some((region, _)) = owner
-            .wishes
+            .requests
             .iter()
-            .find(|(_, wish)| **wish != owner.wishes[self.region])
+            .find(|(_, request)| **request != owner.requests[self.region])
         {
             let message = format!("the resource in {region} has another home or system: apply the same one everywhere");
-            return Err(Note::new(Reason::WaitsForRegion, message));
+            return Err(StatusNote::new(Reason::WaitsForRegion, message));
         }
         if !self.has_region(&spec.home) {
-            return Err(decide(format!(
-                "the cluster has no member in {}: name another home",
+            return Err(StatusNote::needs_decision(format!(
+                "the cluster has no member in {}: choose another home region",
                 spec.home
             )));
         }
         let Some(listed) = self.find(name) else {
             if owner.existed {
-                return Err(decide(
-                    "it was erased: restore it, or delete this resource everywhere and apply it again".to_owned(),
+                return Err(StatusNote::needs_decision(
+                    "the keyspace was purged: restore it, or delete this resource everywhere and apply it again"
+                        .to_owned(),
                 ));
             }
-            self.system(spec).map_err(decide)?;
+            self.system(spec)?;
             return Ok(Some(Step::Create));
         };
         if listed.deleted.is_some() {
-            return Err(decide(format!(
-                "it was deleted. To have it back: synod keyspace undelete {name}"
+            return Err(StatusNote::needs_decision(format!(
+                "the keyspace was deleted. To restore it: synod keyspace undelete {name}"
             )));
         }
         let log = self
@@ -245,44 +253,49 @@ impl Store<'_> {
             .others
             .iter()
             .find(|log| log.name == *name && !listed.restoring);
-        let log = log.ok_or_else(|| Note::new(Reason::WaitsForSynod, "it is being opened or restored"))?;
+        let log =
+            log.ok_or_else(|| StatusNote::new(Reason::WaitsForSynod, "the keyspace is being opened or restored"))?;
         if listed.home != spec.home {
             return Ok(Some(Step::Move));
         }
-        match (self.system(spec).map_err(decide)?, &listed.following) {
+        match (self.system(spec)?, &listed.following) {
             (Some(system), following) if system != *log.newest.spec() && (following.is_none() || listed.blocked) => {
                 Ok(Some(Step::Reconfigure))
             }
-            (_, Some(following)) if listed.blocked => Err(decide(following.clone())),
-            (_, Some(following)) => Err(Note::new(Reason::Reconfiguring, following)),
+            (_, Some(following)) if listed.blocked => Err(StatusNote::needs_decision(following.clone())),
+            (_, Some(following)) => Err(StatusNote::new(Reason::Reconfiguring, following)),
             (_, None) => Ok(None),
         }
     }
 
-    /// The keyspace's owner with this resource's wish.
-    fn claim(&self, resource: &Resource) -> Result<Owner, String> {
+    /// Returns the keyspace's owner, updated with this resource's request.
+    fn claim(&self, resource: &Resource) -> Result<Owner, StatusNote> {
         let exists = self.find(&resource.name).is_some();
         let mut owner = self.owners.get(&resource.name).cloned().unwrap_or_default();
-        let is_free = owner.wishes.is_empty() && (!exists || resource.namespace == self.namespace);
+        let is_free = owner.requests.is_empty() && (!exists || resource.namespace == self.namespace);
         if !is_free && !self.is_owned_by(resource) {
-            return Err(format!(
-                "the keyspace {} is not of this namespace: take another name",
+            return Err(StatusNote::needs_decision(format!(
+                "the keyspace {} is not owned by this namespace: choose another name",
                 resource.name
-            ));
+            )));
         }
         owner.namespace.clone_from(&resource.namespace);
-        owner.existed = exists || owner.existed && !owner.wishes.is_empty();
-        let wish = (resource.spec.home.clone(), resource.spec.system.clone());
-        owner.wishes.insert(self.region.to_owned(), wish);
+        owner.existed = exists || owner.existed && !owner.requests.is_empty();
+        let request = (resource.spec.home.clone(), resource.spec.system.clone());
+        owner.requests.insert(self.region.to_owned(), request);
         Ok(owner)
     }
 
-    /// The quorum system that a resource names, if it fits the members of the cluster.
-    fn system(&self, spec: &Spec) -> Result<Option<SystemSpec>, String> {
+    /// Parses the resource's quorum system, and validates it against the cluster's members.
+    fn system(&self, spec: &Spec) -> Result<Option<SystemSpec>, StatusNote> {
         let (Some(text), cluster) = (&spec.system, &self.synod.default.newest) else {
             return Ok(None);
         };
-        let misfit = |reason: String| format!("{reason}. Name a system that fits the members of the cluster");
+        let misfit = |reason: String| {
+            StatusNote::needs_decision(format!(
+                "{reason}. Choose a system that fits the members of the cluster"
+            ))
+        };
         let system = SystemSpec::read(text, cluster.members()).map_err(|fault| misfit(fault.to_string()))?;
         let proposal = Proposal {
             system,

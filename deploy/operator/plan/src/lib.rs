@@ -1,29 +1,31 @@
-//! What the operator does next, and what it reports.
+//! The operator's decision logic: its next steps, and the status that it reports.
 //!
-//! Each Kubernetes cluster has an operator of its own, which sees only its region's StatefulSet ([`Seen`]) and what the nodes there say
-//! ([`Synod`]). [`plan`] compares both with the resource ([`Spec`]), and names the next [`Step`]s. It remembers nothing, so an operator may
-//! end between any two steps. What the operators of all regions must agree on is in the [`Ledger`], a key in Synod that is changed only if
-//! nobody has changed it since it was read.
+//! Each Kubernetes cluster has its own operator, which sees only its region's StatefulSet ([`WorkloadState`]) and what
+//! the local nodes report ([`ClusterState`]). [`plan`] compares both with the resource ([`Spec`]), and returns the next
+//! [`Step`]s. Planning is stateless, so an operator may crash between any two steps. The operators of all regions
+//! coordinate through the [`SharedState`], a key in Synod that is updated by compare-and-swap.
 //!
-//! [`keyspace`] does the same for the resources of tenants, [`may_evict`] answers the webhook, and [`health`] makes the conditions.
+//! [`keyspace`] does the same for `SynodKeyspace`s, [`may_evict`] decides for the webhook, and [`health`] computes the
+//! conditions.
 //!
-//! Not here: I/O, clocks, and the types of Kubernetes. Nor is there a step that founds a cluster, recovers a quorum or deletes a claim.
+//! This crate has no I/O, no clocks and no Kubernetes types. No step bootstraps a cluster, recovers a lost quorum or
+//! deletes a claim.
 
+mod cluster;
 mod disks;
 mod eviction;
 pub mod health;
 pub mod keyspace;
-mod ledger;
 mod members;
+mod planner;
 mod restarts;
-mod round;
-mod seen;
+mod shared_state;
 mod spec;
-mod synod;
+mod workload;
 
-pub use eviction::may_evict;
-pub use ledger::{Entry, Ledger, Lock};
-pub use round::{Note, Plan, Reason, Step, plan};
-pub use seen::{Claim, Pod, Seen, State};
-pub use spec::{Bytes, Quorums, Region, Shape, Spec};
-pub use synod::{Log, Synod};
+pub use cluster::{ClusterState, KeyspaceState};
+pub use eviction::{DisruptionError, may_evict};
+pub use planner::{Plan, Reason, StatusNote, Step, plan};
+pub use shared_state::{DisruptionLock, RegionEntry, SharedState};
+pub use spec::{ByteSize, MembershipSpec, ParseSizeError, Quorums, Region, Spec};
+pub use workload::{ClaimState, Pod, PodState, WorkloadState};

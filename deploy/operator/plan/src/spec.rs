@@ -1,74 +1,79 @@
-//! The resource `SynodCluster`.
+//! The `spec` of a `SynodCluster`.
 
 use serde::{Deserialize, Serialize};
 
-/// What a cluster is to be. It is the same in all regions.
+/// The desired state of a cluster, which is the same in all regions.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 pub struct Spec {
-    /// Without one, each StatefulSet keeps its own.
+    /// The nodes' image. If unset, each StatefulSet keeps its own.
     pub image: Option<String>,
-    /// The operator only reports.
+    /// If set, the operator only reports the status.
     pub paused: bool,
-    /// The least size of a node's disk.
-    pub storage: Option<Bytes>,
+    /// The minimum size of a node's volume.
+    pub storage: Option<ByteSize>,
     /// The quorums of the keyspace `default`.
     pub quorums: Quorums,
-    /// In the order of upgrades.
+    /// The regions, in the order in which they are upgraded.
     pub regions: Vec<Region>,
 }
 
-/// A quorum system, and the risks that a change may add.
+/// A quorum system, and the risks that a change may introduce.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Quorums {
-    /// Without one, the system stays.
+    /// The quorum system. If unset, the current one is kept.
     pub system: Option<String>,
-    /// As `synod quorum apply --accept-risk` names them.
+    /// Values for `synod quorum apply --accept-risk`.
     pub accept_risks: Vec<String>,
 }
 
 /// A Kubernetes cluster, whose pod `synod-N` is the member `NAME-N`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Region {
-    /// As in the members' `region`.
+    /// The members' `region`.
     pub name: String,
-    /// The number of its pods.
+    /// The number of pods.
     pub nodes: u32,
 }
 
 /// The part of a resource that all regions must agree on before members or quorums change.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Shape {
+pub struct MembershipSpec {
     regions: Vec<Region>,
     system: Option<String>,
 }
 
 impl Spec {
-    pub(crate) fn shape(&self) -> Shape {
-        Shape {
+    pub(crate) fn shape(&self) -> MembershipSpec {
+        MembershipSpec {
             regions: self.regions.clone(),
             system: self.quorums.system.clone(),
         }
     }
 
-    /// The number of nodes of a region, if it is listed.
+    /// Returns the number of nodes of a region, if it is listed.
     pub(crate) fn nodes(&self, region: &str) -> Option<u32> {
         let listed = self.regions.iter().find(|listed| listed.name == region);
         listed.map(|listed| listed.nodes)
     }
 }
 
-/// A size, read from a quantity of Kubernetes such as `100Gi`.
+/// A size in bytes, parsed from a Kubernetes quantity such as `100Gi`.
 #[derive(Copy, Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
 #[serde(try_from = "String")]
-pub struct Bytes(pub u64);
+pub struct ByteSize(pub u64);
 
-impl TryFrom<String> for Bytes {
-    type Error = String;
+/// A text that is not a Kubernetes quantity.
+#[derive(Debug, thiserror::Error)]
+#[error("{0:?} is not a size such as 100Gi")]
+pub struct ParseSizeError(String);
 
-    fn try_from(text: String) -> Result<Bytes, String> {
-        let wrong = || format!("{text:?} is no size, such as 100Gi");
+impl TryFrom<String> for ByteSize {
+    type Error = ParseSizeError;
+
+    fn try_from(text: String) -> Result<ByteSize, ParseSizeError> {
+        let wrong = || ParseSizeError(text.clone());
         let (number, suffix) = text.split_at(text.trim_end_matches(char::is_alphabetic).len());
         let power = |unit| {
             ["", "K", "M", "G", "T", "P"]
@@ -83,11 +88,11 @@ impl TryFrom<String> for Bytes {
             _ => power(suffix).map(|(_, power)| 1000_f64.powi(power)),
         };
         let bytes = number.parse::<f64>().map_err(|_| wrong())? * factor.ok_or_else(wrong)?;
-        (bytes >= 0.0).then(|| Bytes(bytes.ceil() as u64)).ok_or_else(wrong)
+        (bytes >= 0.0).then(|| ByteSize(bytes.ceil() as u64)).ok_or_else(wrong)
     }
 }
 
-impl std::fmt::Display for Bytes {
+impl std::fmt::Display for ByteSize {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let mut units = [(40, "Ti"), (30, "Gi"), (20, "Mi")].into_iter();
         let (shift, unit) = units
@@ -103,7 +108,7 @@ mod tests {
 
     #[test]
     fn sizes_are_read_as_kubernetes_writes_them() {
-        let read = |text: &str| Bytes::try_from(text.to_owned()).ok().map(|bytes| bytes.to_string());
+        let read = |text: &str| ByteSize::try_from(text.to_owned()).ok().map(|bytes| bytes.to_string());
         for (text, size) in [
             ("100Gi", "100Gi"),
             ("1.5Ti", "1536Gi"),

@@ -1,54 +1,57 @@
-//! What the operator of `eu` does and says in single situations.
+//! The steps and status of the operator in `eu`, in specific situations.
 
 use plan::health::{self, Condition};
-use plan::{Bytes, Claim, Ledger, Lock, Plan, Pod, Reason, Seen, Spec, State, Step, Synod, may_evict, plan};
+use plan::{
+    ByteSize, ClaimState, ClusterState, DisruptionLock, Plan, Pod, PodState, Reason, SharedState, Spec, Step,
+    WorkloadState, may_evict, plan,
+};
 use quorum::{NodeId, Role};
 
 use crate::{REGIONS, configuration, log, member, spec, synod};
 
 struct Case {
     spec: Spec,
-    seen: Seen,
-    synod: Synod,
-    ledger: Ledger,
+    seen: WorkloadState,
+    synod: ClusterState,
+    shared_state: SharedState,
 }
 
 impl Case {
-    /// Nine nodes that are as their resource asks.
+    /// Nine nodes that match their resource.
     fn new() -> Case {
         let ready = Pod {
             outdated: false,
-            state: State::Ready,
+            state: PodState::Ready,
         };
         let mut case = Case {
             spec: spec([3, 3, 3]),
-            seen: Seen {
+            seen: WorkloadState {
                 region: "eu".to_owned(),
                 image: "old".to_owned(),
-                ran: None,
+                last_ready_image: None,
                 replicas: 3,
                 on_delete: true,
                 observed: true,
                 pods: (0..3).map(|index| (index, ready)).collect(),
-                claims: (0..3).map(|index| (index, Claim::Pending)).collect(),
+                claims: (0..3).map(|index| (index, ClaimState::Pending)).collect(),
             },
             synod: synod([3, 3, 3], "zones 2x2/2x2"),
-            ledger: Ledger::default(),
+            shared_state: SharedState::default(),
         };
-        case.tell_all();
+        case.record_in_all_regions();
         case
     }
 
-    /// All regions have recorded this resource.
-    fn tell_all(&mut self) {
-        if let Some(Step::Record(ledger)) = self.plan().steps.pop() {
-            self.ledger.regions = REGIONS
-                .map(|region| (region.to_owned(), ledger.regions["eu"].clone()))
+    /// Makes all regions record the current resource.
+    fn record_in_all_regions(&mut self) {
+        if let Some(Step::Record(shared_state)) = self.plan().steps.pop() {
+            self.shared_state.regions = REGIONS
+                .map(|region| (region.to_owned(), shared_state.regions["eu"].clone()))
                 .into();
         }
     }
 
-    fn wants(&mut self, nodes: [u32; 3], system: &str) {
+    fn request(&mut self, nodes: [u32; 3], system: &str) {
         self.spec = spec(nodes);
         self.spec.quorums.system = Some(system.to_owned());
     }
@@ -57,36 +60,36 @@ impl Case {
         self.seen.pods.values_mut().for_each(|pod| pod.outdated = true);
     }
 
-    fn silence(&mut self, nodes: &[u64]) {
+    fn disconnect(&mut self, nodes: &[u64]) {
         self.synod.default.present.retain(|node| !nodes.contains(&node.0));
     }
 
     fn plan(&self) -> Plan {
-        plan(&self.spec, &self.seen, Ok((&self.synod, &self.ledger)))
+        plan(&self.spec, &self.seen, Ok((&self.synod, &self.shared_state)))
     }
 }
 
 #[test]
-fn adoption_changes_only_who_restarts_pods_and_a_pause_nothing() {
+fn adoption_changes_only_the_update_strategy_and_pausing_stops_all_steps() {
     let mut case = Case::new();
     assert!(case.plan().steps.is_empty() && case.plan().notes.is_empty());
     (case.seen.on_delete, case.spec.image) = (false, Some("new".to_owned()));
-    assert_eq!(case.plan().steps, [Step::TakeOver]);
+    assert_eq!(case.plan().steps, [Step::UseOnDeleteStrategy]);
     case.spec.paused = true;
     assert_eq!(case.plan().steps, []);
 }
 
 #[test]
-fn what_is_in_the_way_is_named_and_nothing_is_done() {
+fn blockers_are_reported_and_no_step_is_taken() {
     type Change = fn(&mut Case);
     let table: [(Change, Reason, &str); 12] = [
         (
-            |case| case.wants([3, 4, 3], "zones 2x2/2x2"),
+            |case| case.request([3, 4, 3], "zones 2x2/2x2"),
             Reason::NeedsDecision,
             "fits these 10 members",
         ),
         (
-            |case| case.wants([3, 3, 3], "nonsense"),
+            |case| case.request([3, 3, 3], "nonsense"),
             Reason::NeedsDecision,
             "fits these 9 members",
         ),
@@ -96,44 +99,44 @@ fn what_is_in_the_way_is_named_and_nothing_is_done() {
             "no member in usa",
         ),
         (
-            |case| case.wants([3, 0, 3], "majority"),
+            |case| case.request([3, 0, 3], "majority"),
             Reason::NeedsDecision,
             "eu is not in regions",
         ),
         (
-            |case| case.wants([0, 3, 0], "majority"),
+            |case| case.request([0, 3, 0], "majority"),
             Reason::WaitsForRegion,
             "the resource in ap has other regions",
         ),
         (
             |case| case.spec.image = Some("new".to_owned()),
             Reason::WaitsForRegion,
-            "ap is upgraded first",
+            "waiting for the upgrade of ap",
         ),
         (
-            |case| _ = case.seen.claims.insert(1, Claim::Lost),
+            |case| _ = case.seen.claims.insert(1, ClaimState::Lost),
             Reason::NeedsDecision,
             "pvc/data-synod-1",
         ),
         (
-            |case| _ = case.seen.claims.insert(2, Claim::Unusable),
+            |case| _ = case.seen.claims.insert(2, ClaimState::Unusable),
             Reason::NeedsDecision,
             "pvc/data-synod-2",
         ),
         (
             |case| {
-                case.wants([3, 4, 3], "majority");
-                case.tell_all();
-                case.seen.claims.insert(3, Claim::Pending);
+                case.request([3, 4, 3], "majority");
+                case.record_in_all_regions();
+                case.seen.claims.insert(3, ClaimState::Pending);
             },
             Reason::NeedsDecision,
             "kubectl delete pvc data-synod-3",
         ),
         (
             |case| {
-                case.wants([3, 3, 3], "majority");
-                case.tell_all();
-                case.synod.takes_changes = false;
+                case.request([3, 3, 3], "majority");
+                case.record_in_all_regions();
+                case.synod.has_admin_token = false;
             },
             Reason::NeedsDecision,
             "operator=true",
@@ -141,10 +144,10 @@ fn what_is_in_the_way_is_named_and_nothing_is_done() {
         (
             |case| {
                 case.outdate();
-                case.silence(&[21, 22, 23]);
+                case.disconnect(&[21, 22, 23]);
             },
             Reason::WaitsForRegion,
-            "while us does not answer",
+            "while us is unreachable",
         ),
         (
             |case| {
@@ -152,10 +155,10 @@ fn what_is_in_the_way_is_named_and_nothing_is_done() {
                 case.synod
                     .others
                     .push(log("orders", configuration([3, 3, 3], "counts 8/2")));
-                case.synod.leaves.push("us-0".to_owned());
+                case.synod.permits.push("us-0".to_owned());
             },
             Reason::WaitsForLeave,
-            "orders has no quorum of phase 1 without eu-0 while us-0 is away",
+            "without eu-0, orders would have no quorum of phase 1 (already unavailable: us-0)",
         ),
     ];
     for (change, reason, words) in table {
@@ -168,7 +171,7 @@ fn what_is_in_the_way_is_named_and_nothing_is_done() {
                 .any(|note| note.reason == reason && note.message.contains(words)),
             "{words}: {notes:?}"
         );
-        let only_tells = |step: &Step| matches!(step, Step::Record(ledger) if ledger.lock.is_none());
+        let only_tells = |step: &Step| matches!(step, Step::Record(shared_state) if shared_state.lock.is_none());
         assert!(steps.iter().all(only_tells), "{words}: {steps:?}");
     }
 }
@@ -179,32 +182,34 @@ fn a_pod_that_is_not_ready_restarts_first_and_the_leader_last() {
     case.outdate();
     case.synod.default.leader = Some(NodeId(11));
     let next = |case: &Case| match case.plan().steps.pop() {
-        Some(Step::Record(ledger)) => ledger.lock.and_then(|lock| lock.pod),
+        Some(Step::Record(shared_state)) => shared_state.lock.and_then(|lock| lock.pod),
         _ => None,
     };
     assert_eq!(next(&case), Some(1));
-    case.seen.pods.get_mut(&2).unwrap().state = State::Unready;
+    case.seen.pods.get_mut(&2).unwrap().state = PodState::Unready;
     assert_eq!(next(&case), Some(2));
 }
 
 #[test]
-fn dead_pods_and_disks_are_seen_to_without_a_quorum() {
+fn dead_pods_and_volumes_are_handled_without_a_quorum() {
     let mut case = Case::new();
     case.outdate();
-    case.seen.pods.get_mut(&1).unwrap().state = State::Dead;
-    case.spec.storage = Some(Bytes(5));
+    case.seen.pods.get_mut(&1).unwrap().state = PodState::Dead;
+    case.spec.storage = Some(ByteSize(5));
     for (index, requested) in [(0, 1), (1, 5), (3, 1)] {
-        let (requested, capacity) = (Bytes(requested), Bytes(1));
-        case.seen.claims.insert(index, Claim::Bound { requested, capacity });
+        let (requested, capacity) = (ByteSize(requested), ByteSize(1));
+        case.seen
+            .claims
+            .insert(index, ClaimState::Bound { requested, capacity });
     }
     assert_eq!(
-        plan(&case.spec, &case.seen, Err("no quorum")).steps,
-        [Step::Enlarge(0, Bytes(5)), Step::Renew(1)]
+        plan(&case.spec, &case.seen, Err(&std::io::Error::other("no quorum"))).steps,
+        [Step::ExpandVolume(0, ByteSize(5)), Step::DeleteDeadPod(1)]
     );
 }
 
 #[test]
-fn members_that_are_no_pods_and_acceptors_stay_as_they_are() {
+fn acceptors_and_members_outside_pods_are_unchanged() {
     let mut case = Case::new();
     let mut proposal = case.synod.default.newest.proposal().clone();
     proposal.members[0].role = Role::Acceptor;
@@ -220,33 +225,46 @@ fn members_that_are_no_pods_and_acceptors_stay_as_they_are() {
 fn an_eviction_waits_for_the_node_that_an_operator_restarts() {
     let mut case = Case::new();
     case.synod = synod([3, 3, 3], "counts 8/2");
-    assert_eq!(may_evict(&case.seen, &case.synod, Some(&case.ledger), 1), Ok(()));
+    assert_eq!(may_evict(&case.seen, &case.synod, Some(&case.shared_state), 1), Ok(()));
     let region = "us".to_owned();
-    case.ledger.lock = Some(Lock { region, pod: Some(2) });
+    case.shared_state.lock = Some(DisruptionLock { region, pod: Some(2) });
     assert!(
-        may_evict(&case.seen, &case.synod, Some(&case.ledger), 1)
+        may_evict(&case.seen, &case.synod, Some(&case.shared_state), 1)
             .unwrap_err()
-            .ends_with("while us-2 is away")
+            .to_string()
+            .ends_with("(already unavailable: us-2)")
     );
 }
 
 #[test]
-fn conditions_follow_the_losses() {
+fn conditions_reflect_node_failures() {
     let holds = |conditions: [Condition; 2]| conditions.map(|condition| condition.holds);
-    for (silent, spare, reserves, reason) in [
+    for (silent, spare, resilience, reason) in [
         (&[][..], Some(3), [true, true], "NoLeader"),
         (&[1], Some(2), [true, true], "NoLeader"),
         (&[1, 2, 3], Some(1), [true, false], "NoLeader"),
         (&[1, 2, 21, 22], None, [false, false], "NoQuorum"),
     ] {
         let mut case = Case::new();
-        case.silence(silent);
+        case.disconnect(silent);
         case.synod.default.commits = false;
         let found = (
             health::spare(&case.synod),
-            holds(health::reserves(&case.synod)),
+            holds(health::resilience(&case.synod)),
             health::ready(&case.synod.default).reason,
         );
-        assert_eq!(found, (spare, reserves, reason.to_owned()), "without {silent:?}");
+        assert_eq!(found, (spare, resilience, reason.to_owned()), "without {silent:?}");
     }
+}
+
+#[test]
+fn shared_keys_keep_the_field_names_of_the_first_release() {
+    let entry = serde_json::json!({ "shape": { "regions": [], "system": null }, "runs": "synod:1" });
+    let shared = serde_json::json!({ "regions": { "eu": entry }, "lock": { "region": "eu", "pod": 1 } });
+    let parsed: SharedState = serde_json::from_value(shared.clone()).unwrap();
+    assert_eq!(serde_json::to_value(parsed).unwrap(), shared);
+
+    let owner = serde_json::json!({ "namespace": "shop", "existed": true, "wishes": { "eu": ["us", null] } });
+    let parsed: plan::keyspace::Owner = serde_json::from_value(owner.clone()).unwrap();
+    assert_eq!(serde_json::to_value(parsed).unwrap(), owner);
 }

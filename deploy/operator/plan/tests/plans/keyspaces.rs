@@ -1,13 +1,13 @@
-//! Resources of tenants, in several regions and namespaces.
+//! `SynodKeyspace`s in several regions and namespaces.
 
-use plan::keyspace::{Listed, Owners, Resource, Spec, Step, Store, WhenDeleted, plan};
-use plan::{Note, Reason, Synod};
+use plan::keyspace::{KeyspaceContext, KeyspaceListing, Owners, Resource, Spec, Step, WhenDeleted, plan};
+use plan::{ClusterState, Reason, StatusNote};
 
 use crate::{configuration, log, synod};
 
 struct Cluster {
-    synod: Synod,
-    listed: Vec<Listed>,
+    synod: ClusterState,
+    listed: Vec<KeyspaceListing>,
     owners: Owners,
 }
 
@@ -21,7 +21,7 @@ fn resource(namespace: &str, when_deleted: WhenDeleted) -> Resource {
             ..Spec::default()
         },
         deleting: false,
-        held: false,
+        has_finalizer: false,
     }
 }
 
@@ -34,8 +34,8 @@ impl Cluster {
         }
     }
 
-    fn store<'a>(&'a self, region: &'a str) -> Store<'a> {
-        Store {
+    fn store<'a>(&'a self, region: &'a str) -> KeyspaceContext<'a> {
+        KeyspaceContext {
             region,
             namespace: "synod",
             synod: &self.synod,
@@ -47,18 +47,18 @@ impl Cluster {
     fn create(&mut self, home: &str) {
         let (name, home) = ("orders".to_owned(), home.to_owned());
         self.synod.others.push(log(&name, configuration([2, 2, 2], "majority")));
-        self.listed.push(Listed {
+        self.listed.push(KeyspaceListing {
             name,
             home,
-            ..Listed::default()
+            ..KeyspaceListing::default()
         });
     }
 
-    /// Takes one step; whether there was one.
-    fn step(&mut self, region: &str, resource: &mut Resource) -> Result<bool, Note> {
+    /// Executes one step, and returns whether there was one.
+    fn step(&mut self, region: &str, resource: &mut Resource) -> Result<bool, StatusNote> {
         match plan(resource, self.store(region))? {
             None => return Ok(false),
-            Some(Step::Hold(held)) => resource.held = held,
+            Some(Step::SetFinalizer(has_finalizer)) => resource.has_finalizer = has_finalizer,
             Some(Step::Record(owners)) => self.owners = owners,
             Some(Step::Create) => self.create(&resource.spec.home),
             Some(Step::Move) => self.listed[0].home.clone_from(&resource.spec.home),
@@ -70,7 +70,7 @@ impl Cluster {
         Ok(true)
     }
 
-    fn settle(&mut self, region: &str, resource: &mut Resource) -> Result<(), Note> {
+    fn settle(&mut self, region: &str, resource: &mut Resource) -> Result<(), StatusNote> {
         for _ in 0..10 {
             if !self.step(region, resource)? {
                 return Ok(());
@@ -79,8 +79,8 @@ impl Cluster {
         panic!("{resource:?} does not settle");
     }
 
-    fn refusal(&mut self, region: &str, resource: &mut Resource) -> String {
-        self.settle(region, resource).expect_err("a refusal").message
+    fn rejection(&mut self, region: &str, resource: &mut Resource) -> String {
+        self.settle(region, resource).expect_err("a rejection").message
     }
 }
 
@@ -116,30 +116,30 @@ fn a_keyspace_is_deleted_with_its_last_resource_in_whatever_order_the_regions_ac
             resource.deleting = true;
         }
         cluster.settle("ap", &mut resources[0].1).unwrap();
-        assert!(!resources[0].1.held && cluster.listed[0].deleted.is_none());
+        assert!(!resources[0].1.has_finalizer && cluster.listed[0].deleted.is_none());
         for turn in (0..6).map(|bit| order >> bit & 1).chain([0, 0, 0, 1, 1, 1]) {
             let (region, resource) = &mut resources[1 + turn];
             cluster.step(region, resource).unwrap();
         }
         assert!(
-            resources.iter().all(|(_, resource)| !resource.held) && cluster.listed[0].deleted.is_some(),
+            resources.iter().all(|(_, resource)| !resource.has_finalizer) && cluster.listed[0].deleted.is_some(),
             "{order}"
         );
     }
 }
 
 #[test]
-fn a_tenant_gets_neither_the_keyspace_of_another_nor_one_that_was_made_by_hand() {
+fn a_tenant_cannot_claim_a_foreign_or_manually_created_keyspace() {
     let (mut kept, mut by_hand) = (Cluster::new(), Cluster::new());
     kept.settle("eu", &mut resource("shop", WhenDeleted::Keep)).unwrap();
-    kept.owners = kept.store("eu").tidied(&[]);
+    kept.owners = kept.store("eu").pruned_owners(&[]);
     by_hand.create("us");
     for (mut cluster, rightful) in [(kept, "shop"), (by_hand, "synod")] {
         let mut other = resource("other", WhenDeleted::Delete);
-        assert!(cluster.refusal("eu", &mut other).contains("take another name"));
+        assert!(cluster.rejection("eu", &mut other).contains("choose another name"));
         other.deleting = true;
         cluster.settle("eu", &mut other).unwrap();
-        assert!(!other.held && cluster.listed[0].deleted.is_none());
+        assert!(!other.has_finalizer && cluster.listed[0].deleted.is_none());
         cluster
             .settle("eu", &mut resource(rightful, WhenDeleted::Keep))
             .unwrap();
@@ -148,19 +148,23 @@ fn a_tenant_gets_neither_the_keyspace_of_another_nor_one_that_was_made_by_hand()
 }
 
 #[test]
-fn one_that_was_deleted_by_hand_comes_again_only_with_a_new_resource() {
+fn a_manually_deleted_keyspace_is_recreated_only_for_a_new_resource() {
     let (mut cluster, mut resource) = (Cluster::new(), resource("shop", WhenDeleted::Keep));
     cluster.settle("eu", &mut resource).unwrap();
     cluster.listed[0].deleted = Some(1);
     assert!(
         cluster
-            .refusal("eu", &mut resource)
+            .rejection("eu", &mut resource)
             .ends_with("synod keyspace undelete orders")
     );
     cluster.listed.clear();
-    cluster.owners = cluster.store("eu").tidied(std::slice::from_ref(&resource));
-    assert!(cluster.refusal("eu", &mut resource).starts_with("it was erased"));
-    cluster.owners = cluster.store("eu").tidied(&[]);
+    cluster.owners = cluster.store("eu").pruned_owners(std::slice::from_ref(&resource));
+    assert!(
+        cluster
+            .rejection("eu", &mut resource)
+            .starts_with("the keyspace was purged")
+    );
+    cluster.owners = cluster.store("eu").pruned_owners(&[]);
     assert!(cluster.owners.is_empty());
     cluster.settle("eu", &mut resource).unwrap();
     assert_eq!(cluster.listed.len(), 1);
@@ -169,13 +173,13 @@ fn one_that_was_deleted_by_hand_comes_again_only_with_a_new_resource() {
 #[test]
 fn a_home_or_a_system_that_does_not_fit_creates_nothing() {
     for (home, system, words) in [
-        ("mars", "majority", "name another home"),
-        ("eu", "counts 2/2", "Name a system that fits"),
+        ("mars", "majority", "choose another home"),
+        ("eu", "counts 2/2", "Choose a system that fits"),
     ] {
         let (mut cluster, mut resource) = (Cluster::new(), resource("shop", WhenDeleted::Keep));
         (resource.spec.home, resource.spec.system) = (home.to_owned(), Some(system.to_owned()));
         assert!(
-            cluster.refusal("eu", &mut resource).contains(words) && cluster.listed.is_empty(),
+            cluster.rejection("eu", &mut resource).contains(words) && cluster.listed.is_empty(),
             "{words}"
         );
     }

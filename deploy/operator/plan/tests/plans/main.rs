@@ -1,4 +1,4 @@
-//! The operator's decisions: in random worlds, and in single cases.
+//! Tests of the operator's decisions: randomized simulations, and specific cases.
 
 mod cases;
 mod keyspaces;
@@ -7,12 +7,12 @@ mod worlds;
 
 use std::collections::BTreeSet;
 
-use plan::{Log, Region, Spec, Synod};
+use plan::{ClusterState, KeyspaceState, Region, Spec};
 use quorum::{Configuration, Epoch, Incarnation, Member, NodeId, Proposal, Role, SystemSpec};
 
 const REGIONS: [&str; 3] = ["ap", "eu", "us"];
 
-/// The node in a pod; its digits say which.
+/// Returns the node ID of a pod. Its digits encode the region and the ordinal.
 fn node(region: usize, index: u32) -> NodeId {
     NodeId(10 * region as u64 + u64::from(index) + 1)
 }
@@ -59,10 +59,10 @@ fn spec(nodes: [u32; 3]) -> Spec {
     }
 }
 
-/// A log whose first member leads, and hears all.
-fn log(name: &str, newest: Configuration) -> Log {
+/// Returns a keyspace whose first member is the leader, and whose members are all connected.
+fn log(name: &str, newest: Configuration) -> KeyspaceState {
     let present: BTreeSet<NodeId> = newest.members().iter().map(|member| member.node).collect();
-    Log {
+    KeyspaceState {
         name: name.to_owned(),
         earlier: Vec::new(),
         leader: present.first().copied(),
@@ -73,11 +73,11 @@ fn log(name: &str, newest: Configuration) -> Log {
     }
 }
 
-fn synod(nodes: [u32; 3], system: &str) -> Synod {
-    Synod {
+fn synod(nodes: [u32; 3], system: &str) -> ClusterState {
+    ClusterState {
         default: log("default", configuration(nodes, system)),
         others: Vec::new(),
-        leaves: Vec::new(),
-        takes_changes: true,
+        permits: Vec::new(),
+        has_admin_token: true,
     }
 }

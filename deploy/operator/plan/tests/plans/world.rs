@@ -1,8 +1,9 @@
-//! Three Kubernetes clusters and a Synod, in ticks. It does whatever an operator asks for, and only notes the harm.
+//! A simulation of three Kubernetes clusters and a Synod cluster, in ticks. It executes every step that an operator
+//! requests, and records safety violations.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use plan::{Bytes, Claim, Ledger, Log, Pod, Seen, State, Step, Synod};
+use plan::{ByteSize, ClaimState, ClusterState, KeyspaceState, Pod, PodState, SharedState, Step, WorkloadState};
 use quorum::resilience::Domain;
 use quorum::{Configuration, Member, NodeId, Phase, QuorumSystem, Role};
 
@@ -11,9 +12,9 @@ use crate::{REGIONS, log, member, node};
 /// An image with which no node starts.
 pub(crate) const BROKEN: &str = "broken";
 
-pub(crate) struct Dice(pub(crate) u64);
+pub(crate) struct Rng(pub(crate) u64);
 
-impl Dice {
+impl Rng {
     /// SplitMix64.
     pub(crate) fn below(&mut self, sides: u64) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
@@ -27,74 +28,74 @@ impl Dice {
     }
 }
 
-/// A pod. Times are ticks.
+/// A simulated pod. Times are in ticks.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Process {
-    /// When the pod was made, which tells it from others of its name.
-    pub(crate) made: u64,
+pub(crate) struct SimulatedPod {
+    /// When the pod was created, which distinguishes it from other pods with the same name.
+    pub(crate) created_at: u64,
     /// Image and settings.
     pub(crate) template: (String, u32),
     pub(crate) runs_from: u64,
-    /// A pod that is deleted votes on for a while.
+    /// A deleted pod keeps voting until this time.
     stops_at: Option<u64>,
-    /// Whether it is away, or about to be, because somebody chose to stop a running node.
+    /// Whether the node is down, or about to be, because it was stopped on purpose while it was running.
     planned: bool,
 }
 
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Set {
+pub(crate) struct SimulatedStatefulSet {
     pub(crate) template: (String, u32),
-    /// The template that the controller has read.
+    /// The template that the StatefulSet controller has observed.
     observed: (String, u32),
     pub(crate) replicas: u32,
     on_delete: bool,
-    /// In the status of the resource.
-    pub(crate) ran: Option<String>,
-    pub(crate) pods: BTreeMap<u32, Process>,
-    pub(crate) claims: BTreeMap<u32, Bytes>,
-    /// The region reaches no other until then.
-    pub(crate) cut_until: u64,
+    /// The image in the resource's status.
+    pub(crate) last_ready_image: Option<String>,
+    pub(crate) pods: BTreeMap<u32, SimulatedPod>,
+    pub(crate) claims: BTreeMap<u32, ByteSize>,
+    /// The region is partitioned from the others until this time.
+    pub(crate) partitioned_until: u64,
 }
 
 pub(crate) struct World {
-    pub(crate) dice: Dice,
+    pub(crate) rng: Rng,
     pub(crate) now: u64,
-    pub(crate) sets: [Set; 3],
-    /// `default` first. Who is present is filled in for each view.
-    pub(crate) logs: Vec<Log>,
-    /// Worlds remove only founders, and a removed node stays out.
-    founders: BTreeSet<NodeId>,
-    /// Nodes of older builds give none.
-    gives_leave: bool,
-    /// By node: when it was asked for.
-    pub(crate) leaves: BTreeMap<NodeId, u64>,
-    pub(crate) ledger: Ledger,
+    pub(crate) sets: [SimulatedStatefulSet; 3],
+    /// The keyspaces, `default` first. `present` is filled in for each observation.
+    pub(crate) keyspaces: Vec<KeyspaceState>,
+    /// Scenarios remove only initial members, and a removed node does not rejoin.
+    initial_members: BTreeSet<NodeId>,
+    /// Whether the nodes issue maintenance permits; older versions do not.
+    issues_permits: bool,
+    /// When each node's maintenance permit was requested.
+    pub(crate) permits: BTreeMap<NodeId, u64>,
+    pub(crate) shared_state: SharedState,
     pub(crate) revision: u64,
-    pub(crate) harm: Vec<String>,
+    pub(crate) violations: Vec<String>,
 }
 
 impl World {
-    pub(crate) fn new(dice: Dice, nodes: [u32; 3], configurations: Vec<Configuration>, gives_leave: bool) -> World {
+    pub(crate) fn new(rng: Rng, nodes: [u32; 3], configurations: Vec<Configuration>, issues_permits: bool) -> World {
         let template = ("old".to_owned(), 0);
-        let set = |replicas| Set {
+        let set = |replicas| SimulatedStatefulSet {
             template: template.clone(),
             observed: template.clone(),
             replicas,
-            ..Set::default()
+            ..SimulatedStatefulSet::default()
         };
-        let founders = configurations[0].members().iter().map(|member| member.node).collect();
-        let logs = ["default", "orders"].into_iter().zip(configurations);
+        let initial_members = configurations[0].members().iter().map(|member| member.node).collect();
+        let keyspaces = ["default", "orders"].into_iter().zip(configurations);
         let mut world = World {
-            dice,
+            rng,
             now: 0,
             sets: nodes.map(set),
-            logs: logs.map(|(name, newest)| log(name, newest)).collect(),
-            founders,
-            gives_leave,
-            leaves: BTreeMap::new(),
-            ledger: Ledger::default(),
+            keyspaces: keyspaces.map(|(name, newest)| log(name, newest)).collect(),
+            initial_members,
+            issues_permits,
+            permits: BTreeMap::new(),
+            shared_state: SharedState::default(),
             revision: 0,
-            harm: Vec::new(),
+            violations: Vec::new(),
         };
         (0..20).for_each(|_| world.tick());
         world
@@ -104,7 +105,7 @@ impl World {
         self.now += 1;
         let now = self.now;
         for set in &mut self.sets {
-            if self.dice.below(2) == 0 {
+            if self.rng.below(2) == 0 {
                 set.observed = set.template.clone();
             }
             let planned: BTreeSet<u32> = set
@@ -116,14 +117,14 @@ impl World {
             set.pods
                 .retain(|index, pod| *index < set.replicas && pod.stops_at.is_none_or(|stop| now < stop));
             for index in 0..set.replicas {
-                set.claims.entry(index).or_insert(Bytes(1));
-                let pod = set.pods.entry(index).or_insert_with(|| Process {
-                    made: now,
+                set.claims.entry(index).or_insert(ByteSize(1));
+                let pod = set.pods.entry(index).or_insert_with(|| SimulatedPod {
+                    created_at: now,
                     template: set.observed.clone(),
                     runs_from: if set.observed.0 == BROKEN {
                         u64::MAX
                     } else {
-                        now + 1 + self.dice.below(6)
+                        now + 1 + self.rng.below(6)
                     },
                     stops_at: None,
                     planned: planned.contains(&index),
@@ -131,29 +132,31 @@ impl World {
                 pod.planned &= pod.stops_at.is_some() || now < pod.runs_from;
             }
         }
-        let is_new = |node, pod: &Process| self.leaves.get(&node).is_some_and(|asked| pod.made > *asked);
-        let back = self.nodes(|node, pod| is_new(node, pod) && self.state(pod) == State::Ready);
-        self.leaves
+        let is_new = |node, pod: &SimulatedPod| self.permits.get(&node).is_some_and(|asked| pod.created_at > *asked);
+        let back = self.nodes(|node, pod| is_new(node, pod) && self.state(pod) == PodState::Ready);
+        self.permits
             .retain(|node, asked| now < *asked + 200 && !back.contains(node));
-        if self.dice.below(3) == 0 {
+        if self.rng.below(3) == 0 {
             self.follow();
         }
     }
 
-    /// What Synod does by itself: it retires configurations, takes new pods in as learners, and has keyspaces follow the cluster.
+    /// Simulates Synod's automatic changes: it retires configurations, admits new pods as learners, and makes keyspaces
+    /// follow the cluster's membership.
     fn follow(&mut self) {
-        let heard = self.heard();
-        let mut cluster = self.logs[0].newest.members().to_vec();
-        let is_new = |node: &&NodeId| !self.founders.contains(node) && self.logs[0].newest.member(**node).is_none();
-        let new = heard
+        let reachable = self.reachable();
+        let mut cluster = self.keyspaces[0].newest.members().to_vec();
+        let is_new =
+            |node: &&NodeId| !self.initial_members.contains(node) && self.keyspaces[0].newest.member(**node).is_none();
+        let new = reachable
             .iter()
             .find(is_new)
             .map(|node| member(node.0 as usize / 10, node.0 as u32 % 10 - 1, Role::Learner));
-        for (number, log) in self.logs.iter_mut().enumerate().rev() {
+        for (number, log) in self.keyspaces.iter_mut().enumerate().rev() {
             cluster.extend(new.clone().filter(|_| number == 0));
             if !log
                 .configurations()
-                .all(|configuration| works(configuration, &heard, 0))
+                .all(|configuration| works(configuration, &reachable, 0))
             {
                 continue;
             }
@@ -172,36 +175,38 @@ impl World {
         }
     }
 
-    fn pods(&self) -> impl Iterator<Item = (NodeId, &Process)> {
+    fn pods(&self) -> impl Iterator<Item = (NodeId, &SimulatedPod)> {
         let sets = self.sets.iter().enumerate();
         sets.flat_map(|(region, set)| set.pods.iter().map(move |(index, pod)| (node(region, *index), pod)))
     }
 
-    fn nodes(&self, chosen: impl Fn(NodeId, &Process) -> bool) -> BTreeSet<NodeId> {
+    fn nodes(&self, chosen: impl Fn(NodeId, &SimulatedPod) -> bool) -> BTreeSet<NodeId> {
         self.pods()
             .filter(|(node, pod)| chosen(*node, pod))
             .map(|(node, _)| node)
             .collect()
     }
 
-    fn state(&self, pod: &Process) -> State {
+    fn state(&self, pod: &SimulatedPod) -> PodState {
         match pod.stops_at {
-            Some(_) => State::Stopping,
-            None if self.now < pod.runs_from => State::Dead,
-            None if self.now < pod.runs_from + 2 => State::Unready,
-            None => State::Ready,
+            Some(_) => PodState::Stopping,
+            None if self.now < pod.runs_from => PodState::Dead,
+            None if self.now < pod.runs_from + 2 => PodState::Unready,
+            None => PodState::Ready,
         }
     }
 
-    /// The nodes that run, in regions that are not cut off.
-    fn heard(&self) -> BTreeSet<NodeId> {
-        self.nodes(|node, pod| pod.runs_from <= self.now && self.sets[node.0 as usize / 10].cut_until <= self.now)
+    /// Returns the running nodes of the regions that are not partitioned.
+    fn reachable(&self) -> BTreeSet<NodeId> {
+        self.nodes(|node, pod| {
+            pod.runs_from <= self.now && self.sets[node.0 as usize / 10].partitioned_until <= self.now
+        })
     }
 
-    /// What the nodes of a region say, if they can read the ledger.
-    pub(crate) fn synod(&self, region: usize) -> Option<Synod> {
-        let present = self.heard();
-        let cluster = &self.logs[0];
+    /// Returns what a region's nodes report, if they can read the shared state.
+    pub(crate) fn synod(&self, region: usize) -> Option<ClusterState> {
+        let present = self.reachable();
+        let cluster = &self.keyspaces[0];
         let answers = cluster
             .newest
             .members()
@@ -214,33 +219,33 @@ impl World {
         {
             return None;
         }
-        let mut logs = self.logs.iter().map(|log| Log {
+        let mut keyspaces = self.keyspaces.iter().map(|log| KeyspaceState {
             present: present.clone(),
             ..log.clone()
         });
-        let leaves = self.leaves.keys().filter_map(|node| cluster.newest.member(*node));
-        Some(Synod {
-            default: logs.next()?,
-            others: logs.collect(),
-            leaves: leaves.map(|member| member.name.clone()).collect(),
-            takes_changes: true,
+        let permits = self.permits.keys().filter_map(|node| cluster.newest.member(*node));
+        Some(ClusterState {
+            default: keyspaces.next()?,
+            others: keyspaces.collect(),
+            permits: permits.map(|member| member.name.clone()).collect(),
+            has_admin_token: true,
         })
     }
 
-    pub(crate) fn seen(&self, region: usize) -> Seen {
+    pub(crate) fn seen(&self, region: usize) -> WorkloadState {
         let set = &self.sets[region];
-        let pod = |pod: &Process| Pod {
+        let pod = |pod: &SimulatedPod| Pod {
             outdated: pod.template != set.observed,
             state: self.state(pod),
         };
-        let claim = |size: Bytes| Claim::Bound {
+        let claim = |size: ByteSize| ClaimState::Bound {
             requested: size,
             capacity: size,
         };
-        Seen {
+        WorkloadState {
             region: REGIONS[region].to_owned(),
             image: set.template.0.clone(),
-            ran: set.ran.clone(),
+            last_ready_image: set.last_ready_image.clone(),
             replicas: set.replicas,
             on_delete: set.on_delete,
             observed: set.observed == set.template,
@@ -249,16 +254,21 @@ impl World {
         }
     }
 
-    /// Takes a step that was planned when the set, the pods' states and the ledger's revision were these.
-    pub(crate) fn take(&mut self, region: usize, step: Step, (then, seen, revision): (&Set, &Seen, u64)) {
+    /// Executes a step that was planned from the given StatefulSet, pod states and shared state revision.
+    pub(crate) fn take(
+        &mut self,
+        region: usize,
+        step: Step,
+        (then, seen, revision): (&SimulatedStatefulSet, &WorkloadState, u64),
+    ) {
         let is_same = |world: &World, index| {
             world.sets[region]
                 .pods
                 .get(&index)
-                .is_some_and(|pod| pod.made == then.pods[&index].made)
+                .is_some_and(|pod| pod.created_at == then.pods[&index].created_at)
         };
         match step {
-            Step::TakeOver => self.sets[region].on_delete = true,
+            Step::UseOnDeleteStrategy => self.sets[region].on_delete = true,
             Step::SetImage(image) => {
                 assert!(
                     self.sets[region].on_delete,
@@ -270,109 +280,118 @@ impl World {
                 for index in replicas..self.sets[region].replicas {
                     let node = node(region, index);
                     if self
-                        .logs
+                        .keyspaces
                         .iter()
-                        .flat_map(Log::configurations)
+                        .flat_map(KeyspaceState::configurations)
                         .any(|configuration| configuration.member(node).is_some())
                     {
-                        self.harm.push(format!("the pod of the member {node} is taken away"));
+                        self.violations
+                            .push(format!("the pod of the member {node} was removed"));
                     }
                 }
                 self.sets[region].replicas = replicas;
             }
-            Step::Enlarge(index, size) => _ = self.sets[region].claims.insert(index, size),
-            Step::Renew(index)
+            Step::ExpandVolume(index, size) => _ = self.sets[region].claims.insert(index, size),
+            Step::DeleteDeadPod(index)
                 if is_same(self, index) && self.state(&self.sets[region].pods[&index]) == seen.pods[&index].state =>
             {
                 self.delete(region, index)
             }
-            Step::Restart(index) if is_same(self, index) => self.stop_with_leave(region, index),
+            Step::Restart(index) if is_same(self, index) => self.stop_with_permit(region, index),
             Step::Reconfigure(goal) => self.reconfigure(region, &goal),
-            Step::Record(ledger) if revision == self.revision && self.synod(region).is_some() => {
-                (self.ledger, self.revision) = (ledger, revision + 1)
+            Step::Record(shared_state) if revision == self.revision && self.synod(region).is_some() => {
+                (self.shared_state, self.revision) = (shared_state, revision + 1)
             }
-            Step::Renew(_) | Step::Restart(_) | Step::Record(_) => {}
+            Step::DeleteDeadPod(_) | Step::Restart(_) | Step::Record(_) => {}
         }
     }
 
     fn reconfigure(&mut self, region: usize, goal: &Configuration) {
-        if self.synod(region).is_none() || !self.logs[0].earlier.is_empty() {
+        if self.synod(region).is_none() || !self.keyspaces[0].earlier.is_empty() {
             return;
         }
-        // V6: Synod counts nodes on leave as away. Older builds know nothing of a node that is about to stop.
-        if works(goal, &self.nodes(|node, _| !self.leaves.contains_key(&node)), 0) {
-            let log = &mut self.logs[0];
+        // V6: Synod counts nodes in maintenance as unavailable. Older versions do not know that a node is about to
+        // stop.
+        if works(goal, &self.nodes(|node, _| !self.permits.contains_key(&node)), 0) {
+            let log = &mut self.keyspaces[0];
             let next = log.newest.followed_by(goal.proposal().clone()).expect("it was valid");
             log.earlier.push(std::mem::replace(&mut log.newest, next));
-            self.judge_planned();
+            self.check_planned_outages();
         }
     }
 
-    /// Deletes a pod, unless Synod refuses it leave (V2).
-    pub(crate) fn stop_with_leave(&mut self, region: usize, index: u32) {
+    /// Deletes a pod, unless Synod denies the maintenance permit (V2).
+    pub(crate) fn stop_with_permit(&mut self, region: usize, index: u32) {
         let node = node(region, index);
-        if self.gives_leave {
-            let (heard, others) = (self.heard(), self.leaves.keys().any(|other| *other != node));
-            let staying = heard
+        if self.issues_permits {
+            let (reachable, others) = (self.reachable(), self.permits.keys().any(|other| *other != node));
+            let staying = reachable
                 .iter()
                 .copied()
-                .filter(|one| *one != node && !self.leaves.contains_key(one))
+                .filter(|one| *one != node && !self.permits.contains_key(one))
                 .collect();
-            let spares = |configuration: &Configuration| {
+            let check_may_stop = |configuration: &Configuration| {
                 let is_alone = configuration
                     .members()
                     .iter()
-                    .all(|member| member.node == node || heard.contains(&member.node));
+                    .all(|member| member.node == node || reachable.contains(&member.node));
                 is_alone && !others || works(configuration, &staying, others.into())
             };
-            if self.synod(region).is_none() || !self.logs.iter().flat_map(Log::configurations).all(spares) {
+            if self.synod(region).is_none()
+                || !self
+                    .keyspaces
+                    .iter()
+                    .flat_map(KeyspaceState::configurations)
+                    .all(check_may_stop)
+            {
                 return;
             }
-            self.leaves.insert(node, self.now);
+            self.permits.insert(node, self.now);
         }
         self.delete(region, index);
     }
 
     fn delete(&mut self, region: usize, index: u32) {
-        let (now, lingers) = (self.now, 1 + self.dice.below(8));
+        let (now, lingers) = (self.now, 1 + self.rng.below(8));
         let pod = self.sets[region].pods.get_mut(&index).expect("it was seen");
         let runs = pod.runs_from <= now;
         pod.stops_at.get_or_insert(if runs { now + lingers } else { now });
         pod.planned |= runs;
-        self.judge_planned();
+        self.check_planned_outages();
     }
 
-    /// Planned absences never add up: with two or more of them every log still works, had nothing else happened.
-    fn judge_planned(&mut self) {
+    /// Checks that two or more planned outages alone never cost a keyspace its quorums.
+    fn check_planned_outages(&mut self) {
         let (planned, staying) = (self.nodes(|_, pod| pod.planned), self.nodes(|_, pod| !pod.planned));
-        let suffers = self.logs.iter().find(|log| {
+        let suffers = self.keyspaces.iter().find(|log| {
             !log.configurations()
                 .all(|configuration| works(configuration, &staying, 0))
         });
         if let Some(log) = suffers.filter(|_| planned.len() > 1) {
-            self.harm.push(format!("{} cannot spare {planned:?}", log.name));
+            self.violations.push(format!("{} cannot spare {planned:?}", log.name));
         }
     }
 
-    /// A log that would stop without this running node, as others are away now.
+    /// Returns a keyspace that would lose a quorum without this running node, given the nodes that are already
+    /// unavailable.
     pub(crate) fn needs(&self, region: usize, index: u32) -> Option<&str> {
-        let (node, heard) = (node(region, index), self.heard());
-        let staying = self.nodes(|other, pod| heard.contains(&other) && !pod.planned && other != node);
+        let (node, reachable) = (node(region, index), self.reachable());
+        let staying = self.nodes(|other, pod| reachable.contains(&other) && !pod.planned && other != node);
         let needs = |configuration: &Configuration| {
             let mut voters = configuration.members().iter().filter(|member| member.role.votes());
-            let votes = heard.contains(&node) && voters.clone().any(|member| member.node == node);
+            let votes = reachable.contains(&node) && voters.clone().any(|member| member.node == node);
             votes
                 && voters.any(|member| member.node != node && !staying.contains(&member.node))
                 && !works(configuration, &staying, 0)
         };
-        self.logs
+        self.keyspaces
             .iter()
             .find(|log| log.configurations().any(needs))
             .map(|log| log.name.as_str())
     }
 }
 
-/// Whether these nodes can elect and commit, also if `spare` more of them fail.
+/// Returns whether these nodes can elect and commit, even if `spare` more of them fail.
 fn works(configuration: &Configuration, nodes: &BTreeSet<NodeId>, spare: u32) -> bool {
     Phase::BOTH
         .into_iter()

@@ -1,19 +1,22 @@
-//! Three operators, whose steps come late or never, in worlds with deaths, partitions, drains and changing resources.
+//! Three operators, whose steps are delayed or lost, in simulations with crashes, partitions, drains and changing
+//! resources.
 //!
-//! `WORLDS=N` runs more of them, `SEED=N` one.
+//! `WORLDS=N` sets the number of simulations, and `SEED=N` runs a single one.
 
-use plan::{Bytes, Ledger, Seen, Spec, State, Step, Synod, may_evict, plan};
+use std::error::Error;
 
-use crate::world::{BROKEN, Dice, Set, World};
+use plan::{ByteSize, ClusterState, PodState, SharedState, Spec, Step, WorkloadState, may_evict, plan};
+
+use crate::world::{BROKEN, Rng, SimulatedStatefulSet, World};
 use crate::{REGIONS, configuration, spec};
 
-/// Until then things happen; afterwards the world is left to the operators.
-const STORM: u64 = 250;
-const END: u64 = 2000;
+/// Faults are injected until this tick. Afterwards the operators must converge.
+const FAULT_TICKS: u64 = 250;
+const MAX_TICKS: u64 = 2000;
 
-/// Nodes and quorum system, before and afterwards. A region with no nodes afterwards is lost for good.
-type Shape = ([u32; 3], &'static str);
-const STORIES: [(Shape, Shape); 10] = [
+/// The nodes per region and the quorum system. A region that has no nodes in the target is permanently lost.
+type Topology = ([u32; 3], &'static str);
+const SCENARIOS: [(Topology, Topology); 10] = [
     (([3, 3, 3], "zones 2x2/2x2"), ([3, 3, 3], "zones 2x2/2x2")),
     (
         ([3, 3, 3], "grid regions each-row/rows"),
@@ -29,171 +32,175 @@ const STORIES: [(Shape, Shape); 10] = [
     (([1, 1, 1], "majority"), ([3, 2, 2], "majority")),
 ];
 
-/// A flaw in what the operators see, which the worlds must notice.
+/// A part of the state that is hidden from the operators. The simulation must detect the resulting violations.
 #[derive(Copy, Clone, Debug, PartialEq)]
-enum Blindness {
+enum HiddenState {
     Lock,
-    Leaves,
-    Deaths,
+    Permits,
+    Crashes,
     Keyspaces,
     EarlierConfigurations,
 }
 
-/// Steps on their way, with what they were planned from.
-struct Pending {
+/// Steps that are not executed yet, with the state from which they were planned.
+struct PendingSteps {
     steps: Vec<Step>,
-    set: Set,
-    seen: Seen,
+    set: SimulatedStatefulSet,
+    seen: WorkloadState,
     revision: u64,
 }
 
-struct Run {
+struct Simulation {
     world: World,
-    gives_leave: bool,
-    blindness: Option<Blindness>,
+    issues_permits: bool,
+    hidden: Option<HiddenState>,
     specs: [Spec; 3],
-    /// When which region gets which resource.
+    /// The scheduled changes of the resources: tick, region and new spec.
     edits: Vec<(u64, usize, Spec)>,
-    goal: Shape,
-    /// Whether regions must get the image in their order: nobody names a broken one.
+    goal: Topology,
+    /// Whether regions must be upgraded in order, which holds if no broken image is used.
     in_order: bool,
-    pending: [Option<Pending>; 3],
-    at_rest: [bool; 3],
+    pending: [Option<PendingSteps>; 3],
+    idle: [bool; 3],
 }
 
-impl Run {
-    fn new(seed: u64, blindness: Option<Blindness>) -> Run {
-        let mut dice = Dice(seed);
-        let (before, goal) = dice.pick(&STORIES);
+impl Simulation {
+    fn new(seed: u64, hidden: Option<HiddenState>) -> Simulation {
+        let mut rng = Rng(seed);
+        let (before, goal) = rng.pick(&SCENARIOS);
         let mut configurations = vec![configuration(before.0, before.1)];
         let tight = format!("counts {}/2", before.0.iter().sum::<u32>() - 1);
-        match dice.below(3) {
+        match rng.below(3) {
             0 => configurations.push(configuration(before.0, "majority")),
             1 if before.0 == goal.0 => configurations.push(configuration(before.0, &tight)),
             _ => {}
         }
-        let (gives_leave, in_order) = (dice.below(2) == 0, dice.below(4) > 0);
+        let (issues_permits, in_order) = (rng.below(2) == 0, rng.below(4) > 0);
         let mut wanted = spec(goal.0);
-        (wanted.quorums.system, wanted.storage) = (Some(goal.1.to_owned()), Some(Bytes(2)));
+        (wanted.quorums.system, wanted.storage) = (Some(goal.1.to_owned()), Some(ByteSize(2)));
         let mut edits = Vec::new();
         for region in 0..3 {
-            let first = 20 + dice.below(100);
+            let first = 20 + rng.below(100);
             for (image, when) in [
                 (if in_order { "new" } else { BROKEN }, first),
-                ("new", first + 1 + dice.below(100)),
+                ("new", first + 1 + rng.below(100)),
             ] {
                 wanted.image = Some(image.to_owned());
                 edits.push((when + 1, region, wanted.clone()));
             }
         }
-        Run {
-            world: World::new(dice, before.0, configurations, gives_leave),
-            gives_leave,
-            blindness,
+        Simulation {
+            world: World::new(rng, before.0, configurations, issues_permits),
+            issues_permits,
+            hidden,
             specs: [before.0; 3].map(spec),
             edits,
             goal,
             in_order,
             pending: [None, None, None],
-            at_rest: [false; 3],
+            idle: [false; 3],
         }
     }
 
-    /// The first harm, or that the world does not end as its resources ask.
-    fn play(mut self) -> Result<(), String> {
-        while self.world.now < END {
+    /// Returns an error for the first violation, or if the cluster does not converge to its resources.
+    fn run(mut self) -> Result<(), String> {
+        while self.world.now < MAX_TICKS {
             self.world.tick();
             for (_, region, spec) in self.edits.iter().filter(|(when, ..)| *when == self.world.now) {
                 self.specs[*region] = spec.clone();
             }
-            if self.world.now < STORM {
-                self.storm();
+            if self.world.now < FAULT_TICKS {
+                self.inject_fault();
             } else if let Some(lost) = self.goal.0.iter().position(|nodes| *nodes == 0) {
-                self.world.sets[lost].cut_until = u64::MAX;
+                self.world.sets[lost].partitioned_until = u64::MAX;
             }
             (0..3).for_each(|region| self.operate(region));
-            if let Some(harm) = self.world.harm.first() {
-                return Err(format!("tick {}: {harm}", self.world.now));
+            if let Some(violations) = self.world.violations.first() {
+                return Err(format!("tick {}: {violations}", self.world.now));
             }
-            if self.world.now > STORM + 50 && self.is_done() {
+            if self.world.now > FAULT_TICKS + 50 && self.is_done() {
                 return Ok(());
             }
         }
         let notes = [0, 1, 2].map(|region| self.plan(region).notes);
         Err(format!(
-            "it does not end at {:?}: {notes:?} {:?}",
-            self.goal, self.world.ledger
+            "the cluster does not converge to {:?}: {notes:?} {:?}",
+            self.goal, self.world.shared_state
         ))
     }
 
-    fn storm(&mut self) {
+    fn inject_fault(&mut self) {
         let (now, world) = (self.world.now, &mut self.world);
-        let region = world.dice.below(3) as usize;
-        let index = world.dice.below(world.sets[region].replicas.into()) as u32;
-        let until = now + 1 + world.dice.below(25);
-        match world.dice.below(60) {
+        let region = world.rng.below(3) as usize;
+        let index = world.rng.below(world.sets[region].replicas.into()) as u32;
+        let until = now + 1 + world.rng.below(25);
+        match world.rng.below(60) {
             0..3 if let Some(pod) = world.sets[region].pods.get_mut(&index) => pod.runs_from = pod.runs_from.max(until),
-            3 => world.sets[region].cut_until = until,
+            3 => world.sets[region].partitioned_until = until,
             4 => world.sets[region].template.1 += 1,
             5 => (0..3).for_each(|region| world.sets[region].template.1 += 1),
-            // Without leaves, only disruption budgets keep evictions apart.
-            6..16 if self.gives_leave => self.drain(region, index),
+            // Without maintenance permits, only PodDisruptionBudgets keep evictions apart.
+            6..16 if self.issues_permits => self.drain(region, index),
             _ => {}
         }
     }
 
     fn drain(&mut self, region: usize, index: u32) {
-        let (seen, ledger) = (self.world.seen(region), self.world.ledger.clone());
-        let runs = seen
+        let (seen, shared_state) = (self.world.seen(region), self.world.shared_state.clone());
+        let ready_image = seen
             .pods
             .get(&index)
-            .is_some_and(|pod| matches!(pod.state, State::Ready | State::Unready));
-        if runs
+            .is_some_and(|pod| matches!(pod.state, PodState::Ready | PodState::Unready));
+        if ready_image
             && self
                 .synod(region)
-                .is_some_and(|synod| may_evict(&seen, &synod, Some(&ledger), index).is_ok())
+                .is_some_and(|synod| may_evict(&seen, &synod, Some(&shared_state), index).is_ok())
         {
-            self.judge(region, index);
-            self.world.stop_with_leave(region, index);
+            self.check_node_unneeded(region, index);
+            self.world.stop_with_permit(region, index);
         }
     }
 
-    fn synod(&self, region: usize) -> Option<Synod> {
+    fn synod(&self, region: usize) -> Option<ClusterState> {
         let mut synod = self.world.synod(region)?;
-        match self.blindness {
-            Some(Blindness::Leaves) => synod.leaves.clear(),
-            Some(Blindness::Deaths) => synod.default.present = self.world.logs[0].present.clone(),
-            Some(Blindness::Keyspaces) => synod.others.clear(),
-            Some(Blindness::EarlierConfigurations) => synod.default.earlier.clear(),
-            Some(Blindness::Lock) | None => {}
+        match self.hidden {
+            Some(HiddenState::Permits) => synod.permits.clear(),
+            Some(HiddenState::Crashes) => synod.default.present = self.world.keyspaces[0].present.clone(),
+            Some(HiddenState::Keyspaces) => synod.others.clear(),
+            Some(HiddenState::EarlierConfigurations) => synod.default.earlier.clear(),
+            Some(HiddenState::Lock) | None => {}
         }
         Some(synod)
     }
 
     fn plan(&self, region: usize) -> plan::Plan {
-        let mut ledger: Ledger = self.world.ledger.clone();
-        ledger
+        let mut shared_state: SharedState = self.world.shared_state.clone();
+        shared_state
             .lock
-            .take_if(|lock| self.blindness == Some(Blindness::Lock) && lock.region != REGIONS[region]);
+            .take_if(|lock| self.hidden == Some(HiddenState::Lock) && lock.region != REGIONS[region]);
         let synod = self.synod(region);
-        let shared = synod.as_ref().map(|synod| (synod, &ledger)).ok_or("no quorum");
+        let unavailable = std::io::Error::other("no quorum");
+        let shared = synod
+            .as_ref()
+            .map(|synod| (synod, &shared_state))
+            .ok_or(&unavailable as &dyn Error);
         plan(&self.specs[region], &self.world.seen(region), shared)
     }
 
-    /// An operator plans, or takes one of its steps, or is slow, or ends and forgets the others.
+    /// Lets an operator plan, execute one step, stall, or crash and lose its remaining steps.
     fn operate(&mut self, region: usize) {
         let Some(mut pending) = self.pending[region].take() else {
             let plan = self.plan(region);
-            self.world.sets[region].ran = self.world.seen(region).runs().map(str::to_owned);
-            self.at_rest[region] = plan.steps.is_empty() && plan.notes.is_empty();
+            self.world.sets[region].last_ready_image = self.world.seen(region).ready_image().map(str::to_owned);
+            self.idle[region] = plan.steps.is_empty() && plan.notes.is_empty();
             for step in &plan.steps {
                 match step {
-                    Step::Restart(index) => self.judge(region, *index),
-                    Step::SetImage(image) if self.in_order => self.judge_order(region, image),
+                    Step::Restart(index) => self.check_node_unneeded(region, *index),
+                    Step::SetImage(image) if self.in_order => self.check_upgrade_order(region, image),
                     _ => {}
                 }
             }
-            self.pending[region] = (!plan.steps.is_empty()).then(|| Pending {
+            self.pending[region] = (!plan.steps.is_empty()).then(|| PendingSteps {
                 steps: plan.steps,
                 set: self.world.sets[region].clone(),
                 seen: self.world.seen(region),
@@ -201,7 +208,7 @@ impl Run {
             });
             return;
         };
-        match self.world.dice.below(12) {
+        match self.world.rng.below(12) {
             0 => return,
             1..7 => {}
             _ => self.world.take(
@@ -213,26 +220,28 @@ impl Run {
         self.pending[region] = Some(pending).filter(|pending| !pending.steps.is_empty());
     }
 
-    /// At the moment of a decision, no log needs the node.
-    fn judge(&mut self, region: usize, index: u32) {
+    /// Checks that no keyspace needs the node at the moment of the decision.
+    fn check_node_unneeded(&mut self, region: usize, index: u32) {
         if let Some(log) = self.world.needs(region, index) {
-            self.world.harm.push(format!("{log} needs {}-{index}", REGIONS[region]));
+            self.world
+                .violations
+                .push(format!("{log} needs {}-{index}", REGIONS[region]));
         }
     }
 
-    fn judge_order(&mut self, region: usize, image: &str) {
+    fn check_upgrade_order(&mut self, region: usize, image: &str) {
         let mut pods = self.world.sets[..region].iter().flat_map(|set| set.pods.values());
-        // A region that its operator has never seen whole does not wait.
-        if self.world.sets[region].ran.is_some() && pods.any(|pod| pod.template.0 != image) {
+        // A region whose pods have never all been ready does not wait.
+        if self.world.sets[region].last_ready_image.is_some() && pods.any(|pod| pod.template.0 != image) {
             self.world
-                .harm
+                .violations
                 .push(format!("{} gets {image} too early", REGIONS[region]));
         }
     }
 
     fn is_done(&self) -> bool {
         let (world, wanted) = (&self.world, configuration(self.goal.0, self.goal.1));
-        let voters = |log: &plan::Log| {
+        let voters = |log: &plan::KeyspaceState| {
             let voters = log
                 .configurations()
                 .flat_map(|known| known.members())
@@ -241,20 +250,20 @@ impl Run {
                 .map(|member| member.node)
                 .eq(wanted.members().iter().map(|member| member.node))
         };
-        let is_level = |region: usize| {
+        let is_converged = |region: usize| {
             let (set, nodes) = (&world.sets[region], self.goal.0[region]);
             let is_new = set.template.0 == "new"
                 && set
                     .pods
                     .values()
                     .all(|pod| pod.template == set.template && pod.runs_from < world.now);
-            let is_large = set.claims.range(..nodes).all(|(_, size)| *size == Bytes(2));
-            nodes == 0 || self.at_rest[region] && set.pods.len() == nodes as usize && is_new && is_large
+            let is_large = set.claims.range(..nodes).all(|(_, size)| *size == ByteSize(2));
+            nodes == 0 || self.idle[region] && set.pods.len() == nodes as usize && is_new && is_large
         };
-        (0..3).all(is_level)
-            && world.logs.iter().all(voters)
-            && world.logs[0].newest.spec() == wanted.spec()
-            && world.ledger.lock.is_none()
+        (0..3).all(is_converged)
+            && world.keyspaces.iter().all(voters)
+            && world.keyspaces[0].newest.spec() == wanted.spec()
+            && world.shared_state.lock.is_none()
     }
 }
 
@@ -263,23 +272,23 @@ fn number(variable: &str) -> Option<u64> {
 }
 
 #[test]
-fn no_log_loses_a_node_that_it_cannot_spare_and_every_world_ends_as_its_resources_ask() {
+fn quorums_are_preserved_and_every_simulation_converges() {
     for seed in number("SEED").map_or(0..number("WORLDS").unwrap_or(150), |seed| seed..seed + 1) {
-        if let Err(fault) = Run::new(seed, None).play() {
+        if let Err(fault) = Simulation::new(seed, None).run() {
             panic!("SEED={seed}: {fault}");
         }
     }
 }
 
 #[test]
-fn the_worlds_notice_an_operator_that_overlooks_something() {
-    use Blindness::{Deaths, EarlierConfigurations, Keyspaces, Leaves, Lock};
-    for blindness in [Lock, Leaves, Deaths, Keyspaces, EarlierConfigurations] {
-        let is_harmed = |seed| {
-            Run::new(seed, Some(blindness))
-                .play()
+fn simulations_detect_an_operator_that_ignores_state() {
+    use HiddenState::{Crashes, EarlierConfigurations, Keyspaces, Lock, Permits};
+    for hidden in [Lock, Permits, Crashes, Keyspaces, EarlierConfigurations] {
+        let finds_violation = |seed| {
+            Simulation::new(seed, Some(hidden))
+                .run()
                 .is_err_and(|fault| fault.starts_with("tick"))
         };
-        assert!((0..300).any(is_harmed), "{blindness:?} does no harm");
+        assert!((0..300).any(finds_violation), "{hidden:?} causes no violation");
     }
 }
