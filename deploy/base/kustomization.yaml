@@ -1,4 +1,4 @@
-# The common part of all nodes in all regions. Not usable alone: a topology adds the settings, a region, a network, certificates.
+# The objects that all regions share. A topology completes them with settings, a region, a network and certificates.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: synod

@@ -1,6 +1,7 @@
-# The permitted connections of a node, in both directions. The topology adds the address ranges of the other regions. Nodes also
-# connect to each other's port for operators, for `synod status` and the console. A node accepts changes only from its own pod.
-# Clients use plain text, and until users are switched on the label below is their only protection: give it to few pods.
+# The allowed ingress and egress of a node. The topology adds the address ranges of the other regions. Nodes also connect to each
+# other's admin port, for `synod status` and the console; without an admin token, a node accepts changes only from its own pod.
+# Client traffic is unencrypted. Until authentication is enabled, the label below is the only access control, so give it to few
+# pods.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

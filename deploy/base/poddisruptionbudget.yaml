@@ -1,13 +1,13 @@
-# Kubernetes counts per cluster, quorums count over all of them: three clusters with a budget of 1 may evict three nodes
-# at once. So this budget only keeps a region's clients near a node. The quorums are kept by each pod's `synod drain --leave`.
+# A PodDisruptionBudget covers one Kubernetes cluster, but quorums span all of them: three clusters with a budget of 1 may evict
+# three nodes at once. This budget therefore only keeps local nodes available to a region's clients. Each pod's preStop hook
+# protects the quorums.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
   name: synod
 spec:
   maxUnavailable: 1
-  # A pod that is not ready may always be evicted. With two of them, IfHealthyBudget would keep both, and their
-  # machines could not be drained.
+  # Unready pods can always be evicted. With IfHealthyBudget, two unready pods would block the drain of both their machines.
   unhealthyPodEvictionPolicy: AlwaysAllow
   selector:
     matchLabels:

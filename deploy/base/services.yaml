@@ -1,4 +1,4 @@
-# Names for single pods. A node that is not ready must still hear its peers, or it never becomes ready.
+# DNS names for individual pods. Peers must be able to reach an unready node, or it never becomes ready.
 apiVersion: v1
 kind: Service
 metadata:
@@ -18,7 +18,7 @@ spec:
       targetPort: http
       protocol: TCP
 ---
-# For the clients of this region: leads to any node that is ready. Every node forwards to the leader.
+# The Service for this region's clients. It routes to any ready node, and every node forwards to the leader.
 apiVersion: v1
 kind: Service
 metadata:

@@ -5,14 +5,14 @@ metadata:
 spec:
   serviceName: synod-peers
   replicas: 3
-  # With the default, one after the other, the first pod would never be ready: it needs a quorum.
+  # With the default, OrderedReady, the first pod would never become ready, because it needs a quorum.
   podManagementPolicy: Parallel
   minReadySeconds: 10
   updateStrategy:
     type: RollingUpdate
     rollingUpdate:
       partition: 0
-  # Never delete a disk with its pod: it holds promises that other nodes rely on.
+  # Never delete a volume with its pod: it holds Paxos promises that other nodes rely on.
   persistentVolumeClaimRetentionPolicy:
     whenDeleted: Retain
     whenScaled: Retain
@@ -28,7 +28,7 @@ spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
       priorityClassName: synod-critical
-      # A pod waits for leave for 50 minutes at most. Draining then takes 20 s at most, and stopping 10 s.
+      # A pod waits up to 50 minutes for a maintenance permit. Draining then takes up to 20 s, and stopping 10 s.
       terminationGracePeriodSeconds: 3600
       securityContext:
         runAsNonRoot: true
@@ -78,28 +78,30 @@ spec:
                 configMapKeyRef:
                   name: synod-region
                   key: reluctance
-            # The pod's own certificate. The whole folder is mounted, because single mounted files are not renewed while a
-            # pod runs.
+            # This pod's certificate. The whole directory is mounted, because Kubernetes does not update subPath mounts in a
+            # running pod.
             - name: SYNOD_CERTIFICATES_CERTIFICATE
               value: /etc/synod/certificates/node-$(POD_INDEX).pem
             - name: SYNOD_CERTIFICATES_KEY
               value: /etc/synod/certificates/node-$(POD_INDEX).key
-            # For the first start of a new cluster: the time until which a node may begin on an empty disk. Without an end, a
-            # node that lost its disk would begin anew, and vote against promises that it has forgotten.
+            # The bootstrap deadline: until this time, a node with an empty disk starts as an initial member of a new cluster.
+            # Without a deadline, a node that lost its disk would bootstrap again, and vote against promises that it has
+            # forgotten.
             - name: SYNOD_BOOTSTRAP
               valueFrom:
                 configMapKeyRef:
                   name: synod-founding
                   key: bootstrap
                   optional: true
-            # For a pod that you admit by hand: its join document, as <region>-<n>.toml in the ConfigMap `synod-join`.
-            # Delete that when the pod runs: the node keeps the document on its disk.
+            # For a pod that you add manually: its join document, as <region>-<n>.toml in the ConfigMap `synod-join`. Delete the
+            # entry once the pod runs; the node keeps a copy on its disk.
             - name: SYNOD_JOIN
               value: /etc/synod/join
-            # A pod with an empty disk asks the others for a new identity. A new pod becomes a learner, and then a voter.
+            # A pod with an empty disk requests a new incarnation from its peers. A new pod joins as a learner, and is then
+            # promoted to voter.
             - name: SYNOD_SELF_JOIN_ROLE
               value: voter
-            # When this Service is deleted, the store is being uninstalled, and `synod drain` stops waiting for leave.
+            # Deleting this Service signals an uninstall, so `synod drain` stops waiting for a maintenance permit.
             - name: PEERS_SERVICE
               value: synod-peers
           ports:
@@ -112,7 +114,7 @@ spec:
             - name: http
               containerPort: 7480
               protocol: TCP
-          # Ten minutes to replay the log.
+          # Allows ten minutes to replay the journal.
           startupProbe:
             httpGet:
               path: /livez
@@ -121,7 +123,7 @@ spec:
             timeoutSeconds: 3
             failureThreshold: 120
             terminationGracePeriodSeconds: 20
-          # Does not depend on peers: a restart does not mend a network.
+          # Does not depend on peers, because a restart does not repair the network.
           livenessProbe:
             httpGet:
               path: /livez
@@ -141,7 +143,8 @@ spec:
             failureThreshold: 2
           lifecycle:
             preStop:
-              # Waits until all quorums can spare the node. Then hands over leadership, and sends clients to other nodes.
+              # Waits until all quorums can tolerate the loss of this node, then transfers leadership and sends clients to other
+              # nodes. `--leave` is the name of `--wait` that images of 0.2.0 understand too.
               exec:
                 command:
                   - /usr/bin/synod
@@ -149,7 +152,7 @@ spec:
                   - --linger=5s
                   - --timeout=20s
                   - --leave=50m
-          # No CPU limit: throttling causes slow syncs and lost elections.
+          # No CPU limit: throttling causes slow fsyncs and leader elections.
           resources:
             requests:
               cpu: "1"

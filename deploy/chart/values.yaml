@@ -1,91 +1,97 @@
-# A value that is empty or null leaves the topology as its manifests have it.
+# An empty or null value keeps the topology's default.
 
-# one-cluster, or TOPOLOGY/REGION for one Kubernetes cluster of several, such as nested-3x3/eu-west-1.
+# one-cluster, or TOPOLOGY/REGION for one of several Kubernetes clusters, such as nested-3x3/eu-west-1.
 topology: one-cluster
-# Your own manifests in the place of a topology: --set-file manifests=FILE, with the output of `kubectl kustomize`.
+# Your own manifests instead of a topology: --set-file manifests=FILE, with the output of `kubectl kustomize`.
 manifests: ""
 
-# Until this time, at most a day ahead, pods found a new cluster on empty disks. Later it has no effect, so it may stay.
-#     --set founding=$(date -u -d '+15 min' +%FT%TZ)
-founding: ""
+# Until this time, at most a day ahead, pods with empty disks bootstrap a new cluster. Afterwards the value has no effect, so it can stay.
+#     --set bootstrapUntil=$(date -u -d '+15 min' +%FT%TZ)
+bootstrapUntil: null
 
-# These three are fixed when the cluster is founded. The name of the cluster, in certificates and metrics:
+# The next three values cannot change after the bootstrap. The cluster's name, which appears in certificates and metrics:
 cluster: ""
-# Your names for the topology's regions, in its order: the first is preferred for the leader.
+# Your names for the topology's regions, in its order. The first region is preferred for the leader.
 regions: []
-# Your domain for synod.example.com, where peers dial synod-<n>.<region>.<domain>.
+# Replaces synod.example.com in the peer addresses synod-<n>.<region>.<domain>.
 domain: ""
 
-# The address ranges of the nodes of all regions, for the NetworkPolicy.
+# The CIDR ranges of the nodes of all regions, for the NetworkPolicy.
 peerRanges: []
-# Only to adopt pods of earlier manifests, which do not ask for leave: whether this region had the component `turn`.
-turn: null
-# The node numbers of the pods that were added after the founding, in the order of the pods. For none: --set-json 'joined=[]'
-joined: []
+# The node numbers of the pods that were added after the bootstrap, in pod order. To empty the list: --set-json 'addedNodes=[]'
+addedNodes: null
+# Only for adopting pods of 0.1.0, which request no maintenance permit: whether this region had the component `turn`,
+# which allowed rolling updates and evictions.
+legacyRollingUpdate: null
 
-# With a tag or a digest: registry.example.com/synod:0.2.0
+# Needs a tag or a digest: registry.example.com/synod:0.2.0
 image: ""
 # Names of Secrets.
 imagePullSecrets: []
 
-# For each node. Memory is both request and limit; the CPU has no limit, because throttling costs elections.
+# Per node. Memory is both the request and the limit. There is no CPU limit, because throttling causes leader elections.
 resources:
   cpu: ""
   memory: ""
-# What no two pods share: zones (and machines), machines, or none for a trial on one machine.
+# How pods are spread: zones (one per zone and machine), machines (one per machine), or none for a test on one machine.
 spread: ""
 nodeSelector: {}
 tolerations: []
-# PreferClose keeps clients in their zone. A dead machine then cuts off that zone's clients for about 50 s.
+# PreferClose keeps clients in their zone. If a machine dies, that zone's clients then reach no node for about 50 s.
 trafficDistribution: ""
+# 3600 by default, at least 60. A terminating pod waits most of this time for a maintenance permit, and then stops without one, even if
+# that costs the quorum. 60 suits disposable test clusters, whose namespace is then deleted within 90 s.
+terminationGracePeriodSeconds: null
 
-# Keys of synod.toml, such as {log: {level: debug}}. A change restarts the pods, one after the other.
+# Settings of synod.toml, such as {log: {level: debug}}. A change causes a rolling restart.
 settings: {}
 
 storage:
   size: ""
-  # Makes a StorageClass with suitable disks: aws, gcp, gcp-pd or local.
+  # Creates a StorageClass with suitable disks: aws, gcp, gcp-pd or local.
   preset: ""
-  # Or the name of a StorageClass that exists.
+  # Or the name of an existing StorageClass.
   class: ""
-  # ReadWriteOnce, for classes without a CSI driver.
+  # Set ReadWriteOnce for classes without a CSI driver.
   accessMode: ""
 
-# Empty: as the topology has them; in one-cluster a Job makes them once.
-# secret: you make the Secret synod-certificates.
-# cert-manager: it issues and renews them; in one-cluster from an authority that it makes, too.
+# Empty: the topology's default. In one-cluster, a Job creates the certificates once.
+# secret: you create the Secret synod-certificates.
+# cert-manager: cert-manager issues and renews them. In one-cluster it also creates the CA.
 certificates: ""
 
 backup:
-  # For the CronJob, in UTC. It switches backups on.
+  # The CronJob's schedule, in UTC. Setting it enables backups.
   schedule: ""
   enabled: null
-  # all: every keyspace, for which the nodes restart once with a token for operators. default: only that one.
-  # Empty is all, unless the topology has backups of its own.
+  # all: every keyspace; the nodes restart once to get an admin token. default: only the keyspace `default`.
+  # Empty means all, unless the topology configures backups itself.
   keyspaces: ""
-  # The number of backups to keep, of each keyspace.
+  # The number of backups to keep per keyspace.
   keep: null
   size: ""
-  # By default that of the nodes, unless their disks are local.
+  # The StorageClass. By default that of the nodes, unless their disks are local.
   class: ""
 
-# Runs a Job that restores keyspaces from the claim of the backups, and suspends the CronJob until all entries are empty. For each
-# keyspace, a file in the claim, or a directory for its newest file:
+# Runs a Job that restores keyspaces from the backup volume, and suspends the CronJob until all entries are empty again. Maps each
+# keyspace to a file on that volume, or to a directory whose newest file is used:
 #     {default: default, orders: orders/backup-20260301T062300Z.snap}
 restore: {}
 
 monitoring:
-  # A PodMonitor and a PrometheusRule. By default also wherever the Prometheus operator is installed.
+  # Creates a PodMonitor and a PrometheusRule. On by default wherever the Prometheus operator is installed.
   enabled: null
-  # Labels by which Prometheus selects them, such as {release: kube-prometheus-stack}.
+  # The labels by which Prometheus selects these objects, such as {release: kube-prometheus-stack}.
   labels: {}
   # The namespace of Prometheus, for the NetworkPolicy.
   namespace: ""
 
-# Whether the operator (docs/operator.md) restarts the pods.
-# They get a token for it, and keep the number and the image that it has set.
+# Whether the operator (docs/operator.md) manages the pods.
+# The nodes then get an admin token, and upgrades of the chart keep the replica count and image that the operator has set.
 operator: false
 
-# Anything else, merged into the object KIND/NAME. Lists of items with names are merged by name, others are replaced.
+# Any other change, merged into the object KIND/NAME. Lists of named items are merged by name; other lists are replaced.
 #     {StatefulSet/synod: {spec: {template: {metadata: {annotations: {team: storage}}}}}}
 patches: {}
+
+# The names of 0.2.0 still work: founding (bootstrapUntil), joined (addedNodes) and turn (legacyRollingUpdate).

@@ -1,4 +1,4 @@
-# A trial of five nodes in three regions on one machine, with majorities and without distances (`synod demo` has those).
+# A test cluster on one machine: five nodes in three regions, with majority quorums and no simulated latency (`synod demo` has that).
 # From the repository's root:
 #
 #     podman build -f deploy/container/Containerfile -t synod:0.2.0 .
@@ -7,12 +7,12 @@
 #     for n in 1:us-east-1 2:us-east-1 3:eu-west-1 4:eu-west-1 5:ap-northeast-1; do
 #         $trial run --rm certs node --dir /var/lib/synod --cluster trial --node ${n%:*} --region ${n#*:}
 #     done
-#     SYNOD_BOOTSTRAP=true $trial up --detach     # founds the cluster
-#     $trial up --detach                          # and from then on: nodes that have data refuse to found anything
+#     SYNOD_BOOTSTRAP=true $trial up --detach     # bootstraps the cluster
+#     $trial up --detach                          # from then on; nodes that have data refuse to bootstrap
 #     etcdctl --endpoints 127.0.0.1:23791 put hello world
-#     $trial down                                 # the volumes stay; with --volumes they go
+#     $trial down                                 # keeps the volumes, unless you add --volumes
 #
-# Each node sees all keys of the trial. That is what makes it a trial.
+# Every node can read all private keys, so do not use this in production.
 name: synod-trial
 
 x-node: &node
@@ -32,7 +32,7 @@ services:
     profiles: [certs]
     user: "65532:65532"
     entrypoint: [/usr/bin/synod, certs]
-    # A new volume gets the owner of the image's folder: the same user as the nodes.
+    # A new volume gets the owner of the image's directory: the same user as the nodes.
     volumes: [certificates:/var/lib/synod]
 
   us-east-1-0:

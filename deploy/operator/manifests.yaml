@@ -1,4 +1,4 @@
-# Made of chart/ by deploy/test/operator_chart.py --write. Apply chart/crds/ first.
+# Generated from chart/ by deploy/test/operator_chart.py --write. Apply chart/crds/ first.
 ---
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
@@ -25,7 +25,7 @@ metadata:
   name: synod-operator
   namespace: synod
 ---
-# Tenants have their keyspaces in their own namespaces.
+# Tenants create SynodKeyspaces in their own namespaces.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -46,7 +46,7 @@ roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: synod-op
 subjects:
   - {kind: ServiceAccount, name: synod-operator, namespace: "synod"}
 ---
-# It can delete neither a claim nor the StatefulSet, and reads no Secret through the API.
+# The operator can delete neither a claim nor the StatefulSet, and reads no Secret through the API.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
@@ -87,7 +87,7 @@ metadata:
   name: synod-operator
   namespace: synod
 spec:
-  # The nodes work without it, and the webhook's certificate is that of one pod.
+  # One replica is enough: the nodes work without the operator, and each pod generates its own webhook certificate.
   replicas: 1
   strategy:
     type: Recreate
@@ -164,10 +164,10 @@ webhooks:
     namespaceSelector:
       matchLabels:
         kubernetes.io/metadata.name: "synod"
-    # An eviction has none of its pod's labels.
+    # An Eviction does not carry its pod's labels, so pods are matched by name.
     matchConditions:
       - {name: nodes, expression: "request.name.matches('^synod-[0-9]+$')"}
-    # Without the operator, a pod still waits for leave before it stops.
+    # If the operator is down, a pod still waits for a maintenance permit before it stops.
     failurePolicy: Ignore
     sideEffects: NoneOnDryRun
     timeoutSeconds: 15

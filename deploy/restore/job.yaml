@@ -8,12 +8,12 @@ metadata:
     app.kubernetes.io/name: synod-restore
     app.kubernetes.io/part-of: synod
 spec:
-  # A retry continues where the last attempt ended.
+  # A retry resumes the previous attempt.
   backoffLimit: 10
   template:
     metadata:
       labels:
-        # The NetworkPolicy admits pods of this name to the admin port.
+        # The NetworkPolicy admits pods with this label to the admin port.
         app.kubernetes.io/name: synod-backup
     spec:
       restartPolicy: Never
@@ -37,7 +37,7 @@ spec:
             - restore
             - /backups/BACKUP
             - --keyspace=KEYSPACE
-            # Clients that watch get an error and read again, instead of missing changes.
+            # Makes watchers get an error and read again, instead of missing changes.
             - --bump-revision=1000000000
             - --mark-compacted
             - --token-file=/etc/synod/operators/token

@@ -1,5 +1,5 @@
-# Puts a backup onto the empty disk of one pod, while its StatefulSet has none. The commands in docs/restore.md fill in the pod's
-# INDEX and the IMAGE of the StatefulSet.
+# Restores a backup onto the empty volume of one pod, while the StatefulSet is scaled to zero. The commands in docs/restore.md
+# fill in the pod's INDEX and the StatefulSet's IMAGE.
 apiVersion: v1
 kind: Pod
 metadata:
@@ -20,7 +20,7 @@ spec:
     seccompProfile:
       type: RuntimeDefault
   initContainers:
-    # The program's own image has no shell and no tar, which kubectl cp needs.
+    # Synod's image has no shell and no tar, which kubectl cp needs.
     - name: receive
       image: docker.io/library/busybox:1.37.0
       command: ["sh", "-c", "until [ -e /restore/backup.snap ]; do sleep 1; done"]
@@ -41,7 +41,7 @@ spec:
         - restore
         - /restore/backup.snap
         - --settings=/etc/synod/settings/synod.toml
-        # Clients that watch get an error and read again, instead of missing changes.
+        # Makes watchers get an error and read again, instead of missing changes.
         - --bump-revision=1000000000
         - --mark-compacted
         - --node=$(REGION)-INDEX
@@ -51,7 +51,7 @@ spec:
             configMapKeyRef:
               name: synod-region
               key: region
-        # Settings are judged whole; these files need not be there yet.
+        # The settings are validated as a whole, but these files need not exist yet.
         - name: SYNOD_CERTIFICATES_CERTIFICATE
           value: /etc/synod/certificates/node-INDEX.pem
         - name: SYNOD_CERTIFICATES_KEY

@@ -21,11 +21,12 @@ from typing import Any
 
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent / "policy"))
 
+import bootstrap
 import check
-import founding
 import manifests
 import schemas
-from founding import from_now
+import yaml
+from bootstrap import from_now
 from helm import CHART, Object, Refused, helm, template
 from manifests import Region
 
@@ -37,7 +38,7 @@ RANGES = {"peerRanges": ["10.8.0.0/16", "10.9.0.0/16"]}
 
 # Whole clusters that must satisfy every rule of the policy: a topology, and the values of all its regions.
 CLUSTERS: list[tuple[str, Object]] = [
-    ("one-cluster", {"founding": from_now(timedelta(minutes=15))}),
+    ("one-cluster", {"bootstrapUntil": from_now(timedelta(minutes=15))}),
     ("one-cluster", NAMES | BACKUP | MONITORING | {"regions": ["no"], "certificates": "cert-manager", "storage": {"preset": "gcp"}}),
     ("one-cluster", BACKUP | {"storage": {"preset": "local", "size": "1Ti"}, "resources": {"cpu": 2, "memory": "8Gi"}}),
     ("nested-3x3", NAMES | RANGES | {"backup": {"enabled": True, "keyspaces": "all"}}),
@@ -54,7 +55,7 @@ RESTORE = "Job/synod-restore spec template spec"
 SIDECAR = {"name": "sidecar", "image": "sidecar:1"}
 PATCH = {"spec": {"template": {"spec": {"containers": [{"name": "synod", "imagePullPolicy": "Always"}, SIDECAR]}}}}
 
-# Values, options of Helm, and what must stand at paths in the objects; None is nothing.
+# Values, Helm options, and the expected content at paths in the objects. None means absent.
 EFFECTS: list[tuple[Object, list[str], Object]] = [
     (BACKUP | MONITORING | {"image": IMAGE, "imagePullSecrets": ["pull"], "storage": {"preset": "aws"}}, ["--namespace=shop"], {
         f"{NODE} image": IMAGE, f"{JOB} imagePullSecrets": [{"name": "pull"}], f"{POD} imagePullSecrets": [{"name": "pull"}],
@@ -66,6 +67,9 @@ EFFECTS: list[tuple[Object, list[str], Object]] = [
         "PersistentVolumeClaim/synod-backups metadata annotations helm.sh/resource-policy": "keep",
         "PrometheusRule/synod metadata labels release": "watch", "PodMonitor/synod metadata labels release": "watch",
         "NetworkPolicy/synod spec ingress 2 from 0 namespaceSelector matchLabels kubernetes.io/metadata.name": "watch",
+    }),
+    ({"terminationGracePeriodSeconds": 60}, [], {
+        f"{POD} terminationGracePeriodSeconds": 60, f"{NODE} lifecycle preStop exec command -1": "--leave=15s",
     }),
     ({"backup": {"enabled": True, "keyspaces": "default"}}, [], {
         f"{JOB} initContainers 0 args -1": "--endpoints=synod.synod.svc:2379", "Secret/synod-operators": None,
@@ -85,7 +89,7 @@ EFFECTS: list[tuple[Object, list[str], Object]] = [
         f"{NODE} env 3": {"name": "SYNOD_RELUCTANCE", "value": "3"},
         f"{NODE} imagePullPolicy": "Always", f"{NODE} args 0": "start", f"{POD} containers 1": SIDECAR,
     }),
-    (RANGES | {"topology": "grid-3x3/ap-northeast-1", "joined": [10], "certificates": "cert-manager"}, [], {
+    (RANGES | {"topology": "grid-3x3/ap-northeast-1", "addedNodes": [10], "certificates": "cert-manager"}, [], {
         "StatefulSet/synod spec replicas": 4, "Service/synod-3 spec selector statefulset.kubernetes.io/pod-name": "synod-3",
         "Certificate/synod-3 spec uris": ["spiffe://example/region/ap-northeast-1/node/10"],
         f"{POD} volumes 0 projected sources 4 secret items 1 path": "node-3.key",
@@ -100,15 +104,15 @@ EFFECTS: list[tuple[Object, list[str], Object]] = [
         f"{RESTORE} containers 0 args 2": "/backups/.", f"{NODE} env -1 name": "SYNOD_OPERATORS_TOKEN_FILE",
         "NetworkPolicy/synod-backup kind": "NetworkPolicy", "Secret/synod-operators kind": "Secret",
     }),
-    (NAMES | {"topology": "nested-3x3/us-east-1", "turn": False, "backup": {"enabled": False}}, [], {
+    (NAMES | {"topology": "nested-3x3/us-east-1", "legacyRollingUpdate": False, "backup": {"enabled": False}}, [], {
         "PodDisruptionBudget/synod spec maxUnavailable": 0, "StatefulSet/synod spec updateStrategy rollingUpdate partition": 100,
         "ConfigMap/synod-region data reluctance": "2", "CronJob/synod-backup": None, "PersistentVolumeClaim/synod-backups": None,
         "Certificate/synod-0 spec uris": ["spiffe://orders/region/us-east-1/node/7"],
     }),
 ]
 
-# Bad values, and words of the error.
-REFUSALS: list[tuple[Object, str]] = [
+# Bad values, each with a fragment of the expected error.
+REJECTIONS: list[tuple[Object, str]] = [
     ({"replicas": 5}, "replicas"),
     ({"cluster": "No Name"}, "cluster"),
     ({"storage": {"size": "50"}}, "size"),
@@ -118,26 +122,27 @@ REFUSALS: list[tuple[Object, str]] = [
     ({"topology": "grid-3x3/a", "regions": ["a", "b"]}, "needs 3"),
     ({"topology": "five-node-2-2-1/us-east-1"} | RANGES, "firewall"),
     ({"domain": "db.acme.test"}, "domain:"),
-    ({"founding": True}, "founding"),
-    ({"founding": "2027-02-31T00:00:00Z"}, "date -u"),
-    ({"founding": from_now(timedelta(hours=25))}, "at most a day ahead"),
+    ({"bootstrapUntil": True}, "bootstrapUntil"),
+    ({"bootstrapUntil": "2027-02-31T00:00:00Z"}, "date -u"),
+    ({"bootstrapUntil": from_now(timedelta(hours=25))}, "at most a day ahead"),
     ({"image": "registry.acme.test:5000/synod"}, "a version or a digest"),
+    ({"terminationGracePeriodSeconds": 30}, "terminationGracePeriodSeconds"),
     ({"image": "synod:latest"}, "a version or a digest"),
-    ({"joined": [3]}, "founding member local-2"),
+    ({"addedNodes": [3]}, "initial member local-2"),
     ({"settings": {"log": {"levl": "debug"}}}, "there is no log.levl"),
-    ({"settings": {"listen": {"peers": "0.0.0.0:1"}}}, "belongs to the topology"),
+    ({"settings": {"listen": {"peers": "0.0.0.0:1"}}}, "is set by the topology"),
     ({"backup": {"schedule": "daily"}}, "minute, hour"),
-    ({"backup": {"keep": 3}}, "no backup is made"),
+    ({"backup": {"keep": 3}}, "no backup is taken"),
     ({"restore": {"default": "default"}}, "no claim synod-backups"),
     (BACKUP | {"restore": {"default": "/etc/passwd"}}, "restore"),
     ({"patches": {"Deployment/synod": {}}}, "there is no Deployment/synod"),
     ({"manifests": "mine.yaml"}, "--set-file"),
-    ({"manifests": "mine.yaml", "cluster": "orders"}, "leave out"),
+    ({"manifests": "mine.yaml", "cluster": "orders"}, "omit"),
 ]
 
 
 def by_name(objects: list[Object]) -> dict[str, Object]:
-    """Jobs go by their names without the hash."""
+    """Indexes objects by KIND/NAME. The hash suffix of Jobs is removed."""
     return {re.sub(r"^(Job/.*)-\w{8}$", r"\1", f"{item['kind']}/{item['metadata']['name']}"): item for item in objects}
 
 
@@ -159,7 +164,7 @@ def same_as_manifests(package: Path) -> Iterator[str]:
     """The packaged chart makes the manifests' objects, and the StatefulSets of the released ones."""
     released = tomllib.loads(Path(__file__).with_name("released.toml").read_text())
     for name, digest in released["digests"].items():
-        adopting = {"topology": name, "image": released["image"], "turn": name not in released["without_turn"]}
+        adopting = {"topology": name, "image": released["image"], "legacyRollingUpdate": name not in released["without_turn"]}
         spec = at(template(adopting, chart=package), "StatefulSet/synod spec")
         if not hashlib.sha256(json.dumps(spec, sort_keys=True).encode()).hexdigest().startswith(digest):
             yield f"{name}: the adoption of a released installation would change its StatefulSet"
@@ -188,11 +193,11 @@ def policy_holds(synod: str, made: list[Object]) -> Iterator[str]:
 
 def component_holds(synod: str) -> Iterator[str]:
     """Components that are in no topology work with kustomize, and the chart has the same StorageClasses."""
-    with TemporaryDirectory() as folder:
-        deploy = os.path.relpath(manifests.DEPLOY, folder)
+    with TemporaryDirectory() as directory:
+        deploy = os.path.relpath(manifests.DEPLOY, directory)
         components = [f"{deploy}/components/{name}" for name in ("backup", "backup-keyspaces", "prefer-close")]
-        Path(folder, "kustomization.yaml").write_text(json.dumps({"resources": [f"{deploy}/topologies/one-cluster/local"], "components": components}))
-        region = Region.load("one-cluster", "local", subprocess.check_output(["kubectl", "kustomize", folder], text=True))
+        Path(directory, "kustomization.yaml").write_text(json.dumps({"resources": [f"{deploy}/topologies/one-cluster/local"], "components": components}))
+        region = Region.load("one-cluster", "local", subprocess.check_output(["kubectl", "kustomize", directory], text=True))
     if region.one("Service", "synod")["spec"].pop("trafficDistribution", None) != "PreferClose":
         yield "the component prefer-close has no effect"
     for path in manifests.DEPLOY.glob("components/storage-*/storageclass.yaml"):
@@ -212,6 +217,30 @@ def values_take_effect(made: list[Object]) -> Iterator[str]:
             yield "in the namespace shop, something still names the namespace synod"
 
 
+def old_names_work() -> Iterator[str]:
+    """The old name of a value or setting renders the same objects as the new one, and the new one wins if both are set."""
+
+    def render(values: Object) -> list[Object]:
+        return template(values | {"certificates": "secret"})
+
+    soon, later = from_now(timedelta(minutes=15)), from_now(timedelta(hours=1))
+    cases: list[tuple[Object, Object, Object]] = [
+        ({"founding": soon}, {"bootstrapUntil": soon}, {"bootstrapUntil": later}),
+        ({"founding": soon}, {"bootstrapUntil": soon}, {"bootstrapUntil": ""}),
+        ({"joined": [4]}, {"addedNodes": [4]}, {"addedNodes": []}),
+        ({"turn": True}, {"legacyRollingUpdate": True}, {"legacyRollingUpdate": False}),
+    ]
+    for old, new, override in cases:
+        if render(old) != render(new) or render(old) == render(override) or render(old | override) != render(override):
+            yield f"{old} is not an alias of {new} that {override} overrides"
+    if render({"founding": later, "bootstrapUntil": soon}) != render({"bootstrapUntil": later}):
+        yield "an earlier bootstrapUntil hides a later founding"
+    renamed = yaml.safe_load((CHART / "files/renamed-settings.yaml").read_text())
+    renamed = {new: old for new, old in renamed.items() if not new.startswith("certificates.")}
+    if render({"settings": dict.fromkeys(renamed, "1s")}) != render({"settings": dict.fromkeys(renamed.values(), "1s")}):
+        yield "the old and new names of settings render different objects"
+
+
 def refused(values: Object, words: str, running: list[Object]) -> Iterator[str]:
     try:
         template(values, running=running)
@@ -221,19 +250,19 @@ def refused(values: Object, words: str, running: list[Object]) -> Iterator[str]:
             yield f"{values} is refused without {words!r}: {error}"
 
 
-def what_runs_is_guarded() -> Iterator[str]:
-    """Values that would harm a running store are refused, and its authority and token are never replaced."""
-    certificates, authority = ({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": name}} for name in ("synod-certificates", "synod-ca"))
+def running_cluster_is_protected() -> Iterator[str]:
+    """Values that would harm a running cluster are rejected, and its CA and token are never replaced."""
+    certificates, ca = ({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": name}} for name in ("synod-certificates", "synod-ca"))
     running = golden("one-cluster", "local").objects
     released = copy.deepcopy(running)
     at(released, "StatefulSet/synod metadata")["annotations"] = {"meta.helm.sh/release-name": "synod"}
     yield from refused({"cluster": "orders"}, 'cluster is "example", not "orders"', running)
-    yield from refused({}, "another store", golden("grid-3x3", "eu-west-1").objects)
+    yield from refused({}, "a different cluster", golden("grid-3x3", "eu-west-1").objects)
     yield from refused({"topology": "grid-3x3/us-east-1"}, 'region is "eu-west-1"', golden("grid-3x3", "eu-west-1").objects)
     yield from refused({"image": IMAGE}, "adoption must not change", running)
     yield from refused({"storage": {"size": "60Gi"}}, "Larger disks", released)
     yield from refused({"certificates": "cert-manager"}, "create secret tls synod-ca", [certificates])
-    yield from refused({}, "but not synod-certificates", [authority])
+    yield from refused({}, "but not synod-certificates", [ca])
     # Pods of 0.2.0 are adopted as they are.
     earlier = copy.deepcopy(running)
     node = at(earlier, NODE)
@@ -242,31 +271,32 @@ def what_runs_is_guarded() -> Iterator[str]:
         del node[probe]["terminationGracePeriodSeconds"]
     if at(template({}, running=[certificates, *earlier]), NODE) != node:
         yield "the adoption of pods of 0.2.0 would restart them"
-    for values, objects in (({}, running), ({"image": IMAGE}, released), ({"certificates": "cert-manager"}, [authority])):
+    for values, objects in (({}, running), ({"image": IMAGE}, released), ({"certificates": "cert-manager"}, [ca])):
         if anew := {"Role/synod-certifier", "Certificate/synod-ca"} & set(by_name(template(values, running=[certificates, *objects]))):
-            yield f"with {values}, {anew} would make another authority"
+            yield f"with {values}, {anew} would create another CA"
     token = {"apiVersion": "v1", "kind": "Secret", "data": {"token": "b2xk"}}
     for annotations, wanted in (({}, None), ({"meta.helm.sh/release-name": "synod"}, token["data"])):
         secret = token | {"metadata": {"name": "synod-operators", "annotations": annotations}}
         if at(template(BACKUP, running=[secret]), "Secret/synod-operators data") != wanted:
-            yield f"the operators' token with {annotations} is replaced"
+            yield f"the admin token with {annotations} is replaced"
 
 
 def faults(synod: str, versions: list[str]) -> Iterator[str]:
     helm("lint", "--strict", str(CHART))
     yield from (f"{path} is a symbolic link, which Flux leaves out" for path in CHART.rglob("*") if path.is_symlink())
-    with TemporaryDirectory() as folder:
-        helm("package", str(CHART), "--destination", folder)
-        yield from same_as_manifests(next(Path(folder).iterdir()))
+    with TemporaryDirectory() as directory:
+        helm("package", str(CHART), "--destination", directory)
+        yield from same_as_manifests(next(Path(directory).iterdir()))
     made: list[Object] = []
     yield from policy_holds(synod, made)
     yield from component_holds(synod)
     yield from values_take_effect(made)
     yield from schemas.faults(schemas.distinct(made), versions)
-    for values, words in REFUSALS:
+    for values, words in REJECTIONS:
         yield from refused(values, words, [])
-    yield from what_runs_is_guarded()
-    yield from founding.faults(synod)
+    yield from old_names_work()
+    yield from running_cluster_is_protected()
+    yield from bootstrap.faults(synod)
 
 
 def main() -> int:
@@ -278,7 +308,7 @@ def main() -> int:
     for fault in faults(arguments.synod, [schemas.VERSIONS[0], schemas.VERSIONS[-1]] if arguments.quick else schemas.VERSIONS):
         count += 1
         print(fault, file=sys.stderr)
-    print(f"chart: {len(CLUSTERS)} clusters by the policy, {len(REFUSALS)} bad values, a founding by real nodes: {count} faults")
+    print(f"chart: {len(CLUSTERS)} clusters by the policy, {len(REJECTIONS)} bad values, a bootstrap with real nodes: {count} faults")
     return 1 if count else 0
 
 

@@ -56,12 +56,12 @@ CHOICES: dict[str, list[Any]] = {
 }
 
 
-def random_case(dice: random.Random, rendered: list[Path]) -> tuple[Object, list[str]]:
+def random_case(rng: random.Random, rendered: list[Path]) -> tuple[Object, list[str]]:
     """Values, and options of Helm."""
-    values = {name: copy.deepcopy(dice.choice(choices)) for name, choices in CHOICES.items() if dice.random() < 0.25}
-    options = [option for option in ("--namespace=shop", "--api-versions=monitoring.coreos.com/v1/PodMonitor") if dice.random() < 0.25]
-    path = dice.choice(rendered)
-    topology, kind = path.parent.name, dice.random()
+    values = {name: copy.deepcopy(rng.choice(choices)) for name, choices in CHOICES.items() if rng.random() < 0.25}
+    options = [option for option in ("--namespace=shop", "--api-versions=monitoring.coreos.com/v1/PodMonitor") if rng.random() < 0.25]
+    path = rng.choice(rendered)
+    topology, kind = path.parent.name, rng.random()
     if kind < 0.3:
         if values.get("turn") is not None:
             # Pods of 0.1.0 have no self_join, so the place of its variable does not matter.
@@ -72,7 +72,7 @@ def random_case(dice: random.Random, rendered: list[Path]) -> tuple[Object, list
     if kind < 0.6:
         regions = NAMES[-1:] if topology == "one-cluster" else NAMES
         domain = {"domain": "db.acme.test"} if topology in ("grid-3x3", "five-node-2-2-1") else {}
-        return values | domain | {"topology": f"{topology}/{dice.choice(regions)}", "regions": regions, "cluster": "orders"}, options
+        return values | domain | {"topology": f"{topology}/{rng.choice(regions)}", "regions": regions, "cluster": "orders"}, options
     return values | {"topology": f"{topology}/{path.stem}"}, options
 
 
@@ -81,7 +81,8 @@ def render(chart: Path, values: Object, options: list[str]) -> Object:
     try:
         made = template(values, *options, chart=chart)
     except Refused as error:
-        return {"refused": re.sub(r"\(.*?\)", "", str(error)).strip()}
+        # The wording may change, but not the value that is rejected.
+        return {"refused": re.findall(r"\): (\w+)", str(error))[:1]}
     objects = {}
     for item in made:
         if item["kind"] == "Job":
@@ -118,7 +119,7 @@ def main() -> int:
     parser.add_argument("--cases", type=int, default=200)
     parser.add_argument("--seed", type=int, default=1)
     arguments = parser.parse_args()
-    dice, faults, refused = random.Random(arguments.seed), 0, 0
+    rng, faults, refused = random.Random(arguments.seed), 0, 0
     with TemporaryDirectory() as directory:
         try:
             released = released_deploy(Path(directory))
@@ -128,7 +129,7 @@ def main() -> int:
         rendered = sorted(released.glob("rendered/*/*.yaml"))
         rendered += 3 * [released / "rendered/one-cluster/local.yaml"]
         for _ in range(arguments.cases):
-            values, options = random_case(dice, rendered)
+            values, options = random_case(rng, rendered)
             old, new = render(released / "chart", values, options), render(CHART, values, options)
             apply_intended_changes(old, values)
             refused += "refused" in old

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
-"""Checks the operator's chart, the manifests that are made of it, and the value `operator` of the nodes' chart.
+"""Checks the operator's chart, the manifests generated from it, and the value `operator` of the nodes' chart.
 
-    operator_chart.py [--write]      --write: makes operator/manifests.yaml anew
+    operator_chart.py [--write]      --write: regenerates operator/manifests.yaml
 """
 
 import sys
@@ -20,7 +20,7 @@ POD = "Deployment/synod-operator spec template spec"
 def rendered() -> str:
     text = helm("template", "synod-operator", str(OPERATOR / "chart"), "--namespace=synod", "--kube-version=1.30.0")
     lines = [line for line in text.splitlines() if line and not line.startswith("# Source:")]
-    return "\n".join(["# Made of chart/ by deploy/test/operator_chart.py --write. Apply chart/crds/ first.", *lines, ""])
+    return "\n".join(["# Generated from chart/ by deploy/test/operator_chart.py --write. Apply chart/crds/ first.", *lines, ""])
 
 
 def operator_holds() -> Iterator[str]:
@@ -47,7 +47,7 @@ def operator_holds() -> Iterator[str]:
 
 
 def nodes_are_left_to_it() -> Iterator[str]:
-    """An upgrade of the nodes' chart takes back nothing that the operator has set."""
+    """An upgrade of the nodes' chart reverts nothing that the operator has set."""
     running = golden("one-cluster", "local").objects
     at(running, "StatefulSet/synod metadata")["annotations"] = {"meta.helm.sh/release-name": "synod"}
     at(running, "StatefulSet/synod spec")["replicas"] = 5

@@ -1,6 +1,6 @@
-# The topologies that the value `topology` names. Each gives the same objects as its directory in deploy/topologies.
+# The choices for the value `topology`. Each renders the same objects as its directory in deploy/topologies.
 #
-#   regions    in the order of their preference for the leader; `location` is the region's name in a GKE fleet
+#   regions    in order of leader preference; `location` is the region's name in a GKE fleet
 #   header, system, members    the parts of synod.toml that differ: its first comment, the quorum system, the comment on members
 
 one-cluster:

@@ -1,8 +1,15 @@
 {{- /*
-Computes .config once: the defaults of the topology (or of `manifests`), overridden by the values. .defaults stays without them.
+Computes .config once: the defaults of the topology (or of `manifests`), overridden by the values. .defaults keeps the defaults alone.
 */ -}}
 {{- define "synod.configure" }}
   {{- if not .config }}
+    {{- range $new, $old := dict "bootstrapUntil" "founding" "addedNodes" "joined" "legacyRollingUpdate" "turn" }}
+      {{- if kindIs "invalid" (index $.Values $new) }}{{ $_ := set $.Values $new (index $.Values $old) }}{{ end }}
+    {{- end }}
+    {{- /* --reuse-values keeps an expired deadline under one name, which must not hide a new deadline under the other. */}}
+    {{- if and .Values.bootstrapUntil (gt (.Values.founding | default "") .Values.bootstrapUntil) }}
+      {{- $_ := set .Values "bootstrapUntil" .Values.founding }}
+    {{- end }}
     {{- $config := include "synod.defaults" . | fromYaml }}
     {{- include (ternary "synod.config.topology" "synod.config.manifests" (empty .Values.manifests)) (list . $config) }}
     {{- $_ := set . "defaults" (deepCopy $config) }}
@@ -16,7 +23,7 @@ Computes .config once: the defaults of the topology (or of `manifests`), overrid
 
 {{- define "synod.defaults" }}
 namespace: {{ quote .Release.Namespace }}
-# Classes are in no namespace: a second store gets its own.
+# StorageClasses and PriorityClasses are cluster-scoped, so an installation in another namespace gets its own.
 classSuffix: {{ ternary "" (print "-" .Release.Namespace) (eq .Release.Namespace "synod") | quote }}
 cluster: example
 domain: synod.example.com
@@ -25,8 +32,9 @@ image: registry.example.com/synod:{{ .Chart.AppVersion }}
 cpu: "1"
 memory: 2Gi
 spread: zones
+terminationGracePeriodSeconds: 3600
 settings: {}
-# The release whose pod template is rendered, for an adoption without restarts. Empty is this one.
+# The release whose pod template is rendered, for an adoption without restarts. Empty means the current one.
 podRelease: ""
 storage: {size: 50Gi, preset: "", class: "", accessMode: ReadWriteOncePod}
 certificates: {source: secret}
@@ -34,7 +42,7 @@ backup: {schedule: 23 */6 * * *, keep: 28, size: 100Gi, class: "", accessMode: R
 monitoring: {labels: {}, namespace: monitoring}
 {{- end }}
 
-{{- /* This and the following take the root context and the configuration, which they change. */ -}}
+{{- /* This template and the following ones take the root context and the configuration, which they modify. */ -}}
 {{- define "synod.config.topology" }}
   {{- $values := (first .).Values }}
   {{- $config := last . }}
@@ -47,10 +55,10 @@ monitoring: {labels: {}, namespace: monitoring}
   {{- range $topology.regions }}{{ $examples = append $examples .name }}{{ end }}
   {{- $regions := $values.regions | default $examples }}
   {{- if ne (len $regions) (len $examples) }}
-    {{- fail (printf "regions: %s needs %d, in the place of %s" $name (len $examples) (join ", " $examples)) }}
+    {{- fail (printf "regions: %s needs %d, to replace %s" $name (len $examples) (join ", " $examples)) }}
   {{- end }}
   {{- if and $values.domain (not (has $topology.network (list "lb-per-pod" "host-network"))) }}
-    {{- fail (printf "domain: the nodes of %s have no names in one" $name) }}
+    {{- fail (printf "domain: the peer addresses of %s use no domain" $name) }}
   {{- end }}
   {{- $_ := mergeOverwrite $config (pick $topology "network" "peerRanges" "header" "system") (dict "membersComment" $topology.members) }}
   {{- range $key, $value := pick $values "cluster" "domain" }}{{ if $value }}{{ $_ := set $config $key $value }}{{ end }}{{ end }}
@@ -71,7 +79,7 @@ monitoring: {labels: {}, namespace: monitoring}
     {{- end }}
   {{- end }}
   {{- if not $config.region }}
-    {{- fail (printf "topology: name the region of this Kubernetes cluster, as %s/REGION with one of %s" $name (join ", " $regions)) }}
+    {{- fail (printf "topology: give the region of this Kubernetes cluster, as %s/REGION with one of %s" $name (join ", " $regions)) }}
   {{- end }}
   {{- $_ := set $config "members" $members }}
   {{- $_ := set $config "networkPolicy" (ne $config.network "host-network") }}
@@ -91,32 +99,33 @@ monitoring: {labels: {}, namespace: monitoring}
   {{- $config := last . }}
   {{- with $values.image }}
     {{- if or (not (regexMatch "^\\S+(:[\\w][\\w.-]*|@sha256:[0-9a-f]{64})$" .)) (hasSuffix ":latest" .) }}
-      {{- fail (printf "image: name %s with a version or a digest, so that all nodes run the same build" .) }}
+      {{- fail (printf "image: %s needs a version or a digest, so that all nodes run the same build" .) }}
     {{- end }}
   {{- end }}
   {{- if and $values.peerRanges (not $config.networkPolicy) }}
-    {{- fail "peerRanges: there is no NetworkPolicy, use the machines' firewall" }}
+    {{- fail "peerRanges: this topology has no NetworkPolicy; use the machines' firewall" }}
   {{- end }}
-  {{- with $values.founding }}
+  {{- with $values.bootstrapUntil }}
     {{- $form := "2006-01-02T15:04:05Z07:00" }}
     {{- $end := toDate $form . }}
     {{- if or (ne (dateInZone $form $end "UTC") .) ($end.After (dateModify "24h" now)) }}
-      {{- fail (printf "founding: %s is not a time in UTC, at most a day ahead. Use --set founding=$(date -u -d '+15 min' +%%FT%%TZ)" .) }}
+      {{- fail (printf "bootstrapUntil: %s is not a time in UTC, at most a day ahead. Use --set bootstrapUntil=$(date -u -d '+15 min' +%%FT%%TZ)" .) }}
     {{- end }}
   {{- end }}
-  {{- $given := pick $values "image" "spread" "nodeSelector" "tolerations" "peerRanges" "founding" "operator" "trafficDistribution" }}
+  {{- $given := pick $values "image" "spread" "nodeSelector" "tolerations" "peerRanges" "bootstrapUntil" "operator" "trafficDistribution"
+      "terminationGracePeriodSeconds" }}
   {{- range $key, $value := merge $given (pick $values.resources "cpu" "memory") }}
     {{- if $value }}{{ $_ := set $config $key $value }}{{ end }}
   {{- end }}
   {{- range $values.imagePullSecrets }}
     {{- $_ := set $config "imagePullSecrets" (append ($config.imagePullSecrets | default list) (dict "name" .) | uniq) }}
   {{- end }}
-  {{- if kindIs "bool" $values.turn }}{{ $_ := set (set $config "podRelease" "0.1.0") "turn" $values.turn }}{{ end }}
+  {{- if kindIs "bool" $values.legacyRollingUpdate }}{{ $_ := set (set $config "podRelease" "0.1.0") "legacyRollingUpdate" $values.legacyRollingUpdate }}{{ end }}
 
   {{- $_ := set $config "initialNodes" (len $config.nodes) }}
-  {{- range $node := $values.joined }}
+  {{- range $node := $values.addedNodes }}
     {{- range $config.members }}
-      {{- if eq (int .node) (int $node) }}{{ fail (printf "joined: node %v is the founding member %s" .node .name) }}{{ end }}
+      {{- if eq (int .node) (int $node) }}{{ fail (printf "addedNodes: node %v is the initial member %s" .node .name) }}{{ end }}
     {{- end }}
     {{- $_ := set $config "nodes" (append $config.nodes (int $node)) }}
     {{- $_ := set $config "replicas" (len $config.nodes) }}
@@ -135,9 +144,12 @@ monitoring: {labels: {}, namespace: monitoring}
       {{- $_ := set $settings $name $value }}
     {{- end }}
   {{- end }}
+  {{- range $new, $old := $root.Files.Get "files/renamed-settings.yaml" | fromYaml }}
+    {{- if hasKey $settings $new }}{{ $_ := set $settings $old (get $settings $new) }}{{ $_ := unset $settings $new }}{{ end }}
+  {{- end }}
   {{- range $key, $value := $settings }}
     {{- if regexMatch "^(cluster|node|data_dir|join|system|alpha|(member|certificates)\\..*|listen\\.(peers|clients|http))$" $key }}
-      {{- fail (printf "settings: %s belongs to the topology" $key) }}
+      {{- fail (printf "settings: %s is set by the topology" $key) }}
     {{- else if not (has $key ($root.Files.Get "files/settings.yaml" | fromYamlArray)) }}
       {{- fail (printf "settings: there is no %s; deploy/synod.toml has all keys" $key) }}
     {{- end }}
@@ -171,7 +183,7 @@ monitoring: {labels: {}, namespace: monitoring}
       {{- $_ := set $certificates "createCA" (or (not $ca) (dig "metadata" "annotations" "cert-manager.io/certificate-name" "" $ca)) }}
     {{- else if not (or $values.certificates $values.manifests $issued) }}
       {{- if $ca }}
-        {{- fail "certificates: the Secret synod-ca exists, but not synod-certificates. Make that one, or set certificates=cert-manager" }}
+        {{- fail "certificates: the Secret synod-ca exists, but not synod-certificates. Create the latter, or set certificates=cert-manager" }}
       {{- end }}
       {{- $_ := set $certificates "job" true }}
     {{- end }}
@@ -187,7 +199,7 @@ monitoring: {labels: {}, namespace: monitoring}
   {{- $byDefault := $backup.enabled }}
   {{- $_ := set $backup "enabled" (ternary $given.enabled (or $byDefault $given.schedule) (kindIs "bool" $given.enabled)) }}
   {{- if and (not $backup.enabled) (not (kindIs "bool" $given.enabled)) (or $given.keyspaces $given.keep $given.size $given.class) }}
-    {{- fail "backup: set backup.schedule or backup.enabled, or no backup is made" }}
+    {{- fail "backup: set backup.schedule or backup.enabled, or no backup is taken" }}
   {{- end }}
   {{- if $backup.enabled }}
     {{- if and $given.schedule (not (regexMatch "^(@[a-z]+|@every \\w+|[-0-9*/,?]+( +[-0-9*/,?]+){2}( +[-\\w*/,?]+){2})$" $given.schedule)) }}
@@ -217,7 +229,7 @@ monitoring: {labels: {}, namespace: monitoring}
   {{- range $key, $value := pick $given "labels" "namespace" }}{{ if $value }}{{ $_ := set $monitoring $key $value }}{{ end }}{{ end }}
 {{- end }}
 
-{{- /* Takes over from the running StatefulSet what the operator decides, and the pod template of 0.2.0 while adopting it. */ -}}
+{{- /* Keeps the image and replica count that the operator has set, and the pod template of 0.2.0 during an adoption. */ -}}
 {{- define "synod.config.running" }}
   {{- $root := first . }}
   {{- $config := last . }}

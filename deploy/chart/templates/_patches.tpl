@@ -4,7 +4,7 @@
   {{- range regexSplit "(?m)^---\\s*$" (last .) -1 }}
     {{- with fromYaml (print . "\n") }}
       {{- if not (and .kind (.metadata).name) }}
-        {{- fail (print "manifests: give the output of kubectl kustomize with --set-file; this is no object: " (toJson . | trunc 200)) }}
+        {{- fail (print "manifests: give the output of kubectl kustomize with --set-file; this is not an object: " (toJson . | trunc 200)) }}
       {{- end }}
       {{- $_ := set $objects (print .kind "/" .metadata.name) . }}
     {{- end }}
@@ -18,7 +18,7 @@
   {{- end }}
 {{- end }}
 
-{{- /* The key of an object in `patches`: classes go by their names without the namespace. Arguments: root context, KIND/NAME. */ -}}
+{{- /* The key of an object in `patches`: the names of classes lose their namespace suffix. Arguments: root context, KIND/NAME. */ -}}
 {{- define "synod.patchKey" }}
   {{- if regexMatch "^(Priority|Storage)Class/" (last .) }}{{ trimSuffix (first .).config.classSuffix (last .) }}{{ else }}{{ last . }}{{ end }}
 {{- end }}

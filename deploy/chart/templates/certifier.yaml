@@ -32,7 +32,7 @@ subjects:
 apiVersion: batch/v1
 kind: Job
 metadata:
-  # The pod of a Job is immutable, so other values need another name.
+  # A Job's pod template is immutable, so the name changes with the values.
   name: synod-certifier-{{ list $pod .image .cluster .region .nodes | toJson | sha256sum | trunc 8 }}
   namespace: {{ quote .namespace }}
 spec:

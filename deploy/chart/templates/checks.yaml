@@ -1,6 +1,6 @@
-{{- /* Prints nothing. Refuses patches without an object, and values that would harm the running store, which `helm template` does not see. */ -}}
+{{- /* Prints nothing. Rejects patches for unknown objects, and values that would harm the running cluster. `helm template` cannot check the latter. */ -}}
 
-{{- /* The first value that is not as wanted; fields that only the server has are its defaults. Arguments: path, found, wanted. */ -}}
+{{- /* Describes the first difference. Fields that only the live object has are server defaults, and are ignored. Arguments: path, found, wanted. */ -}}
 {{- define "synod.difference" }}
   {{- $path := index . 0 }}
   {{- $found := index . 1 }}
@@ -43,8 +43,8 @@
       {{- $identities = append $identities (merge (pick . "region") (pick (get . "synod.toml" | fromToml) "cluster" "member")) }}
     {{- end }}
     {{- with include "synod.difference" (prepend $identities "") }}
-      {{- $advice := "Give the topology, cluster, regions and domain of the founding; helm upgrade needs --reuse-values or all values" }}
-      {{- fail (printf "these values are of another store than the one that runs here: %s. %s" . $advice) }}
+      {{- $advice := "Give the topology, cluster, regions and domain used at the bootstrap; helm upgrade needs --reuse-values or all values" }}
+      {{- fail (printf "these values describe a different cluster from the one that runs here: %s. %s" . $advice) }}
     {{- end }}
   {{- end }}
 {{- end }}
@@ -53,14 +53,14 @@
 {{- with lookup "apps/v1" "StatefulSet" .Release.Namespace "synod" }}
   {{- if $.config.adopting }}
     {{- with include "synod.difference" (list "spec" .spec $wanted) }}
-      {{- fail (printf "adoption must not change the StatefulSet that runs: %s. Give values that match it (for pods that do not ask for leave: turn=true or turn=false), and upgrade afterwards" .) }}
+      {{- fail (printf "adoption must not change the running StatefulSet: %s. Give values that match it (for pods of 0.1.0: legacyRollingUpdate=true or false), and upgrade afterwards" .) }}
     {{- end }}
   {{- end }}
   {{- with include "synod.difference" (list "" (first .spec.volumeClaimTemplates).spec (first $wanted.volumeClaimTemplates).spec) }}
-    {{- fail (printf "storage: Kubernetes cannot change the disks of a StatefulSet: %s. See \"Larger disks\" in the chart's README" .) }}
+    {{- fail (printf "storage: Kubernetes cannot change the volume claim template of a StatefulSet: %s. See \"Larger disks\" in the chart's README" .) }}
   {{- end }}
 {{- end }}
 
 {{- if and .config.restore (not .config.backup.enabled) (not (lookup "v1" "PersistentVolumeClaim" .Release.Namespace "synod-backups")) }}
-  {{- fail "restore: this namespace has no claim synod-backups. Set it in the region that makes the backups" }}
+  {{- fail "restore: this namespace has no claim synod-backups. Set it in the region that takes the backups" }}
 {{- end }}

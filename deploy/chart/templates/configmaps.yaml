@@ -52,9 +52,9 @@ data:
     address = "{{ $host }}:7400"
     client_url = "http://{{ ternary $host (printf "synod.%s.svc" $.namespace) (eq $.network "host-network") }}:2379"
     {{- end }}
-{{- with .founding }}
+{{- with .bootstrapUntil }}
 ---
-# Pods read this when they start, so it comes and goes without a restart.
+# Pods read this ConfigMap when they start, so adding or removing it restarts none.
 apiVersion: v1
 kind: ConfigMap
 metadata:

@@ -1,5 +1,5 @@
 {{- /*
-Only for the value `manifests`: the user's own objects in the place of the other templates' output. The templates are rendered
+Only for the value `manifests`: the user's own objects replace the other templates' output. The templates are rendered
 twice, without and with the other values, and the difference is applied to these objects.
 */ -}}
 
@@ -8,7 +8,7 @@ twice, without and with the other values, and the difference is applied to these
   {{- $values := (first .).Values }}
   {{- $config := last . }}
   {{- if or $values.cluster $values.regions $values.domain (ne $values.topology "one-cluster") }}
-    {{- fail "manifests: they have their own names, so leave out topology, cluster, regions and domain" }}
+    {{- fail "manifests: they define their own names, so omit topology, cluster, regions and domain" }}
   {{- end }}
   {{- $objects := dict }}
   {{- include "synod.parse" (list $objects $values.manifests) }}
@@ -123,7 +123,7 @@ twice, without and with the other values, and the difference is applied to these
   {{- include "synod.moveToNamespace" (list $config $objects) }}
 {{- end }}
 
-{{- /* Classes are in no namespace: they get its name, so that a second store has its own. Arguments: configuration, objects. */ -}}
+{{- /* Classes are cluster-scoped, so they get the namespace's name as a suffix. Arguments: configuration, objects. */ -}}
 {{- define "synod.moveToNamespace" }}
   {{- $config := first . }}
   {{- $objects := last . }}

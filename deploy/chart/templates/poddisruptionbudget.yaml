@@ -1,5 +1,5 @@
 {{- define "synod.poddisruptionbudget" }}
-# Keeps a region's clients near a node. Quorums span Kubernetes clusters: each pod's `synod drain --leave` protects them.
+# Keeps local nodes available to a region's clients. Quorums span Kubernetes clusters, so each pod's preStop hook protects them.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -8,7 +8,7 @@ metadata:
   labels:
     {{- include "synod.labels" . | nindent 4 }}
 spec:
-  maxUnavailable: {{ if and (eq .podRelease "0.1.0") (not .turn) }}0{{ else }}1{{ end }}
+  maxUnavailable: {{ if and (eq .podRelease "0.1.0") (not .legacyRollingUpdate) }}0{{ else }}1{{ end }}
   unhealthyPodEvictionPolicy: AlwaysAllow
   selector:
     matchLabels:

@@ -3,19 +3,19 @@
 apiVersion: batch/v1
 kind: Job
 metadata:
-  # The pod of a Job is immutable, so other values need another name.
+  # A Job's pod template is immutable, so the name changes with the values.
   name: synod-restore-{{ pick . "restore" "image" "imagePullSecrets" "tolerations" | toJson | sha256sum | trunc 8 }}
   namespace: {{ quote .namespace }}
   labels:
     app.kubernetes.io/name: synod-restore
     app.kubernetes.io/part-of: synod
 spec:
-  # A retry continues where the last attempt ended. The first ones may come before the nodes run.
+  # A retry resumes the previous attempt. The first attempts may start before the nodes run.
   backoffLimit: 10
   template:
     metadata:
       labels:
-        # The NetworkPolicy admits pods of this name to the admin port.
+        # The NetworkPolicy admits pods with this label to the admin port.
         app.kubernetes.io/name: synod-backup
     spec:
       {{- include "synod.backupPod" . | nindent 6 }}

@@ -1,5 +1,5 @@
 {{- define "synod.services" }}
-# Names for single pods. A node that is not ready must still reach its peers.
+# DNS names for individual pods. A node that is not ready must still reach its peers.
 apiVersion: v1
 kind: Service
 metadata:

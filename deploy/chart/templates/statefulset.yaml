@@ -1,6 +1,9 @@
 {{- define "synod.statefulset" }}
 {{- /* deploy/base/statefulset.yaml gives the reasons for these fields. */}}
-{{- $asksForLeave := ne .podRelease "0.1.0" }}
+{{- $requestsPermit := ne .podRelease "0.1.0" }}
+{{- $gracePeriod := int .terminationGracePeriodSeconds }}
+{{- /* After the wait for a maintenance permit, at least 45 s remain to drain and stop. */}}
+{{- $permitWait := min (div (mul $gracePeriod 5) 6) (sub $gracePeriod 45) }}
 {{- $settings := deepCopy .settings }}
 {{- $tokenFile := "/etc/synod/operators/token" }}
 apiVersion: apps/v1
@@ -21,7 +24,7 @@ spec:
     {{- else }}
     type: RollingUpdate
     rollingUpdate:
-      partition: {{ if or $asksForLeave .turn }}0{{ else }}100{{ end }}
+      partition: {{ if or $requestsPermit .legacyRollingUpdate }}0{{ else }}100{{ end }}
     {{- end }}
   persistentVolumeClaimRetentionPolicy:
     whenDeleted: Retain
@@ -38,7 +41,7 @@ spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
       priorityClassName: synod-critical{{ .classSuffix }}
-      terminationGracePeriodSeconds: {{ ternary 3600 45 $asksForLeave }}
+      terminationGracePeriodSeconds: {{ ternary $gracePeriod 45 $requestsPermit }}
       securityContext:
         {{- include "synod.podSecurityContext" . | nindent 8 }}
       {{- with .imagePullSecrets }}
@@ -116,7 +119,7 @@ spec:
                 configMapKeyRef: {name: synod-founding, key: bootstrap, optional: true}
             - name: SYNOD_JOIN
               value: /etc/synod/join
-            {{- if $asksForLeave }}
+            {{- if $requestsPermit }}
             - name: SYNOD_SELF_JOIN_ROLE
               value: {{ dig "self_join.role" "voter" $settings | quote }}
               {{- $_ := unset $settings "self_join.role" }}
@@ -166,8 +169,8 @@ spec:
                   - drain
                   - --linger=5s
                   - --timeout=20s
-                  {{- if $asksForLeave }}
-                  - --leave=50m
+                  {{- if $requestsPermit }}
+                  - --leave={{ ternary (printf "%dm" (div $permitWait 60)) (printf "%ds" $permitWait) (eq (mod $permitWait 60) 0) }}
                   {{- end }}
           resources:
             requests:

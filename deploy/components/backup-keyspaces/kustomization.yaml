@@ -1,5 +1,6 @@
-# After the component `backup`: its job saves every keyspace, each into a folder of its own. That is an operator's right, so nodes
-# and job get the operators' token from the Secret `synod-operators`, which you make; the nodes restart for it.
+# List this after the component `backup`. It makes the Job save every keyspace, each into its own directory. That needs admin
+# access, so the nodes and the Job read an admin token from the Secret `synod-operators`, which you create. The nodes restart
+# once.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 resources:

@@ -1,4 +1,4 @@
-# Adds to the policy of base/. With `host-network` leave it out.
+# Extends the policy of base/. Omit it with `host-network`.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

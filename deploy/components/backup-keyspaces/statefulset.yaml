@@ -9,7 +9,7 @@ spec:
       containers:
         - name: synod
           env:
-            # Commands in the pod read it, too.
+            # CLI commands in the pod read this variable too.
             - name: SYNOD_OPERATORS_TOKEN_FILE
               value: /etc/synod/operators/token
           volumeMounts:

@@ -1,7 +1,6 @@
-# Room for as many backups as the CronJob keeps, and one more.
-# From the default StorageClass unless the region names another, as nested-3x3 does: the disks must fit the machines, and Google
-# Cloud's newer ones take only Hyperdisks. The class must belong to a CSI driver, as those of cloud providers do; otherwise use
-# ReadWriteOnce.
+# Must hold one more backup than the CronJob keeps.
+# Uses the default StorageClass unless the region sets another. nested-3x3 does, because Google Cloud's newer machine types
+# support only Hyperdisks. If the class has no CSI driver, use ReadWriteOnce.
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:

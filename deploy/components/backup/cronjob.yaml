@@ -7,7 +7,7 @@ metadata:
     app.kubernetes.io/name: synod-backup
     app.kubernetes.io/part-of: synod
 spec:
-  # Six hours apart; the alert SynodBackupStale waits for four of them to fail.
+  # Every six hours. The alert SynodBackupStale fires after four consecutive failures.
   schedule: "23 */6 * * *"
   timeZone: Etc/UTC
   concurrencyPolicy: Forbid
@@ -24,7 +24,7 @@ spec:
       template:
         metadata:
           labels:
-            # Another name than the nodes', so that their Service, budget and policy do not include this pod.
+            # Differs from the nodes' label, so that their Service, PodDisruptionBudget and NetworkPolicy do not select this pod.
             app.kubernetes.io/name: synod-backup
             synod.dev/client: "true"
         spec:
@@ -40,9 +40,9 @@ spec:
             fsGroupChangePolicy: OnRootMismatch
             seccompProfile:
               type: RuntimeDefault
-          # One after the other. To send backups elsewhere, append a container to this list that copies /backups.
+          # Init containers run in order. To upload backups elsewhere, append a container that copies /backups.
           initContainers:
-            # Fetches the state of a near node, reads the file back, and only then removes old backups.
+            # Saves a snapshot from a local node, verifies the file, and only then removes old backups.
             - name: save
               image: synod
               imagePullPolicy: IfNotPresent
@@ -53,7 +53,7 @@ spec:
                 - --keep=28
                 - --endpoints=synod.synod.svc:2379
               env:
-                # NAME:PASSWORD of a user with the role root, once users are switched on.
+                # NAME:PASSWORD of a user with the role root, if authentication is enabled.
                 - name: ETCDCTL_USER
                   valueFrom:
                     secretKeyRef:
@@ -76,7 +76,7 @@ spec:
                 - name: backups
                   mountPath: /backups
           containers:
-            # Reads the newest backup from end to end. The job succeeds only if the backup is whole; the alert watches the job.
+            # Verifies the whole newest backup. The Job, which the alert watches, succeeds only if the backup is intact.
             - name: verify
               image: synod
               imagePullPolicy: IfNotPresent

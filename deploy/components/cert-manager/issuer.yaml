@@ -1,4 +1,4 @@
-# The same authority in every Kubernetes cluster: a Secret `synod-ca` with tls.crt and tls.key, made by `synod certs ca`.
+# All Kubernetes clusters use the same CA: a Secret `synod-ca` with the tls.crt and tls.key that `synod certs ca` generates.
 apiVersion: cert-manager.io/v1
 kind: Issuer
 metadata:

@@ -1,8 +1,8 @@
-# Certificates: issued by cert-manager from the Issuer `synod-ca`. The Certificates themselves belong to the topology,
-# because they contain the nodes' numbers. A renewed certificate reaches its pod within two minutes, and the node loads it at
-# once. Written for three pods a region; with fewer, leave out the sources of those that do not exist.
+# Certificates: issued by cert-manager from the Issuer `synod-ca`. The Certificate objects are part of the topology, because they
+# contain node numbers. A renewed certificate reaches its pod within two minutes, and the node reloads it immediately. This
+# component assumes three pods per region; with fewer, remove the sources of the missing pods.
 #
-# You make the ConfigMap `synod-authority` with the authorities that nodes trust: two, while one replaces the other.
+# Create the ConfigMap `synod-authority` yourself, with the CA certificates that nodes trust: two during a CA rotation.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 resources:

@@ -1,14 +1,14 @@
-# Network: the machines' own. The fastest, for separate node pools with routable addresses. Every node dials
-# synod-<n>.<region>.synod.example.com, which external-dns writes from the headless Service: a record for each pod, with its
-# machine's address. It reads annotations that begin with external-dns.kubernetes.io from v0.22 on, and the others before. These
-# are the machines' internal addresses; the endpoints type NodeExternalIP takes the external ones.
+# Network: the host network. It is the fastest, and needs dedicated node pools with routable addresses. Nodes dial
+# synod-<n>.<region>.synod.example.com. external-dns publishes one record per pod from the headless Service, with the machine's
+# internal address; the endpoints type NodeExternalIP selects the external one. external-dns reads the annotations under
+# external-dns.kubernetes.io from v0.22 on, and the others in earlier versions.
 #
-# For any provider, and for machines of your own; without external-dns, write the records yourself.
+# Works with any provider, and on your own machines. Without external-dns, create the records yourself.
 #
-# Disadvantages: NetworkPolicies do not apply to the host's network, so the firewall of the node pool must admit 7400/udp from
-# the other regions only, 7480/tcp from there and from monitoring only, and 2379/tcp from clients only; and Pod Security must be
-# "privileged" for this namespace. Every process of a machine counts as an operator of its node then (it comes over loopback),
-# unless operators.token_file is set.
+# Disadvantages: NetworkPolicies do not apply, so the firewall of the node pool must allow 7400/udp only from the other regions,
+# 7480/tcp only from them and from monitoring, and 2379/tcp only from clients. The namespace needs the Pod Security level
+# "privileged". Unless admin.token_file is set, every process on a machine has admin access to its node, because it connects over
+# loopback.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 replacements:

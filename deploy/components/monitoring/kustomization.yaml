@@ -1,5 +1,5 @@
-# Monitoring by the Prometheus operator: what to scrape, and the rules of dashboards/. The dashboards go to Grafana as
-# dashboards/README.md says.
+# Monitoring with the Prometheus operator: a PodMonitor, and the rules from dashboards/. dashboards/README.md explains how to load
+# the dashboards into Grafana.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 resources:

@@ -1,4 +1,4 @@
-# Disks: gp3 volumes of AWS, with more operations and bytes a second than the minimum, because every write waits for a sync.
+# Disks: AWS gp3 volumes, with more IOPS and throughput than the minimum, because every write waits for an fsync.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 resources:

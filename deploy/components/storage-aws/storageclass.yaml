@@ -1,4 +1,5 @@
-# A volume is made in the zone of its pod, and stays when its claim is deleted: it holds promises that other nodes rely on.
+# A volume is created in its pod's zone. It is retained when its claim is deleted, because it holds promises that other nodes rely
+# on.
 apiVersion: storage.k8s.io/v1
 kind: StorageClass
 metadata:
@@ -10,8 +11,7 @@ allowVolumeExpansion: true
 parameters:
   type: gp3
   iops: "6000"
-  # MiB a second. A node writes its files with 256 at most, so that votes do not wait behind them; the default is
-  # 125.
+  # In MiB/s; the default is 125. A node limits its background writes to 256 MiB/s, so that votes do not queue behind them.
   throughput: "400"
   csi.storage.k8s.io/fstype: ext4
   encrypted: "true"

@@ -1,5 +1,5 @@
-# Disks: SSD persistent disks of Google Cloud, for machines that take no Hyperdisk (N1, N2, N2D, E2). Their speed grows with their
-# size.
+# Disks: Google Cloud SSD persistent disks, for machine types without Hyperdisk support (N1, N2, N2D, E2). Their performance
+# scales with their size.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 resources:

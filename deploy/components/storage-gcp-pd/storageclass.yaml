@@ -1,4 +1,5 @@
-# A volume is made in the zone of its pod, and stays when its claim is deleted: it holds promises that other nodes rely on.
+# A volume is created in its pod's zone. It is retained when its claim is deleted, because it holds promises that other nodes rely
+# on.
 apiVersion: storage.k8s.io/v1
 kind: StorageClass
 metadata:

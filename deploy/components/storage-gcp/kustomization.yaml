@@ -1,5 +1,5 @@
-# Disks: Hyperdisks of Google Cloud. The newer machines (N4, C4 and their like) take no others; N1, N2, N2D and E2 take none of
-# them and want components/storage-gcp-pd, and C3 takes both.
+# Disks: Google Cloud Hyperdisks. Newer machine types (such as N4 and C4) support nothing else. N1, N2, N2D and E2 need
+# components/storage-gcp-pd instead, and C3 supports both.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 resources:

@@ -1,4 +1,5 @@
-# A volume is made in the zone of its pod, and stays when its claim is deleted: it holds promises that other nodes rely on.
+# A volume is created in its pod's zone. It is retained when its claim is deleted, because it holds promises that other nodes rely
+# on.
 apiVersion: storage.k8s.io/v1
 kind: StorageClass
 metadata:
@@ -10,6 +11,6 @@ allowVolumeExpansion: true
 parameters:
   type: hyperdisk-balanced
   provisioned-iops-on-create: "6000"
-  # A second. A node writes its files with 256 MiB at most, so that votes do not wait behind them.
+  # Per second. A node limits its background writes to 256 MiB/s, so that votes do not queue behind them.
   provisioned-throughput-on-create: 400Mi
   csi.storage.k8s.io/fstype: ext4

@@ -1,6 +1,5 @@
-# Disks: local disks, for any provider with them and for machines of your own. They have the fastest fsync, but are lost with
-# their machine. You make the PersistentVolumes yourself, as storageclass.yaml shows, or let a provisioner of static local
-# volumes do it.
+# Disks: local disks, in a cloud or on your own machines. They have the fastest fsync, but are lost with their machine. Create the
+# PersistentVolumes yourself, as storageclass.yaml shows, or use a static local volume provisioner.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 resources:
@@ -13,8 +12,8 @@ patches:
       - op: add
         path: /spec/volumeClaimTemplates/0/spec/storageClassName
         value: synod
-      # Only CSI drivers know ReadWriteOncePod: a claim that asks for it is never bound to a local volume. A second process on
-      # the same folder is refused by the lock in it.
+      # Only CSI drivers support ReadWriteOncePod, so such a claim is never bound to a local volume. The data directory's lock
+      # file keeps out a second process.
       - op: replace
         path: /spec/volumeClaimTemplates/0/spec/accessModes
         value: [ReadWriteOnce]

@@ -1,14 +1,14 @@
-# Install it into the namespace of the nodes. docs/operator.md is the manual.
+# Install this chart into the nodes' namespace. docs/operator.md is the manual.
 
-# With a tag or a digest.
+# Needs a tag or a digest.
 image: registry.example.com/synod-operator:0.2.0
 # Names of Secrets.
 imagePullSecrets: []
 
-# Whether the API server asks the operator before it evicts a node's pod.
+# Enables the admission webhook that checks evictions of the nodes' pods.
 webhook: true
-# Lets the operator through the nodes' NetworkPolicy. Switch it off if you have removed that one:
-# alone, this one shuts all others out.
+# Allows the operator to reach the nodes. Disable this if you have removed the nodes' own NetworkPolicy: on its own, this policy
+# blocks all other traffic to them.
 networkPolicy: true
 
 resources:

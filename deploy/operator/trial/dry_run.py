@@ -34,7 +34,7 @@ REJECTIONS: list[tuple[str, Object, str]] = [
     ("synodclusters", {"regions": [{"name": "local", "nodes": 0}]}, "greater than or equal to 1"),
     ("synodclusters", {"regions": [*NODES, {"name": "far", "nodes": 62}]}, "at most 64 nodes"),
     ("synodclusters", {"quorums": {"acceptRisks": ["all"]}}, "one-region"),
-    ("synodkeyspaces", {"cluster": "synod/other"}, "stays in its cluster"),
+    ("synodkeyspaces", {"cluster": "synod/other"}, "cannot move to another cluster"),
     ("synodkeyspaces", {"home": None}, "Required"),
     ("synodkeyspaces", {"whenDeleted": "Purge"}, "Keep"),
 ]

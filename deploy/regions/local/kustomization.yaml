@@ -1,4 +1,4 @@
-# Tells every pod of this Kubernetes cluster where it is. The name is the one the members of the settings carry.
+# Sets the region of this Kubernetes cluster's pods. The name must match the members' `region` in the settings.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 configMapGenerator:

@@ -1,4 +1,4 @@
-# Tells every pod of this Kubernetes cluster where it is. The name is the one the members of the settings carry.
+# Sets the region of this Kubernetes cluster's pods. The name must match the members' `region` in the settings.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 configMapGenerator:
@@ -6,7 +6,7 @@ configMapGenerator:
     namespace: synod
     literals:
       - region=us-east-1
-      # The region with the lowest number is preferred for the leader: 0 where most writes come from.
+      # The region with the lowest number is preferred for the leader. Use 0 where most writes come from.
       - reluctance=0
     options:
       disableNameSuffixHash: true

@@ -1,4 +1,4 @@
-"""What the steps of scenario.py work with: a shell that reaches the cluster, the manuals' commands, and a client that writes."""
+"""Helpers for the steps of scenario.py: a shell that reaches the cluster, the manuals' commands, and a client that writes."""
 
 import contextlib
 import json
@@ -49,7 +49,7 @@ class Harness:
         self.directory, self.machines = directory, machines
 
     def shell(self, commands: str, seconds: float = 600) -> str:
-        """Runs commands until one fails, and returns their standard output. Ends those that they leave in the background."""
+        """Runs commands until one fails, and returns their standard output. Kills any background processes that they leave."""
         line = [str(CLUSTER), "run", "env", f"HELM_CACHE_HOME={self.directory}", "bash", "-e", "-o", "pipefail", "-c", commands]
         environment = os.environ | {"PATH": f"{self.directory}/bin:{os.environ['PATH']}", "KUBECACHEDIR": f"{self.directory}/cache"}
         with TemporaryFile("w+") as output, TemporaryFile("w+") as errors:

@@ -6,7 +6,7 @@ NEW_NAMESPACES=(unshare --cgroup --ipc --mount --net --pid --uts --fork --kill-c
 # Four times the default, so that probes do not time out beside a compiler.
 CPU_SHARES=4096
 
-# The first process in the control plane's namespaces. Killing it ends the whole cluster.
+# The first process in the control plane's namespaces. Killing it stops all clusters.
 init_pid() {
     local launcher
     launcher=$(cat "$CLUSTER_STATE/cluster.pid" 2>/dev/null) || return 1
@@ -71,7 +71,7 @@ isolate_kernel() {
     ip link set lo up
 }
 
-# supervise NAME COMMAND...: restarts the command whenever it ends, but not while stopped/NAME exists.
+# supervise NAME COMMAND...: restarts the command whenever it exits, but not while stopped/NAME exists.
 supervise() {
     while true; do
         if [ ! -e "$CLUSTER_STATE/stopped/$1" ]; then
@@ -96,7 +96,7 @@ remove_cgroups() {
     done <"$CLUSTER_STATE/cgroups"
 }
 
-# Stays outside the namespaces. When the cluster has ended, it removes everything but the logs.
+# Stays outside the namespaces. When the cluster has stopped, it removes everything but the logs.
 run_and_clean_up() {
     "$SCRIPT" internal launch_control_plane &
     echo $! >"$CLUSTER_STATE/cluster.pid"

@@ -26,8 +26,13 @@ CHART_MANUAL, RESTORE_MANUAL = "deploy/chart/README.md", "docs/restore.md"
 IMAGE, OLD_IMAGE = "registry.example.com/synod:0.2.0", "registry.example.com/synod:released"
 UPGRADE = "helm -n synod upgrade synod deploy/chart --reuse-values"
 ROLLOUT = "kubectl -n synod rollout status statefulset synod"
-# A pod that waits for leave in vain takes 50 minutes.
-STOP_TIMEOUT = 300
+# Limits in seconds: for stopping a cluster, for a hung node to be ready again, and for writes to resume after a machine dies.
+STOP_TIMEOUT, HANG_TIMEOUT, FAILOVER_TIMEOUT = 90, 120, 10
+
+
+def check_duration(what: str, seconds: float, limit: float) -> None:
+    print(f"    {what} after {seconds:.0f} s", flush=True)
+    assert seconds <= limit, f"the limit is {limit} s"
 
 
 def install(harness: Harness) -> None:
@@ -38,12 +43,13 @@ def install(harness: Harness) -> None:
 def install_release(harness: Harness) -> None:
     (harness.directory / "released").mkdir()
     chart = released_deploy(harness.directory / "released") / "chart"
-    harness.shell(manual(CHART_MANUAL, "--create-namespace").replace("deploy/chart", str(chart)).replace(IMAGE, OLD_IMAGE))
+    commands = manual(CHART_MANUAL, "--create-namespace").replace("bootstrapUntil", "founding")
+    harness.shell(commands.replace("deploy/chart", str(chart)).replace(IMAGE, OLD_IMAGE))
     harness.start_writer()
 
 
 def upgrade(harness: Harness) -> None:
-    """Also ends the time for the bootstrap, which must not restart a pod."""
+    """Also clears the bootstrap deadline, which must not restart a pod."""
     harness.shell(f"{UPGRADE} --set image={IMAGE},backup.schedule=@yearly; {ROLLOUT}")
     pods = harness.uids()
     harness.shell(f"{UPGRADE} --set founding=; {ROLLOUT}")
@@ -61,13 +67,13 @@ def drain(harness: Harness) -> None:
     machine = harness.pods()["synod-1"]["spec"]["nodeName"]
     harness.shell(f"kubectl drain {machine} --delete-emptydir-data --timeout 5m; kubectl -n synod delete pod synod-2 --wait=false")
     time.sleep(70)
-    assert "running" in harness.pods()["synod-2"]["status"]["containerStatuses"][0]["state"], "synod-2 has stopped while synod-1 was away"
+    assert "running" in harness.pods()["synod-2"]["status"]["containerStatuses"][0]["state"], "synod-2 has stopped while synod-1 was down"
     harness.shell(f"kubectl uncordon {machine}")
     harness.wait_until_ready()
 
 
 def delete_all_pods(harness: Harness) -> None:
-    """They restart one after the other."""
+    """The pods must restart one at a time."""
     harness.shell(f"kubectl -n synod delete pod {NODES}")
     harness.wait_until_ready()
 
@@ -78,8 +84,10 @@ def machine_of(harness: Harness, pod: str) -> int:
 
 def hang(harness: Harness) -> None:
     harness.signal(machine_of(harness, "synod-1"), "^/usr/bin/synod start", "STOP")
+    started = time.monotonic()
     wait_for("the hung node is restarted", lambda: harness.pods()["synod-1"]["status"]["containerStatuses"][0]["restartCount"])
     harness.wait_until_ready()
+    check_duration("the hung node is ready again", time.monotonic() - started, HANG_TIMEOUT)
 
 
 def lose_machine(harness: Harness) -> None:
@@ -87,6 +95,8 @@ def lose_machine(harness: Harness) -> None:
     harness.shell(f"{CLUSTER} power-off 1")
     lost = time.time()
     wait_for("a write without machine 1", lambda: max(harness.acknowledged().values()) > lost + 1)
+    resumed = min(second for second in harness.acknowledged().values() if second > lost + 1)
+    check_duration("the zone's client writes again", resumed - lost, FAILOVER_TIMEOUT)
     assert " Ready " in harness.shell("kubectl get node machine-1 --no-headers"), "the zone's clients had to wait for Kubernetes"
     harness.shell(f"kubectl wait node machine-1 --for condition=Ready=Unknown --timeout 3m; {CLUSTER} power-on 1")
     harness.shell("kubectl wait node machine-1 --for condition=Ready --timeout 3m")
@@ -117,7 +127,7 @@ def restore(harness: Harness) -> None:
     harness.shell(manual(RESTORE_MANUAL, "restore.yesterday") + manual(RESTORE_MANUAL, "restore/job.yaml"))
     keyspaces = harness.shell("kubectl -n synod exec synod-0 -- /usr/bin/synod keyspace list")
     assert "yesterday" in keyspaces and "copy" in keyspaces, keyspaces
-    harness.shell(manual(RESTORE_MANUAL, "cluster=restored") + f"{UPGRADE} --set founding=")
+    harness.shell(manual(RESTORE_MANUAL, "cluster=restored") + f"{UPGRADE} --set bootstrapUntil=")
     assert harness.shell("kubectl -n synod get cronjob synod-backup -o jsonpath={.spec.suspend}") == "false", "backups stay suspended"
     harness.pause_writer(False)
 
@@ -125,8 +135,8 @@ def restore(harness: Harness) -> None:
 def wait_until_stopped(harness: Harness, command: str) -> None:
     started = time.monotonic()
     harness.shell(command, STOP_TIMEOUT)
-    wait_for("all pods have ended", lambda: not harness.pods(), STOP_TIMEOUT)
-    print(f"    {command}: no pod is left after {time.monotonic() - started:.0f} s", flush=True)
+    wait_for("all pods have exited", lambda: not harness.pods(), STOP_TIMEOUT)
+    check_duration(f"{command.splitlines()[-1]}: done, and no pod is left,", time.monotonic() - started, STOP_TIMEOUT)
 
 
 def scale_to_zero(harness: Harness) -> None:
@@ -147,12 +157,14 @@ def reinstall(harness: Harness) -> None:
 
 
 def delete_namespace(harness: Harness) -> None:
-    wait_until_stopped(harness, "kubectl delete namespace synod --wait=false")
-    harness.shell(manual("docs/absence.md", "annotate namespace") + "kubectl wait namespace synod --for delete --timeout 3m")
+    """First as documented for the default grace period, then with a single command for a disposable cluster."""
+    wait_until_stopped(harness, manual("deploy/README.md", "delete namespace"))
+    harness.shell(manual(CHART_MANUAL, "--create-namespace").replace("--create-namespace", "--create-namespace --set terminationGracePeriodSeconds=60"))
+    wait_until_stopped(harness, "kubectl delete namespace synod")
 
 
 Step = Callable[[Harness], None]
-# The first step installs the store, and the last one removes it.
+# The first step installs the cluster, and the last one removes it.
 QUICK: list[Step] = [install, rolling_restart, uninstall]
 FULL: list[Step] = [
     install_release, upgrade, rolling_restart, drain, delete_all_pods, hang, lose_machine, lose_claim, scale, restore, scale_to_zero, reinstall,
@@ -160,7 +172,7 @@ FULL: list[Step] = [
 ]
 
 
-def play(harness: Harness, steps: list[Step]) -> None:
+def run_steps(harness: Harness, steps: list[Step]) -> None:
     for step in steps:
         started = time.time()
         try:
@@ -183,7 +195,7 @@ def main() -> int:
     if (check := subprocess.run([CLUSTER, "check"], capture_output=True, text=True)).returncode != 0:
         print(f"LEFT OUT: this machine cannot run Kubernetes: {check.stderr.strip()}", file=sys.stderr)
         return 0
-    # The cluster is also ended after SIGTERM.
+    # Stops the cluster after SIGTERM too.
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     steps = [step for step in FULL if step not in FULL[2:-1] or not arguments.only or step.__name__ in arguments.only]
     images = {IMAGE: arguments.synod} | ({} if arguments.quick else {OLD_IMAGE: arguments.old or arguments.synod})
@@ -201,7 +213,7 @@ def main() -> int:
             if not arguments.quick:
                 # The writer gets a machine of its own.
                 harness.shell(f"kubectl cordon machine-{harness.machines}")
-            play(harness, QUICK if arguments.quick else steps)
+            run_steps(harness, QUICK if arguments.quick else steps)
         finally:
             subprocess.run([CLUSTER, "down"], check=True)
     shutil.rmtree(os.environ["CLUSTER_STATE"])

@@ -19,7 +19,7 @@ spec:
         - {name: Doing, type: string, jsonPath: .status.doing}
       schema:
         openAPIV3Schema:
-          description: The Synod nodes of this namespace and of their other regions. Apply the same resource in every region.
+          description: A Synod cluster, made of the nodes in this namespace and those in other regions. Apply the same resource in every region.
           type: object
           required: [spec]
           properties:
@@ -28,17 +28,17 @@ spec:
               required: [regions]
               properties:
                 image:
-                  description: The image of the nodes. Without one, each StatefulSet keeps its own.
+                  description: The image of the nodes. If unset, each StatefulSet keeps its own.
                   type: string
                   maxLength: 500
                   x-kubernetes-validations:
                     - rule: "self.matches('^[^ ]+(:[A-Za-z0-9_][A-Za-z0-9_.-]*)$') && !self.endsWith(':latest')"
-                      message: name the image with a version or a digest, so that all nodes run the same build
+                      message: the image needs a version or a digest, so that all nodes run the same build
                 paused:
-                  description: The operator only reports, and judges evictions.
+                  description: If true, the operator only reports the status and checks evictions.
                   type: boolean
                 storage:
-                  description: The least size of a node's disk, such as 100Gi.
+                  description: The minimum size of a node's volume, such as 100Gi.
                   type: string
                   maxLength: 10
                   pattern: ^[1-9][0-9]*[MGT]i$
@@ -50,19 +50,19 @@ spec:
                   type: object
                   properties:
                     system:
-                      description: As for synod quorum apply --system. Without one, the system stays.
+                      description: The quorum system, as for synod quorum apply --system. If unset, the current one is kept.
                       type: string
                       minLength: 1
                       maxLength: 2000
                     acceptRisks:
-                      description: The risks that a change may add, as --accept-risk of synod names them.
+                      description: The risks that a change may introduce, as values of the flag --accept-risk.
                       type: array
                       maxItems: 7
                       items:
                         type: string
                         enum: [behind, one-disk, one-zone, one-region, one-node-stops, one-zone-stops, one-region-stops]
                 regions:
-                  description: All regions, in the order of upgrades. The nodes of a region that is left out leave the cluster.
+                  description: All regions, in upgrade order. The nodes of an unlisted region are removed from the cluster.
                   type: array
                   minItems: 1
                   maxItems: 64
@@ -74,16 +74,16 @@ spec:
                       nodes: {type: integer, minimum: 1, maximum: 64}
                   x-kubernetes-validations:
                     - rule: self.all(a, self.exists_one(b, a.name == b.name))
-                      message: name each region once
+                      message: list each region once
                     - rule: self.map(region, region.nodes).sum() <= 64
                       message: a cluster has at most 64 nodes
             status:
               type: object
-              # Until the operator has reported, tools for GitOps must not take the resource for finished.
+              # Until the operator has reported, GitOps tools must not consider the resource reconciled.
               default: {observedGeneration: -1}
               properties:
                 observedGeneration: {type: integer, format: int64}
-                doing: {type: string, description: What is under way or in the way.}
+                doing: {type: string, description: The change that is in progress or blocked.}
                 leader: {type: string}
                 conditions:
                   type: array

@@ -23,7 +23,7 @@ spec:
           required: [spec]
           x-kubernetes-validations:
             - rule: "self.metadata.name.matches('^[a-z0-9-]{1,63}$') && self.metadata.name != 'default'"
-              message: the name of a keyspace has up to 63 small letters, digits and -, and is not default
+              message: the name of a keyspace has up to 63 lower-case letters, digits and -, and is not default
           properties:
             spec:
               type: object
@@ -36,36 +36,36 @@ spec:
                   pattern: ^[a-z0-9-]+/[a-z0-9.-]+$
                   x-kubernetes-validations:
                     - rule: self == oldSelf
-                      message: a keyspace stays in its cluster
+                      message: a keyspace cannot move to another cluster
                 home:
-                  description: The region from which it is led.
+                  description: The home region, where the keyspace's leader runs.
                   type: string
                   minLength: 1
                   maxLength: 63
                 system:
-                  description: Its quorum system. Without one, Synod chooses when it creates the keyspace.
+                  description: The quorum system. If unset, Synod chooses one when it creates the keyspace.
                   type: string
                   minLength: 1
                   maxLength: 2000
                 acceptRisks:
-                  description: The risks that a change may add, as --accept-risk of synod names them.
+                  description: The risks that a change may introduce, as values of the flag --accept-risk.
                   type: array
                   maxItems: 7
                   items:
                     type: string
                     enum: [behind, one-disk, one-zone, one-region, one-node-stops, one-zone-stops, one-region-stops]
                 whenDeleted:
-                  description: Whether the keyspace is deleted with its last resource. That can be undone for a day.
+                  description: Whether the keyspace is deleted with its last resource. The deletion can be undone for a day.
                   type: string
                   enum: [Keep, Delete]
                   default: Keep
             status:
               type: object
-              # Until the operator has reported, tools for GitOps must not take the resource for finished.
+              # Until the operator has reported, GitOps tools must not consider the resource reconciled.
               default: {observedGeneration: -1}
               properties:
                 observedGeneration: {type: integer, format: int64}
-                doing: {type: string, description: What is under way or in the way.}
+                doing: {type: string, description: The change that is in progress or blocked.}
                 leader: {type: string}
                 conditions:
                   type: array
@@ -81,5 +81,5 @@ spec:
                       message: {type: string}
                       observedGeneration: {type: integer, format: int64}
                       lastTransitionTime: {type: string, format: date-time}
-                url: {type: string, description: 'For clients, if the nodes have listen.domain.'}
-                system: {type: string, description: The quorum system that it has.}
+                url: {type: string, description: 'The URL for clients, if the nodes set listen.domain.'}
+                system: {type: string, description: The current quorum system.}

@@ -4,7 +4,7 @@ metadata:
   name: synod-operator
   namespace: {{ .Release.Namespace }}
 spec:
-  # The nodes work without it, and the webhook's certificate is that of one pod.
+  # One replica is enough: the nodes work without the operator, and each pod generates its own webhook certificate.
   replicas: 1
   strategy:
     type: Recreate

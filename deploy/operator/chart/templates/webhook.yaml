@@ -25,10 +25,10 @@ webhooks:
     namespaceSelector:
       matchLabels:
         kubernetes.io/metadata.name: {{ quote .Release.Namespace }}
-    # An eviction has none of its pod's labels.
+    # An Eviction does not carry its pod's labels, so pods are matched by name.
     matchConditions:
       - {name: nodes, expression: "request.name.matches('^synod-[0-9]+$')"}
-    # Without the operator, a pod still waits for leave before it stops.
+    # If the operator is down, a pod still waits for a maintenance permit before it stops.
     failurePolicy: Ignore
     sideEffects: NoneOnDryRun
     timeoutSeconds: 15

@@ -10,7 +10,7 @@ configMapGenerator:
       # A hash in the name would restart every pod whenever a comment changes.
       disableNameSuffixHash: true
 patches:
-  # The ranges that the nodes of all regions send from, and are reached at; replace them by yours.
+  # The source and destination ranges of the nodes of all regions. Replace them with yours.
   - target:
       kind: NetworkPolicy
       name: synod

@@ -12,7 +12,7 @@ components:
   - ../../../components/backup
   - ../../../components/monitoring
 patches:
-  # The default class of Google Cloud makes disks that the machines of components/storage-gcp do not take.
+  # Google Cloud's default StorageClass creates disks that the machine types of components/storage-gcp do not support.
   - target:
       kind: PersistentVolumeClaim
       name: synod-backups

@@ -1,4 +1,4 @@
-# A node is known to its peers by its number and its region, never by its address.
+# Peers identify a node by its number and region, never by its address.
 apiVersion: cert-manager.io/v1
 kind: Certificate
 metadata:

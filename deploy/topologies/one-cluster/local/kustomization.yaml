@@ -1,4 +1,4 @@
-# Needs nothing but Kubernetes: disks of the default StorageClass, and the names of its own DNS.
+# Needs only Kubernetes: it uses the default StorageClass and the cluster's DNS.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:

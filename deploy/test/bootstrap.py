@@ -1,4 +1,4 @@
-"""Runs the chart's `one-cluster` on this machine, with its Job for certificates, its backup, and a founding that ends by itself."""
+"""Runs the chart's `one-cluster` on this machine, with its Job for certificates, its backup, and a bootstrap deadline."""
 
 import json
 import os
@@ -19,13 +19,13 @@ def from_now(ahead: timedelta) -> str:
     return f"{datetime.now(UTC) + ahead:%FT%TZ}"
 
 
-def certify(region: Region, synod: str, folder: Path) -> dict[str, dict[str, str]]:
+def certify(region: Region, synod: str, directory: Path) -> dict[str, dict[str, str]]:
     """Runs the containers of the Job, one after the other; the Secrets of the chart, and those that its kubectl would create."""
     (job,) = region.all("Job")
     spec, secrets = job["spec"]["template"]["spec"], region.all("Secret")
     with cluster() as environment:
         for container in spec["initContainers"] + spec["containers"]:
-            arguments = [argument.replace("/certs", str(folder / "certs")) for argument in container["args"]]
+            arguments = [argument.replace("/certs", str(directory / "certs")) for argument in container["args"]]
             if container["image"] == region.container["image"]:
                 subprocess.run([synod, *arguments], stdout=subprocess.DEVNULL, check=True)
                 continue
@@ -33,7 +33,7 @@ def certify(region: Region, synod: str, folder: Path) -> dict[str, dict[str, str
     return {secret["metadata"]["name"]: {name: b64decode(text).decode() for name, text in secret["data"].items()} for secret in secrets}
 
 
-def back_up(region: Region, pods: list[Pod], folder: Path) -> Iterator[str]:
+def back_up(region: Region, pods: list[Pod], directory: Path) -> Iterator[str]:
     """The CronJob saves every keyspace, although the first node that it asks has stopped."""
     first = pods[0]
     token = first.inside(first.environment["SYNOD_OPERATORS_TOKEN_FILE"])
@@ -41,9 +41,9 @@ def back_up(region: Region, pods: list[Pod], folder: Path) -> Iterator[str]:
     subprocess.run([first.synod, "keyspace", "create", "shop", "--home", region.name, *operator], stdout=subprocess.DEVNULL, check=True)
     first.terminate()
     if first.wait() != 0 or first.drained != 0:
-        yield f"with the operators' token, {first.name} is not drained: {first.last_words()}"
-    folder.mkdir()
-    words = {"/backups": str(folder)} | {f"synod-{pod.index}.synod-peers.synod.svc": pod.address for pod in pods}
+        yield f"with the admin token, {first.name} is not drained: {first.last_words()}"
+    directory.mkdir()
+    words = {"/backups": str(directory)} | {f"synod-{pod.index}.synod-peers.synod.svc": pod.address for pod in pods}
     spec = region.one("CronJob", "synod-backup")["spec"]["jobTemplate"]["spec"]["template"]["spec"]
     for container in spec["initContainers"] + spec["containers"]:
         line = [first.synod, *map(first.below, container["args"])]
@@ -54,11 +54,11 @@ def back_up(region: Region, pods: list[Pod], folder: Path) -> Iterator[str]:
         done = subprocess.run(line, env=environment, capture_output=True, text=True, check=False, timeout=120)
         if done.returncode != 0:
             yield f"{container['name']} of the CronJob fails: {done.stderr}"
-    if (saved := sorted(path.parent.name for path in folder.glob("*/*.snap"))) != ["default", "shop"]:
+    if (saved := sorted(path.parent.name for path in directory.glob("*/*.snap"))) != ["default", "shop"]:
         yield f"the CronJob has saved {saved}"
 
 
-def trial(region: Region, pods: list[Pod], folder: Path) -> Iterator[str]:
+def trial(region: Region, pods: list[Pod], directory: Path) -> Iterator[str]:
     for pod in pods:
         pod.start()
     wait_for("a write to the new cluster", lambda: etcdctl([pods[0].endpoint], "put", "founded", "yes")[0])
@@ -73,7 +73,7 @@ def trial(region: Region, pods: list[Pod], folder: Path) -> Iterator[str]:
         last.start()
         wait_for(f"{last.name} starts with its data and the time {end}", lambda: get_prefix([last.endpoint], "founded"))
 
-    yield from back_up(region, pods, folder / "backups")
+    yield from back_up(region, pods, directory / "backups")
 
     kill(last)
     last.lose_disk()
@@ -82,7 +82,7 @@ def trial(region: Region, pods: list[Pod], folder: Path) -> Iterator[str]:
     if last.wait() != 2 or "name an earlier one" not in last.last_words():
         yield f"on an empty disk, with the time {distant}, {last.name} says: {last.last_words()}"
 
-    # It does not found again, and is admitted as soon as the others have a quorum.
+    # The node does not bootstrap again, and is admitted as soon as the others have a quorum.
     mark["bootstrap"] = passed
     last.start()
     wait_for(f"{last.name} waits for admission", lambda: "not admitted yet" in last.last_words())
@@ -99,20 +99,20 @@ def kill(pod: Pod) -> None:
 
 
 def faults(synod: str) -> Iterator[str]:
-    values = {"cluster": "orders", "founding": from_now(timedelta(minutes=15)), "settings": {"log": {"level": "warn"}}, "backup": {"enabled": True}}
+    values = {"cluster": "orders", "bootstrapUntil": from_now(timedelta(minutes=15)), "settings": {"log": {"level": "warn"}}, "backup": {"enabled": True}}
     region = Region("one-cluster", "local", template(values))
     with TemporaryDirectory() as name:
-        folder = Path(name)
-        folder.chmod(0o755)
-        synod = readable_by_all(synod, folder)
-        secrets = certify(region, synod, folder)
+        directory = Path(name)
+        directory.chmod(0o755)
+        synod = readable_by_all(synod, directory)
+        secrets = certify(region, synod, directory)
         at, names = addresses_of([region], 64 + os.getpid() % 128)
-        pods = [Pod(region, index, at[region.name, index], folder, synod) for index in range(region.replicas)]
+        pods = [Pod(region, index, at[region.name, index], directory, synod) for index in range(region.replicas)]
         try:
             for pod in pods:
                 pod.root.mkdir(0o755)
                 pod.prepare(secrets, names)
-            yield from trial(region, pods, folder)
+            yield from trial(region, pods, directory)
         except TimeoutError as error:
             yield f"{error}: {[pod.last_words() for pod in pods]}"
         finally:

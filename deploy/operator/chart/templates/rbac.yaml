@@ -4,7 +4,7 @@ metadata:
   name: synod-operator
   namespace: {{ .Release.Namespace }}
 ---
-# It can delete neither a claim nor the StatefulSet, and reads no Secret through the API.
+# The operator can delete neither a claim nor the StatefulSet, and reads no Secret through the API.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
@@ -28,7 +28,7 @@ roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: synod-operator}
 subjects:
   - {kind: ServiceAccount, name: synod-operator, namespace: {{ quote .Release.Namespace }}}
 ---
-# Tenants have their keyspaces in their own namespaces.
+# Tenants create SynodKeyspaces in their own namespaces.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
