@@ -5,7 +5,7 @@ topology: one-cluster
 # Your own manifests instead of a topology: --set-file manifests=FILE, with the output of `kubectl kustomize`.
 manifests: ""
 
-# Until this time, at most a day ahead, pods with empty disks bootstrap a new cluster. Afterwards the value has no effect, so it can stay.
+# Until this time, at most a day ahead, pods with empty disks bootstrap a new cluster. An expired value can stay.
 #     --set bootstrapUntil=$(date -u -d '+15 min' +%FT%TZ)
 bootstrapUntil: null
 
@@ -39,8 +39,8 @@ nodeSelector: {}
 tolerations: []
 # PreferClose keeps clients in their zone. If a machine dies, that zone's clients then reach no node for about 50 s.
 trafficDistribution: ""
-# 3600 by default, at least 60. A terminating pod waits most of this time for a maintenance permit, and then stops without one, even if
-# that costs the quorum. 60 suits disposable test clusters, whose namespace is then deleted within 90 s.
+# 3600 by default, at least 60. A terminating pod waits most of this time for a maintenance permit, and then stops without one,
+# even if that costs the quorum. 60 suits disposable test clusters, whose namespace is then deleted within 90 s.
 terminationGracePeriodSeconds: null
 
 # Settings of synod.toml, such as {log: {level: debug}}. A change causes a rolling restart.

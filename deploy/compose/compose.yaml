@@ -1,4 +1,4 @@
-# A test cluster on one machine: five nodes in three regions, with majority quorums and no simulated latency (`synod demo` has that).
+# A test cluster on one machine: five nodes in three regions, with majority quorums. Only `synod demo` simulates latency.
 # From the repository's root:
 #
 #     podman build -f deploy/container/Containerfile -t synod:0.2.0 .

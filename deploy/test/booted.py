@@ -1,4 +1,4 @@
-"""Machines of bare Debian whose first process is systemd itself, in namespaces that end with the test.
+"""Minimal Debian machines that run the real systemd as PID 1, in namespaces that end with the test.
 
 It tests the parts of systemd that `systemctl.py` does not imitate. Needs root, and a folder made with:
 
@@ -16,7 +16,7 @@ from machines import run
 # The machine's own namespaces, as options of `nsenter`.
 NAMESPACES = ("--net", "--mount", "--pid", "--uts", "--ipc", "--cgroup")
 
-# The arguments are the machine's files, its name and its group of processes.
+# The arguments are the machine's root directory, name and cgroup.
 BOOT = """
 set -e
 echo $$ >"$2/cgroup.procs"
@@ -51,13 +51,13 @@ READY = 'until systemctl is-system-running 2>/dev/null | grep -q -E "running|deg
 
 
 def groups() -> Path:
-    """The mount of the control groups that systemd needs."""
+    """The cgroup mount that systemd needs."""
     mounts = [line.split() for line in Path("/proc/mounts").read_text().splitlines()]
     return Path(next(where for _, where, kind, *_ in mounts if kind == "cgroup2"))
 
 
 def boot(own: Path, debian: Path, name: str) -> int:
-    """Boots a machine whose changes lie in `own`, and waits until it is up; its first process."""
+    """Boots a machine whose changes are stored in `own`, waits until it is up, and returns its init process."""
     for part in ("changes", "work", "root"):
         (own / part).mkdir(parents=True)
     made = own / "root"

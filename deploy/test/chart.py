@@ -27,7 +27,7 @@ import manifests
 import schemas
 import yaml
 from bootstrap import from_now
-from helm import CHART, Object, Refused, helm, template
+from helm import CHART, Object, HelmError, helm, template
 from manifests import Region
 
 IMAGE = "registry.acme.test/synod:1.2.3"
@@ -245,7 +245,7 @@ def refused(values: Object, words: str, running: list[Object]) -> Iterator[str]:
     try:
         template(values, running=running)
         yield f"{values} is accepted"
-    except Refused as error:
+    except HelmError as error:
         if words not in str(error):
             yield f"{values} is refused without {words!r}: {error}"
 

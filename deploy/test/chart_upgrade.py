@@ -19,7 +19,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
 
-from helm import CHART, Object, Refused, template
+from helm import CHART, Object, HelmError, template
 from last_release import released_deploy
 
 NAMES = ["eu-west-1", "us-central1", "no"]
@@ -80,7 +80,7 @@ def render(chart: Path, values: Object, options: list[str]) -> Object:
     """The objects by name, without the parts that are random or generated."""
     try:
         made = template(values, *options, chart=chart)
-    except Refused as error:
+    except HelmError as error:
         # The wording may change, but not the value that is rejected.
         return {"refused": re.findall(r"\): (\w+)", str(error))[:1]}
     objects = {}

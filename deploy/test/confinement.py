@@ -31,7 +31,7 @@ libc = ctypes.CDLL(None, use_errno=True)
 
 
 class Unit:
-    """The lines of a unit, drop-ins behind it."""
+    """The lines of a unit, followed by its drop-ins."""
 
     def __init__(self, text: str) -> None:
         lines = [line.split("=", 1) for line in text.splitlines() if "=" in line and line[0] not in "#;"]
@@ -56,7 +56,7 @@ class Unit:
 
 
 def has_users() -> bool:
-    """Whether there are other users: the namespace of a normal user may have only one."""
+    """Whether other user IDs are available: an unprivileged user's namespace may map only one."""
     return int(Path("/proc/self/uid_map").read_text().split()[2]) > USER
 
 
@@ -137,7 +137,7 @@ class Comparison(ctypes.Structure):
 
 
 class Filter:
-    """A filter for system calls, made with libseccomp. `other` applies to calls that it does not name."""
+    """A libseccomp filter. `other` is the action for system calls that are not listed."""
 
     def __init__(self, other: int) -> None:
         self.library = ctypes.CDLL("libseccomp.so.2")
@@ -147,7 +147,7 @@ class Filter:
 
     def add(self, action: int, name: str, *compared: Comparison) -> None:
         call = self.library.seccomp_syscall_resolve_name(name.encode())
-        # Other machines have other calls.
+        # The set of system calls depends on the architecture.
         if call < 0 or action == self.other:
             return
         every = (Comparison * len(compared))(*compared)
@@ -185,7 +185,7 @@ def refuse_dangers(unit: Unit) -> None:
 
 
 def groups() -> dict[str, list[str]]:
-    """The sets of system calls, as the installed systemd knows them."""
+    """The system call groups of the installed systemd."""
     said = subprocess.run(["systemd-analyze", "syscall-filter", "--no-pager"], capture_output=True, text=True, check=True).stdout
     known: dict[str, list[str]] = {}
     members: list[str] = []
@@ -201,7 +201,7 @@ def groups() -> dict[str, list[str]]:
 
 
 def calls_of_unit(unit: Unit, known: dict[str, list[str]]) -> Filter | None:
-    """SystemCallFilter: the first line says whether calls are allowed or refused by name; later ones add and take away."""
+    """SystemCallFilter: the first line selects an allow list or a deny list; later lines add or remove calls."""
 
     def calls(word: str) -> list[str]:
         return [call for part in known[word] for call in calls(part)] if word.startswith("@") else [word]
@@ -238,7 +238,7 @@ def confine(unit: Unit) -> None:
     os.umask(int(unit.last("UMask") or "022", 8))
     done(libc.prctl(38, 1, 0, 0, 0), "no new privileges")
     refuse_dangers(unit)
-    # Last, because it may refuse further filters.
+    # Last, because this filter may block the installation of further ones.
     if made := calls_of_unit(unit, known):
         made.load()
 

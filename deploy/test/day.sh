@@ -1,20 +1,20 @@
 # shellcheck shell=bash
-# The day of an operator with six nodes in three regions and ten keyspaces, by the blocks of the handbooks with other names and addresses:
+# A day of administration with six nodes in three regions and ten keyspaces. It runs the code blocks of the manuals with other names and addresses:
 #
 #     deploy/test/handbook.py --synod SYNOD --script deploy/test/day.sh [EARLIER]
 #
-# The cluster is founded with the program EARLIER (a full path), and upgraded to SYNOD. After each step, every keyspace must have all acknowledged keys.
+# The cluster is bootstrapped with the binary EARLIER (a full path), and upgraded to SYNOD. After each step, every keyspace must have all acknowledged keys.
 : "${MACHINES:?this runs only on the machines of handbook.py}"
 earlier=${1:-$(command -v synod)}
 
-# NAME=HOME, in the order of their ports. The first four commit at home alone.
+# NAME=HOME, in the order of their ports. The first four commit within their home region.
 keyspaces=(orders=eu-west-1 carts=eu-west-1 users=us-east-1 games=ap-northeast-1
     mail=eu-west-1 bills=us-east-1 jobs=us-east-1 locks=us-east-1 maps=ap-northeast-1 news=ap-northeast-1)
 declare -A port=([default]=2379)
-# What the pages say for five machines is done for six.
+# Adapts the commands for five machines to six.
 names=(-e 's/10\.3\.0\.1; do/10.3.0.1 10.3.0.2; do/' -e '/install .* 5 apne1-a/{p; s/5 apne1-a/6 apne1-b/; s/10\.3\.0\.1/10.3.0.2/}')
 
-# Pastes the first block of PAGE that holds TEXT, here or on a node as it is marked. Further words are for sed.
+# Pastes the first block of PAGE that contains TEXT, here or on a node, as the block is marked. Further arguments are passed to sed.
 follow() { # PAGE TEXT [-e SUBSTITUTION …]
     local block
     place="$1, $2"

@@ -1,10 +1,10 @@
 #!/usr/bin/env python3
-"""Follows the handbooks by copy and paste: every block marked ```sh, on five machines in three regions.
+"""Follows the manuals by copy and paste: every block marked ```sh, on five machines in three regions.
 
     handbook.py --synod PATH [--keep] [--debian FOLDER] [PAGE … | --script FILE [ARGUMENT …]]
 
 The machines are those of deploy/synod.toml, each with its own address, loopback, processes and files, in namespaces that end with this
-program and reach nothing outside. The operator has a machine too, with `ssh` and `scp` to the others. A block marked ```sh node is pasted
+program and reach nothing outside. The administrator has a machine too, with `ssh` and `scp` to the others. A block marked ```sh node is pasted
 into a shell on the first of them. Unlike on real machines, a small `systemctl` replaces systemd, and confines the node as the unit does.
 With --debian the machines are bare Debian with the real systemd: see booted.py. With --script the operator runs that file, such as day.sh.
 """
@@ -29,12 +29,12 @@ import machines
 from machines import run
 
 ROOT = Path(__file__).resolve().parent.parent.parent
-# Each page goes on with the cluster that the last one has left.
+# Each page continues with the cluster that the previous page left.
 TASKS = ["backup", "restore", "operations", "absence", "restart", "node-down", "full-disk", "change-quorums", "join", "add-node", "replace-node", "remove-node", "certificates"]
 PAGES = ["deploy/README.md", *(f"docs/{task}.md" for task in TASKS)]
 DESK = "10.0.0.1"
 INSIDE = "SYNOD_HANDBOOK_INSIDE"
-# Seconds for all of it: pages wait for nodes to become ready, however long that takes.
+# The timeout of the whole run, in seconds. Pages wait for nodes to become ready, however long that takes.
 PATIENCE = 900
 
 SSH = """#!/bin/bash
@@ -68,7 +68,7 @@ def blocks(page: str) -> Iterator[tuple[int, bool, str]]:
 
 
 def asleep(own: Path) -> int:
-    """Starts a machine whose file system is one of its own over this one's; its first process."""
+    """Starts a machine on an overlay of this machine's file system, and returns its init process."""
     root = machines.root(own)
     shutil.copy(shutil.which("etcdctl") or "etcdctl", root / "usr/bin/etcdctl")
     command = ["unshare", "--net", "--mount", "sh", "-c", f"{machines.ENTER} && exec sleep infinity", str(root)]
@@ -79,7 +79,7 @@ def asleep(own: Path) -> int:
 
 
 def machine(folder: Path, host: str, number: int, debian: Path | None) -> None:
-    """Starts a machine with a way to the others."""
+    """Starts a machine that is connected to the others."""
     process = str(booted.boot(folder / host, debian, f"synod-{number}") if debian else asleep(folder / host))
     (folder / f"{host}.pid").write_text(process)
     run("ip", "link", "add", f"m{number}", "type", "veth", "peer", "name", "eth0", "netns", process)
@@ -89,7 +89,7 @@ def machine(folder: Path, host: str, number: int, debian: Path | None) -> None:
 
 
 def build(folder: Path, synod: str, debian: Path | None) -> str:
-    """The network, the machines and the tools of the desk; the address of the first node."""
+    """Sets up the network, the machines and the administrator's tools, and returns the first node's address."""
     members = tomllib.loads((ROOT / "deploy" / "synod.toml").read_text())["member"]
     hosts = [str(member["address"]).rsplit(":", 1)[0] for member in members]
     run("mount", "--make-rprivate", "/")
@@ -120,9 +120,9 @@ def pasted(pages: list[str], first: str) -> list[str]:
 
 
 def follow(folder: Path, commands: list[str], namespaces: tuple[str, ...]) -> int:
-    """Runs the commands in one shell of the operator, until one fails; its exit code."""
+    """Runs the commands in one shell of the administrator until one fails, and returns the exit code."""
     desk = folder / "desk"
-    # As a clone of the repository, which the pages suppose.
+    # The pages assume a clone of the repository.
     desk.mkdir()
     for name in ("deploy", "dashboards", "docs"):
         shutil.copytree(ROOT / name, desk / name)

@@ -1,4 +1,4 @@
-"""The real Helm on the chart, with a stand-in for the API server that only answers which objects exist."""
+"""Runs the real Helm on the chart, against a mock API server that only serves existing objects."""
 
 import json
 import os
@@ -14,7 +14,7 @@ from typing import Any
 import yaml
 
 CHART = Path(__file__).resolve().parent.parent / "chart"
-# The kinds that the chart looks up or, in `one-cluster`, makes.
+# The kinds that the chart looks up or, in `one-cluster`, creates.
 KINDS = {
     "v1": ["ConfigMap", "Secret", "PersistentVolumeClaim", "Service", "ServiceAccount"],
     "apps/v1": ["StatefulSet"],
@@ -29,8 +29,8 @@ KINDS = {
 Object = dict[str, Any]
 
 
-class Refused(Exception):
-    """Helm has ended with an error."""
+class HelmError(Exception):
+    """Helm exited with an error."""
 
 
 def path_of(version: str) -> str:
@@ -38,7 +38,7 @@ def path_of(version: str) -> str:
 
 
 def pages(running: Sequence[Object]) -> dict[str, Object]:
-    """The answers of an API server that has these objects, by path."""
+    """The responses of an API server that has these objects, by path."""
     groups = [{"name": name.split("/")[0], "versions": [{"groupVersion": name, "version": "v1"}]} for name in KINDS if "/" in name]
     found: dict[str, Object] = {
         "/version": {"major": "1", "minor": "36", "gitVersion": "v1.36.0"},
@@ -87,7 +87,7 @@ def helm(*arguments: str, given: str = "", running: Sequence[Object] = ()) -> st
     with cluster(running) as environment:
         done = subprocess.run(["helm", *arguments], input=given, env=environment, capture_output=True, text=True, check=False)
     if done.returncode != 0:
-        raise Refused("\n".join(line for line in (done.stdout + done.stderr).splitlines() if "symbolic link" not in line))
+        raise HelmError("\n".join(line for line in (done.stdout + done.stderr).splitlines() if "symbolic link" not in line))
     return done.stdout
 
 

@@ -14,7 +14,7 @@ ROOT = Path(__file__).resolve().parent.parent.parent
 
 @cache
 def anchors(page: Path) -> frozenset[str]:
-    """The names under which GitHub shows a page's headings."""
+    """The anchors that GitHub generates for a page's headings."""
     text = re.sub(r"^```.*?^```", "", page.read_text(), flags=re.MULTILINE | re.DOTALL)
     names: list[str] = []
     for heading in re.findall(r"^#+ +(.+?)\s*$", text, re.MULTILINE):
@@ -25,7 +25,7 @@ def anchors(page: Path) -> frozenset[str]:
 
 
 def fault(page: Path, target: str) -> str | None:
-    """The fault of a link; nothing if its target exists, or is outside of the repository."""
+    """What is wrong with a link; nothing if its target exists, or is outside of the repository."""
     if re.match(r"\w+:", target):
         return None
     path, _, anchor = target.partition("#")

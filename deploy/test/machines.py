@@ -1,4 +1,4 @@
-"""Machines for tests: they have this machine's files, and lose their changes with the test."""
+"""Test machines: overlays of this machine's file system, whose changes are discarded after the test."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ HERE = Path(__file__).resolve().parent
 ALONE = ["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]
 
 
-# Makes the files of a machine all that there are, in a mount namespace of one's own. A mere chroot would allow no namespaces of users.
+# Switches to a machine's root directory, in a private mount namespace. A plain chroot would forbid user namespaces.
 ENTER = 'cd "$0" && pivot_root . . && umount --lazy . && cd /'
 
 
@@ -20,7 +20,7 @@ def run(*words: str) -> None:
 
 
 def root(own: Path) -> Path:
-    """The files of a machine without Synod, and with a small `systemctl`. To be called in a mount namespace of one's own."""
+    """The files of a machine without Synod, and with a small `systemctl`. Call it in a private mount namespace."""
     for part in ("changes", "work", "root"):
         (own / part).mkdir(parents=True)
     made = own / "root"

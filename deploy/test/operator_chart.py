@@ -10,7 +10,7 @@ from collections.abc import Iterator
 import schemas
 import yaml
 from chart import IMAGE, at, golden
-from helm import CHART, Refused, helm, template
+from helm import CHART, HelmError, helm, template
 
 OPERATOR = CHART.parent / "operator"
 MANIFESTS = OPERATOR / "manifests.yaml"
@@ -42,7 +42,7 @@ def operator_holds() -> Iterator[str]:
         try:
             template(bad, chart=OPERATOR / "chart")
             yield f"{bad} is accepted"
-        except Refused:
+        except HelmError:
             pass
 
 

@@ -17,14 +17,14 @@ from pathlib import Path
 
 import confinement
 
-# The first that has a unit counts, and drop-ins of all do.
+# The unit is read from the first directory that has it, and drop-ins from all of them.
 UNITS = [Path("/etc/systemd/system"), Path("/run/systemd/system"), Path("/usr/lib/systemd/system")]
-# The job that is under way, as a line of `list-jobs`.
+# The running job, as a line of `list-jobs`.
 JOB = Path("/run/systemctl.job")
 
 
 class Service:
-    """A service: its unit, and the process that watches over it."""
+    """A service: its unit, and its supervisor process."""
 
     def __init__(self, name: str) -> None:
         self.name = name.removesuffix(".service")
@@ -62,11 +62,11 @@ class Service:
             os.kill(number, 0)
         except (OSError, ValueError):
             return None
-        # A process that has ended stays as a zombie until its parent asks for its result.
+        # An exited process remains a zombie until its parent reaps it.
         return None if ") Z " in Path(f"/proc/{number}/stat").read_text() else number
 
     def load_credentials(self) -> None:
-        """Copies that only the service may read: a file under its own name, those of a folder behind the folder's, with _ for every /."""
+        """Creates credential copies that only the service may read. Files of a directory get its name as a prefix, with _ for every /."""
         shutil.rmtree(self.credentials, ignore_errors=True)
         self.credentials.mkdir(parents=True)
         for credential in self.unit.all("LoadCredential"):
@@ -99,7 +99,7 @@ class Service:
             time.sleep(0.01)
 
     def watch(self) -> None:
-        """Runs the process again when it fails, as Restart=on-failure says, but not for exit codes that forbid it."""
+        """Restarts the process as Restart=on-failure does, except for exit codes that prevent a restart."""
         final = {0, *(int(code) for codes in self.unit.all("RestartPreventExitStatus") for code in codes.split())}
         code = None
         while code not in final and code != -signal.SIGTERM:
@@ -117,7 +117,7 @@ class Service:
             self.watcher.unlink()
         if not self.main_pid():
             return
-        # Nothing but the node sees the copies.
+        # Only the node sees the copies.
         hidden = ["unshare", "--mount", "sh", "-c", 'mount -t tmpfs none "$0" && exec "$@"', str(self.credentials.parent)]
         JOB.write_text(f"1 {self.name}.service {job} running\n")
         subprocess.run([*hidden, *self.command("ExecStop")], env=self.environment() | {"SERVICE_RESULT": "success"}, check=False)
@@ -130,7 +130,7 @@ class Service:
 
 
 def give(path: Path, mode: int | None) -> None:
-    """Gives a file to the service's user, if there are other users here than this one."""
+    """Makes the service's user the owner of a file, if other user IDs are available."""
     if mode is not None:
         path.chmod(mode)
     if confinement.has_users():

@@ -24,7 +24,7 @@ from pathlib import Path
 import machines
 
 PACKAGE = machines.HERE.parent / "package" / "build"
-# Seconds for a case; a node without a successor takes most of them to stop.
+# The timeout of a case, in seconds. A node that cannot transfer leadership needs most of it to stop.
 PATIENCE = 60
 
 SETTINGS = """
@@ -53,7 +53,7 @@ OPERATORS = """
 [operators]
 token_file = "certificates/operators.token"
 """
-# With those that the unit sets, these are all settings that name a file or a folder; a test of node/settings/src/keys.rs sees to that.
+# With those that the unit sets, these are all settings that name a file or a directory; a test in node/settings/src/keys.rs checks that.
 EVERY_PATH = """
 SYNOD_JOIN=/etc/synod/certificates/joining
 SYNOD_OPERATORS_TOKEN_FILE=/etc/synod/certificates/operators.token
@@ -67,7 +67,7 @@ SYNOD_HTTP_TLS_KEY_FILE=/etc/synod/certificates/node.key
 SYNOD_HTTP_TLS_TRUSTED_CA_FILE=/etc/synod/certificates/ca.pem
 SYNOD_HTTP_TLS_CLIENT_CRL_FILE=/etc/synod/certificates/revoked.crl
 """
-# Settings, and what stands in node.env besides.
+# Settings, and additional variables for node.env.
 CASES = {
     "as installed": ("", ""),
     "client_tls": (CLIENT_TLS, ""),
@@ -77,7 +77,7 @@ CASES = {
     "under the filter of 0.1.0": ("", ""),
     "everything, from the environment": (CLIENT_TLS + HTTP_TLS, EVERY_PATH),
 }
-# A case, and the lines that its unit lacks: a unit of an earlier release stays when only the program is replaced.
+# A case, and the lines that its unit lacks: a unit of an earlier release stays when only the binary is replaced.
 EARLIER = {"under the filter of 0.1.0": ("SystemCallFilter=setpriority", "SystemCallErrorNumber=")}
 # A case, the lines that are removed from the unit, and the expected fault.
 MUTANTS = {
@@ -100,7 +100,7 @@ def install(root: Path, packages: Path, archive: bool) -> None:
 
 
 def furnish(root: Path, packages: Path, certificates: Path, case: str) -> None:
-    """Makes a machine ready for its node, as the handbook says."""
+    """Prepares a machine for its node, as the manual describes."""
     mutated, without, _ = MUTANTS.get(case, (case, EARLIER.get(case, ()), ""))
     more, environment = CASES[mutated]
     install(root, packages, archive=case != "as installed")
@@ -119,7 +119,7 @@ def furnish(root: Path, packages: Path, certificates: Path, case: str) -> None:
 
 
 def switch_on() -> None:
-    """Gives settings and files to the next run of a node. The present one knows neither."""
+    """Writes settings and files for the node's next start. The running process does not see them."""
     token = Path("/etc/synod/certificates/newer.token")
     token.write_text("another-word-that-is-long-enough\n")
     token.chmod(0o600)
@@ -129,7 +129,7 @@ def switch_on() -> None:
 
 
 def fault(log: Path) -> str:
-    """Waits until the node serves; returns its last message if it ends instead."""
+    """Waits until the node serves; returns its last message if it exits instead."""
     while not serves():
         said = log.read_text()
         if "the process ended" in said:
@@ -153,7 +153,7 @@ def serves() -> bool:
 
 
 def play(packages: Path, certificates: Path, case: str, folder: Path) -> str:
-    """The fault of a case; nothing if the node serves and is drained."""
+    """What went wrong in a case; nothing if the node serves and is drained."""
     machines.run("mount", "--make-rprivate", "/")
     machines.run("ip", "link", "set", "lo", "up")
     root = machines.root(folder)
@@ -177,7 +177,7 @@ def play(packages: Path, certificates: Path, case: str, folder: Path) -> str:
 
 
 def revoke_nobody(certificates: Path, folder: Path) -> None:
-    """Makes the authority's list of revoked certificates, which is empty."""
+    """Creates an empty certificate revocation list for the CA."""
     (folder / "index").touch()
     (folder / "ca.cnf").write_text(f"[ca]\ndefault_ca = own\n[own]\ndatabase = {folder}/index\ncrlnumber = {folder}/number\ndefault_md = default\n")
     (folder / "number").write_text("01\n")
