@@ -64,7 +64,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "No node in {{ $labels.region }} knows a leader of {{ with $labels.keyspace }}keyspace {{ . }} of {{ end }}{{ $labels.cluster }} with a quorum: writes from there fail."
+          summary: "No node in {{ $labels.region }} has a leader of {{ with $labels.keyspace }}keyspace {{ . }} of {{ end }}{{ $labels.cluster }} with a quorum: writes from that region fail."
           runbook_url: https://synod.example.com/runbooks/SynodWritesStopped.md
       - alert: SynodNoLeader
         expr: "max by (cluster, region, keyspace) (synod_leader_known) == 0"
@@ -72,7 +72,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "No node in {{ $labels.region }} knows a leader of {{ with $labels.keyspace }}keyspace {{ . }} of {{ end }}{{ $labels.cluster }}."
+          summary: "No node in {{ $labels.region }} has a leader of {{ with $labels.keyspace }}keyspace {{ . }} of {{ end }}{{ $labels.cluster }}."
           runbook_url: https://synod.example.com/runbooks/SynodNoLeader.md
       - alert: SynodElectionsStopped
         expr: "max by (cluster, keyspace) (synod_quorum_reachable{phase=\"1\"}) == 0 and on (cluster, keyspace) max by (cluster, keyspace) (synod_leader_known) == 1"
@@ -80,7 +80,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "No node of {{ with $labels.keyspace }}keyspace {{ . }} of {{ end }}{{ $labels.cluster }} reaches a phase 1 quorum: if the present leader stops, none can be elected and writes stop."
+          summary: "No node of {{ with $labels.keyspace }}keyspace {{ . }} of {{ end }}{{ $labels.cluster }} reaches an election quorum: if the current leader stops, failover is impossible."
           runbook_url: https://synod.example.com/runbooks/SynodElectionsStopped.md
       - alert: SynodSlackExhausted
         expr: "max by (cluster, keyspace, phase) (synod_quorum_slack{scope=\"node\"}) <= 0 and on (cluster, keyspace, phase) max by (cluster, keyspace, phase) (synod_quorum_slack_of_all{scope=\"node\"}) > 0 unless on (cluster, keyspace) max by (cluster, keyspace) (synod_quorum_available{phase=\"2\"}) == 0"
@@ -88,7 +88,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "{{ with $labels.keyspace }}keyspace {{ . }} of {{ end }}{{ $labels.cluster }} survives no further failure of a node in phase {{ $labels.phase }}: after one more, {{ if eq $labels.phase \"1\" }}no leader can be elected{{ else }}writes stop{{ end }}."
+          summary: "{{ with $labels.keyspace }}keyspace {{ . }} of {{ end }}{{ $labels.cluster }} cannot tolerate another node failure in phase {{ $labels.phase }}: after one more, {{ if eq $labels.phase \"1\" }}no leader can be elected{{ else }}writes stop{{ end }}."
           runbook_url: https://synod.example.com/runbooks/SynodSlackExhausted.md
       - alert: SynodRegionSlackExhausted
         expr: "max by (cluster, keyspace, phase) (synod_quorum_slack{scope=\"region\"}) <= 0 and on (cluster, keyspace, phase) max by (cluster, keyspace, phase) (synod_quorum_slack_of_all{scope=\"region\"}) > 0 unless on (cluster, keyspace) max by (cluster, keyspace) (synod_quorum_available{phase=\"2\"}) == 0"
@@ -96,7 +96,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ with $labels.keyspace }}keyspace {{ . }} of {{ end }}{{ $labels.cluster }} would not survive the loss of a region in phase {{ $labels.phase }}, although its quorum system is made for that."
+          summary: "{{ with $labels.keyspace }}keyspace {{ . }} of {{ end }}{{ $labels.cluster }} would not survive the loss of a region in phase {{ $labels.phase }}, although its quorum system is designed to."
           runbook_url: https://synod.example.com/runbooks/SynodRegionSlackExhausted.md
       - alert: SynodTwoLeaders
         expr: "count by (cluster, keyspace) (count by (cluster, keyspace, leader) (synod_leader_info)) > 1 or sum by (cluster, keyspace) (synod_leader) > 1"
@@ -104,7 +104,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Nodes of {{ with $labels.keyspace }}keyspace {{ . }} of {{ end }}{{ $labels.cluster }} follow {{ $value }} leaders. Ballots keep it safe; all but one are cut off."
+          summary: "Nodes of {{ with $labels.keyspace }}keyspace {{ . }} of {{ end }}{{ $labels.cluster }} follow {{ $value }} leaders. Data is safe; all but one are partitioned."
           runbook_url: https://synod.example.com/runbooks/SynodTwoLeaders.md
       - alert: SynodAvailabilityBurnFast
         expr: "( (cluster:synod_errors:ratio_rate1h > 14.4 * (1 - 0.9995) and cluster:synod_errors:ratio_rate5m > 14.4 * (1 - 0.9995)) or (cluster:synod_errors:ratio_rate6h > 6 * (1 - 0.9995) and cluster:synod_errors:ratio_rate30m > 6 * (1 - 0.9995)) ) unless on (cluster) cluster:synod_quorum_available:max == 0"
@@ -112,7 +112,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "{{ $value | humanizePercentage }} of the requests to {{ $labels.cluster }} fail: the month's budget is gone in days."
+          summary: "{{ $value | humanizePercentage }} of the requests to {{ $labels.cluster }} fail: the monthly error budget will be used up within days."
           runbook_url: https://synod.example.com/runbooks/SynodAvailabilityBurnFast.md
       - alert: SynodAvailabilityBurnSlow
         expr: "( (cluster:synod_errors:ratio_rate1d > 3 * (1 - 0.9995) and cluster:synod_errors:ratio_rate2h > 3 * (1 - 0.9995)) or (cluster:synod_errors:ratio_rate3d > (1 - 0.9995) and cluster:synod_errors:ratio_rate6h > (1 - 0.9995)) ) unless on (cluster) cluster:synod_quorum_available:max == 0"
@@ -152,7 +152,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "A change of the members or quorums of {{ with $labels.keyspace }}keyspace {{ . }} of {{ end }}{{ $labels.cluster }} is not finished."
+          summary: "A reconfiguration of {{ with $labels.keyspace }}keyspace {{ . }} of {{ end }}{{ $labels.cluster }} has not finished."
           runbook_url: https://synod.example.com/runbooks/SynodReconfigurationStuck.md
       - alert: SynodLeaveRefused
         expr: "synod_leave_wait_seconds > 600"
@@ -160,7 +160,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "A node of {{ $labels.cluster }} is to stop, and has been asking {{ $labels.node }} for leave for {{ $value | humanizeDuration }}."
+          summary: "A node of {{ $labels.cluster }} wants to stop, and has been waiting at {{ $labels.node }} for a maintenance permit for {{ $value | humanizeDuration }}."
           runbook_url: https://synod.example.com/runbooks/SynodLeaveRefused.md
       - alert: SynodEpochSkew
         expr: "max by (cluster) (synod_config_epoch) > min by (cluster) (synod_config_epoch)"
@@ -176,7 +176,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $value | humanizePercentage }} of the proposals to {{ $labels.cluster }} are refused."
+          summary: "{{ $value | humanizePercentage }} of the proposals to {{ $labels.cluster }} are rejected."
           runbook_url: https://synod.example.com/runbooks/SynodRejections.md
       - alert: SynodRejectionsMany
         expr: "cluster:synod_proposals:rejection_ratio_rate5m > 0.1 unless on (cluster) cluster:synod_quorum_available:max == 0"
@@ -184,7 +184,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "{{ $value | humanizePercentage }} of the proposals to {{ $labels.cluster }} are refused."
+          summary: "{{ $value | humanizePercentage }} of the proposals to {{ $labels.cluster }} are rejected."
           runbook_url: https://synod.example.com/runbooks/SynodRejectionsMany.md
       - alert: SynodLeaderFlapping
         expr: "max by (cluster, keyspace) (increase(synod_leader_changes_total{cause=\"election\"}[15m])) >= 4"
@@ -208,7 +208,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "The clocks of {{ $labels.node }} and of node {{ $labels.peer }} differ by {{ $value }} millionths: its leases are not used for reads."
+          summary: "The clock rates of {{ $labels.node }} and of node {{ $labels.peer }} differ by {{ $value }} ppm: its leases are not used for reads."
           runbook_url: https://synod.example.com/runbooks/SynodClockWrong.md
       - alert: SynodReadsAskLeader
         expr: "sum by (cluster, keyspace, node) (rate(synod_linearizable_reads_total{by=\"leader\"}[5m])) / sum by (cluster, keyspace, node) (rate(synod_linearizable_reads_total[5m])) > 0.5"
@@ -216,7 +216,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $value | humanizePercentage }} of the linearizable reads at {{ $labels.node }} ask the leader, although {{ with $labels.keyspace }}keyspace {{ . }} of {{ end }}{{ $labels.cluster }} is read everywhere."
+          summary: "{{ $value | humanizePercentage }} of the linearizable reads at {{ $labels.node }} go to the leader, although {{ with $labels.keyspace }}keyspace {{ . }} of {{ end }}{{ $labels.cluster }} has local reads enabled."
           runbook_url: https://synod.example.com/runbooks/SynodReadsAskLeader.md
       - alert: SynodRestarts
         expr: "changes(process_start_time_seconds{job=\"synod\"}[30m]) >= 3"
@@ -224,7 +224,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.node }} has started {{ $value }} times in half an hour."
+          summary: "{{ $labels.node }} has restarted {{ $value }} times in half an hour."
           runbook_url: https://synod.example.com/runbooks/SynodRestarts.md
       - alert: SynodPeerDown
         expr: "(synod_peer_up == 0) * on (cluster, region, node, peer) group_left (peer_name, peer_region) synod_peer_info or on (cluster, region, node, peer) synod_peer_up == 0"
@@ -240,7 +240,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "{{ $labels.region }} is unreachable: no node of {{ $labels.cluster }} elsewhere reaches a node there, or none there answers Prometheus."
+          summary: "{{ $labels.region }} is unreachable: no other region of {{ $labels.cluster }} can connect to it, or Prometheus cannot scrape any of its nodes."
           runbook_url: https://synod.example.com/runbooks/SynodRegionDown.md
       - alert: SynodTargetDown
         expr: "up{job=\"synod\"} == 0"
@@ -248,7 +248,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.node }} does not answer Prometheus."
+          summary: "Prometheus cannot scrape {{ $labels.node }}."
           runbook_url: https://synod.example.com/runbooks/SynodTargetDown.md
       - alert: SynodMetricsAbsent
         expr: "absent(up{job=\"synod\"})"
@@ -256,7 +256,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "Prometheus knows no node of Synod: no other alert can fire."
+          summary: "Prometheus has no Synod target: no other alert can fire."
           runbook_url: https://synod.example.com/runbooks/SynodMetricsAbsent.md
       - alert: SynodPeerSlower
         expr: "synod_peer_rtt_seconds > 1.5 * avg_over_time((synod_peer_rtt_seconds > 0)[1d:5m]) and synod_peer_rtt_seconds - avg_over_time((synod_peer_rtt_seconds > 0)[1d:5m]) > 0.02"
@@ -272,7 +272,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.node }} refuses connections, or is refused: {{ $labels.reason }}."
+          summary: "{{ $labels.node }} has rejected peer connections: {{ $labels.reason }}."
           runbook_url: https://synod.example.com/runbooks/SynodPeerRefused.md
       - alert: SynodPeerFramesDropped
         expr: "sum by (cluster, region, node, peer) (rate(synod_peer_dropped_frames_total{reason=\"full\"}[5m])) > 1"
@@ -280,7 +280,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.node }} drops {{ $value }} messages a second to peer {{ $labels.peer }}: the network or the peer is too slow."
+          summary: "{{ $labels.node }} drops {{ $value }} messages per second to peer {{ $labels.peer }}: the network or the peer is too slow."
           runbook_url: https://synod.example.com/runbooks/SynodPeerFramesDropped.md
       - alert: SynodApplyLag
         expr: "synod_log_last_index - synod_applied_index > 10000"
@@ -312,7 +312,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "The disk of {{ $labels.node }} will have no space for writes in a day if it continues to fill as in the last hours."
+          summary: "The disk of {{ $labels.node }} will be full within a day at the current rate."
           runbook_url: https://synod.example.com/runbooks/SynodDiskFillingUp.md
       - alert: SynodDiskNearlyFull
         expr: "synod_disk_free_bytes < 2 * synod_disk_reserve_bytes"
@@ -320,7 +320,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "The disk of {{ $labels.node }} has {{ $value | humanize1024 }}B left; soon the node accepts no writes."
+          summary: "The disk of {{ $labels.node }} has {{ $value | humanize1024 }}B left; the node will soon reject writes."
           runbook_url: https://synod.example.com/runbooks/SynodDiskNearlyFull.md
       - alert: SynodNoSpace
         expr: "synod_alarm{alarm=\"NOSPACE\"} == 1 or max by (cluster, keyspace) (synod_store_alarm{alarm=\"NOSPACE\"}) == 1"
@@ -328,7 +328,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "{{ if $labels.node }}{{ $labels.node }} accepts no writes and does not vote: its disk has no space.{{ else }}Clients can add nothing to {{ with $labels.keyspace }}keyspace {{ . }} of {{ end }}{{ $labels.cluster }}: a store has reached storage.quota_bytes, or an operator raised the alarm.{{ end }}"
+          summary: "{{ if $labels.node }}{{ $labels.node }} rejects writes and does not vote: its disk is full.{{ else }}Clients cannot add data to {{ with $labels.keyspace }}keyspace {{ . }} of {{ end }}{{ $labels.cluster }}: a store has reached storage.quota_bytes, or an administrator raised the alarm.{{ end }}"
           runbook_url: https://synod.example.com/runbooks/SynodNoSpace.md
       - alert: SynodCorrupt
         expr: "max by (cluster, keyspace) (synod_store_alarm{alarm=\"CORRUPT\"}) == 1"
@@ -336,7 +336,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "Clients can write nothing to {{ with $labels.keyspace }}keyspace {{ . }} of {{ end }}{{ $labels.cluster }}: the alarm CORRUPT is raised, which says that members hold different data."
+          summary: "Clients cannot write to {{ with $labels.keyspace }}keyspace {{ . }} of {{ end }}{{ $labels.cluster }}: the alarm CORRUPT is raised."
           runbook_url: https://synod.example.com/runbooks/SynodCorrupt.md
       - alert: SynodQuotaNearlyUsed
         expr: "max by (cluster, keyspace) (synod_store_size_bytes{kind=\"total\"} / ignoring (kind) (synod_store_quota_bytes > 0)) > 0.8"
@@ -344,7 +344,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ with $labels.keyspace }}keyspace {{ . }} of {{ end }}{{ $labels.cluster }} has used {{ $value | humanizePercentage }} of storage.quota_bytes; at 100 % clients can add nothing."
+          summary: "{{ with $labels.keyspace }}keyspace {{ . }} of {{ end }}{{ $labels.cluster }} has used {{ $value | humanizePercentage }} of storage.quota_bytes; at 100 % clients cannot add data."
           runbook_url: https://synod.example.com/runbooks/SynodQuotaNearlyUsed.md
       - alert: SynodKeyspaceUnserved
         expr: "synod_keyspace_served == 0"
@@ -360,7 +360,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "The disk of {{ $labels.node }} returns other data than was written ({{ $labels.store }}{{ with $labels.keyspace }} of keyspace {{ . }}{{ end }})."
+          summary: "The disk of {{ $labels.node }} has corrupt data ({{ $labels.store }}{{ with $labels.keyspace }} of keyspace {{ . }}{{ end }})."
           runbook_url: https://synod.example.com/runbooks/SynodDiskRots.md
       - alert: SynodJournalGrows
         expr: "synod_journal_log_bytes > 1610612736"
@@ -384,7 +384,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $value }} requests wait at {{ $labels.node }}{{ with $labels.keyspace }} in keyspace {{ . }}{{ end }}; soon they are refused."
+          summary: "{{ $value }} requests wait at {{ $labels.node }}{{ with $labels.keyspace }} in keyspace {{ . }}{{ end }}; the queue is nearly full."
           runbook_url: https://synod.example.com/runbooks/SynodRequestsWait.md
       - alert: SynodCertificateExpiring
         expr: "synod_tls_certificate_expiry_timestamp_seconds - time() < 21 * 86400"
@@ -392,7 +392,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "The certificate ({{ $labels.cert }}) of {{ $labels.node }} ends in {{ $value | humanizeDuration }}."
+          summary: "The certificate ({{ $labels.cert }}) of {{ $labels.node }} expires in {{ $value | humanizeDuration }}."
           runbook_url: https://synod.example.com/runbooks/SynodCertificateExpiring.md
       - alert: SynodCertificateExpiringSoon
         expr: "synod_tls_certificate_expiry_timestamp_seconds - time() < 3 * 86400"
@@ -400,7 +400,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "The certificate ({{ $labels.cert }}) of {{ $labels.node }} ends in {{ $value | humanizeDuration }}. Without it the node is cut off from peers (node, ca), clients (client_tls) or operators (http_tls)."
+          summary: "The certificate ({{ $labels.cert }}) of {{ $labels.node }} expires in {{ $value | humanizeDuration }}. Without it the node is cut off from peers (node, ca), clients (client_tls) or administrators (http_tls)."
           runbook_url: https://synod.example.com/runbooks/SynodCertificateExpiringSoon.md
       - alert: SynodCertificateStale
         expr: "synod_tls_certificate_stale == 1"
@@ -416,7 +416,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "The newest backup by {{ $labels.cronjob }} in {{ $labels.namespace }} that was verified is {{ $value | humanizeDuration }} old."
+          summary: "The newest verified backup of {{ $labels.cronjob }} in {{ $labels.namespace }} is {{ $value | humanizeDuration }} old."
           runbook_url: https://synod.example.com/runbooks/SynodBackupStale.md
       - alert: SynodOpenFiles
         expr: "process_open_fds{job=\"synod\"} / process_max_fds{job=\"synod\"} > 0.8"
@@ -424,7 +424,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.node }} has used {{ $value | humanizePercentage }} of the files it may open."
+          summary: "{{ $labels.node }} has used {{ $value | humanizePercentage }} of its open file limit."
           runbook_url: https://synod.example.com/runbooks/SynodOpenFiles.md
       - alert: SynodVersionSkew
         expr: "count by (cluster) (count by (cluster, version) (synod_build_info)) > 1"

@@ -639,9 +639,9 @@ spec:
     - alert: SynodWritesStopped
       annotations:
         runbook_url: https://synod.example.com/runbooks/SynodWritesStopped.md
-        summary: 'No node in {{ $labels.region }} knows a leader of {{ with $labels.keyspace
+        summary: 'No node in {{ $labels.region }} has a leader of {{ with $labels.keyspace
           }}keyspace {{ . }} of {{ end }}{{ $labels.cluster }} with a quorum: writes
-          from there fail.'
+          from that region fail.'
       expr: max by (cluster, region, keyspace) (synod_quorum_available{phase="2"})
         == 0
       for: 30s
@@ -650,7 +650,7 @@ spec:
     - alert: SynodNoLeader
       annotations:
         runbook_url: https://synod.example.com/runbooks/SynodNoLeader.md
-        summary: No node in {{ $labels.region }} knows a leader of {{ with $labels.keyspace
+        summary: No node in {{ $labels.region }} has a leader of {{ with $labels.keyspace
           }}keyspace {{ . }} of {{ end }}{{ $labels.cluster }}.
       expr: max by (cluster, region, keyspace) (synod_leader_known) == 0
       for: 30s
@@ -660,8 +660,8 @@ spec:
       annotations:
         runbook_url: https://synod.example.com/runbooks/SynodElectionsStopped.md
         summary: 'No node of {{ with $labels.keyspace }}keyspace {{ . }} of {{ end
-          }}{{ $labels.cluster }} reaches a phase 1 quorum: if the present leader
-          stops, none can be elected and writes stop.'
+          }}{{ $labels.cluster }} reaches an election quorum: if the current leader
+          stops, failover is impossible.'
       expr: max by (cluster, keyspace) (synod_quorum_reachable{phase="1"}) == 0 and
         on (cluster, keyspace) max by (cluster, keyspace) (synod_leader_known) ==
         1
@@ -672,7 +672,7 @@ spec:
       annotations:
         runbook_url: https://synod.example.com/runbooks/SynodSlackExhausted.md
         summary: '{{ with $labels.keyspace }}keyspace {{ . }} of {{ end }}{{ $labels.cluster
-          }} survives no further failure of a node in phase {{ $labels.phase }}: after
+          }} cannot tolerate another node failure in phase {{ $labels.phase }}: after
           one more, {{ if eq $labels.phase "1" }}no leader can be elected{{ else }}writes
           stop{{ end }}.'
       expr: max by (cluster, keyspace, phase) (synod_quorum_slack{scope="node"}) <=
@@ -687,7 +687,7 @@ spec:
         runbook_url: https://synod.example.com/runbooks/SynodRegionSlackExhausted.md
         summary: '{{ with $labels.keyspace }}keyspace {{ . }} of {{ end }}{{ $labels.cluster
           }} would not survive the loss of a region in phase {{ $labels.phase }},
-          although its quorum system is made for that.'
+          although its quorum system is designed to.'
       expr: max by (cluster, keyspace, phase) (synod_quorum_slack{scope="region"})
         <= 0 and on (cluster, keyspace, phase) max by (cluster, keyspace, phase) (synod_quorum_slack_of_all{scope="region"})
         > 0 unless on (cluster, keyspace) max by (cluster, keyspace) (synod_quorum_available{phase="2"})
@@ -699,8 +699,8 @@ spec:
       annotations:
         runbook_url: https://synod.example.com/runbooks/SynodTwoLeaders.md
         summary: Nodes of {{ with $labels.keyspace }}keyspace {{ . }} of {{ end }}{{
-          $labels.cluster }} follow {{ $value }} leaders. Ballots keep it safe; all
-          but one are cut off.
+          $labels.cluster }} follow {{ $value }} leaders. Data is safe; all but one
+          are partitioned.
       expr: count by (cluster, keyspace) (count by (cluster, keyspace, leader) (synod_leader_info))
         > 1 or sum by (cluster, keyspace) (synod_leader) > 1
       for: 2m
@@ -710,7 +710,7 @@ spec:
       annotations:
         runbook_url: https://synod.example.com/runbooks/SynodAvailabilityBurnFast.md
         summary: '{{ $value | humanizePercentage }} of the requests to {{ $labels.cluster
-          }} fail: the month''s budget is gone in days.'
+          }} fail: the monthly error budget will be used up within days.'
       expr: ( (cluster:synod_errors:ratio_rate1h > 14.4 * (1 - 0.9995) and cluster:synod_errors:ratio_rate5m
         > 14.4 * (1 - 0.9995)) or (cluster:synod_errors:ratio_rate6h > 6 * (1 - 0.9995)
         and cluster:synod_errors:ratio_rate30m > 6 * (1 - 0.9995)) ) unless on (cluster)
@@ -763,8 +763,8 @@ spec:
     - alert: SynodReconfigurationStuck
       annotations:
         runbook_url: https://synod.example.com/runbooks/SynodReconfigurationStuck.md
-        summary: A change of the members or quorums of {{ with $labels.keyspace }}keyspace
-          {{ . }} of {{ end }}{{ $labels.cluster }} is not finished.
+        summary: A reconfiguration of {{ with $labels.keyspace }}keyspace {{ . }}
+          of {{ end }}{{ $labels.cluster }} has not finished.
       expr: max by (cluster, keyspace) (synod_reconfiguration_in_progress and on (cluster,
         region, node, keyspace) synod_leader_known == 1) == 1
       for: 15m
@@ -773,8 +773,9 @@ spec:
     - alert: SynodLeaveRefused
       annotations:
         runbook_url: https://synod.example.com/runbooks/SynodLeaveRefused.md
-        summary: A node of {{ $labels.cluster }} is to stop, and has been asking {{
-          $labels.node }} for leave for {{ $value | humanizeDuration }}.
+        summary: A node of {{ $labels.cluster }} wants to stop, and has been waiting
+          at {{ $labels.node }} for a maintenance permit for {{ $value | humanizeDuration
+          }}.
       expr: synod_leave_wait_seconds > 600
       for: 10m
       labels:
@@ -792,7 +793,7 @@ spec:
       annotations:
         runbook_url: https://synod.example.com/runbooks/SynodRejections.md
         summary: '{{ $value | humanizePercentage }} of the proposals to {{ $labels.cluster
-          }} are refused.'
+          }} are rejected.'
       expr: cluster:synod_proposals:rejection_ratio_rate5m > 0.02 unless on (cluster)
         cluster:synod_quorum_available:max == 0
       for: 10m
@@ -802,7 +803,7 @@ spec:
       annotations:
         runbook_url: https://synod.example.com/runbooks/SynodRejectionsMany.md
         summary: '{{ $value | humanizePercentage }} of the proposals to {{ $labels.cluster
-          }} are refused.'
+          }} are rejected.'
       expr: cluster:synod_proposals:rejection_ratio_rate5m > 0.1 unless on (cluster)
         cluster:synod_quorum_available:max == 0
       for: 5m
@@ -831,8 +832,8 @@ spec:
     - alert: SynodClockWrong
       annotations:
         runbook_url: https://synod.example.com/runbooks/SynodClockWrong.md
-        summary: 'The clocks of {{ $labels.node }} and of node {{ $labels.peer }}
-          differ by {{ $value }} millionths: its leases are not used for reads.'
+        summary: 'The clock rates of {{ $labels.node }} and of node {{ $labels.peer
+          }} differ by {{ $value }} ppm: its leases are not used for reads.'
       expr: max by (cluster, node, peer) (abs(synod_peer_clock_difference_ppm)) >
         2000
       for: 1m
@@ -842,8 +843,8 @@ spec:
       annotations:
         runbook_url: https://synod.example.com/runbooks/SynodReadsAskLeader.md
         summary: '{{ $value | humanizePercentage }} of the linearizable reads at {{
-          $labels.node }} ask the leader, although {{ with $labels.keyspace }}keyspace
-          {{ . }} of {{ end }}{{ $labels.cluster }} is read everywhere.'
+          $labels.node }} go to the leader, although {{ with $labels.keyspace }}keyspace
+          {{ . }} of {{ end }}{{ $labels.cluster }} has local reads enabled.'
       expr: sum by (cluster, keyspace, node) (rate(synod_linearizable_reads_total{by="leader"}[5m]))
         / sum by (cluster, keyspace, node) (rate(synod_linearizable_reads_total[5m]))
         > 0.5
@@ -853,7 +854,7 @@ spec:
     - alert: SynodRestarts
       annotations:
         runbook_url: https://synod.example.com/runbooks/SynodRestarts.md
-        summary: '{{ $labels.node }} has started {{ $value }} times in half an hour.'
+        summary: '{{ $labels.node }} has restarted {{ $value }} times in half an hour.'
       expr: changes(process_start_time_seconds{job="synod"}[30m]) >= 3
       for: 0s
       labels:
@@ -872,8 +873,8 @@ spec:
     - alert: SynodRegionDown
       annotations:
         runbook_url: https://synod.example.com/runbooks/SynodRegionDown.md
-        summary: '{{ $labels.region }} is unreachable: no node of {{ $labels.cluster
-          }} elsewhere reaches a node there, or none there answers Prometheus.'
+        summary: '{{ $labels.region }} is unreachable: no other region of {{ $labels.cluster
+          }} can connect to it, or Prometheus cannot scrape any of its nodes.'
       expr: label_replace( max by (cluster, peer_region) ( synod_peer_up * on (cluster,
         region, node, peer) group_left (peer_region) synod_peer_info{way="between"}
         ) == 0, "region", "$1", "peer_region", "(.+)") unless on (cluster) cluster:synod_quorum_available:max
@@ -885,7 +886,7 @@ spec:
     - alert: SynodTargetDown
       annotations:
         runbook_url: https://synod.example.com/runbooks/SynodTargetDown.md
-        summary: '{{ $labels.node }} does not answer Prometheus.'
+        summary: Prometheus cannot scrape {{ $labels.node }}.
       expr: up{job="synod"} == 0
       for: 5m
       labels:
@@ -893,7 +894,7 @@ spec:
     - alert: SynodMetricsAbsent
       annotations:
         runbook_url: https://synod.example.com/runbooks/SynodMetricsAbsent.md
-        summary: 'Prometheus knows no node of Synod: no other alert can fire.'
+        summary: 'Prometheus has no Synod target: no other alert can fire.'
       expr: absent(up{job="synod"})
       for: 5m
       labels:
@@ -912,7 +913,7 @@ spec:
     - alert: SynodPeerRefused
       annotations:
         runbook_url: https://synod.example.com/runbooks/SynodPeerRefused.md
-        summary: '{{ $labels.node }} refuses connections, or is refused: {{ $labels.reason
+        summary: '{{ $labels.node }} has rejected peer connections: {{ $labels.reason
           }}.'
       expr: increase(synod_peer_rejections_total[10m]) > 0
       for: 0s
@@ -921,7 +922,7 @@ spec:
     - alert: SynodPeerFramesDropped
       annotations:
         runbook_url: https://synod.example.com/runbooks/SynodPeerFramesDropped.md
-        summary: '{{ $labels.node }} drops {{ $value }} messages a second to peer
+        summary: '{{ $labels.node }} drops {{ $value }} messages per second to peer
           {{ $labels.peer }}: the network or the peer is too slow.'
       expr: sum by (cluster, region, node, peer) (rate(synod_peer_dropped_frames_total{reason="full"}[5m]))
         > 1
@@ -958,8 +959,8 @@ spec:
     - alert: SynodDiskFillingUp
       annotations:
         runbook_url: https://synod.example.com/runbooks/SynodDiskFillingUp.md
-        summary: The disk of {{ $labels.node }} will have no space for writes in a
-          day if it continues to fill as in the last hours.
+        summary: The disk of {{ $labels.node }} will be full within a day at the current
+          rate.
       expr: predict_linear(synod_disk_free_bytes[4h], 86400) < synod_disk_reserve_bytes
         and synod_disk_free_bytes < 0.25 * synod_disk_total_bytes
       for: 30m
@@ -969,7 +970,7 @@ spec:
       annotations:
         runbook_url: https://synod.example.com/runbooks/SynodDiskNearlyFull.md
         summary: The disk of {{ $labels.node }} has {{ $value | humanize1024 }}B left;
-          soon the node accepts no writes.
+          the node will soon reject writes.
       expr: synod_disk_free_bytes < 2 * synod_disk_reserve_bytes
       for: 5m
       labels:
@@ -977,10 +978,10 @@ spec:
     - alert: SynodNoSpace
       annotations:
         runbook_url: https://synod.example.com/runbooks/SynodNoSpace.md
-        summary: '{{ if $labels.node }}{{ $labels.node }} accepts no writes and does
-          not vote: its disk has no space.{{ else }}Clients can add nothing to {{
-          with $labels.keyspace }}keyspace {{ . }} of {{ end }}{{ $labels.cluster
-          }}: a store has reached storage.quota_bytes, or an operator raised the alarm.{{
+        summary: '{{ if $labels.node }}{{ $labels.node }} rejects writes and does
+          not vote: its disk is full.{{ else }}Clients cannot add data to {{ with
+          $labels.keyspace }}keyspace {{ . }} of {{ end }}{{ $labels.cluster }}: a
+          store has reached storage.quota_bytes, or an administrator raised the alarm.{{
           end }}'
       expr: synod_alarm{alarm="NOSPACE"} == 1 or max by (cluster, keyspace) (synod_store_alarm{alarm="NOSPACE"})
         == 1
@@ -990,9 +991,8 @@ spec:
     - alert: SynodCorrupt
       annotations:
         runbook_url: https://synod.example.com/runbooks/SynodCorrupt.md
-        summary: 'Clients can write nothing to {{ with $labels.keyspace }}keyspace
-          {{ . }} of {{ end }}{{ $labels.cluster }}: the alarm CORRUPT is raised,
-          which says that members hold different data.'
+        summary: 'Clients cannot write to {{ with $labels.keyspace }}keyspace {{ .
+          }} of {{ end }}{{ $labels.cluster }}: the alarm CORRUPT is raised.'
       expr: max by (cluster, keyspace) (synod_store_alarm{alarm="CORRUPT"}) == 1
       for: 0s
       labels:
@@ -1002,7 +1002,7 @@ spec:
         runbook_url: https://synod.example.com/runbooks/SynodQuotaNearlyUsed.md
         summary: '{{ with $labels.keyspace }}keyspace {{ . }} of {{ end }}{{ $labels.cluster
           }} has used {{ $value | humanizePercentage }} of storage.quota_bytes; at
-          100 % clients can add nothing.'
+          100 % clients cannot add data.'
       expr: max by (cluster, keyspace) (synod_store_size_bytes{kind="total"} / ignoring
         (kind) (synod_store_quota_bytes > 0)) > 0.8
       for: 10m
@@ -1020,9 +1020,8 @@ spec:
     - alert: SynodDiskRots
       annotations:
         runbook_url: https://synod.example.com/runbooks/SynodDiskRots.md
-        summary: The disk of {{ $labels.node }} returns other data than was written
-          ({{ $labels.store }}{{ with $labels.keyspace }} of keyspace {{ . }}{{ end
-          }}).
+        summary: The disk of {{ $labels.node }} has corrupt data ({{ $labels.store
+          }}{{ with $labels.keyspace }} of keyspace {{ . }}{{ end }}).
       expr: increase(synod_scrub_faults_total[1h]) > 0 or synod_scrub_faults_total
         > 0 and ignoring (store, keyspace) time() - process_start_time_seconds{job="synod"}
         < 3600
@@ -1051,7 +1050,7 @@ spec:
       annotations:
         runbook_url: https://synod.example.com/runbooks/SynodRequestsWait.md
         summary: '{{ $value }} requests wait at {{ $labels.node }}{{ with $labels.keyspace
-          }} in keyspace {{ . }}{{ end }}; soon they are refused.'
+          }} in keyspace {{ . }}{{ end }}; the queue is nearly full.'
       expr: synod_queue_length{queue="requests"} > 12288
       for: 2m
       labels:
@@ -1059,8 +1058,8 @@ spec:
     - alert: SynodCertificateExpiring
       annotations:
         runbook_url: https://synod.example.com/runbooks/SynodCertificateExpiring.md
-        summary: The certificate ({{ $labels.cert }}) of {{ $labels.node }} ends in
-          {{ $value | humanizeDuration }}.
+        summary: The certificate ({{ $labels.cert }}) of {{ $labels.node }} expires
+          in {{ $value | humanizeDuration }}.
       expr: synod_tls_certificate_expiry_timestamp_seconds - time() < 21 * 86400
       for: 1h
       labels:
@@ -1068,9 +1067,9 @@ spec:
     - alert: SynodCertificateExpiringSoon
       annotations:
         runbook_url: https://synod.example.com/runbooks/SynodCertificateExpiringSoon.md
-        summary: The certificate ({{ $labels.cert }}) of {{ $labels.node }} ends in
-          {{ $value | humanizeDuration }}. Without it the node is cut off from peers
-          (node, ca), clients (client_tls) or operators (http_tls).
+        summary: The certificate ({{ $labels.cert }}) of {{ $labels.node }} expires
+          in {{ $value | humanizeDuration }}. Without it the node is cut off from
+          peers (node, ca), clients (client_tls) or administrators (http_tls).
       expr: synod_tls_certificate_expiry_timestamp_seconds - time() < 3 * 86400
       for: 10m
       labels:
@@ -1088,8 +1087,8 @@ spec:
     - alert: SynodBackupStale
       annotations:
         runbook_url: https://synod.example.com/runbooks/SynodBackupStale.md
-        summary: The newest backup by {{ $labels.cronjob }} in {{ $labels.namespace
-          }} that was verified is {{ $value | humanizeDuration }} old.
+        summary: The newest verified backup of {{ $labels.cronjob }} in {{ $labels.namespace
+          }} is {{ $value | humanizeDuration }} old.
       expr: time() - (kube_cronjob_status_last_successful_time{cronjob="synod-backup"}
         or kube_cronjob_created{cronjob="synod-backup"}) > 26 * 3600
       for: 10m
@@ -1099,7 +1098,7 @@ spec:
       annotations:
         runbook_url: https://synod.example.com/runbooks/SynodOpenFiles.md
         summary: '{{ $labels.node }} has used {{ $value | humanizePercentage }} of
-          the files it may open.'
+          its open file limit.'
       expr: process_open_fds{job="synod"} / process_max_fds{job="synod"} > 0.8
       for: 10m
       labels:

@@ -19,7 +19,7 @@ spec:
         - {name: Doing, type: string, jsonPath: .status.doing}
       schema:
         openAPIV3Schema:
-          description: A Synod cluster, made of the nodes in this namespace and those in other regions. Apply the same resource in every region.
+          description: A Synod cluster with nodes in this namespace. Apply the same resource in every region.
           type: object
           required: [spec]
           properties:
