@@ -1,4 +1,4 @@
-//! The users and roles in an etcd backup. Only a backup has the hashes of the passwords.
+//! Reads the users and roles of an etcd backup. A backup is the only source of the password hashes.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -9,9 +9,9 @@ use storage::machine::auth::{Access, Keys, Role, User};
 /// All users and roles, each with its name.
 #[derive(Clone, Debug, Default)]
 pub struct Accounts {
-    /// Whether users are switched on.
+    /// Whether authentication is enabled.
     pub enabled: bool,
-    /// The number of their changes.
+    /// The auth revision, which counts the changes of users and roles.
     pub revision: u64,
     /// The users.
     pub users: Vec<(String, User)>,
@@ -20,14 +20,9 @@ pub struct Accounts {
 }
 
 impl Accounts {
-    /// Reads them from a file.
-    ///
-    /// # Errors
-    /// A sentence.
-    pub fn read(path: &Path) -> Result<Accounts, String> {
-        let backup = Backup::open(path, Sum::Checked, &mut |_, _| {});
-        let accounts = backup.and_then(|backup| Accounts::of(&backup));
-        accounts.map_err(|fault| fault.to_string())
+    /// Reads the users and roles from the etcd backup at `path`.
+    pub fn read(path: &Path) -> Result<Accounts, Fault> {
+        Accounts::of(&Backup::open(path, Sum::Checked, &mut |_, _| {})?)
     }
 
     pub(super) fn of(backup: &Backup) -> Result<Accounts, Fault> {
@@ -63,7 +58,7 @@ fn permission(right: messages::Permission) -> Result<(Keys, Access), Fault> {
         1 => Access::Write,
         2 => Access::ReadWrite,
         other => {
-            let what = format!("a role has a right of kind {other}");
+            let what = format!("a role has a permission of unknown type {other}");
             return Err(Fault::Damaged { what });
         }
     };
@@ -78,7 +73,7 @@ fn name(bytes: Vec<u8>) -> Result<String, Fault> {
     String::from_utf8(bytes).map_err(|error| {
         let bytes = error.as_bytes().escape_ascii();
         Fault::Refused(format!(
-            "the user or role \"{bytes}\" has a name that is not text: rename it in etcd first"
+            "the user or role \"{bytes}\" has a name that is not valid UTF-8: rename it in etcd first"
         ))
     })
 }

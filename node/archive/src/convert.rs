@@ -8,67 +8,65 @@ use storage::machine::{Founding, Progress};
 use storage::snapshot::{Composer, Header, Piece};
 use storage::tables::TablesError;
 
+use super::ArchiveError;
 use super::encoder::Encoder;
 use super::export::{BackupFacts, Exporter};
 use super::file::{Facts, is_snapshot, read, scan};
 use super::import::Import;
-use super::part::{Part, explain, folder};
+use super::part::{Part, folder};
 use super::restore::rise;
 use super::seal;
 
-/// Approximate memory for sorting rows; the rest is sorted on disk, beside the target.
+/// The approximate memory for sorting rows. Rows beyond it are sorted on disk, next to the output file.
 pub(super) const MEMORY: usize = 64 << 20;
 
-/// Gets the present step and its progress: bytes done, and the approximate total.
+/// A progress callback. It receives the name of the current stage, the amount done and the approximate total.
 pub type Tell<'t> = dyn FnMut(&'static str, u64, u64) + 't;
 
 /// The target format.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
 pub enum Target {
-    /// A snapshot of Synod.
+    /// A Synod snapshot.
     Synod,
-    /// A backup as from `etcdctl snapshot save`.
+    /// An etcd backup, as `etcdctl snapshot save` writes it.
     Etcd,
 }
 
-/// A conversion of a file.
+/// The options of a conversion.
 #[derive(Copy, Clone, Debug)]
 pub struct Conversion {
-    /// The result.
+    /// The format of the output.
     pub target: Target,
-    /// The number by which the revision is raised; above 0 the store is compacted there.
+    /// The amount to add to the revision. If it is above 0, the store is also compacted at the new revision.
     pub bump: u64,
     /// Whether an etcd backup with a missing or wrong checksum is accepted.
     pub skip_sum: bool,
 }
 
-/// The content of the result.
+/// A summary of the output file.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Converted {
-    /// Of a snapshot.
+    /// The output is a Synod snapshot.
     Snapshot(Facts),
-    /// Of an etcd backup.
+    /// The output is an etcd backup.
     Backup(BackupFacts),
 }
 
-/// Converts `from` to `into`. The file `into` exists only after everything was checked and is durable. `notes` gets a sentence for each
-/// kind of data that is not converted.
-///
-/// # Errors
-/// A sentence.
+/// Converts the file `from` to the file `into`, which appears only once it is verified and durable. `notes` receives a
+/// message for each kind of data that is not converted.
 pub fn convert(
     from: &Path,
     into: &Path,
     conversion: Conversion,
     notes: &mut Vec<String>,
     tell: &mut Tell<'_>,
-) -> Result<Converted, String> {
+) -> Result<Converted, ArchiveError> {
     let part = Part::of(into).canonicalize();
     if part.is_ok_and(|part| from.canonicalize().is_ok_and(|from| from == part)) {
-        let (from, into) = (from.display(), into.display());
-        return Err(format!(
-            "{from} would be overwritten while {into} is written: rename it first"
-        ));
+        return Err(ArchiveError::WouldOverwriteInput {
+            from: from.to_owned(),
+            into: into.to_owned(),
+        });
     }
     let bump = conversion.bump;
     match (is_snapshot(from)?, conversion.target) {
@@ -82,21 +80,15 @@ pub fn convert(
         }
         (true, Target::Etcd) => to_etcd(from, into, bump, notes, tell).map(Converted::Backup),
         (true, Target::Synod) if bump > 0 => raise(from, into, bump, tell).map(Converted::Snapshot),
-        (true, Target::Synod) => Err(format!(
-            "{} is a snapshot of Synod already: use --to etcd, or --bump-revision to raise its revision",
-            from.display()
-        )),
-        (false, Target::Etcd) => Err(format!(
-            "{} is no snapshot of Synod, and only such a snapshot can be converted to an etcd backup",
-            from.display()
-        )),
+        (true, Target::Synod) => Err(ArchiveError::AlreadySnapshot(from.to_owned())),
+        (false, Target::Etcd) => Err(ArchiveError::NotSnapshot(from.to_owned())),
     }
 }
 
-/// The progress of a store whose revision is `bump` higher.
-pub(super) fn raised(progress: Progress, bump: u64) -> Result<Progress, String> {
+/// Returns `progress` with its revision raised by `bump`.
+pub(super) fn raised(progress: Progress, bump: u64) -> Result<Progress, ArchiveError> {
     let bump = rise(progress.revision.0, bump)?;
-    Ok(progress.raised(bump).expect("there is such a revision"))
+    Ok(progress.raised(bump).expect("the bump was checked"))
 }
 
 fn from_etcd(
@@ -106,10 +98,10 @@ fn from_etcd(
     sum: Sum,
     notes: &mut Vec<String>,
     tell: &mut Tell<'_>,
-) -> Result<Facts, String> {
+) -> Result<Facts, ArchiveError> {
     let failed = |fault: Fault| match fault {
-        Fault::Disk(error) => disk(from, into, &error),
-        fault => format!("{}: {fault}", from.display()),
+        Fault::Disk(error) => disk(from, into, error),
+        fault => ArchiveError::etcd_backup(from)(fault),
     };
     let (part, mut file) = Part::create(into)?;
     let backup = Backup::open(from, sum, &mut |read, all| tell("checking", read, all)).map_err(failed)?;
@@ -127,7 +119,7 @@ fn from_etcd(
     }
     if import.released > 0 {
         notes.push(format!(
-            "{} keys name a lease that does not exist, and are taken over without a lease",
+            "{} keys refer to a lease that does not exist, and are converted without a lease",
             import.released
         ));
     }
@@ -140,10 +132,10 @@ fn to_etcd(
     bump: u64,
     notes: &mut Vec<String>,
     tell: &mut Tell<'_>,
-) -> Result<BackupFacts, String> {
-    let failed = |error: io::Error| disk(from, into, &error);
+) -> Result<BackupFacts, ArchiveError> {
+    let failed = |error: io::Error| disk(from, into, error);
     let (part, mut file) = Part::create(into)?;
-    // The sorted rows, and the result beside them, each have about the size of the source.
+    // The sorted rows and the output exist at the same time, and each is about as large as the source.
     part.require(length(from) + length(from) / 2)?;
     let mut exporter = Exporter::new(folder(into), MEMORY).keeping(part.reserve());
     let (_, header) = scan(from, &mut told(from, "reading", tell), &mut |key, value| {
@@ -161,7 +153,7 @@ fn to_etcd(
     laid.write(&mut counting).map_err(failed)?;
     part.sync(file)?;
     let checked = Backup::open(part.path(), Sum::Checked, &mut |read, all| tell("checking", read, all));
-    checked.map_err(|fault| format!("{}: {fault}", part.path().display()))?;
+    checked.map_err(ArchiveError::etcd_backup(part.path()))?;
     part.keep()?;
     if raised_alarms > 0 {
         notes.push(alarms(raised_alarms));
@@ -169,8 +161,8 @@ fn to_etcd(
     Ok(facts)
 }
 
-/// A snapshot of the same cluster with a higher revision.
-fn raise(from: &Path, into: &Path, bump: u64, tell: &mut Tell<'_>) -> Result<Facts, String> {
+/// Copies a snapshot and raises its revision.
+fn raise(from: &Path, into: &Path, bump: u64, tell: &mut Tell<'_>) -> Result<Facts, ArchiveError> {
     let (part, mut file) = Part::create(into)?;
     part.require(length(from))?;
     let (facts, header) = scan(from, &mut told(from, "checking", tell), &mut |_, _| Ok(()))?;
@@ -194,18 +186,18 @@ fn raise(from: &Path, into: &Path, bump: u64, tell: &mut Tell<'_>) -> Result<Fac
             .map_or(Ok(()), &mut write)
     })?;
     if again != facts {
-        return Err(format!("{} changed while it was read", from.display()));
+        return Err(ArchiveError::ChangedWhileReading(from.to_owned()));
     }
-    write(composer.finish()).map_err(|error| error.to_string())?;
+    write(composer.finish())?;
     let end = file.write_all(&encoder.finish());
-    end.map_err(|error| disk(from, into, &error))?;
+    end.map_err(|error| disk(from, into, error))?;
     part.sync(file)?;
     let facts = read(part.path(), &mut |_| Ok(()))?;
     part.keep()?;
     Ok(facts)
 }
 
-/// Reports the progress of reading a snapshot.
+/// Returns a callback that reports the progress of reading a snapshot.
 fn told<'t>(
     from: &Path,
     stage: &'static str,
@@ -225,19 +217,20 @@ fn length(file: &Path) -> u64 {
 }
 
 fn alarms(count: usize) -> String {
-    format!("{count} alarms were active, and are not taken over")
+    format!("{count} alarms were active, and are not converted")
 }
 
-fn disk(from: &Path, into: &Path, error: &io::Error) -> String {
-    if error.kind() == ErrorKind::StorageFull {
-        let (reason, from) = (explain(into, error), from.display());
-        return format!("{reason}. Sorting {from} takes about its size there, and the result as much again");
+fn disk(from: &Path, into: &Path, cause: io::Error) -> ArchiveError {
+    let from = from.to_owned();
+    if cause.kind() == ErrorKind::StorageFull {
+        let cause = Box::new(ArchiveError::write(into, cause));
+        return ArchiveError::ConversionDiskFull { from, cause };
     }
-    let (from, into) = (from.display(), into.display());
-    format!("{from} cannot be read, or {into} not be written: {error}")
+    let into = into.to_owned();
+    ArchiveError::ConversionIo { from, into, cause }
 }
 
-/// Reports the progress of writing a file.
+/// A writer that reports its progress.
 struct Counting<'c, 't, W> {
     file: &'c mut W,
     written: u64,

@@ -1,4 +1,4 @@
-//! Decodes the bytes of a file, in chunks of any size, to pieces.
+//! Decodes a snapshot file into pieces. The bytes may arrive in chunks of any size.
 
 use ring::digest::{Context, SHA256};
 use storage::machine::{Progress, Revision};
@@ -7,43 +7,43 @@ use thiserror::Error;
 
 use super::{BLOCK, CHECKSUM, MAGIC};
 
-/// The beginning of an etcd backup: page 0, of the kind 4.
+/// The first bytes of an etcd backup: the header of bbolt page 0, with the page type 4 (meta).
 const ETCD: [u8; 16] = [0, 0, 0, 0, 0, 0, 0, 0, 4, 0, 0, 0, 0, 0, 0, 0];
 
-/// The highest slot of a file; the log of the restored cluster needs the slots above it.
+/// The highest slot that a file may have. The log of the restored cluster needs the slots above it.
 const MAX_SLOT: u64 = u64::MAX / 2;
 
-/// The fault of a file.
+/// A snapshot file is invalid.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 pub enum Fault {
-    /// It is no snapshot.
+    /// The file is not a snapshot.
     #[error("it is not a snapshot of a synod cluster")]
     Stranger,
-    /// It begins as an etcd backup does.
+    /// The file begins like an etcd backup.
     #[error("it is an etcd backup")]
     Etcd,
-    /// Another build wrote it.
+    /// The file has a format version that this build does not read.
     #[error("its format is '{found}', and this build reads format '{}': use the build that wrote it, or a newer one", char::from(MAGIC[15]))]
     Newer {
-        /// The version in it.
+        /// The version in the file.
         found: char,
     },
-    /// It ends too early.
+    /// The file is truncated.
     #[error("it is cut off after {bytes} bytes: save it again")]
     Truncated {
-        /// How many there are.
+        /// The number of bytes that are present.
         bytes: u64,
     },
-    /// It has bytes after its end.
+    /// The file has trailing bytes.
     #[error("it has more bytes after its end at byte {end}: something was appended to it")]
     Longer {
-        /// Where it should end.
+        /// The offset at which the file should end.
         end: u64,
     },
-    /// The data between the pieces is damaged.
+    /// The data outside the pieces is damaged.
     #[error("it is damaged: {what}")]
     Damaged {
-        /// The damage.
+        /// A description of the damage.
         what: String,
     },
     /// A piece is damaged.
@@ -51,7 +51,7 @@ pub enum Fault {
     Piece(#[from] SnapshotError),
 }
 
-/// The next part.
+/// The part of the file that the decoder expects next.
 enum Expect {
     Magic,
     Length,
@@ -61,7 +61,7 @@ enum Expect {
     Nothing,
 }
 
-/// Checks order, checksums, totals, and completeness at the end.
+/// A streaming decoder that verifies the order of pieces, their checksums, the totals and the end of the file.
 pub struct Decoder {
     expect: Expect,
     held: Vec<u8>,
@@ -84,10 +84,9 @@ impl Default for Decoder {
 }
 
 impl Decoder {
-    /// Takes the next bytes; shows the bytes of each whole piece, and every row.
+    /// Decodes the next bytes. Calls `piece` for each complete piece and `row` for every row.
     ///
-    /// # Errors
-    /// [`Fault`]: discard all rows shown so far.
+    /// After an error, the caller must discard all rows that it has received.
     pub fn take(
         &mut self,
         bytes: &[u8],
@@ -112,7 +111,7 @@ impl Decoder {
         Ok(())
     }
 
-    /// The header of the file, once its first piece is there.
+    /// Returns the header of the file, once the first piece has been decoded.
     #[must_use]
     pub fn header(&self) -> Option<&Header> {
         self.verifier.header()
@@ -131,7 +130,7 @@ impl Decoder {
         }
     }
 
-    /// Length of the next part.
+    /// Returns the length of the next part, or `None` at the end of the file.
     fn wanted(&self) -> Option<usize> {
         match self.expect {
             Expect::Magic => Some(MAGIC.len()),
@@ -166,14 +165,14 @@ impl Decoder {
                 Expect::Length
             }
             Expect::Length => {
-                let len = u32::from_le_bytes(bytes.try_into().expect("it asked for four")) as usize;
+                let len = u32::from_le_bytes(bytes.try_into().expect("a length field has four bytes")) as usize;
                 let ended = self.verifier.summary().is_some();
                 match (len, ended) {
                     (0, true) => Expect::Padding((self.len.next_multiple_of(BLOCK) - self.len) as usize),
                     (0, false) => return Err(damaged("pieces are missing at its end".to_owned())),
-                    (_, true) => return Err(damaged("there is a piece behind the last one".to_owned())),
+                    (_, true) => return Err(damaged("there is a piece after the last one".to_owned())),
                     (1..=LONGEST_PIECE, false) => Expect::Piece(len),
-                    _ => return Err(damaged(format!("a piece of {len} bytes"))),
+                    _ => return Err(damaged(format!("a piece has the invalid length {len}"))),
                 }
             }
             Expect::Piece(_) => {
@@ -184,22 +183,22 @@ impl Decoder {
             }
             Expect::Padding(_) => {
                 if bytes.iter().any(|byte| *byte != 0) {
-                    return Err(damaged("there should be zeros at its end".to_owned()));
+                    return Err(damaged("the padding at its end is not zero".to_owned()));
                 }
                 Expect::Checksum
             }
             Expect::Checksum => {
                 if self.sum.clone().finish().as_ref() != bytes {
-                    return Err(damaged("its checksum is not that of its bytes".to_owned()));
+                    return Err(damaged("its checksum does not match its content".to_owned()));
                 }
                 Expect::Nothing
             }
-            Expect::Nothing => unreachable!("nothing more is wanted"),
+            Expect::Nothing => unreachable!("the file has ended"),
         })
     }
 }
 
-/// Refuses numbers that no store can have, because readers compute with them.
+/// Rejects a slot or revisions that no store can have, because readers do arithmetic on them.
 fn check_progress(progress: Progress) -> Result<(), Fault> {
     let (slot, revision, compacted) = (progress.applied.0, progress.revision.0, progress.compacted);
     if slot <= MAX_SLOT && revision >= Revision::FIRST.0 && (-1..=revision).contains(&compacted) {

@@ -1,4 +1,4 @@
-//! Encodes pieces to the bytes of a file.
+//! Encodes pieces into the bytes of a snapshot file.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use ring::digest::{Context, SHA256};
@@ -6,7 +6,7 @@ use storage::snapshot::LONGEST_PIECE;
 
 use super::{BLOCK, MAGIC};
 
-/// Frames pieces, and computes the totals for the end.
+/// Frames pieces, and computes the padding and checksum that end the file.
 pub struct Encoder {
     sum: Context,
     len: u64,
@@ -22,10 +22,10 @@ impl Default for Encoder {
 }
 
 impl Encoder {
-    /// The bytes for the next piece.
+    /// Returns the framed bytes of the next piece.
     ///
     /// # Panics
-    /// If it is longer than a gibibyte.
+    /// If `payload` is empty or longer than 1 GiB.
     pub fn piece(&mut self, payload: &[u8]) -> Bytes {
         assert!(
             !payload.is_empty() && payload.len() <= LONGEST_PIECE,
@@ -39,7 +39,7 @@ impl Encoder {
         self.give(bytes)
     }
 
-    /// The bytes after the last piece.
+    /// Returns the bytes that follow the last piece.
     #[must_use]
     pub fn finish(mut self) -> Bytes {
         let mut bytes = BytesMut::new();

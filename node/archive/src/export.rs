@@ -12,26 +12,26 @@ use storage::tables::TablesError;
 
 use super::part::space_check;
 
-/// The content of an etcd backup.
+/// A summary of an etcd backup.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]
 pub struct BackupFacts {
     /// The store's revision.
     pub revision: i64,
-    /// The oldest revision that can be read from it; 0 if the store was never compacted.
+    /// The oldest readable revision; 0 if the store was never compacted.
     pub compacted: i64,
-    /// Keys that exist at its revision.
+    /// The number of keys that exist at the store's revision.
     pub keys: u64,
-    /// Versions of keys, deletions included.
+    /// The number of key versions, including deletions.
     pub versions: u64,
-    /// Leases.
+    /// The number of leases.
     pub leases: u64,
-    /// Users.
+    /// The number of users.
     pub users: u64,
-    /// Bytes of the file.
+    /// The size of the file in bytes.
     pub bytes: u64,
 }
 
-/// Takes the rows of a state, in the order of their keys.
+/// Builds an etcd backup from the rows of a state, which must arrive in key order.
 pub struct Exporter {
     dir: PathBuf,
     export: Export,
@@ -39,14 +39,15 @@ pub struct Exporter {
     keys: KeyCount,
     /// The highest revision that changed a key.
     highest: i64,
-    /// Without such a row, users and roles were never changed.
+    /// Whether authentication is enabled, and the auth revision. The initial value applies if the state has no auth
+    /// row.
     auth: (bool, u64),
-    /// Raised alarms.
+    /// The number of active alarms.
     pub(super) alarms: usize,
 }
 
 impl Exporter {
-    /// Sorts in `dir`, with about `memory` bytes of memory.
+    /// Creates an exporter that sorts in `dir`, using about `memory` bytes of memory.
     #[must_use]
     pub fn new(dir: &Path, memory: usize) -> Exporter {
         Exporter {
@@ -60,14 +61,14 @@ impl Exporter {
         }
     }
 
-    /// Has the sort fail before it reaches the reserve.
+    /// Makes the sort fail before it uses up the disk reserve.
     #[must_use]
     pub fn keeping(self, reserve: &Reserve) -> Exporter {
         let export = self.export.with_space_check(space_check(reserve));
         Exporter { export, ..self }
     }
 
-    /// Takes the next row.
+    /// Adds the next row.
     ///
     /// # Errors
     /// [`TablesError`] if the row is invalid, or if the disk is full or fails.
@@ -119,15 +120,15 @@ impl Exporter {
                 self.alarms = alarms;
                 Ok(())
             }
-            // It follows from the keys.
+            // etcd derives lease attachments from the keys.
             Content::Attached { .. } => Ok(()),
         }
     }
 
-    /// The backup, ready to be written, of a state with this progress.
+    /// Finishes the export of a state with this progress, and returns the backup, ready to be written.
     ///
     /// # Errors
-    /// If the disk is full or fails.
+    /// Fails if the disk is full or reports an error.
     pub fn finish(mut self, progress: Progress) -> io::Result<(Laid, BackupFacts)> {
         let (revision, compacted) = (progress.revision.0, progress.compacted.max(0));
         let (enabled, changes) = self.auth;
@@ -135,8 +136,8 @@ impl Exporter {
         if compacted > 0 {
             self.export.compacted(compacted)?;
         }
-        // The row of the newest revision may be compacted, or the revision was raised without a change. etcd takes its
-        // revision from its rows, so it needs one.
+        // The row of the newest revision may have been compacted, or the revision was bumped without a change. etcd
+        // derives its revision from its rows, so it needs a marker row.
         if revision > self.highest.max(1) {
             self.export.bump(revision)?;
         }

@@ -1,4 +1,4 @@
-//! A snapshot in a file, read and checked.
+//! Reads and verifies a snapshot file.
 
 use std::fs::File;
 use std::io::Read as _;
@@ -8,58 +8,57 @@ use serde::Serialize;
 use storage::machine::KeyCount;
 use storage::snapshot::{Header, SnapshotError, Summary, TakeRow};
 
+use super::ArchiveError;
 use super::MAGIC;
 use super::decoder::Decoder;
 
-/// Bytes read at once.
+/// The size of the read buffer.
 const READ: usize = 1 << 20;
 
-/// The content of a completely checked file.
+/// A summary of a fully verified snapshot file.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub struct Facts {
-    /// The name of its cluster.
+    /// The name of the cluster.
     pub cluster: String,
-    /// Its number.
+    /// The cluster ID.
     pub cluster_id: u64,
-    /// The applied slot of its state.
+    /// The last slot that is applied to the state.
     pub slot: u64,
-    /// The store's revision then.
+    /// The store's revision at that slot.
     pub revision: i64,
-    /// The oldest revision that can be read from it; 0 if the store was never compacted.
+    /// The oldest readable revision; 0 if the store was never compacted.
     pub compacted: i64,
-    /// Keys that exist at its revision.
+    /// The number of keys that exist at the store's revision.
     pub keys: u64,
-    /// Rows: versions of keys, and the state machine's own numbers.
+    /// The number of rows: key versions and the state machine's own metadata.
     pub rows: u64,
-    /// Bytes of the file.
+    /// The size of the file in bytes.
     pub bytes: u64,
-    /// Hash over the rows: equal for equal states.
+    /// A hash of the rows, which is equal for equal states.
     pub checksum: String,
 }
 
-/// Reads and checks a file; shows the bytes of each piece.
-///
-/// # Errors
-/// A sentence.
-pub fn read(path: &Path, piece: &mut dyn FnMut(&[u8]) -> Result<(), SnapshotError>) -> Result<Facts, String> {
+/// Reads and verifies a snapshot file, and calls `piece` with the bytes of each piece.
+pub fn read(path: &Path, piece: &mut dyn FnMut(&[u8]) -> Result<(), SnapshotError>) -> Result<Facts, ArchiveError> {
     scan(path, piece, &mut |_, _| Ok(())).map(|(facts, _)| facts)
 }
 
-/// Reads and checks a file; shows each piece and every row. After an error, discard all rows.
-///
-/// # Errors
-/// A sentence.
+/// Reads and verifies a snapshot file, and calls `piece` for each piece and `take` for every row. After an error, the
+/// caller must discard all rows.
 pub(super) fn scan(
     path: &Path,
     piece: &mut dyn FnMut(&[u8]) -> Result<(), SnapshotError>,
     take: &mut TakeRow<'_>,
-) -> Result<(Facts, Header), String> {
-    let named = |error: &dyn std::fmt::Display| format!("{}: {error}", path.display());
-    let mut file = File::open(path).map_err(|error| named(&error))?;
+) -> Result<(Facts, Header), ArchiveError> {
+    let invalid = |cause| ArchiveError::InvalidSnapshot {
+        path: path.to_owned(),
+        cause,
+    };
+    let mut file = File::open(path).map_err(ArchiveError::io(path))?;
     let (mut decoder, mut keys, mut bytes) = (Decoder::default(), KeyCount::default(), 0);
     let mut buffer = vec![0; READ];
     loop {
-        let count = file.read(&mut buffer).map_err(|error| named(&error))?;
+        let count = file.read(&mut buffer).map_err(ArchiveError::io(path))?;
         if count == 0 {
             break;
         }
@@ -68,15 +67,13 @@ pub(super) fn scan(
             keys.row(key, value);
             take(key, value)
         };
-        decoder
-            .take(&buffer[..count], piece, &mut row)
-            .map_err(|fault| named(&fault))?;
+        decoder.take(&buffer[..count], piece, &mut row).map_err(invalid)?;
     }
-    let summary = decoder.finish().map_err(|fault| named(&fault))?;
+    let summary = decoder.finish().map_err(invalid)?;
     Ok((facts(&summary, keys.keys(), bytes), summary.header))
 }
 
-/// The summary of a verified snapshot with this number of keys, in a file of this size.
+/// Builds the summary of a verified snapshot with this number of keys and this file size.
 pub(super) fn facts(summary: &Summary, keys: u64, bytes: u64) -> Facts {
     let Header { origin, progress, .. } = &summary.header;
     Facts {
@@ -92,14 +89,11 @@ pub(super) fn facts(summary: &Summary, keys: u64, bytes: u64) -> Facts {
     }
 }
 
-/// Whether a file begins like a snapshot of any version.
-///
-/// # Errors
-/// A sentence: it cannot be read.
-pub(super) fn is_snapshot(path: &Path) -> Result<bool, String> {
+/// Returns whether a file begins like a snapshot of any format version.
+pub(super) fn is_snapshot(path: &Path) -> Result<bool, ArchiveError> {
     let name = &MAGIC[..MAGIC.len() - 1];
     let mut start = Vec::new();
     let file = File::open(path).and_then(|file| file.take(name.len() as u64).read_to_end(&mut start));
-    file.map_err(|error| format!("{}: {error}", path.display()))?;
+    file.map_err(ArchiveError::io(path))?;
     Ok(start == name)
 }

@@ -5,11 +5,13 @@ use std::path::{Path, PathBuf};
 
 use time::{Date, Duration, Month, OffsetDateTime};
 
+use super::ArchiveError;
+
 const BEGIN: &str = "backup-";
 const END: &str = ".snap";
-/// The name of an incomplete backup.
+/// The suffix of an incomplete backup.
 const PART: &str = ".snap.part";
-/// `20261121T231500Z`: names in order are times in order.
+/// The length of a timestamp such as `20261121T231500Z`. In this format, names sort chronologically.
 const STAMP: usize = 16;
 
 /// A folder of backups. Other files in it are ignored.
@@ -20,23 +22,17 @@ pub struct BackupFolder {
 
 impl BackupFolder {
     /// Opens an existing folder.
-    ///
-    /// # Errors
-    /// A sentence: it is no folder.
-    pub fn open(dir: &Path) -> Result<BackupFolder, String> {
+    pub fn open(dir: &Path) -> Result<BackupFolder, ArchiveError> {
         if dir.is_dir() {
             Ok(BackupFolder { dir: dir.to_owned() })
         } else {
-            Err(format!("{} is no folder", dir.display()))
+            Err(ArchiveError::NotDirectory(dir.to_owned()))
         }
     }
 
-    /// The path of a backup that starts now. If there is one of a later time, because a clock is wrong or was, it is named a second after that
-    /// one: names keep the order in which backups are made.
-    ///
-    /// # Errors
-    /// A sentence: the folder cannot be read.
-    pub fn place(&self, now: OffsetDateTime) -> Result<PathBuf, String> {
+    /// Returns the path for a backup that starts at `now`. If an existing backup has a later name because of a wrong
+    /// clock, the new name is one second after that one, so that names keep the order of creation.
+    pub fn place(&self, now: OffsetDateTime) -> Result<PathBuf, ArchiveError> {
         let last = self.named(END)?.iter().rev().find_map(|path| time_of(path));
         let least = last.map_or(now, |last| last.saturating_add(Duration::SECOND));
         let at = now.max(least).to_utc();
@@ -52,34 +48,32 @@ impl BackupFolder {
         )))
     }
 
-    /// The newest backup.
-    ///
-    /// # Errors
-    /// A sentence: there is none, or the folder cannot be read.
-    pub fn newest(&self) -> Result<PathBuf, String> {
+    /// Returns the path of the newest backup.
+    pub fn newest(&self) -> Result<PathBuf, ArchiveError> {
         let newest = self.named(END)?.pop();
-        newest.ok_or_else(|| format!("there is no backup in {}", self.dir.display()))
+        newest.ok_or_else(|| ArchiveError::NoBackup(self.dir.clone()))
     }
 
-    /// Removes all but the newest `keep` backups, and unfinished ones that are older than the newest; returns the removed files.
-    ///
-    /// # Errors
-    /// A sentence.
-    pub fn clear(&self, keep: usize) -> Result<Vec<PathBuf>, String> {
+    /// Removes all but the newest `keep` backups, and incomplete backups that are older than the newest. Returns the
+    /// removed files.
+    pub fn clear(&self, keep: usize) -> Result<Vec<PathBuf>, ArchiveError> {
         let mut old = self.named(END)?;
         let newest = old.last().cloned();
         old.truncate(old.len().saturating_sub(keep));
         let parts = self.named(PART)?.into_iter();
         old.extend(parts.filter(|part| newest.as_ref().is_some_and(|newest| part < newest)));
         for path in &old {
-            fs::remove_file(path).map_err(|error| format!("cannot remove {}: {error}", path.display()))?;
+            fs::remove_file(path).map_err(|cause| ArchiveError::Remove {
+                path: path.clone(),
+                cause,
+            })?;
         }
         Ok(old)
     }
 
-    /// Backups in the order of their times, or files with another ending.
-    fn named(&self, end: &str) -> Result<Vec<PathBuf>, String> {
-        let failed = |error: std::io::Error| format!("cannot read {}: {error}", self.dir.display());
+    /// Returns the backup files with the suffix `end`, oldest first.
+    fn named(&self, end: &str) -> Result<Vec<PathBuf>, ArchiveError> {
+        let failed = ArchiveError::io(&self.dir);
         let mut found = Vec::new();
         for entry in fs::read_dir(&self.dir).map_err(failed)? {
             let path = entry.map_err(failed)?.path();
@@ -94,7 +88,7 @@ impl BackupFolder {
     }
 }
 
-/// The time in a backup's name, if it is one.
+/// Parses the timestamp in a backup's file name.
 fn time_of(path: &Path) -> Option<OffsetDateTime> {
     let stamp = path.file_name()?.to_str()?.strip_prefix(BEGIN)?;
     let number = |from: usize, to: usize| stamp.get(from..to)?.parse::<u16>().ok();
@@ -121,8 +115,8 @@ mod tests {
     fn the_oldest_go_and_what_is_no_backup_stays() {
         let folder = tempfile::tempdir().expect("a folder");
         let backups = BackupFolder::open(folder.path()).expect("it is there");
-        assert!(backups.newest().expect_err("empty").starts_with("there is no backup"));
-        // The third begins in the same second as the second, and the clock of the fourth is wrong.
+        assert!(matches!(backups.newest(), Err(ArchiveError::NoBackup(_))));
+        // The third backup starts in the same second as the second one, and the fourth has a wrong clock.
         let made = [1_792_000_000, 1_792_086_400, 1_792_086_400, 0].map(|seconds| {
             let now = OffsetDateTime::from_unix_timestamp(seconds).expect("a time");
             let place = backups.place(now).expect("a folder");
@@ -141,17 +135,17 @@ mod tests {
             "backup-20261014T174640Z.snap.old",
             "lost+found",
         ];
-        // Begun before the newest, and after it.
+        // One incomplete backup started before the newest backup, and one after it.
         let (dead, alive) = ("backup-20260101T000000Z.snap.part", "backup-29990101T000000Z.snap.part");
         for name in strangers.iter().chain([&dead, &alive]) {
             fs::write(beside(name), "x").expect("written");
         }
-        assert_eq!(backups.newest().as_ref(), Ok(&made[3]));
+        assert_eq!(backups.newest().expect("a backup"), made[3]);
         assert_eq!(
-            backups.clear(2),
-            Ok(vec![made[0].clone(), made[1].clone(), beside(dead)])
+            backups.clear(2).ok(),
+            Some(vec![made[0].clone(), made[1].clone(), beside(dead)])
         );
-        assert_eq!(backups.clear(2), Ok(vec![]));
+        assert_eq!(backups.clear(2).ok(), Some(vec![]));
         assert!(made[2].exists() && made[3].exists() && beside(alive).exists());
         assert!(strangers.iter().all(|name| beside(name).exists()));
         assert_eq!(fs::read_dir(folder.path()).expect("a folder").count(), 7);

@@ -1,6 +1,7 @@
 //! The fuzz target for backup files, Synod's and etcd's.
 //!
-//! The first byte of an input selects its form. Checksums stop most mutations, so all forms but the first get correct ones.
+//! The first byte of an input selects its form. Checksums would reject most mutations, so the target adds correct ones
+//! to all forms but the first.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -14,9 +15,9 @@ use storage::snapshot::{Composer, Header, Origin, Verifier};
 
 use super::convert::{MEMORY, raised};
 use super::saved::Saved;
-use super::{CHECKSUM, Encoder, Exporter, Steps, file, seal};
+use super::{ArchiveError, CHECKSUM, Encoder, Exporter, Steps, file, seal};
 
-/// A file of either format as it is.
+/// An unmodified file of either format.
 const RAW_FILE: u8 = 0;
 /// An etcd backup without its checksum.
 const ETCD_PAGES: u8 = 1;
@@ -51,16 +52,18 @@ pub fn run(input: &[u8]) -> bool {
     let Ok(steps) = Steps::check(&file.0, input.len() as u64 % 2, MAX_REQUEST_BYTES) else {
         return false;
     };
-    assert_eq!(steps.rest(&mut |_| Ok(())), Ok(()), "a checked file can be read again");
+    steps
+        .rest::<ArchiveError>(&mut |_| Ok(()))
+        .expect("a checked file can be read again");
     true
 }
 
-/// Reads a snapshot as a new cluster and as the conversion to an etcd backup do.
+/// Reads a snapshot in the same way as a restore and a conversion to an etcd backup do.
 fn export(path: &Path) {
     let mut exporter = Exporter::new(&std::env::temp_dir(), MEMORY);
     let founding = Founding { bump: 0, seal };
     let scanned = file::scan(path, &mut |_| Ok(()), &mut |key, value| {
-        // Either of them may refuse a row that the other accepts.
+        // Each of the two readers may reject a row that the other accepts.
         let _ = founding.row(key, value);
         exporter.row(key, value)
     });
@@ -82,7 +85,7 @@ fn snapshot_file(pieces: impl IntoIterator<Item = Vec<u8>>) -> Vec<u8> {
     file
 }
 
-/// The pieces of an input of the form [`ROWS`].
+/// Builds the pieces for an input of the form [`ROWS`].
 fn compose(input: &[u8]) -> Option<Vec<Vec<u8>>> {
     let (revision, input) = input.split_first_chunk()?;
     let (compacted, mut input) = input.split_first_chunk()?;
@@ -120,10 +123,10 @@ fn compose(input: &[u8]) -> Option<Vec<Vec<u8>>> {
     Some(pieces.iter().map(|piece| piece.payload.to_vec()).collect())
 }
 
-/// The first inputs: the backups of real etcd servers that the tests use, in each form.
+/// Returns the seed inputs: backups from real etcd servers, in each form.
 ///
 /// # Panics
-/// If one of them cannot be converted.
+/// If one of the backups cannot be converted.
 #[must_use]
 pub fn seeds() -> Vec<Vec<u8>> {
     let mut seeds = Vec::new();
@@ -155,7 +158,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
     seeds
 }
 
-/// One at a time in a process.
+/// A temporary file named after the process ID, so a process can have only one at a time.
 struct TemporaryFile(PathBuf);
 
 impl TemporaryFile {

@@ -17,25 +17,25 @@ use super::convert::{MEMORY, Tell, raised};
 use super::part::space_check;
 use super::shown;
 
-/// The cluster's name in the file. No cluster can be called that, so a file can be restored into any.
+/// The cluster name in a converted file. It is not a valid cluster name, so the file can be restored into any cluster.
 const CLUSTER: &str = "(etcd)";
-/// The slot of the state: the log begins after it.
+/// The applied slot of the imported state. The log begins after it.
 const BORN: Slot = Slot(1);
-/// A store that was never compacted.
+/// The compaction revision of a store that was never compacted.
 const NEVER: i64 = -1;
-/// The election timeout unless it is set, from which the shortest lease follows.
+/// The default election timeout, which determines the minimum lease TTL.
 const ELECTION: Duration = Duration::from_secs(1);
 
-/// A state that can be written.
+/// An etcd backup that has been converted to sorted rows, ready to be written as a snapshot.
 pub(super) struct Import {
     header: Header,
     rows: Sorted,
-    /// The keys of each lease: these rows follow from others, but must be written before them.
+    /// The rows that attach keys to leases. They are derived from the other rows, but must be written before them.
     attached: Sorted,
     leases: BTreeSet<i64>,
-    /// Keys whose lease does not exist.
+    /// The number of keys whose lease does not exist.
     pub(super) released: u64,
-    /// Raised alarms.
+    /// The number of active alarms.
     pub(super) alarms: usize,
 }
 
@@ -53,7 +53,7 @@ impl Import {
             digest: 0,
             compacted: if compacted > 0 { compacted } else { NEVER },
         };
-        let progress = raised(progress, bump).map_err(Fault::Refused)?;
+        let progress = raised(progress, bump).map_err(|error| Fault::Refused(error.to_string()))?;
         let (key, value) = progress_row(progress, plain && leases.is_empty());
         rows.0.put(&key, &value)?;
         let rows = rows.0.finish()?;
@@ -77,7 +77,7 @@ impl Import {
         })
     }
 
-    /// Writes the snapshot's pieces.
+    /// Passes the pieces of the snapshot to `take`.
     pub(super) fn pieces(
         &self,
         tell: &mut Tell<'_>,
@@ -124,12 +124,12 @@ fn sorter(reserve: &Reserve) -> Sorter {
     Sorter::new(reserve.dir(), MEMORY).with_space_check(space_check(reserve))
 }
 
-/// Finds the newest version of each existing key.
+/// Returns a filter that keeps only the newest version of each existing key.
 fn newest() -> Leftovers {
     Leftovers::new(i64::MAX)
 }
 
-/// The keys of each lease, the number of keys whose lease does not exist, and the number of rows.
+/// Returns the rows that attach keys to leases, the number of keys whose lease does not exist, and the number of rows.
 fn attach(rows: &Sorted, leases: &BTreeSet<i64>, reserve: &Reserve) -> Result<(Sorted, u64, u64), Fault> {
     let mut attached = sorter(reserve);
     let (mut newest, mut released, mut count) = (newest(), 0, 0);
@@ -163,7 +163,7 @@ fn row(content: &Content<'_>) -> (Vec<u8>, Vec<u8>) {
     content.row(BORN).expect("all but alarms have a row")
 }
 
-/// The rows of the state, in order.
+/// Collects and sorts the rows of the state.
 struct Rows(Sorter);
 
 impl Rows {
@@ -172,7 +172,7 @@ impl Rows {
         Ok(self.0.put(&key, &value)?)
     }
 
-    /// Converts users and roles; returns whether there never were any.
+    /// Converts users and roles. Returns `true` if authentication was never configured.
     fn users(&mut self, backup: &Backup) -> Result<bool, Fault> {
         let Accounts {
             enabled,
@@ -193,7 +193,7 @@ impl Rows {
         Ok(false)
     }
 
-    /// Converts all leases, with their full time.
+    /// Converts all leases. Each restarts with its full TTL.
     fn leases(&mut self, backup: &Backup) -> Result<BTreeSet<i64>, Fault> {
         let mut leases = BTreeSet::new();
         backup.leases(&mut |messages::Lease { id, ttl, .. }| {
@@ -242,10 +242,10 @@ impl Rows {
             );
             return Err(Fault::Damaged { what });
         }
-        // A zero byte of a key takes two in a row.
+        // The row encoding escapes each zero byte of a key as two bytes.
         if 2 * key.len() + value.len() > LONGEST_PIECE - PIECE_BYTES {
             return Err(Fault::Refused(format!(
-                "the key {} is too large in revision {revision}: a key with its value has 1 GiB at most. Delete it in etcd, and compact there",
+                "the key {} is too large in revision {revision}: a key and its value may have at most 1 GiB. Delete the key in etcd, and compact there",
                 shown(key)
             )));
         }

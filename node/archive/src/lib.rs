@@ -1,7 +1,8 @@
-//! Backups: a file with the state at one slot.
+//! Backups: files that contain the state at one slot.
 //!
-//! A file is a snapshot's pieces (`storage::snapshot`, which checks each of them and all together) one after the other, each after its length,
-//! then zeros up to a multiple of 512 bytes, then the SHA-256 of all that. The end is as in etcd's backups.
+//! A file is a sequence of snapshot pieces, each preceded by its length. (`storage::snapshot` verifies each piece and
+//! the whole.) Zeros then pad the file to a multiple of 512 bytes, and the SHA-256 of everything so far ends it, as in
+//! etcd's backups.
 //!
 //! ```text
 //! member: freeze ─▶ Source ─▶ Encoder ─▶ gRPC stream ─▶ Decoder (checks all) ─▶ FILE.part ─ sync, rename ─▶ FILE
@@ -14,6 +15,7 @@ mod accounts;
 mod convert;
 mod decoder;
 mod encoder;
+mod error;
 mod export;
 mod file;
 mod folder;
@@ -33,6 +35,7 @@ pub use accounts::Accounts;
 pub use convert::{Conversion, Converted, Target, Tell, convert};
 pub use decoder::{Decoder, Fault};
 pub use encoder::Encoder;
+pub use error::{ArchiveError, RecoverError};
 pub use export::{BackupFacts, Exporter};
 pub use file::{Facts, read};
 pub use folder::BackupFolder;
@@ -45,28 +48,26 @@ use std::path::Path;
 
 use ring::digest::{SHA256, digest};
 
-/// Checks a file completely and returns a summary: of a snapshot, or of an etcd backup as `restore` reads it.
-///
-/// # Errors
-/// A sentence.
-pub fn look(path: &Path) -> Result<Facts, String> {
+/// Verifies a whole file and returns its summary. An etcd backup is summarised as `restore` would import it.
+pub fn look(path: &Path) -> Result<Facts, ArchiveError> {
     Saved::open(path, &std::env::temp_dir())?.read(&mut |_| Ok(()))
 }
 
-/// The replacement for the secret that signs tokens: the same in all files of one state, and useless to a reader.
+/// Derives the value that replaces the token-signing secret in a file. It is the same in all files of one state, and
+/// does not reveal the secret.
 #[must_use]
 pub fn seal(secret: &[u8]) -> [u8; 32] {
     let told = digest(&SHA256, &[&b"synod snapshot"[..], secret].concat());
     told.as_ref().try_into().expect("a SHA-256 has 32 bytes")
 }
 
-/// The beginning of a key, for a message.
+/// Quotes the beginning of a key for use in a message.
 #[must_use]
 pub fn shown(key: &[u8]) -> String {
     format!("\"{}\"", key[..key.len().min(200)].escape_ascii())
 }
 
-/// The header that requests a snapshot in Synod's own format. Without it a member sends an etcd backup.
+/// The gRPC header that requests a snapshot in Synod's own format. Without it, a member sends an etcd backup.
 pub const FORMAT: &str = "synod-snapshot";
 
 /// The first bytes of a file; the last one is the version of the format.

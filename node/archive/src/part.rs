@@ -1,4 +1,4 @@
-//! A file that is being written.
+//! An output file that appears under its final name only when it is complete.
 
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Write};
@@ -9,7 +9,10 @@ use base::space::Reserve;
 use etcd_backup::SpaceCheck;
 use settings::{private, reserve};
 
-/// A temporary file, renamed to its final path once it is complete and checked. Dropping it before removes the file.
+use super::ArchiveError;
+
+/// A temporary file that is renamed to its final path once it is complete and verified. Dropping it earlier removes the
+/// file.
 pub(super) struct Part {
     place: PathBuf,
     part: PathBuf,
@@ -17,7 +20,7 @@ pub(super) struct Part {
     kept: bool,
 }
 
-/// Writes a [`Part`], and fails before it reaches the reserve.
+/// Writes a [`PartialFile`], and fails before it uses up the disk reserve.
 pub(super) struct PartWriter {
     file: File,
     reserve: Reserve,
@@ -35,21 +38,16 @@ impl Write for PartWriter {
 }
 
 impl Part {
-    /// Creates a file for `place`, which must not exist.
-    ///
-    /// # Errors
-    /// A sentence.
-    pub(super) fn create(place: &Path) -> Result<(Part, BufWriter<PartWriter>), String> {
+    /// Creates the temporary file for the final path `place`, which must not exist.
+    pub(super) fn create(place: &Path) -> Result<(Part, BufWriter<PartWriter>), ArchiveError> {
         if place == Path::new("-") {
-            return Err(
-                "the result is read back and checked, so it cannot go to standard output: name a file".to_owned(),
-            );
+            return Err(ArchiveError::StdoutUnsupported);
         }
         if place.exists() {
-            return Err(format!("{} exists already", place.display()));
+            return Err(ArchiveError::AlreadyExists(place.to_owned()));
         }
         let part = Part::of(place);
-        let file = private::create(&part).map_err(|error| format!("{}: {error}", part.display()))?;
+        let file = private::create(&part).map_err(ArchiveError::io(&part))?;
         let reserve = reserve::at(folder(place));
         let file = PartWriter {
             file,
@@ -64,52 +62,44 @@ impl Part {
         Ok((part, BufWriter::with_capacity(1 << 20, file)))
     }
 
-    /// The temporary path for `place`. A file there is the rest of an interrupted attempt, and is replaced.
+    /// Returns the temporary path for `place`. An existing file there is left over from an interrupted attempt, and is
+    /// replaced.
     pub(super) fn of(place: &Path) -> PathBuf {
         let mut name = place.as_os_str().to_owned();
         name.push(".part");
         PathBuf::from(name)
     }
 
-    /// Its present path.
+    /// Returns the temporary path.
     pub(super) fn path(&self) -> &Path {
         &self.part
     }
 
-    /// The reserve on its disk, also for temporary files beside it.
+    /// Returns the reserve of the file's disk, which also applies to temporary files next to it.
     pub(super) fn reserve(&self) -> &Reserve {
         &self.reserve
     }
 
-    /// Checks in advance that `bytes` more fit on its disk.
-    ///
-    /// # Errors
-    /// A sentence.
-    pub(super) fn require(&self, bytes: u64) -> Result<(), String> {
-        self.reserve.check(bytes).map_err(|error| self.explain(&error.into()))
+    /// Checks in advance that `bytes` more bytes fit on the disk.
+    pub(super) fn require(&self, bytes: u64) -> Result<(), ArchiveError> {
+        self.reserve.check(bytes).map_err(|error| self.explain(error.into()))
     }
 
-    /// The sentence for a failed write.
-    pub(super) fn explain(&self, error: &io::Error) -> String {
-        explain(&self.place, error)
+    /// Converts the error of a failed write.
+    pub(super) fn explain(&self, error: io::Error) -> ArchiveError {
+        ArchiveError::write(&self.place, error)
     }
 
-    /// Makes the content durable.
-    ///
-    /// # Errors
-    /// A sentence.
-    pub(super) fn sync(&self, file: BufWriter<PartWriter>) -> Result<(), String> {
+    /// Flushes `file` and syncs it to disk.
+    pub(super) fn sync(&self, file: BufWriter<PartWriter>) -> Result<(), ArchiveError> {
         let file = file.into_inner().map_err(io::IntoInnerError::into_error);
         file.and_then(|writer| writer.file.sync_all())
-            .map_err(|error| self.explain(&error))
+            .map_err(|error| self.explain(error))
     }
 
-    /// Renames it to its final path.
-    ///
-    /// # Errors
-    /// A sentence.
-    pub(super) fn keep(mut self) -> Result<(), String> {
-        let named = |error: io::Error| format!("{}: {error}", self.place.display());
+    /// Renames the file to its final path.
+    pub(super) fn keep(mut self) -> Result<(), ArchiveError> {
+        let named = ArchiveError::io(&self.place);
         fs::rename(&self.part, &self.place).map_err(named)?;
         self.kept = true;
         File::open(folder(&self.place))
@@ -121,31 +111,19 @@ impl Part {
 impl Drop for Part {
     fn drop(&mut self) {
         if !self.kept {
-            // The file is useless, and may not exist.
+            // The error is ignored, because the file may not exist.
             let _ = fs::remove_file(&self.part);
         }
     }
 }
 
-/// The sentence for a failed write of `place`, with the next step if space is lacking.
-pub(super) fn explain(place: &Path, error: &io::Error) -> String {
-    let place = place.display();
-    if error.kind() != io::ErrorKind::StorageFull {
-        return format!("{place}: {error}");
-    }
-    format!(
-        "{place} is not written: {error}. Free space there, or write to another disk; {} sets another reserve",
-        reserve::VARIABLE
-    )
-}
-
-/// Keeps a sort above the reserve.
+/// Returns a check that stops a sort before it uses up the disk reserve.
 pub(super) fn space_check(reserve: &Reserve) -> SpaceCheck {
     let reserve = reserve.clone();
     Arc::new(move |bytes| Ok(reserve.check(bytes)?))
 }
 
-/// The folder in which a file lies.
+/// Returns the parent directory of `file`, which is `.` for a bare file name.
 pub(super) fn folder(file: &Path) -> &Path {
     match file.parent() {
         Some(folder) if folder != Path::new("") => folder,

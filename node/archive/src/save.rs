@@ -10,42 +10,36 @@ use proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use tonic::Request;
 use tonic::metadata::MetadataValue;
 
+use super::ArchiveError;
 use super::FORMAT;
 use super::decoder::Decoder;
 use super::file::{Facts, read};
 use super::part::{Part, PartWriter};
 
-/// Timeout for the connection to a member.
+/// The timeout for connecting to a member.
 const CONNECT: Duration = Duration::from_secs(5);
 
-/// Saves the state of the member at `endpoint` (`host:port`). The file at `path` exists only after everything was
-/// checked and is durable. `progress` gets the number of received bytes, and the approximate total.
-///
-/// # Errors
-/// A sentence.
-pub async fn save(endpoint: &str, path: &Path, progress: &mut dyn FnMut(u64, u64)) -> Result<Facts, String> {
+/// Saves the state of the member at `endpoint` (`host:port`). The file at `path` appears only once it is verified and
+/// durable. `progress` receives the number of bytes received and the approximate total.
+pub async fn save(endpoint: &str, path: &Path, progress: &mut dyn FnMut(u64, u64)) -> Result<Facts, ArchiveError> {
     let (part, mut file) = Part::create(path)?;
     receive(endpoint, &part, &mut file, progress).await?;
     keep(part, file)
 }
 
-/// Saves a file that `fetch` passes on in parts.
-///
-/// # Errors
-/// A sentence, or that of `fetch`.
-pub fn save_from(
+/// Saves a snapshot that `fetch` writes in chunks to the callback that it is given.
+pub fn save_from<E: From<ArchiveError>>(
     path: &Path,
-    fetch: impl FnOnce(&mut dyn FnMut(&[u8]) -> Result<(), String>) -> Result<(), String>,
-) -> Result<Facts, String> {
+    fetch: impl FnOnce(&mut dyn FnMut(&[u8]) -> Result<(), E>) -> Result<(), E>,
+) -> Result<Facts, E> {
     let (part, mut file) = Part::create(path)?;
-    let named = |error: std::io::Error| part.explain(&error);
-    fetch(&mut |bytes| file.write_all(bytes).map_err(named))?;
-    keep(part, file)
+    fetch(&mut |bytes| file.write_all(bytes).map_err(|error| part.explain(error).into()))?;
+    Ok(keep(part, file)?)
 }
 
-fn keep(part: Part, file: BufWriter<PartWriter>) -> Result<Facts, String> {
+fn keep(part: Part, file: BufWriter<PartWriter>) -> Result<Facts, ArchiveError> {
     part.sync(file)?;
-    // The file is read back, so the content on disk is checked.
+    // The file is read back to verify what is on disk.
     let facts = read(part.path(), &mut |_| Ok(()))?;
     part.keep()?;
     Ok(facts)
@@ -56,30 +50,34 @@ async fn receive(
     part: &Part,
     file: &mut impl Write,
     progress: &mut dyn FnMut(u64, u64),
-) -> Result<(), String> {
-    let named = |error: std::io::Error| part.explain(&error);
-    let asked = |error: &dyn std::fmt::Display| format!("{endpoint}: {error}");
+) -> Result<(), ArchiveError> {
+    let call_failed = |status| ArchiveError::Call {
+        endpoint: endpoint.to_owned(),
+        status: Box::new(status),
+    };
+    let invalid = |cause| ArchiveError::InvalidStream {
+        endpoint: endpoint.to_owned(),
+        cause,
+    };
     let channel = reach::channel(endpoint, CONNECT).await?;
     let mut client = MaintenanceClient::new(channel);
     let mut request = Request::new(SnapshotRequest {});
     request.metadata_mut().insert(FORMAT, MetadataValue::from_static("1"));
     let answer = client.snapshot(request).await;
-    let mut stream = answer.map_err(|status| asked(&status.message()))?.into_inner();
+    let mut stream = answer.map_err(call_failed)?.into_inner();
     let (mut decoder, mut bytes) = (Decoder::default(), 0);
-    while let Some(response) = stream.message().await.map_err(|status| asked(&status.message()))? {
+    while let Some(response) = stream.message().await.map_err(call_failed)? {
         if bytes == 0 {
             // The member's estimate includes garbage, so only half of it is certain.
             part.require(response.remaining_bytes / 2)?;
         }
         decoder
             .take(&response.blob, &mut |_| Ok(()), &mut |_, _| Ok(()))
-            .map_err(|fault| format!("{endpoint} sent no valid snapshot: {fault}"))?;
-        file.write_all(&response.blob).map_err(named)?;
+            .map_err(invalid)?;
+        file.write_all(&response.blob).map_err(|error| part.explain(error))?;
         bytes += response.blob.len() as u64;
         progress(bytes, bytes + response.remaining_bytes);
     }
-    decoder
-        .finish()
-        .map_err(|fault| format!("{endpoint} sent no valid snapshot: {fault}"))?;
+    decoder.finish().map_err(invalid)?;
     Ok(())
 }

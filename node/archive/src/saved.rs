@@ -1,4 +1,4 @@
-//! A backup of Synod or etcd, read as a snapshot.
+//! Reads a Synod snapshot or an etcd backup as a sequence of snapshot pieces.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -8,49 +8,48 @@ use etcd_backup::{Backup, Fault, Sum};
 use storage::machine::KeyCount;
 use storage::snapshot::{SnapshotError, Verifier};
 
+use super::ArchiveError;
 use super::file::{Facts, facts, is_snapshot, read};
 use super::import::Import;
 
-/// A file that can be read repeatedly with the same result.
+/// A backup file that can be read repeatedly with the same result.
 pub(super) enum Saved {
-    /// Synod's own.
+    /// A Synod snapshot.
     Snapshot(PathBuf),
-    /// etcd's, whose rows are sorted.
+    /// An etcd backup, whose rows have been sorted.
     Backup {
-        /// Where it is.
+        /// The path of the file.
         path: PathBuf,
-        /// Its length.
+        /// The size of the file.
         bytes: u64,
-        /// The state in it.
+        /// The converted state.
         import: Box<Import>,
     },
 }
 
 impl Saved {
-    /// Detects the format of a file. The rows of an etcd backup are sorted in the directory of `reserve`, which is created if it is missing.
-    ///
-    /// # Errors
-    /// A sentence.
-    pub(super) fn open_with(path: &Path, reserve: &Reserve) -> Result<Saved, String> {
+    /// Opens a file and detects its format. The rows of an etcd backup are sorted in the directory of `reserve`, which
+    /// is created if it is missing.
+    pub(super) fn open_with(path: &Path, reserve: &Reserve) -> Result<Saved, ArchiveError> {
         if is_snapshot(path)? {
             return Ok(Saved::Snapshot(path.to_owned()));
         }
         let backup = match Backup::open(path, Sum::Checked, &mut |_, _| {}) {
-            // Neither format: reading it returns the error.
+            // The file has neither format. Reading it as a snapshot produces the error message.
             Err(Fault::Stranger | Fault::Empty) => return Ok(Saved::Snapshot(path.to_owned())),
-            backup => backup.map_err(|fault| named(path, &fault))?,
+            backup => backup.map_err(ArchiveError::etcd_backup(path))?,
         };
         let dir = reserve.dir();
-        fs::create_dir_all(dir).map_err(|error| format!("{}: {error}", dir.display()))?;
+        fs::create_dir_all(dir).map_err(ArchiveError::io(dir))?;
         let import = Import::gather(&backup, reserve, 0, &mut |_, _, _| {}).map_err(|fault| match fault {
-            Fault::Disk(error) => format!(
-                "{} cannot be read, or its rows cannot be sorted in {}, which takes about as much room: {error}",
-                path.display(),
-                dir.display()
-            ),
-            fault => named(path, &fault),
+            Fault::Disk(cause) => ArchiveError::Sort {
+                path: path.to_owned(),
+                dir: dir.to_owned(),
+                cause,
+            },
+            fault => ArchiveError::etcd_backup(path)(fault),
         })?;
-        let bytes = fs::metadata(path).map_err(|error| format!("{}: {error}", path.display()))?;
+        let bytes = fs::metadata(path).map_err(ArchiveError::io(path))?;
         Ok(Saved::Backup {
             path: path.to_owned(),
             bytes: bytes.len(),
@@ -58,19 +57,13 @@ impl Saved {
         })
     }
 
-    /// [`Saved::open_with`] that sorts in `dir`, with the reserve of a command without settings.
-    ///
-    /// # Errors
-    /// A sentence.
-    pub(super) fn open(path: &Path, dir: &Path) -> Result<Saved, String> {
+    /// Like [`BackupFile::open_with`], for a command without settings. Sorts in `dir`.
+    pub(super) fn open(path: &Path, dir: &Path) -> Result<Saved, ArchiveError> {
         Saved::open_with(path, &settings::reserve::at(dir))
     }
 
-    /// Checks it, and shows the bytes of each piece of the snapshot.
-    ///
-    /// # Errors
-    /// A sentence.
-    pub(super) fn read(&self, take: &mut dyn FnMut(&[u8]) -> Result<(), SnapshotError>) -> Result<Facts, String> {
+    /// Verifies the file, and calls `take` with the bytes of each snapshot piece.
+    pub(super) fn read(&self, take: &mut dyn FnMut(&[u8]) -> Result<(), SnapshotError>) -> Result<Facts, ArchiveError> {
         let (path, bytes, import) = match self {
             Saved::Snapshot(path) => return read(path, take),
             Saved::Backup { path, bytes, import } => (path, *bytes, import),
@@ -85,12 +78,14 @@ impl Saved {
             let taken = taken.and_then(|_| take(&piece.payload));
             taken.map_err(|error| Fault::Refused(error.to_string()))
         });
-        read.map_err(|fault| named(path, &fault))?;
+        read.map_err(ArchiveError::etcd_backup(path))?;
         let summary = verifier.summary().expect("the last piece was taken");
         Ok(facts(summary, keys.keys(), bytes))
     }
-}
 
-fn named(path: &Path, fault: &Fault) -> String {
-    format!("{}: {fault}", path.display())
+    /// Returns the path of the file.
+    pub(super) fn path(&self) -> &Path {
+        let (Saved::Snapshot(path) | Saved::Backup { path, .. }) = self;
+        path
+    }
 }

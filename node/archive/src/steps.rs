@@ -1,4 +1,4 @@
-//! A backup as the steps of a copy, for a keyspace of a running cluster.
+//! Splits a backup into copy steps, which restore it into a keyspace of a running cluster.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -8,31 +8,33 @@ use ring::digest::{SHA256, digest};
 use storage::machine::auth::{Role, User};
 use storage::machine::{Content, CopiedVersion, CopyStep, Inventory, Leftovers, Progress};
 use storage::snapshot::{PIECE_BYTES, SnapshotError, Verifier};
+use storage::tables::TablesError;
 
+use super::ArchiveError;
 use super::convert::raised;
 use super::file::Facts;
 use super::saved::Saved;
 use super::shown;
 
-/// Bytes that a put has besides its key and value, for `limits.max_request_bytes`.
+/// The bytes of a put besides its key and value, as counted for `limits.max_request_bytes`.
 const PUT: usize = 16;
-/// Maximum bytes of the numbers and lengths of one item in a step.
+/// An upper bound on the bytes of the numbers and length fields of one item in a step.
 const NUMBERS: usize = 64;
 
-/// A file that was checked completely, and fits into the log.
+/// A fully verified backup, each of whose items fits into a log entry.
 pub struct Steps {
     saved: Saved,
     facts: Facts,
-    /// Names file and revision.
+    /// An ID that is derived from the file's content and the revision bump.
     pub source: u64,
-    /// What the steps add up to.
+    /// The totals of all steps.
     pub inventory: Inventory,
-    /// Bytes of all keys and values.
+    /// The total size of all keys and values.
     pub raw_bytes: u64,
-    /// Their estimated size in a store, which compresses them.
+    /// The estimated size of the keys and values in a store, after compression.
     pub stored_bytes: u64,
     progress: Progress,
-    /// The checksum of each piece, so that no step is made of another file.
+    /// The checksum of each piece, to detect that the file has changed since it was verified.
     pieces: Vec<[u8; 4]>,
     /// Approximate size of a step.
     step_bytes: usize,
@@ -44,17 +46,14 @@ enum Item {
     Role(String, Role),
     Lease(i64, i64),
     Version(CopiedVersion),
-    /// Whether users are switched on, and the number of their changes.
+    /// Whether authentication is enabled, and the auth revision.
     Auth(bool, u64),
 }
 
 impl Steps {
-    /// Checks a snapshot or an etcd backup for a cluster whose requests have `largest` bytes at most. With `bump`, the revision is
-    /// raised by it, and the store is compacted there.
-    ///
-    /// # Errors
-    /// A sentence.
-    pub fn check(file: &Path, bump: u64, largest: usize) -> Result<Steps, String> {
+    /// Verifies a snapshot or an etcd backup for a cluster whose requests have at most `largest` bytes. If `bump` is
+    /// above 0, the revision is raised by it and the store is compacted at the new revision.
+    pub fn check(file: &Path, bump: u64, largest: usize) -> Result<Steps, ArchiveError> {
         let saved = Saved::open(file, &std::env::temp_dir())?;
         let mut size = SizeEstimate::default();
         let (mut inventory, mut pieces) = (Inventory::default(), Vec::new());
@@ -62,8 +61,7 @@ impl Steps {
         let (facts, progress) = read(&saved, bump, &mut |checksum, items, progress| {
             pieces.push(checksum);
             for item in items {
-                item.fits(largest)
-                    .map_err(|reason| format!("{}: {reason}", file.display()))?;
+                item.fits(largest, file)?;
                 match item {
                     Item::User(..) | Item::Role(..) => inventory.accounts += 1,
                     Item::Auth(enabled, revision) => {
@@ -73,10 +71,10 @@ impl Steps {
                     Item::Version(version) => {
                         let is_orphan = version.key != last_key && !leases.contains(&version.lease());
                         if is_orphan || !version.is_possible(progress.revision.0) {
-                            let (file, key) = (file.display(), shown(&version.key));
-                            return Err(format!(
-                                "{file} is damaged: no store can have this version of the key {key}"
-                            ));
+                            return Err(ArchiveError::ImpossibleVersion {
+                                path: file.to_owned(),
+                                key: shown(&version.key),
+                            });
                         }
                         inventory.versions += 1;
                         size.add(&version.key);
@@ -101,7 +99,7 @@ impl Steps {
         })
     }
 
-    /// The first step.
+    /// Returns the first step.
     #[must_use]
     pub fn begin(&self) -> CopyStep {
         CopyStep::Begin {
@@ -110,16 +108,13 @@ impl Steps {
         }
     }
 
-    /// Reads the file again, and passes on all further steps in their order.
-    ///
-    /// # Errors
-    /// A sentence, or that of `take`.
-    pub fn rest(&self, take: &mut dyn FnMut(CopyStep) -> Result<(), String>) -> Result<(), String> {
+    /// Reads the file again, and passes all remaining steps to `take` in order.
+    pub fn rest<E: From<ArchiveError>>(&self, take: &mut dyn FnMut(CopyStep) -> Result<(), E>) -> Result<(), E> {
         let (mut pieces, mut filling) = (self.pieces.iter(), Filling::default());
         let bump = (self.progress.revision.0 - self.facts.revision).unsigned_abs();
         read(&self.saved, bump, &mut |checksum, items, _| {
             if pieces.next() != Some(&checksum) {
-                return Err("the file changed while it was read".to_owned());
+                return Err(E::from(ArchiveError::ChangedWhileReading(self.saved.path().to_owned())));
             }
             let mut full = items.into_iter().filter_map(|item| filling.push(item, self.step_bytes));
             full.try_for_each(&mut *take)
@@ -128,7 +123,7 @@ impl Steps {
         last.try_for_each(take)
     }
 
-    /// The content of the store after the restore.
+    /// Returns the summary of the store after the restore.
     #[must_use]
     pub fn restored(self) -> Facts {
         Facts {
@@ -139,13 +134,13 @@ impl Steps {
     }
 }
 
-/// Gets the checksum and the items of each piece, with the progress of the restored store.
-type TakePiece<'t> = dyn FnMut([u8; 4], Vec<Item>, Progress) -> Result<(), String> + 't;
+/// A callback that receives the checksum and the items of each piece, and the progress of the restored store.
+type TakePiece<'t, E> = dyn FnMut([u8; 4], Vec<Item>, Progress) -> Result<(), E> + 't;
 
-/// Reads what a store keeps of the file if its revision is raised by `bump`.
-fn read(saved: &Saved, bump: u64, take: &mut TakePiece<'_>) -> Result<(Facts, Progress), String> {
+/// Reads the items that a store keeps from the file when its revision is raised by `bump`.
+fn read<E: From<ArchiveError>>(saved: &Saved, bump: u64, take: &mut TakePiece<'_, E>) -> Result<(Facts, Progress), E> {
     let (mut verifier, mut refusal, mut progress) = (Verifier::new(), None, None);
-    // A store that is compacted at its end has only the newest versions.
+    // A store that is compacted at its newest revision keeps only the newest versions.
     let mut leftovers = Leftovers::new(if bump > 0 { i64::MAX } else { -1 });
     let facts = saved.read(&mut |piece| {
         let mut items = Vec::new();
@@ -157,12 +152,15 @@ fn read(saved: &Saved, bump: u64, take: &mut TakePiece<'_>) -> Result<(Facts, Pr
         })?;
         let header = verifier.header().expect("a piece was taken");
         let checksum = *piece.last_chunk().expect("a piece ends with its checksum");
-        let taken = raised(header.progress, bump).and_then(|raised| take(checksum, items, *progress.insert(raised)));
-        taken.map_err(|reason| SnapshotError::Foreign {
-            what: refusal.insert(reason).clone(),
+        let raised = raised(header.progress, bump).map_err(E::from);
+        let taken = raised.and_then(|raised| take(checksum, items, *progress.insert(raised)));
+        taken.map_err(|error| {
+            // The reader can only be stopped with its own error type, so the real error is kept aside.
+            refusal = Some(error);
+            SnapshotError::from(TablesError::Unwanted)
         })
     });
-    let facts = facts.map_err(|reason| refusal.unwrap_or(reason))?;
+    let facts = facts.map_err(|error| refusal.unwrap_or_else(|| error.into()))?;
     Ok((facts, progress.expect("a checked file has a piece")))
 }
 
@@ -180,7 +178,7 @@ impl Item {
         })
     }
 
-    /// Bytes of its keys, values and names.
+    /// Returns the total size of the item's keys, values and names.
     fn size(&self) -> usize {
         match self {
             Item::Version(version) => version.key.len() + version.put.as_ref().map_or(0, |put| put.value.len()),
@@ -198,24 +196,26 @@ impl Item {
         }
     }
 
-    /// What goes through the log has the limit of a put.
-    fn fits(&self, largest: usize) -> Result<(), String> {
+    /// Checks the item against the size limit of a put, which applies to everything that goes through the log.
+    fn fits(&self, largest: usize, file: &Path) -> Result<(), ArchiveError> {
         let size = self.size() + PUT;
-        let what = match self {
+        let item = match self {
             _ if size <= largest => return Ok(()),
             Item::Version(version) => format!("the key {} in revision {}", shown(&version.key), version.revision),
             Item::User(name, _) => format!("the user {name}"),
             Item::Role(name, _) => format!("the role {name}"),
             Item::Lease(..) | Item::Auth(..) => return Ok(()),
         };
-        Err(format!(
-            "{what} is too large: it takes {size} bytes, and limits.max_request_bytes of this cluster is {largest}. Raise that \
-             limit on every node, or restore into a new cluster (--settings), which takes any size"
-        ))
+        Err(ArchiveError::ItemTooLarge {
+            path: file.to_owned(),
+            item,
+            size,
+            limit: largest,
+        })
     }
 }
 
-/// The step that is being filled.
+/// Packs items into steps.
 #[derive(Default)]
 struct Filling {
     step: Option<CopyStep>,
@@ -225,7 +225,7 @@ struct Filling {
 }
 
 impl Filling {
-    /// Adds an item; returns the previous step if that is full, or of another kind.
+    /// Adds an item. Returns the previous step if it is full or holds another kind of item.
     fn push(&mut self, item: Item, most: usize) -> Option<CopyStep> {
         let size = item.size() + NUMBERS;
         let belongs = match (&self.step, &item) {

@@ -1,4 +1,4 @@
-//! Stores are converted from etcd's format to Synod's and back without a loss.
+//! Checks that stores convert from etcd's format to Synod's and back without loss.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -36,10 +36,10 @@ fn snapshot(from: &Path, into: &Path, conversion: Conversion) -> (Facts, Vec<Str
     }
 }
 
-/// A put of a key, or a deletion: value and lease.
+/// The value and lease of a put, or `None` for a deletion.
 type Row = Option<(Vec<u8>, i64)>;
 
-/// By key and revision.
+/// Rows indexed by key and revision.
 type Rows = BTreeMap<(Vec<u8>, i64), Row>;
 
 fn rows() -> impl Strategy<Value = Rows> {
@@ -49,7 +49,7 @@ fn rows() -> impl Strategy<Value = Rows> {
     prop::collection::btree_map((keys, 2i64..60), row, 0..200)
 }
 
-/// A backup in which leases 1 and 2 exist, and 3 does not.
+/// Writes an etcd backup in which leases 1 and 2 exist, and lease 3 does not.
 fn backup(rows: &Rows, compacted: i64, path: &Path) {
     let mut export = Export::new(path.parent().expect("a folder"), 5000);
     for ((key, revision), row) in rows {
@@ -65,7 +65,7 @@ fn backup(rows: &Rows, compacted: i64, path: &Path) {
             Some(kv) => export.put(&kv),
             None => export.delete(*revision, key.clone()),
         };
-        taken.expect("room");
+        taken.expect("the disk has space");
     }
     for id in [1, 2] {
         let lease = Lease {
@@ -73,7 +73,7 @@ fn backup(rows: &Rows, compacted: i64, path: &Path) {
             ttl: 60 * id,
             remaining_ttl: 0,
         };
-        export.lease(&lease).expect("room");
+        export.lease(&lease).expect("the disk has space");
     }
     let permissions = vec![Permission {
         access: 2,
@@ -81,23 +81,28 @@ fn backup(rows: &Rows, compacted: i64, path: &Path) {
         range_end: b"\0".to_vec(),
     }];
     let name = b"clerk".to_vec();
-    export.role(&Role { name, permissions }).expect("room");
+    export.role(&Role { name, permissions }).expect("the disk has space");
     let user = User {
         name: b"ann".to_vec(),
         password: b"$2a$".to_vec(),
         roles: vec!["clerk".to_owned()],
         options: None,
     };
-    export.user(&user).expect("room");
-    export.auth(true, 7).expect("room");
+    export.user(&user).expect("the disk has space");
+    export.auth(true, 7).expect("the disk has space");
     if compacted > 0 {
-        export.compacted(compacted).expect("room");
+        export.compacted(compacted).expect("the disk has space");
     }
-    let mut file = fs::File::create(path).expect("room");
-    export.finish().expect("room").write(&mut file).expect("room");
+    let mut file = fs::File::create(path).expect("the disk has space");
+    export
+        .finish()
+        .expect("the disk has space")
+        .write(&mut file)
+        .expect("the disk has space");
 }
 
-/// The versions that a reader at `compacted` or later can see, with their leases: a naive second implementation.
+/// Returns the versions that a reader at `compacted` or later can see, with their leases. This is a naive reference
+/// implementation.
 fn visible(rows: &Rows, compacted: i64) -> Rows {
     let newest = |key: &[u8], until: i64| {
         let of_key = rows
@@ -118,7 +123,7 @@ fn visible(rows: &Rows, compacted: i64) -> Rows {
     kept.collect()
 }
 
-/// The versions in a snapshot, and the keys attached to leases.
+/// Returns the versions in a snapshot, and the keys attached to leases.
 fn content(path: &Path) -> (Rows, BTreeSet<(i64, Vec<u8>)>) {
     let (mut rows, mut attached) = (Rows::new(), BTreeSet::new());
     let read = scan(path, &mut |_| Ok(()), &mut |table_key, value| {
@@ -140,7 +145,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(48))]
 
     #[test]
-    fn a_store_goes_there_and_back_unchanged(rows in rows(), compacted in 0i64..60) {
+    fn a_store_round_trips_unchanged(rows in rows(), compacted in 0i64..60) {
         let dir = tempfile::tempdir().expect("a folder");
         let at = |name: &str| dir.path().join(name);
         backup(&rows, compacted, &at("a.db"));
@@ -160,7 +165,7 @@ proptest! {
 
         converted(&at("a.snap"), &at("b.db"), TO_ETCD);
         let (again, _) = snapshot(&at("b.db"), &at("b.snap"), TO_SYNOD);
-        // The checksum is that of all rows.
+        // The checksum covers all rows.
         prop_assert_eq!(again.checksum, facts.checksum);
         prop_assert_eq!(fs::read_dir(dir.path()).expect("a folder").count(), 4, "nothing else is left");
     }
@@ -214,7 +219,7 @@ fn a_backup_is_restored_as_the_snapshot_that_is_made_of_it() {
                 pieces.push(piece.to_vec());
                 Ok(())
             });
-            assert_eq!(facts.expect("it is whole").checksum, expected.checksum);
+            assert_eq!(facts.expect("the file is valid").checksum, expected.checksum);
         }
         pieces
     };
@@ -223,7 +228,7 @@ fn a_backup_is_restored_as_the_snapshot_that_is_made_of_it() {
     assert_eq!(
         fs::read_dir(at("new")).expect("a folder").count(),
         0,
-        "a node can be made there"
+        "no temporary file is left"
     );
 }
 
@@ -234,10 +239,10 @@ fn what_cannot_be_converted_is_refused_with_a_sentence_and_leaves_nothing() {
     backup(&Rows::new(), 0, &at("a.db"));
     snapshot(&at("a.db"), &at("a.snap"), TO_SYNOD);
     let whole = fs::read(at("a.db")).expect("a file");
-    fs::write(at("cut.db"), &whole[..whole.len() - 5000]).expect("room");
+    fs::write(at("cut.db"), &whole[..whole.len() - 5000]).expect("the disk has space");
     let half = fs::read(at("a.snap")).expect("a file");
-    fs::write(at("cut.snap"), &half[..half.len() / 2]).expect("room");
-    fs::write(at("y.part"), &whole).expect("room");
+    fs::write(at("cut.snap"), &half[..half.len() / 2]).expect("the disk has space");
+    fs::write(at("y.part"), &whole).expect("the disk has space");
     let huge = Conversion {
         bump: u64::MAX,
         ..TO_SYNOD
@@ -246,14 +251,14 @@ fn what_cannot_be_converted_is_refused_with_a_sentence_and_leaves_nothing() {
         ("none.db", "x", TO_SYNOD, "No such file"),
         ("cut.db", "x", TO_SYNOD, "it is cut off"),
         ("cut.snap", "x", TO_ETCD, "it is cut off"),
-        ("a.db", "x", TO_ETCD, "no snapshot of Synod"),
-        ("a.snap", "x", TO_SYNOD, "a snapshot of Synod already"),
+        ("a.db", "x", TO_ETCD, "not a Synod snapshot"),
+        ("a.snap", "x", TO_SYNOD, "a Synod snapshot already"),
         ("a.db", "x", huge, "can rise by"),
         ("a.db", "a.snap", TO_SYNOD, "exists already"),
         ("y.part", "y", TO_SYNOD, "rename it first"),
     ] {
         let refused = convert(&at(from), &at(into), conversion, &mut Vec::new(), &mut |_, _, _| {});
-        let reason = refused.expect_err(sentence);
+        let reason = refused.expect_err(sentence).to_string();
         assert!(reason.contains(sentence), "{reason}");
         assert_eq!(fs::read_dir(dir.path()).expect("a folder").count(), 5, "{from}");
     }
@@ -264,7 +269,7 @@ fn what_cannot_be_converted_is_refused_with_a_sentence_and_leaves_nothing() {
         &mut Vec::new(),
         &mut |_, _, _| {},
     );
-    assert!(refused.expect_err("no file").contains("standard output"));
+    assert!(refused.expect_err("no file").to_string().contains("standard output"));
 }
 
 #[test]
@@ -272,9 +277,9 @@ fn a_folder_in_which_no_rows_can_be_sorted_is_named() {
     let dir = tempfile::tempdir().expect("a folder");
     let path = dir.path().join("a.db");
     backup(&Rows::new(), 0, &path);
-    // No file can be made there.
+    // No file can be created in this directory.
     let Err(reason) = Saved::open(&path, Path::new("/proc/self")) else {
         panic!("the rows were sorted");
     };
-    assert!(reason.contains("sorted in /proc/self"), "{reason}");
+    assert!(reason.to_string().contains("sorted in /proc/self"), "{reason}");
 }

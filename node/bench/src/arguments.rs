@@ -9,10 +9,11 @@ use client::reach::{Login, Trust};
 use settings::parse_duration;
 use settings::spelling::host_and_port;
 
+use super::error::UsageError;
 use super::keep_alives::KeepAlive;
 use super::plan::{Length, Plan, Work};
 
-/// Measures the speed of a cluster
+/// Measures the throughput and latency of a cluster
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -23,7 +24,7 @@ Examples:
   synod bench watch --watchers 1000 --rate 1000
   synod bench keep-alive --leases 100000 --every 5s --prefill
 
-Exit codes: 0 measured, 1 no request succeeded, 2 wrong arguments or no endpoint reachable.")]
+Exit codes: 0 measured, 1 no request succeeded, 2 invalid arguments or no endpoint reachable.")]
 pub struct Arguments {
     #[command(subcommand)]
     operation: Operation,
@@ -31,7 +32,7 @@ pub struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Operation {
-    /// One key per request
+    /// Writes one key per request
     Put(Common),
     /// Reads one key per request
     Range {
@@ -47,7 +48,7 @@ enum Operation {
         #[arg(long, conflicts_with = "limit")]
         count: bool,
     },
-    /// Many keys per request, in one transaction
+    /// Writes many keys per request, in one transaction
     TxnPut {
         #[command(flatten)]
         common: Common,
@@ -55,7 +56,7 @@ enum Operation {
         #[arg(long, default_value_t = 100)]
         ops: usize,
     },
-    /// Reads and puts of one key per request
+    /// Mixes reads and puts of one key per request
     Mixed {
         #[command(flatten)]
         common: Common,
@@ -66,20 +67,20 @@ enum Operation {
         #[arg(long, default_value_t = 0.8)]
         reads: f64,
     },
-    /// Puts with watchers; measures the time from a put until its watchers have the event
+    /// Writes watched keys, and measures the time from a put until its watchers receive the event
     Watch {
         #[command(flatten)]
         common: Common,
-        /// Number of watches, each of one key
+        /// Number of watches, each on one key
         #[arg(long, default_value_t = 1000)]
         watchers: u64,
-        /// Each watches all keys instead
+        /// Makes every watch cover all keys
         #[arg(long)]
         prefix: bool,
-        /// Streams with a connection each that the watches share [default: one for every ten watches]
+        /// Number of streams that the watches share, each with its own connection [default: one for every ten watches]
         #[arg(long)]
         streams: Option<usize>,
-        /// Further clients that watch all keys and never read their events
+        /// Number of additional clients that watch all keys and never read their events
         #[arg(long, default_value_t = 0)]
         silent: usize,
     },
@@ -104,15 +105,16 @@ enum Operation {
 pub enum Consistency {
     /// Sees every write acknowledged before the read began.
     Linearizable,
-    /// Reads the member's own state, which may be old.
+    /// Reads the member's local state, which may be stale.
     Serializable,
 }
 
 #[derive(Clone, Debug, Args)]
 struct Common {
-    /// The members' addresses for clients: host:port, separated by commas
+    /// Client addresses of the members (host:port), separated by commas
     #[arg(
         long,
+        alias = "endpoint",
         env = "SYNOD_BENCH_ENDPOINTS",
         default_value = "127.0.0.1:2379",
         value_delimiter = ','
@@ -121,7 +123,7 @@ struct Common {
     /// Sends all requests to the leader
     #[arg(long)]
     target_leader: bool,
-    /// Requests in flight at any time
+    /// Number of concurrent clients, each with one request in flight
     #[arg(long, default_value_t = 64)]
     clients: usize,
     /// HTTP/2 connections that the clients share [default: one for every ten clients]
@@ -139,13 +141,13 @@ struct Common {
     /// Number of distinct keys
     #[arg(long, default_value_t = 100_000)]
     key_space: u64,
-    /// Bytes of a key, at least 8
+    /// Key size in bytes, at least 8
     #[arg(long, default_value_t = 16)]
     key_size: usize,
-    /// Bytes of a value
+    /// Value size in bytes
     #[arg(long, default_value_t = 256)]
     value_size: usize,
-    /// Requests per second over all clients [default: as fast as answers come]
+    /// Requests per second over all clients [default: unlimited]
     #[arg(long)]
     rate: Option<f64>,
     /// Timeout of a request
@@ -160,7 +162,8 @@ struct Common {
     /// Writes every key once before the measurement
     #[arg(long)]
     prefill: bool,
-    /// Writes a CSV row for each second, warm-up included: answers, errors, longest time without any answer
+    /// Writes a CSV row for each second, including the warm-up: responses, errors and the longest time without a
+    /// response
     #[arg(long, value_name = "FILE")]
     series: Option<PathBuf>,
     /// How to print the result
@@ -196,11 +199,8 @@ impl Arguments {
         self.common().output
     }
 
-    /// Checks the arguments against each other.
-    ///
-    /// # Errors
-    /// A sentence about the invalid argument.
-    pub(super) fn plan(&self) -> Result<Plan, String> {
+    /// Validates the arguments and converts them to a plan.
+    pub(super) fn plan(&self) -> Result<Plan, UsageError> {
         let (work, common) = (self.operation.work(), self.common());
         work.check(common.key_space, common.value_size)?;
         let endpoints: Result<Vec<_>, _> = common.endpoints.iter().map(|text| endpoint(text)).collect();
@@ -208,15 +208,12 @@ impl Arguments {
         let threads = positive(common.threads, "threads")?.min(clients);
         let connections = positive(common.connections.unwrap_or(clients.div_ceil(10)), "connections")?;
         if common.key_size < 8 {
-            return Err(format!(
-                "--key-size {} is too small: keys are at least 8 bytes",
-                common.key_size
-            ));
+            return Err(UsageError::KeyTooSmall(common.key_size));
         }
         if let Some(rate) = common.rate
             && !(rate.is_finite() && rate > 0.0)
         {
-            return Err(format!("--rate {rate} is not a positive number"));
+            return Err(UsageError::InvalidRate(rate));
         }
         let length = match (common.total, common.duration) {
             (Some(total), _) => Length::Requests(total),
@@ -283,19 +280,19 @@ impl Operation {
     }
 }
 
-fn positive(value: usize, name: &str) -> Result<usize, String> {
+fn positive(value: usize, name: &'static str) -> Result<usize, UsageError> {
     match value {
-        0 => Err(format!("--{name} is 0; at least 1 is needed")),
+        0 => Err(UsageError::Zero(name)),
         value => Ok(value),
     }
 }
 
-/// An endpoint that may be written as a URL. Its scheme stays, because it says whether TLS is used.
-fn endpoint(text: &str) -> Result<String, String> {
+/// Validates an endpoint, which may be a URL. The scheme is kept, because it selects TLS.
+fn endpoint(text: &str) -> Result<String, UsageError> {
     let url = text.trim().trim_end_matches('/');
     match host_and_port(url).rsplit_once(':') {
         Some((host, port)) if !host.is_empty() && port.parse::<u16>().is_ok() => Ok(url.to_owned()),
-        _ => Err(format!("endpoint \"{text}\" is not host:port")),
+        _ => Err(UsageError::InvalidEndpoint(text.to_owned())),
     }
 }
 
@@ -316,6 +313,7 @@ mod tests {
             .map_err(|error| error.to_string())?
             .arguments
             .plan()
+            .map_err(|error| error.to_string())
     }
 
     #[test]
@@ -354,11 +352,11 @@ mod tests {
             ("bench put --endpoints https://a", "not host:port"),
             ("bench put --clients 0", "--clients is 0"),
             ("bench put --key-size 4", "at least 8"),
-            ("bench txn-put --ops 10 --key-space 5", "sets a key once"),
+            ("bench txn-put --ops 10 --key-space 5", "set each key only once"),
             ("bench mixed --reads 2", "between 0 and 1"),
             ("bench put --rate 0", "positive"),
             ("bench watch --streams 0", "--streams is 0"),
-            ("bench watch --value-size 4", "8 bytes of time"),
+            ("bench watch --value-size 4", "8-byte timestamp"),
             ("bench keep-alive --every 0s", "more than 0"),
             ("bench put --total 5 --duration 5s", "cannot be used with"),
         ] {

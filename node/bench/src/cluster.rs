@@ -1,4 +1,4 @@
-//! The endpoints of a cluster, for clients whose node has failed.
+//! Endpoint failover for clients whose node has failed.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -12,7 +12,7 @@ use settings::spelling::host_and_port;
 use super::connection::{CallError, Connection, WINDOW_BYTES, handshake};
 use super::workload::frame;
 
-/// Timeout for a member's answer.
+/// The timeout for status and member list requests.
 const QUESTION: Duration = Duration::from_secs(5);
 
 /// All known endpoints, shared by the connections of one thread.
@@ -20,13 +20,14 @@ pub(super) struct Cluster {
     endpoints: Vec<String>,
     /// Whether all requests must go to the leader.
     target_leader: bool,
-    /// The end of the last search, so that connections which fail together spread over the remaining endpoints.
+    /// A counter that rotates the candidates, so that connections that fail together spread over the remaining
+    /// endpoints.
     turn: Cell<usize>,
 }
 
 /// An endpoint's status.
 pub(super) struct Status {
-    /// Whether it leads.
+    /// Whether the endpoint is the leader.
     pub(super) leads: bool,
 }
 
@@ -39,7 +40,8 @@ impl Cluster {
         }
     }
 
-    /// Reconnects to the same endpoint, or to another one that answers; only to the leader, if all requests must go there.
+    /// Reconnects to the same endpoint, or to another one that responds. With `target_leader`, only the leader
+    /// qualifies.
     pub(super) async fn reach(&self, broken: &str) -> Result<(String, SendRequest<Bytes>), CallError> {
         let mut fault = None;
         for endpoint in self.candidates(broken) {
@@ -57,10 +59,10 @@ impl Cluster {
                 Err(error) => fault = fault.or(Some(error)),
             }
         }
-        Err(fault.unwrap_or_else(|| CallError::Broken("no endpoint leads".to_owned())))
+        Err(fault.unwrap_or_else(|| CallError::Broken("no endpoint is the leader".to_owned())))
     }
 
-    /// The endpoints to try, in this order: first the endpoint itself, which may have restarted.
+    /// Returns the endpoints to try, beginning with the failed one, which may have restarted.
     fn candidates(&self, broken: &str) -> Vec<String> {
         let turn = self.turn.get();
         self.turn.set(turn + 1);
@@ -79,7 +81,7 @@ impl Cluster {
     }
 }
 
-/// Asks an endpoint for its status.
+/// Fetches the status of an endpoint.
 pub(super) async fn status(endpoint: &str) -> Result<Status, CallError> {
     let status: StatusResponse = ask(endpoint, "/etcdserverpb.Maintenance/Status", frame(&StatusRequest {})).await?;
     let header = status.header.as_ref();
@@ -88,8 +90,8 @@ pub(super) async fn status(endpoint: &str) -> Result<Status, CallError> {
     })
 }
 
-/// The members' addresses for clients, from one member's list. They keep `http://` only if `endpoint` has it, too: without
-/// a scheme, TLS is used if an authority is given.
+/// Fetches the members' client addresses from `endpoint`. They keep `http://` only if `endpoint` has it too, because an
+/// endpoint without a scheme uses TLS if a CA certificate is given.
 pub(super) async fn members(endpoint: &str) -> Result<Vec<String>, CallError> {
     let request = frame(&MemberListRequest { linearizable: false });
     let list: MemberListResponse = ask(endpoint, "/etcdserverpb.Cluster/MemberList", request).await?;

@@ -16,22 +16,22 @@ use super::cluster::Cluster;
 
 /// How long to wait before a broken connection is opened again.
 const RECONNECT_PAUSE: Duration = Duration::from_millis(50);
-/// Flow-control window: more than any client here leaves unread.
+/// The HTTP/2 flow-control window. It exceeds what any client here leaves unread.
 pub(super) const WINDOW_BYTES: u32 = 4 << 20;
 
-/// Why a call gave no answer.
+/// A call failed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum CallError {
-    /// The server answered with an error.
+    /// The server responded with an error status.
     Status { code: u32, message: String },
     /// The connection failed.
     Broken(String),
-    /// No answer in time.
+    /// The call timed out.
     TimedOut,
 }
 
 impl CallError {
-    /// The name under which errors are counted: gRPC's code with the server's text.
+    /// Returns the label under which the error is counted: the gRPC code and the server's message.
     pub(super) fn label(&self) -> String {
         match self {
             CallError::Status { code, message } => format!("{}: {message}", code_name(*code)),
@@ -40,12 +40,12 @@ impl CallError {
         }
     }
 
-    /// Whether the server has refused the request: overloaded, no leader, no quorum.
+    /// Returns whether the server rejected the request because it is overloaded, has no leader or has no quorum.
     pub(super) fn is_rejection(&self) -> bool {
         matches!(self, CallError::Status { code: 8 | 9 | 14, .. })
     }
 
-    /// Whether the same request may succeed later.
+    /// Returns whether a retry of the request may succeed.
     pub(super) fn may_pass(&self) -> bool {
         match self {
             CallError::Status { code, .. } => matches!(code, 4 | 8 | 14),
@@ -77,22 +77,22 @@ fn code_name(code: u32) -> &'static str {
     NAMES.get(code as usize).copied().unwrap_or("UnknownCode")
 }
 
-/// gRPC's code for a missing right.
+/// The gRPC code for a missing permission.
 pub(super) const PERMISSION_DENIED: u32 = 7;
 
 /// gRPC's code for an invalid or expired token.
 const UNAUTHENTICATED: u32 = 16;
 
-/// Timeout for a connection to an endpoint.
+/// The timeout for connecting to an endpoint.
 const CONNECT: Duration = Duration::from_secs(2);
 
-/// A connection to one endpoint, shared by the clients of one thread. When it fails it is opened again, to the same or to the
-/// next endpoint that answers.
+/// A connection to one endpoint, shared by the clients of one thread. After a failure it reconnects to the same
+/// endpoint or to the next one that responds.
 pub(super) struct Connection {
     endpoint: RefCell<String>,
     cluster: Rc<Cluster>,
     sender: RefCell<SendRequest<Bytes>>,
-    /// Counts openings, so that only one of the clients reopens a failed connection.
+    /// Counts reconnections, so that only one of the clients reopens a failed connection.
     generation: Cell<u64>,
 }
 
@@ -108,7 +108,7 @@ impl Connection {
         })
     }
 
-    /// A handle for one client.
+    /// Returns a handle for one client.
     pub(super) fn client(&self) -> Client<'_> {
         Client {
             connection: self,
@@ -140,7 +140,7 @@ impl Connection {
 /// Opens a connection with a flow-control window of `window` bytes.
 pub(super) async fn handshake(endpoint: &str, window: u32) -> Result<SendRequest<Bytes>, CallError> {
     let broken = |what: &str, error: &dyn std::fmt::Display| CallError::Broken(format!("{what} {endpoint}: {error}"));
-    let parsed: Endpoint = endpoint.parse().map_err(CallError::Broken)?;
+    let parsed = parse_endpoint(endpoint)?;
     let stream = reach::dial(&parsed, CONNECT).await;
     let stream = stream.map_err(|error| broken("cannot connect to", &error))?;
     let (sender, driver) = h2::client::Builder::new()
@@ -149,7 +149,7 @@ pub(super) async fn handshake(endpoint: &str, window: u32) -> Result<SendRequest
         .enable_push(false)
         .handshake(stream)
         .await
-        .map_err(|error| broken("no HTTP/2 at", &error))?;
+        .map_err(|error| broken("HTTP/2 handshake failed with", &error))?;
     tokio::task::spawn_local(async move {
         // The waiting request detects the failure and counts it.
         let _ = driver.await;
@@ -165,7 +165,7 @@ pub(super) struct Client<'a> {
 }
 
 impl Client<'_> {
-    /// Sends a framed request and returns the answer's message.
+    /// Sends a framed request and returns the response message.
     pub(super) async fn call(&mut self, path: &str, frame: Bytes, timeout: Duration) -> Result<Bytes, CallError> {
         let token = login::token();
         let result = self.within(path, frame, timeout).await;
@@ -180,7 +180,7 @@ impl Client<'_> {
             let endpoint = self.connection.endpoint.borrow().clone();
             let _ = login::again(&endpoint, &token, timeout).await;
         }
-        // A machine without power closes no connection; it only stops answering.
+        // A timeout also triggers a reconnection, because a machine that loses power does not close its connections.
         if let Err(CallError::Broken(_) | CallError::TimedOut) = &result {
             // If reopening fails, the next call detects and counts it.
             let _ = self.connection.reopen(self.generation).await;
@@ -190,7 +190,7 @@ impl Client<'_> {
         result
     }
 
-    /// Like [`Client::call`] with a decoded answer, for a single request: a failed connection is not reopened.
+    /// Like [`ClientHandle::call`], but decodes the response and does not reopen a failed connection.
     pub(super) async fn ask<T: Message + Default>(
         &mut self,
         path: &str,
@@ -198,7 +198,7 @@ impl Client<'_> {
         timeout: Duration,
     ) -> Result<T, CallError> {
         let answer = self.within(path, frame, timeout).await?;
-        T::decode(answer).map_err(|error| CallError::Broken(format!("the answer does not decode: {error}")))
+        T::decode(answer).map_err(|error| CallError::Broken(format!("cannot decode the response: {error}")))
     }
 
     async fn within(&mut self, path: &str, frame: Bytes, timeout: Duration) -> Result<Bytes, CallError> {
@@ -218,7 +218,10 @@ impl Client<'_> {
         body.send_data(frame, true).map_err(|error| broken(&error))?;
         let response = response.await.map_err(|error| broken(&error))?;
         if let Some(error) = status(response.headers()) {
-            return error.map_or_else(|| Err(CallError::Broken("an answer without a message".to_owned())), Err);
+            return error.map_or_else(
+                || Err(CallError::Broken("a response without a message".to_owned())),
+                Err,
+            );
         }
         if response.status() != http::StatusCode::OK {
             return Err(CallError::Broken(format!("HTTP status {}", response.status())));
@@ -238,16 +241,16 @@ impl Client<'_> {
             .unwrap_or_default();
         match status(&trailers) {
             Some(None) if answer.len() >= 5 => Ok(answer.freeze().slice(5..)),
-            Some(None) => Err(CallError::Broken("an answer without a message".to_owned())),
+            Some(None) => Err(CallError::Broken("a response without a message".to_owned())),
             Some(Some(error)) => Err(error),
-            None => Err(CallError::Broken("an answer without a status".to_owned())),
+            None => Err(CallError::Broken("a response without a status".to_owned())),
         }
     }
 }
 
-/// The headers of a call.
+/// Builds the request headers of a call.
 pub(super) fn request(endpoint: &str, path: &str) -> Result<Request<()>, CallError> {
-    let authority: Endpoint = endpoint.parse().map_err(CallError::Broken)?;
+    let authority = parse_endpoint(endpoint)?;
     let uri = Uri::builder()
         .scheme("http")
         .authority(authority.to_string())
@@ -267,11 +270,16 @@ pub(super) fn request(endpoint: &str, path: &str) -> Result<Request<()>, CallErr
     Ok(request)
 }
 
+fn parse_endpoint(text: &str) -> Result<Endpoint, CallError> {
+    text.parse::<Endpoint>()
+        .map_err(|error| CallError::Broken(error.to_string()))
+}
+
 pub(super) fn broken(error: &h2::Error) -> CallError {
     CallError::Broken(error.to_string())
 }
 
-/// The call's status if these headers carry it: `Some(None)` is success.
+/// Returns the gRPC status if these headers carry one. `Some(None)` means success.
 pub(super) fn status(headers: &HeaderMap) -> Option<Option<CallError>> {
     const STATUS: HeaderName = HeaderName::from_static("grpc-status");
     const MESSAGE: HeaderName = HeaderName::from_static("grpc-message");

@@ -1,5 +1,5 @@
-//! Clients that keep leases alive like the usual libraries: each has one stream for all its leases, and renews those that are due
-//! twice a second.
+//! Clients that keep leases alive like the usual client libraries: each has one stream for all its leases, and twice a
+//! second renews those that are due.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -9,28 +9,29 @@ use prost::Message;
 use proto::etcdserverpb::{LeaseGrantRequest, LeaseKeepAliveRequest, LeaseKeepAliveResponse};
 
 use super::connection::{CallError, Connection, broken};
+use super::error::BenchError;
 use super::load::{Clock, Load};
 use super::plan::Plan;
 use super::stream::{Reader, Stream};
 use super::tally::Tally;
 use super::workload::{Kind, frame};
 
-/// Interval in which a client renews due leases.
+/// How often a client renews the leases that are due.
 const TICK: Duration = Duration::from_millis(500);
 
-/// The clients' work with leases.
+/// The parameters of the keep-alive workload.
 #[derive(Copy, Clone, Debug, PartialEq)]
 pub(super) struct KeepAlive {
     /// The number of leases.
     pub(super) leases: u64,
-    /// How often each is renewed.
+    /// The interval between two renewals of a lease.
     pub(super) every: Duration,
     /// Time to live in seconds.
     pub(super) ttl: i64,
 }
 
 impl KeepAlive {
-    /// The ids of one client's leases.
+    /// Returns the IDs of one client's leases.
     fn of(self, client: usize, plan: &Plan) -> impl Iterator<Item = i64> + use<> {
         (client as u64..self.leases)
             .step_by(plan.clients)
@@ -39,7 +40,12 @@ impl KeepAlive {
 }
 
 /// Grants one client's leases; existing ones stay as they are.
-pub(super) async fn grant(plan: &Plan, work: KeepAlive, connection: &Connection, client: usize) -> Result<(), String> {
+pub(super) async fn grant(
+    plan: &Plan,
+    work: KeepAlive,
+    connection: &Connection,
+    client: usize,
+) -> Result<(), BenchError> {
     let mut connected = connection.client();
     for id in work.of(client, plan) {
         let request = frame(&LeaseGrantRequest { ttl: work.ttl, id });
@@ -49,13 +55,13 @@ pub(super) async fn grant(plan: &Plan, work: KeepAlive, connection: &Connection,
         {
             Ok(_) => {}
             Err(CallError::Status { message, .. }) if message.ends_with("lease already exists") => {}
-            Err(error) => return Err(format!("no lease was granted: {}", error.label())),
+            Err(error) => return Err(BenchError::LeaseGrant(error)),
         }
     }
     Ok(())
 }
 
-/// Keeps one client's leases alive until the end.
+/// Keeps one client's leases alive until the run ends.
 pub(super) async fn keep(shared: &Load, work: KeepAlive, client: usize, clock: &Clock, tally: &RefCell<Tally>) {
     if let Err(error) = converse(shared, work, client, clock, tally).await {
         tally.borrow_mut().fail(&error.label());

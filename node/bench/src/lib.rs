@@ -1,32 +1,33 @@
-//! A load generator for etcd's v3 API, so that the same program measures Synod and etcd.
+//! A load generator for etcd's v3 API, so that the same tool measures Synod and etcd.
 //!
-//! It usually shares its machine with the measured servers, so it uses little processor time: one thread (more on
-//! request), HTTP/2 frames written directly ([`connection`]) instead of through a general client, values cut from one
-//! random pool, one histogram per thread merged at the end. Its own CPU time is part of every report, so a reader can
-//! tell a saturated generator from a slow server.
+//! The generator usually shares its machine with the servers under test, so it is built to use little CPU: it runs one
+//! thread by default, writes HTTP/2 frames directly ([`connection`]) instead of through a gRPC library, slices values
+//! from one random pool, and keeps one histogram per thread. Every report includes the generator's own CPU time, so
+//! that a saturated generator is not mistaken for a slow server.
 //!
-//! Clients are closed loops unless `--rate` is given: each sends its next request when the last is answered. With a
-//! rate, requests have scheduled times, and latency counts from the scheduled time even if the client was still busy:
-//! so the requests that a stalled server has delayed count, too.
+//! Without `--rate`, clients run in a closed loop: each sends its next request when the last response arrives. With a
+//! rate, every request has a scheduled time, and its latency counts from that time even if the client was still busy.
+//! This avoids coordinated omission: requests that a stalled server has delayed are measured too.
 //!
 //! * [`arguments`]: the command line
 //! * [`plan`]: the checked arguments
 //! * [`workload`]: the sequence of requests
 //! * [`connection`]: one HTTP/2 connection
-//! * [`cluster`]: the next node for clients whose node failed
-//! * [`load`]: threads, clients, warm-up, the end
+//! * [`cluster`]: failover for clients whose node has failed
+//! * [`load`]: threads, clients, warm-up and measurement
 //! * [`watchers`], [`keep_alives`]: clients with a [`stream`] instead of single requests
-//! * [`tally`]: the measurements of one thread
+//! * [`stats`]: the measurements of one thread
 //! * [`report`]: the result, as text or JSON
 //! * [`series`]: a row for each second
 
-// Its macros take the place of `println!` and its kin.
+// The macros of `base` replace `println!` and the other printing macros.
 #[macro_use]
 extern crate base;
 
 pub mod arguments;
 mod cluster;
 mod connection;
+mod error;
 mod keep_alives;
 mod load;
 mod plan;
@@ -42,19 +43,13 @@ use std::process::ExitCode;
 pub use arguments::Arguments;
 
 use base::format::Format;
+use error::BenchError;
+use report::Report;
 
-/// Runs `synod bench`. Exit codes: 0 measured; 1 no request succeeded; 2 the arguments are invalid or no endpoint answers.
+/// Runs `synod bench`. The exit code is 0 after a measurement, 1 if no request succeeded, and 2 if the arguments are
+/// invalid or no endpoint responds.
 pub fn run(arguments: &Arguments) -> ExitCode {
-    arguments.trust().rule();
-    let plan = arguments.login().rule().and_then(|()| arguments.plan());
-    let plan = match plan {
-        Ok(plan) => plan,
-        Err(fault) => {
-            eprintln!("synod bench: {fault}");
-            return ExitCode::from(2);
-        }
-    };
-    match load::run(&plan) {
+    match measure(arguments) {
         Ok(report) => {
             match arguments.output() {
                 Format::Json => println!("{}", report.to_json()),
@@ -71,4 +66,10 @@ pub fn run(arguments: &Arguments) -> ExitCode {
             ExitCode::from(2)
         }
     }
+}
+
+fn measure(arguments: &Arguments) -> Result<Report, BenchError> {
+    arguments.trust().rule();
+    arguments.login().rule()?;
+    load::run(&arguments.plan()?)
 }

@@ -1,4 +1,4 @@
-//! Runs a plan: threads, connections, clients; warm-up, measurement, end.
+//! Runs a plan: starts the threads, connections and clients, warms up, and measures.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -12,6 +12,7 @@ use tokio::task::LocalSet;
 
 use super::cluster::{self, Cluster, status};
 use super::connection::{CallError, Client, Connection, PERMISSION_DENIED};
+use super::error::BenchError;
 use super::keep_alives;
 use super::plan::{Length, Plan, Work};
 use super::report::Report;
@@ -20,25 +21,25 @@ use super::tally::Tally;
 use super::watchers::{self, Ledger, Watchers};
 use super::workload::{Workload, pool};
 
-/// Keys that one transaction of the prefill sets; etcd accepts 128.
+/// The number of keys in one prefill transaction. etcd accepts up to 128.
 const PREFILL_OPS: u64 = 100;
-/// Bytes of values in one transaction of the prefill; etcd accepts 1.5 MiB.
+/// The bytes of values in one prefill transaction. etcd accepts up to 1.5 MiB.
 const PREFILL_BYTES: usize = 1 << 20;
-/// Tries of the prefill for the same keys: a cluster may be without a leader for a while.
+/// The number of attempts for one prefill transaction. The cluster may have no leader for a while.
 const PREFILL_ATTEMPTS: usize = 10;
 const PREFILL_PAUSE: Duration = Duration::from_secs(1);
 
-/// Shared by all threads.
+/// The state of a run that all threads share.
 pub(super) struct Load {
     pub(super) plan: Plan,
-    /// Every endpoint of the cluster that is known.
+    /// All known endpoints of the cluster.
     known: Vec<String>,
     pool: Bytes,
     /// Opens when every thread has its connections, or has failed.
     start: Barrier,
     /// Whether a thread has failed before the start.
     failed: AtomicBool,
-    /// Requests begun since the warm-up.
+    /// The number of requests started since the warm-up.
     begun: AtomicU64,
     /// Next key of the prefill.
     prefilled: AtomicU64,
@@ -47,7 +48,7 @@ pub(super) struct Load {
 }
 
 impl Load {
-    /// Whether a request that begins now is measured; `None` if the run is over.
+    /// Returns whether a request that starts now is measured, or `None` if the run is over.
     pub(super) fn may_begin(&self, clock: &Clock, now: Instant) -> Option<bool> {
         if clock.is_over(now) {
             return None;
@@ -59,11 +60,8 @@ impl Load {
     }
 }
 
-/// Runs the plan to its end.
-///
-/// # Errors
-/// A sentence if no endpoint can be reached, or if the leader is required and none leads.
-pub(super) fn run(plan: &Plan) -> Result<Report, String> {
+/// Runs the plan and returns its report.
+pub(super) fn run(plan: &Plan) -> Result<Report, BenchError> {
     let mut plan = plan.clone();
     let (endpoints, known) = runtime()?.block_on(LocalSet::new().run_until(reachable(&plan)))?;
     plan.endpoints = endpoints;
@@ -81,7 +79,7 @@ pub(super) fn run(plan: &Plan) -> Result<Report, String> {
         plan,
     });
     let cpu_before = process_cpu();
-    // Before the first thread, because the threads wait for each other.
+    // All runtimes are built before the first thread starts, because the threads wait for each other at a barrier.
     let runtimes = (0..shared.plan.threads).map(|_| runtime());
     let runtimes = runtimes.collect::<Result<Vec<_>, _>>()?.into_iter().enumerate();
     let threads: Vec<_> = runtimes
@@ -92,11 +90,7 @@ pub(super) fn run(plan: &Plan) -> Result<Report, String> {
         .collect();
     let mut total = Tally::default();
     for thread in threads {
-        total.merge(
-            thread
-                .join()
-                .map_err(|_panic| "a thread of the generator panicked".to_owned())??,
-        );
+        total.merge(thread.join().map_err(|_panic| BenchError::ThreadPanicked)??);
     }
     let generator_cpu = process_cpu().saturating_sub(cpu_before);
     let plan = &shared.plan;
@@ -116,25 +110,26 @@ pub(super) fn run(plan: &Plan) -> Result<Report, String> {
     })
 }
 
-fn runtime() -> Result<tokio::runtime::Runtime, String> {
+fn runtime() -> Result<tokio::runtime::Runtime, BenchError> {
     tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
-        .map_err(|error| format!("cannot start: {error}"))
+        .map_err(BenchError::Runtime)
 }
 
-/// The endpoints that answer, or only the leader's if it is required; and all endpoints of the cluster, in case one fails.
-async fn reachable(plan: &Plan) -> Result<(Vec<String>, Vec<String>), String> {
+/// Returns the endpoints that respond (only the leader with `--target-leader`), and all endpoints of the cluster for
+/// failover.
+async fn reachable(plan: &Plan) -> Result<(Vec<String>, Vec<String>), BenchError> {
     let mut answering = Vec::new();
     let mut faults = Vec::new();
     for endpoint in &plan.endpoints {
         if let Err(fault) = login::at(endpoint, plan.timeout).await {
-            faults.push(fault);
+            faults.push(fault.to_string());
             continue;
         }
         match status(endpoint).await {
             Ok(status) => answering.push((endpoint.clone(), status.leads)),
-            // Only root may read the leader.
+            // With authentication enabled, only root may call `Status`.
             Err(CallError::Status {
                 code: PERMISSION_DENIED,
                 ..
@@ -145,7 +140,7 @@ async fn reachable(plan: &Plan) -> Result<(Vec<String>, Vec<String>), String> {
         }
     }
     let Some((first, _)) = answering.first() else {
-        return Err(format!("no endpoint answers ({})", faults.join("; ")));
+        return Err(BenchError::Unreachable(faults));
     };
     let mut known = plan.endpoints.clone();
     // Without the member list, only the given endpoints are used.
@@ -157,17 +152,14 @@ async fn reachable(plan: &Plan) -> Result<(Vec<String>, Vec<String>), String> {
     if plan.target_leader {
         answering.retain(|(_, leads)| *leads);
         if answering.is_empty() {
-            return Err(
-                "none of the endpoints is the leader; name the leader's endpoint, or leave out --target-leader"
-                    .to_owned(),
-            );
+            return Err(BenchError::NoLeader);
         }
     }
     Ok((answering.into_iter().map(|(endpoint, _)| endpoint).collect(), known))
 }
 
-/// One thread's share of the connections and watches, after its share of the prefill.
-async fn prepare(shared: &Arc<Load>, thread: usize) -> Result<(Vec<Rc<Connection>>, Watchers), String> {
+/// Opens one thread's share of the connections, runs its share of the prefill, and creates its share of the watches.
+async fn prepare(shared: &Arc<Load>, thread: usize) -> Result<(Vec<Rc<Connection>>, Watchers), BenchError> {
     let plan = &shared.plan;
     let share = |count: usize| (thread..count).step_by(plan.threads);
     let mut connections = Vec::new();
@@ -176,7 +168,7 @@ async fn prepare(shared: &Arc<Load>, thread: usize) -> Result<(Vec<Rc<Connection
         let endpoint = &plan.endpoints[index % plan.endpoints.len()];
         let opened = Connection::open(endpoint, cluster.clone())
             .await
-            .map_err(|error| error.label())?;
+            .map_err(BenchError::Connect)?;
         connections.push(Rc::new(opened));
     }
     if plan.prefill {
@@ -192,15 +184,15 @@ async fn prepare(shared: &Arc<Load>, thread: usize) -> Result<(Vec<Rc<Connection
             })
         });
         for fill in fills.collect::<Vec<_>>() {
-            fill.await.map_err(|error| error.to_string())??;
+            fill.await??;
         }
     }
     let watchers = Watchers::gather(plan, thread).await?;
     Ok((connections, watchers))
 }
 
-/// One thread: its share of the connections, its share of the clients on them.
-async fn drive(shared: &Arc<Load>, thread: usize) -> Result<Tally, String> {
+/// Runs one thread's share of the clients.
+async fn drive(shared: &Arc<Load>, thread: usize) -> Result<Tally, BenchError> {
     let plan = &shared.plan;
     let prepared = prepare(shared, thread).await;
     if prepared.is_err() {
@@ -228,13 +220,13 @@ async fn drive(shared: &Arc<Load>, thread: usize) -> Result<Tally, String> {
         }));
     }
     for task in tasks {
-        task.await.map_err(|error| error.to_string())?;
+        task.await?;
     }
     watchers::settle(shared, thread, listening, &tally).await;
     Ok(tally.take())
 }
 
-async fn prefill(shared: &Load, connection: &Connection, client: usize) -> Result<(), String> {
+async fn prefill(shared: &Load, connection: &Connection, client: usize) -> Result<(), BenchError> {
     let plan = &shared.plan;
     let mut workload = Workload::new(plan, shared.pool.clone(), client);
     let mut connected = connection.client();
@@ -249,7 +241,7 @@ async fn prefill(shared: &Load, connection: &Connection, client: usize) -> Resul
         while let Err(error) = connected.call(call.path, call.frame.clone(), plan.timeout).await {
             attempts -= 1;
             if attempts == 0 || !error.may_pass() {
-                return Err(format!("the prefill failed: {}", error.label()));
+                return Err(BenchError::Prefill(error));
             }
             tokio::time::sleep(PREFILL_PAUSE).await;
         }
@@ -285,7 +277,7 @@ impl Clock {
         self.end.is_some_and(|end| now >= end)
     }
 
-    /// Whether a request that begins now is measured.
+    /// Returns whether the warm-up is over.
     fn is_warm(&self, now: Instant) -> bool {
         if !self.warm.get() && now >= self.measure {
             self.warm.set(true);
@@ -294,7 +286,7 @@ impl Clock {
     }
 }
 
-/// One client: request after request until the end.
+/// Runs one client, which sends requests until the run ends.
 async fn repeat(shared: &Load, connection: &Connection, client: usize, clock: &Clock, tally: &RefCell<Tally>) {
     let plan = &shared.plan;
     let mut workload = Workload::new(plan, shared.pool.clone(), client);
@@ -308,7 +300,7 @@ async fn repeat(shared: &Load, connection: &Connection, client: usize, clock: &C
         if let (Some(pace), Some(at)) = (pace, due.as_mut()) {
             if *at > begin {
                 tokio::time::sleep_until((*at).into()).await;
-                // The timer's lateness is the generator's own.
+                // A late timer is the generator's fault, so it does not count as latency.
                 begin = Instant::now();
             } else {
                 begin = *at;
@@ -332,7 +324,7 @@ async fn repeat(shared: &Load, connection: &Connection, client: usize, clock: &C
     }
 }
 
-/// CPU time of this process so far, user and system; zero if the system does not report it.
+/// Returns the user and system CPU time of this process, or zero if the system does not report it.
 fn process_cpu() -> Duration {
     // Fields 14 and 15 of /proc/self/stat, in hundredths of a second; the second field may hold spaces, but ends in ')'.
     let ticks = std::fs::read_to_string("/proc/self/stat").ok().and_then(|stat| {

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use super::error::UsageError;
 use super::keep_alives::KeepAlive;
 
 /// The kind of request that is repeated.
@@ -51,7 +52,7 @@ impl Work {
         }
     }
 
-    /// Keys that one successful request of this work touches.
+    /// Returns the number of keys that one successful request touches.
     pub(super) fn keys_per_request(self) -> u64 {
         match self {
             Work::TxnPut { ops } => ops as u64,
@@ -59,7 +60,7 @@ impl Work {
         }
     }
 
-    /// The number of keys to draw from: each key that is put is watched.
+    /// Returns the number of keys to draw from. It is capped so that every written key has a watcher.
     pub(super) fn keys(self, key_space: u64) -> u64 {
         match self {
             Work::Watch {
@@ -71,40 +72,36 @@ impl Work {
         }
     }
 
-    /// Refuses a workload that does not fit the number of keys or the size of values.
-    pub(super) fn check(self, key_space: u64, value_size: usize) -> Result<(), String> {
+    /// Rejects a workload that does not fit the number of keys or the size of values.
+    pub(super) fn check(self, key_space: u64, value_size: usize) -> Result<(), UsageError> {
         if key_space == 0 {
-            return Err("--key-space is 0; at least 1 is needed".to_owned());
+            return Err(UsageError::Zero("key-space"));
         }
         match self {
-            Work::TxnPut { ops } if ops == 0 || ops as u64 > key_space => Err(format!(
-                "--ops {ops} is not between 1 and --key-space {key_space}: a transaction sets a key once"
-            )),
-            Work::Mixed { reads, .. } if !(0.0..=1.0).contains(&reads) => {
-                Err(format!("--reads {reads} is not between 0 and 1"))
+            Work::TxnPut { ops } if ops == 0 || ops as u64 > key_space => {
+                Err(UsageError::InvalidOps { ops, key_space })
             }
+            Work::Mixed { reads, .. } if !(0.0..=1.0).contains(&reads) => Err(UsageError::InvalidReadRatio(reads)),
             Work::Watch {
                 watchers, streams: 0, ..
-            } if watchers > 0 => Err("--streams is 0; at least 1 is needed".to_owned()),
-            Work::Watch { .. } if value_size < 8 => Err(format!(
-                "--value-size {value_size} is too small: a watched value contains 8 bytes of time"
-            )),
+            } if watchers > 0 => Err(UsageError::Zero("streams")),
+            Work::Watch { .. } if value_size < 8 => Err(UsageError::ValueTooSmall(value_size)),
             Work::KeepAlive(KeepAlive { leases, every, ttl }) if leases == 0 || every.is_zero() || ttl <= 0 => {
-                Err("--leases, --every and --ttl must be more than 0".to_owned())
+                Err(UsageError::InvalidLeaseOptions)
             }
             _ => Ok(()),
         }
     }
 }
 
-/// How long the measurement is.
+/// The length of the measurement.
 #[derive(Copy, Clone, Debug, PartialEq)]
 pub(super) enum Length {
     Time(Duration),
     Requests(u64),
 }
 
-/// Checked arguments.
+/// The validated arguments of a benchmark.
 #[derive(Clone, Debug)]
 pub(super) struct Plan {
     pub(super) work: Work,

@@ -14,7 +14,7 @@ pub(super) struct Sample(Histogram<u64>);
 
 impl Default for Sample {
     fn default() -> Sample {
-        // A microsecond to ten minutes, three digits.
+        // The range is one microsecond to ten minutes, with three significant digits.
         Sample(Histogram::new_with_bounds(1_000, 600_000_000_000, 3).expect("the bounds are constants that fit"))
     }
 }
@@ -29,7 +29,7 @@ impl Sample {
         self.0.add(&other.0).expect("all samples have the same bounds");
     }
 
-    /// The number of requests.
+    /// Returns the number of requests.
     pub(super) fn count(&self) -> u64 {
         self.0.len()
     }
@@ -64,7 +64,7 @@ impl Sample {
     }
 }
 
-/// The latencies of each kind.
+/// The latencies of each kind of request.
 #[derive(Default)]
 pub(super) struct Latencies {
     reads: Sample,
@@ -99,7 +99,7 @@ impl Latencies {
         self.events.merge(&other.events);
     }
 
-    /// Reads and writes always, other kinds if there were any.
+    /// Returns reads and writes, and the other kinds only if they occurred.
     fn to_json(&self) -> Value {
         let told = self.all().into_iter().enumerate();
         let told = told.filter(|(place, (_, sample))| *place < 2 || sample.count() > 0);
@@ -125,18 +125,18 @@ pub struct Report {
     pub(super) connections: usize,
     pub(super) key_size: usize,
     pub(super) value_size: usize,
-    /// From the end of the warm-up to the last answer.
+    /// The time from the end of the warm-up to the last response.
     pub(super) elapsed: Duration,
     pub(super) latencies: Latencies,
     pub(super) errors: BTreeMap<String, u64>,
-    /// Errors with which the server refused the request.
+    /// The number of requests that the server rejected.
     pub(super) rejections: u64,
     /// CPU time of the generator itself over the whole run.
     pub(super) generator_cpu: Duration,
 }
 
 impl Report {
-    /// Requests that were answered without an error.
+    /// Returns the number of successful requests.
     #[must_use]
     pub fn succeeded(&self) -> u64 {
         let Latencies {
@@ -166,7 +166,8 @@ impl Report {
         if all == 0 { 0.0 } else { part as f64 / all as f64 }
     }
 
-    /// The result as JSON. `consensus_latency_ms` is the clients' latency of writes, including network and API.
+    /// Returns the report as JSON. `consensus_latency_ms` is the write latency that clients see, including the network
+    /// and the API.
     #[must_use]
     pub fn to_json(&self) -> String {
         let writes = &self.latencies.writes;

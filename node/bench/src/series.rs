@@ -1,7 +1,7 @@
-//! A row for each second, written during the run.
+//! Writes a CSV time series with one row per second during the run.
 //!
-//! A mean over an hour hides a second without any answer. So every second has its row: answers, errors, and the longest
-//! time in which no client at all had an answer.
+//! A mean over an hour hides a second without any response. Each row therefore has the responses, the errors, and the
+//! longest time in which no client received a response.
 
 use std::fs::File;
 use std::io::{BufWriter, Write};
@@ -13,30 +13,32 @@ use std::time::{Duration, Instant};
 
 use base::worker::Worker;
 
+use super::error::BenchError;
+
 const SECOND: Duration = Duration::from_secs(1);
 
-/// Counts of the present second; one for all threads.
+/// The counters of the current second, shared by all threads.
 pub(super) struct Series {
     start: Instant,
     answers: AtomicU64,
     errors: AtomicU64,
-    /// When the last answer came, in nanoseconds since `start`.
+    /// The time of the last response, in nanoseconds since `start`.
     last: AtomicU64,
     longest: AtomicU64,
 }
 
-/// The thread that writes the rows. Dropping it writes the last one.
+/// The thread that writes the rows. Dropping it writes the last row.
 pub(super) struct Scribe {
     _worker: Worker,
 }
 
 impl Series {
-    /// Begins a file with a row for each second from now on.
-    ///
-    /// # Errors
-    /// A sentence if the file cannot be made.
-    pub(super) fn begin(path: &Path) -> Result<(Arc<Series>, Scribe), String> {
-        let failed = |error: std::io::Error| format!("cannot write {}: {error}", path.display());
+    /// Creates the file, and starts the thread that appends a row every second.
+    pub(super) fn begin(path: &Path) -> Result<(Arc<Series>, Scribe), BenchError> {
+        let failed = |cause| BenchError::SeriesFile {
+            path: path.to_owned(),
+            cause,
+        };
         let mut file = BufWriter::new(File::create(path).map_err(failed)?);
         writeln!(file, "second,answers,errors,longest_stall_ms")
             .and_then(|()| file.flush())
@@ -53,7 +55,7 @@ impl Series {
         Ok((series, Scribe { _worker: worker }))
     }
 
-    /// Counts a request that ended.
+    /// Counts a completed request.
     pub(super) fn note(&self, succeeded: bool) {
         if !succeeded {
             self.errors.fetch_add(1, Ordering::Relaxed);
@@ -81,7 +83,7 @@ impl Series {
         }
     }
 
-    /// Returns the present second's row and begins the next one. A time without answers counts in each of its seconds.
+    /// Returns the current second's row and resets the counters. A stall is reported in every second that it spans.
     fn row(&self, second: u32) -> String {
         let silent = self.now().saturating_sub(self.last.load(Ordering::Relaxed));
         let longest = self.longest.swap(0, Ordering::Relaxed).max(silent);

@@ -7,7 +7,7 @@ use h2::{RecvStream, SendStream};
 
 use super::connection::{CallError, WINDOW_BYTES, broken, handshake, request, status};
 
-/// Bytes that a server may send to a client that does not read: HTTP/2's default, which most clients use.
+/// The window of a client that does not read: HTTP/2's default, which most clients use.
 const UNREAD_BYTES: u32 = 65_535;
 
 /// Whether the client reads its responses.
@@ -17,21 +17,21 @@ pub(super) enum Reader {
     Silent,
 }
 
-/// The call. Dropping it ends it, and its connection.
+/// An open streaming call. Dropping it closes the call and its connection.
 pub(super) struct Stream {
     pub(super) questions: SendStream<Bytes>,
     pub(super) answers: Answers,
 }
 
-/// The server's messages.
+/// The response messages of a streaming call.
 pub(super) struct Answers {
     body: RecvStream,
-    /// Received bytes of the next messages.
+    /// Bytes that were received but not yet returned as a message.
     held: BytesMut,
 }
 
 impl Stream {
-    /// Begins a call with its first message; returns when the server has begun to answer.
+    /// Starts a call with its first message, and returns when the response headers arrive.
     pub(super) async fn open(
         endpoint: &str,
         path: &str,
@@ -65,7 +65,7 @@ impl Stream {
 }
 
 impl Answers {
-    /// The next message. This future may be dropped without losing a message.
+    /// Returns the next message. This method is cancel safe.
     pub(super) async fn next(&mut self) -> Result<Bytes, CallError> {
         loop {
             if let Some(message) = self.take() {
@@ -82,7 +82,7 @@ impl Answers {
         }
     }
 
-    /// The next complete message, if there is one.
+    /// Removes the next complete message from the buffer, if there is one.
     fn take(&mut self) -> Option<Bytes> {
         let [_, length @ ..] = *self.held.first_chunk::<5>()?;
         let length = u32::from_be_bytes(length) as usize;

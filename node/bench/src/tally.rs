@@ -1,4 +1,4 @@
-//! The measurements of one thread, and the sum of all.
+//! The measurements of one thread, which are merged at the end.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -12,7 +12,7 @@ use super::workload::Kind;
 #[derive(Default)]
 pub(super) struct Tally {
     measured_from: Option<Instant>,
-    /// When the last answer came.
+    /// The time of the last response.
     last: Option<Instant>,
     pub(super) latencies: Latencies,
     pub(super) errors: BTreeMap<String, u64>,
@@ -20,7 +20,7 @@ pub(super) struct Tally {
 }
 
 impl Tally {
-    /// An empty one for a measurement from this time on.
+    /// Creates empty statistics for a measurement that starts at `measured_from`.
     pub(super) fn from(measured_from: Instant) -> Tally {
         Tally {
             measured_from: Some(measured_from),
@@ -28,7 +28,7 @@ impl Tally {
         }
     }
 
-    /// Records the result of a request that began at this time.
+    /// Records the result of a request that started at `begin`.
     pub(super) fn note(&mut self, kind: Kind, begin: Instant, result: &Result<Bytes, CallError>) {
         match result {
             Ok(_) => self.record(kind, begin.elapsed()),
@@ -39,7 +39,7 @@ impl Tally {
         }
     }
 
-    /// Records a duration.
+    /// Records the latency of a successful request.
     pub(super) fn record(&mut self, kind: Kind, latency: Duration) {
         self.last = Some(Instant::now());
         self.latencies.of(kind).record(latency);
@@ -67,7 +67,7 @@ impl Tally {
         self.rejections += other.rejections;
     }
 
-    /// From the beginning of the measurement to the last answer.
+    /// Returns the time from the start of the measurement to the last response.
     pub(super) fn elapsed(&self) -> Duration {
         match (self.last, self.measured_from) {
             (Some(last), Some(from)) => last.saturating_duration_since(from),

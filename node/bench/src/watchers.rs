@@ -1,4 +1,4 @@
-//! Clients that watch, and the time from a put to its event.
+//! Watching clients, which measure the time from a put to its event.
 //!
 //! The value of a measured put contains its scheduled time, so that the watching client needs no list of puts.
 
@@ -14,22 +14,23 @@ use proto::etcdserverpb::{WatchCreateRequest, WatchRequest, WatchResponse};
 use proto::mvccpb;
 use tokio::task::JoinHandle;
 
-use super::connection::CallError;
+use super::connection::{CallError, broken};
+use super::error::BenchError;
 use super::load::Load;
 use super::plan::{Plan, Work};
 use super::stream::{Answers, Reader, Stream};
 use super::tally::Tally;
 use super::workload::{Kind, frame, key};
 
-/// Interval of checks whether all events have arrived.
+/// How often to check whether all events have arrived.
 const LOOK: Duration = Duration::from_millis(5);
 
-/// Numbers of expected and received events, over all threads.
+/// Counts the expected and the received events of all threads.
 pub(super) struct Ledger {
     epoch: Instant,
     owed: AtomicU64,
     told: AtomicU64,
-    /// Threads whose clients still put.
+    /// The number of threads whose clients are still writing.
     writing: AtomicUsize,
 }
 
@@ -43,7 +44,7 @@ impl Ledger {
         }
     }
 
-    /// The scheduled time in a put's value; 0 if the put is not measured.
+    /// Returns the timestamp for a put's value: its scheduled time, or 0 if the put is not measured.
     pub(super) fn stamp(&self, due: Instant, measured: bool) -> u64 {
         let since = due.saturating_duration_since(self.epoch);
         if measured {
@@ -64,16 +65,16 @@ impl Ledger {
     }
 }
 
-/// One thread's watchers, with open watches.
+/// The open watch streams of one thread.
 pub(super) struct Watchers {
     eager: Vec<Answers>,
-    /// These streams are only kept open.
+    /// These streams are kept open but never read.
     silent: Vec<Stream>,
 }
 
 impl Watchers {
     /// Opens one thread's share of the watches.
-    pub(super) async fn gather(plan: &Plan, thread: usize) -> Result<Watchers, String> {
+    pub(super) async fn gather(plan: &Plan, thread: usize) -> Result<Watchers, BenchError> {
         let mut watchers = Watchers {
             eager: Vec::new(),
             silent: Vec::new(),
@@ -89,12 +90,12 @@ impl Watchers {
         };
         for index in (thread..streams).step_by(plan.threads) {
             let numbers = (index as u64..count).step_by(streams);
-            let wanted = numbers.map(|number| wanted(plan, (!prefix).then_some(number % plan.key_space)));
+            let wanted = numbers.map(|number| watch_request(plan, (!prefix).then_some(number % plan.key_space)));
             let stream = open(plan, index, wanted.collect(), Reader::Eager).await?;
             watchers.eager.push(stream.answers);
         }
         for index in (thread..silent).step_by(plan.threads) {
-            let stream = open(plan, index, vec![wanted(plan, None)], Reader::Silent).await?;
+            let stream = open(plan, index, vec![watch_request(plan, None)], Reader::Silent).await?;
             watchers.silent.push(stream);
         }
         Ok(watchers)
@@ -130,8 +131,8 @@ pub(super) async fn settle(shared: &Load, thread: usize, listening: Vec<JoinHand
     }
 }
 
-/// A watch of one key, or of all.
-fn wanted(plan: &Plan, number: Option<u64>) -> WatchCreateRequest {
+/// Returns the request for a watch on one key, or on all keys.
+fn watch_request(plan: &Plan, number: Option<u64>) -> WatchCreateRequest {
     let one = number.map(|number| key(number, plan.key_size));
     WatchCreateRequest {
         range_end: if one.is_some() { "" } else { "l" }.into(),
@@ -140,32 +141,49 @@ fn wanted(plan: &Plan, number: Option<u64>) -> WatchCreateRequest {
     }
 }
 
-/// A stream with these watches, which exist when this returns.
-async fn open(plan: &Plan, index: usize, wanted: Vec<WatchCreateRequest>, reader: Reader) -> Result<Stream, String> {
+/// Opens a stream, and returns once the server has created all the watches.
+async fn open(
+    plan: &Plan,
+    index: usize,
+    wanted: Vec<WatchCreateRequest>,
+    reader: Reader,
+) -> Result<Stream, BenchError> {
     let endpoint = &plan.endpoints[index % plan.endpoints.len()];
-    let failed = |error: CallError| format!("no watch at {endpoint}: {}", error.label());
+    let failed = |cause| BenchError::Watch {
+        endpoint: endpoint.clone(),
+        cause,
+    };
     let count = wanted.len();
     let mut requests = wanted.into_iter().map(|wanted| {
         frame(&WatchRequest {
             request_union: Some(RequestUnion::CreateRequest(wanted)),
         })
     });
-    let first = requests.next().ok_or("a stream has no watches")?;
+    let first = requests.next().expect("there are never more streams than watches");
     let path = "/etcdserverpb.Watch/Watch";
     let mut stream = Stream::open(endpoint, path, first, reader, plan.timeout)
         .await
         .map_err(failed)?;
     for request in requests {
         let sent = stream.questions.send_data(request, false);
-        sent.map_err(|error| format!("no watch at {endpoint}: {error}"))?;
+        sent.map_err(|error| failed(broken(&error)))?;
     }
     for _ in 0..count {
         let answer = tokio::time::timeout(plan.timeout, stream.answers.next()).await;
         let answer = answer.unwrap_or(Err(CallError::TimedOut)).map_err(failed)?;
         match WatchResponse::decode(answer) {
             Ok(response) if response.created && !response.canceled => {}
-            Ok(response) => return Err(format!("{endpoint} refuses a watch: {}", response.cancel_reason)),
-            Err(error) => return Err(format!("{endpoint} answers a watch with another message: {error}")),
+            Ok(response) => {
+                return Err(BenchError::WatchRejected {
+                    endpoint: endpoint.clone(),
+                    reason: response.cancel_reason,
+                });
+            }
+            Err(error) => {
+                return Err(failed(CallError::Broken(format!(
+                    "cannot decode the response: {error}"
+                ))));
+            }
         }
     }
     Ok(stream)

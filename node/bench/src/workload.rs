@@ -7,7 +7,8 @@ use proto::etcdserverpb::{PutRequest, RangeRequest, RequestOp, TxnRequest};
 
 use super::plan::{Plan, Work};
 
-/// Random bytes from which values are cut: large enough that a store cannot compress repeated values.
+/// The size of the random pool that values are sliced from. It is large enough that a store cannot compress repeated
+/// values.
 const POOL_BYTES: usize = 1 << 20;
 
 /// The kinds of request that are measured separately.
@@ -40,7 +41,7 @@ pub(super) struct Workload {
     value_size: usize,
 }
 
-/// Random bytes shared by all clients.
+/// Returns the random pool that all clients share.
 pub(super) fn pool(plan: &Plan) -> Bytes {
     let mut random = Random(plan.seed);
     let bytes = POOL_BYTES + plan.value_size;
@@ -67,10 +68,10 @@ impl Workload {
         }
     }
 
-    /// The next request; `stamp` is its scheduled time, for [clients that watch](super::watchers).
+    /// Returns the next request. `stamp` is its scheduled time, for [watching clients](super::watchers).
     pub(super) fn next(&mut self, stamp: u64) -> Prepared {
         match self.work {
-            // Each client of keep-alives has a stream instead.
+            // Keep-alive clients use a stream, and never get here.
             Work::Put | Work::KeepAlive(_) => self.put(),
             Work::Watch { watchers, prefix, .. } => self.watched_put(stamp, watchers, prefix),
             Work::Range { serializable } => self.range(serializable),
@@ -85,7 +86,7 @@ impl Workload {
                 ..RangeRequest::default()
             }),
             Work::TxnPut { ops } => {
-                // Consecutive keys from a random one: distinct, as a transaction demands.
+                // The keys are consecutive from a random start, because a transaction needs distinct keys.
                 let first = self.random.below(self.key_space);
                 self.txn((0..ops as u64).map(|step| (first + step) % self.key_space).collect())
             }
@@ -99,7 +100,7 @@ impl Workload {
         }
     }
 
-    /// A transaction that sets these keys.
+    /// Returns a transaction that puts these keys.
     pub(super) fn txn(&mut self, numbers: Vec<u64>) -> Prepared {
         let success = numbers
             .into_iter()
@@ -161,7 +162,7 @@ impl Workload {
         }
     }
 
-    /// A request for all keys of the generator.
+    /// Returns a range request over all keys of the generator.
     fn list(&self, request: RangeRequest) -> Prepared {
         let request = RangeRequest {
             key: Bytes::from_static(b"k"),
@@ -187,7 +188,7 @@ impl Workload {
     }
 }
 
-/// The key with this number: `k` repeated, then the number in base 36, in as many bytes as asked for.
+/// Returns the key with this number: the number in base 36, padded with `k` on the left to `size` bytes.
 pub(super) fn key(number: u64, size: usize) -> Bytes {
     let mut key = vec![b'k'; size];
     let mut rest = number;
@@ -198,7 +199,7 @@ pub(super) fn key(number: u64, size: usize) -> Bytes {
     Bytes::from(key)
 }
 
-/// A message with gRPC's prefix: one byte "not compressed", four bytes of length.
+/// Encodes a message with the gRPC prefix: one byte for "not compressed" and four bytes of length.
 pub(super) fn frame(message: &impl Message) -> Bytes {
     let len = message.encoded_len();
     let mut frame = BytesMut::with_capacity(5 + len);
@@ -208,7 +209,7 @@ pub(super) fn frame(message: &impl Message) -> Bytes {
     frame.freeze()
 }
 
-/// SplitMix64: enough randomness to choose keys, at a nanosecond a number.
+/// SplitMix64, which is fast and random enough for choosing keys.
 struct Random(u64);
 
 impl Random {

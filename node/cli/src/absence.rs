@@ -144,7 +144,7 @@ fn call(whom: &Endpoints, operator: &Operator, method: &str, path: &str, json: &
         };
     let (mut refusal, mut silences) = (None, Vec::new());
     for endpoint in whom.endpoints.iter().map(|endpoint| parted(endpoint).0) {
-        let (code, body) = match request(method, endpoint, path, json, operator, patience) {
+        let (code, body) = match request(method, endpoint, path, json, operator, patience).map_err(String::from) {
             Ok(answer) => answer,
             Err(reason) => {
                 silences.push(reason);

@@ -53,7 +53,7 @@ pub(crate) fn until<A>(deadline: Instant, mut attempt: impl FnMut() -> Result<A,
 pub(crate) fn terms(endpoints: &[String], timeout: Duration) -> Result<Terms, String> {
     let mut reasons = Vec::new();
     for node in endpoints {
-        let reason = match fetch(node, PATH, timeout) {
+        let reason = match fetch(node, PATH, timeout).map_err(String::from) {
             Ok((200, text)) => return serde_json::from_str(&text).map_err(|error| format!("{node}: {error}")),
             Ok((404, text)) if text.is_empty() => {
                 format!("{node} is of an older build, which cannot copy into a keyspace: upgrade every node first")
@@ -102,16 +102,20 @@ impl<'s> Sender<'s> {
         let (name, mut reasons) = (self.name, Vec::new());
         for _ in 0..self.endpoints.len() {
             let endpoint = &self.endpoints[0];
-            reasons.push(match post(endpoint, path, json, self.operator, timeout) {
-                Ok((200, text)) => match serde_json::from_str(&text) {
-                    Ok(answer) => return Ok(answer),
-                    Err(error) => format!("{endpoint}: {error}"),
+            reasons.push(
+                match post(endpoint, path, json, self.operator, timeout).map_err(String::from) {
+                    Ok((200, text)) => match serde_json::from_str(&text) {
+                        Ok(answer) => return Ok(answer),
+                        Err(error) => format!("{endpoint}: {error}"),
+                    },
+                    // A node may not have opened a new keyspace yet.
+                    Ok((404 | 500.., text)) => format!("{endpoint}: {}", text.trim()),
+                    Ok((_, text)) => {
+                        return Err(Trouble::Final(format!("{name}: {}", text.trim().replace("NAME", name))));
+                    }
+                    Err(reason) => reason,
                 },
-                // A node may not have opened a new keyspace yet.
-                Ok((404 | 500.., text)) => format!("{endpoint}: {}", text.trim()),
-                Ok((_, text)) => return Err(Trouble::Final(format!("{name}: {}", text.trim().replace("NAME", name)))),
-                Err(reason) => reason,
-            });
+            );
             self.endpoints.rotate_left(1);
         }
         Err(Trouble::Passing(reasons.join("; ")))

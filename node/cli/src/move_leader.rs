@@ -47,7 +47,7 @@ pub(super) struct Arguments {
 pub(super) fn run(arguments: &Arguments) -> ExitCode {
     arguments.trust.rule();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let moved = match (runtime, arguments.login.rule()) {
+    let moved = match (runtime, arguments.login.rule().map_err(String::from)) {
         (Ok(runtime), Ok(())) => runtime.block_on(move_leader(arguments)),
         (Err(error), _) => Err(format!("cannot start the runtime: {error}")),
         (_, Err(reason)) => Err(reason),

@@ -38,7 +38,10 @@ pub(super) struct Arguments {
 }
 
 pub(super) fn run(arguments: &Arguments) -> ExitCode {
-    let asked = arguments.whom.ask();
+    let asked = arguments.whom.ask().into_iter();
+    let asked: Vec<_> = asked
+        .map(|(endpoint, answer)| (endpoint, answer.map_err(String::from)))
+        .collect();
     let answered = asked.iter().filter(|(_, answer)| answer.is_ok()).count();
     match arguments.output {
         Format::Table => {
@@ -85,7 +88,7 @@ fn overview(asked: &[(&str, Result<String, String>)], timeout: Duration, rows: &
         return (nothing.to_owned(), Vec::new());
     }
     let named = nodes.len();
-    match Live::of(nodes, Vec::new()) {
+    match Live::of(nodes, Vec::new()).map_err(String::from) {
         Ok(mut live) => {
             live.look_around(timeout);
             let found = live.nodes[named..].iter();

@@ -1,11 +1,11 @@
-//! # `client`: how this program calls nodes
+//! # `client`: the client side of Synod's own tools
 //!
-//! * [`reach`]: a connection to one node, with TLS and a login
-//! * [`survey`]: the answers of all nodes, put together
+//! * [`connection`]: connections to one node, with TLS and login
+//! * [`survey`]: queries all nodes and combines their responses
 //!
-//! Commands, the load generator and the console use it. It knows nodes only by what they answer.
+//! The CLI, the load generator and the console use this crate. It sees nodes only through their network APIs.
 
-// Its macros take the place of `println!` and its kin.
+// The macros of `base` replace `println!` and the other printing macros.
 #[macro_use]
 extern crate base;
 

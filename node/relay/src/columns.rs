@@ -6,7 +6,7 @@ use settings::parse_duration;
 
 use super::sheet::Row;
 
-/// A longer round trip means a wrong unit.
+/// The maximum round trip. A longer one indicates a wrong unit.
 const LONGEST_MS: f64 = 60_000.0;
 
 /// Words in a header that identify a column, in lower case.
@@ -22,7 +22,7 @@ const TIME: [&str; 8] = [
     "ping",
     "trip",
 ];
-/// Preferred among several columns with times.
+/// Header words that select the preferred column if several contain times.
 const BEST: [&str; 4] = ["median", "p50", "avg", "mean"];
 
 /// The indices of `from`, `to` and the round trip, and the number of columns.
@@ -30,16 +30,16 @@ const BEST: [&str; 4] = ["median", "p50", "avg", "mean"];
 pub(super) struct Columns {
     places: [usize; 3],
     count: usize,
-    /// Whether they come from a header.
+    /// Whether the indices come from a header row.
     told: bool,
-    /// The unit of numbers without one, in milliseconds.
+    /// The unit of bare numbers, in milliseconds.
     pub(super) unit: f64,
 }
 
 type Fault = (usize, String);
 
 impl Columns {
-    /// Finds the columns, and the rows after the header.
+    /// Detects the columns, and returns them with the data rows.
     pub(super) fn of(rows: &[Row]) -> Result<(Columns, &[Row]), Fault> {
         // A title above the table has one cell.
         let titles = rows.iter().take_while(|row| filled(row) < 2).count();
@@ -59,7 +59,7 @@ impl Columns {
         Ok((Columns::told_by(first)?, rest))
     }
 
-    /// The meaning of a header. With three columns it may be in any language.
+    /// Derives the columns from a header row. A header with exactly three columns may be in any language.
     fn told_by(header: &Row) -> Result<Columns, Fault> {
         let count = width(header);
         let words: Vec<Vec<String>> = header.cells.iter().map(|cell| words(cell)).collect();
@@ -83,7 +83,7 @@ impl Columns {
                 ));
             }
         };
-        // The unit comes last: "us" may be a region before it.
+        // The words are searched from the end, because an earlier "us" may be a region.
         let unit = words[places[2]].iter().rev().find_map(|word| match word.as_str() {
             "ms" | "msec" | "millis" | "milliseconds" => Some(1.0),
             "s" | "sec" | "secs" | "seconds" => Some(1000.0),
@@ -98,7 +98,7 @@ impl Columns {
         })
     }
 
-    /// The two regions and the round trip of a row.
+    /// Returns the two regions and the round trip of a row.
     pub(super) fn pick<'r>(&self, row: &'r Row) -> Result<[&'r str; 3], String> {
         let shown = row.cells.join(",");
         let last = width(row);
@@ -121,14 +121,14 @@ impl Columns {
         }
         if let Some(number) = [from, to].into_iter().find(|name| name.parse::<f64>().is_ok()) {
             return Err(format!(
-                "{number:?} stands where a region is expected: a line has two regions and the round trip between them"
+                "{number:?} is not a region: a line has two regions and the round trip between them"
             ));
         }
         Ok([from, to, time])
     }
 }
 
-/// Number of columns up to the last one with content.
+/// Returns the number of columns up to the last non-empty one.
 fn width(row: &Row) -> usize {
     row.cells
         .iter()
@@ -140,7 +140,8 @@ fn filled(row: &Row) -> usize {
     row.cells.iter().filter(|cell| !cell.is_empty()).count()
 }
 
-/// Whether a first row without a number is data: it names a region that other rows name, too.
+/// Returns whether a first row without a number is data rather than a header. It is data if other rows name one of its
+/// regions.
 fn is_data(first: &Row, rest: &[Row]) -> bool {
     let regions = &first.cells[..first.cells.len().min(2)];
     let named = |cell: &String| {
@@ -155,7 +156,7 @@ fn words(cell: &str) -> Vec<String> {
     words.filter(|word| !word.is_empty()).map(str::to_lowercase).collect()
 }
 
-/// Reads `12.5`, `12,5`, `12.5 ms`, `0.0125s`; a number without a unit is multiplied by `unit` milliseconds.
+/// Parses `12.5`, `12,5`, `12.5 ms` or `0.0125s`. A bare number is multiplied by `unit` milliseconds.
 pub(super) fn round_trip(text: &str, unit: f64) -> Result<Duration, String> {
     let milliseconds = number(text, unit).ok_or_else(|| format!("{text:?} is not a number of milliseconds"))?;
     if !(0.0..=LONGEST_MS).contains(&milliseconds) {

@@ -1,4 +1,4 @@
-//! Delay, loss and cuts of datagrams from one node to another.
+//! Applies delay, loss and partitions to the datagrams from one node to another.
 
 use std::{
     hash::{BuildHasher, RandomState},
@@ -11,16 +11,16 @@ use std::{
 
 use super::line::{Bandwidth, Line};
 
-/// Counts of a direction's datagrams.
+/// Datagram counters of one direction.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Traffic {
-    /// Passed on.
+    /// Delivered.
     pub forwarded: u64,
     /// Dropped by the configured loss.
     pub lost: u64,
     /// Dropped because the direction is cut.
     pub cut: u64,
-    /// Dropped because the line's queue was full, too much was in transit, or the socket refused it.
+    /// Dropped because the link's queue was full, too many bytes were in transit, or the send failed.
     pub overflowed: u64,
 }
 
@@ -41,13 +41,14 @@ pub(super) struct Direction {
     overflowed: AtomicU64,
 }
 
-/// The state between datagrams.
+/// The state that carries over from one datagram to the next.
 #[derive(Debug, Default)]
 struct Conditions {
     line: Line,
-    /// Each datagram takes up to so much longer, at random.
+    /// The maximum random delay that is added to each datagram.
     jitter: Duration,
-    /// Delivery time of the latest datagram: without jitter none overtakes it, even if the delay shrinks.
+    /// The delivery time of the latest datagram. Without jitter, no later datagram overtakes it, even if the delay
+    /// shrinks.
     latest: Option<Instant>,
 }
 
@@ -99,7 +100,7 @@ impl Direction {
         }
     }
 
-    /// The delivery time of a datagram that arrived at `now`, or `None` if it is dropped.
+    /// Returns the delivery time of a datagram that arrived at `now`, or `None` if it is dropped.
     pub(super) fn admit(&self, now: Instant, length: usize) -> Option<Instant> {
         if self.cut.load(Ordering::Relaxed) {
             self.dropped_cut.fetch_add(1, Ordering::Relaxed);
@@ -110,7 +111,7 @@ impl Direction {
             self.overflowed.fetch_add(1, Ordering::Relaxed);
             return None;
         };
-        // Lost datagrams have used the line's bandwidth.
+        // Loss is applied after the queue, so a lost datagram still uses bandwidth.
         let loss = self.loss.load(Ordering::Relaxed);
         if loss > 0 && self.draw() < loss {
             self.lost.fetch_add(1, Ordering::Relaxed);
@@ -131,14 +132,14 @@ impl Direction {
         self.way.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Records that a datagram was delivered.
+    /// Records that a datagram has left the relay. `sent` is whether the send succeeded.
     pub(super) fn released(&self, length: usize, sent: bool) {
         self.queued.fetch_sub(length, Ordering::Relaxed);
         let counter = if sent { &self.forwarded } else { &self.overflowed };
         counter.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// 32 random bits (splitmix64).
+    /// Returns 32 random bits (SplitMix64).
     fn draw(&self) -> u64 {
         const STEP: u64 = 0x9e37_79b9_7f4a_7c15;
         let mut bits = self.random.fetch_add(STEP, Ordering::Relaxed).wrapping_add(STEP);

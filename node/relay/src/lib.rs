@@ -5,17 +5,18 @@
 //!
 //! ```text
 //!  node a ──▶ socket of (a → b) ──▶ half a round trip ──▶ node b
-//!  node a ◀── half a round trip ◀── socket of (a → b) ◀── node b        (what b answers on that connection)
+//!  node a ◀── half a round trip ◀── socket of (a → b) ◀── node b        (b's replies on that connection)
 //! ```
 //!
-//! Each ordered pair has a socket of its own, because each node dials every peer. Faults belong to a [`Direction`], for both sockets of the
-//! pair: cutting 1 → 2 stops datagrams of 1 on its own connection and on the one that 2 has dialled.
+//! Each ordered pair has its own socket, because each node dials every peer. Faults belong to a [`DirectedLink`] and
+//! affect both sockets of the pair: cutting 1 → 2 drops node 1's datagrams on its own connection and on the one that
+//! node 2 has dialled.
 //!
 //! ## Why threads
 //!
-//! The runtime's timers are rounded to milliseconds, which is more than a round trip within a region. Here one thread
-//! per socket receives, and one thread holds the [`schedule`] and sends; it sleeps on a condition variable, which the
-//! kernel wakes within some ten microseconds.
+//! tokio's timers are rounded to milliseconds, which is more than a round trip within a region. The relay therefore
+//! uses one receiving thread per socket, and one sending thread that owns the [`schedule`]. That thread sleeps on a
+//! condition variable, which the kernel wakes within tens of microseconds.
 //!
 //! ## Bandwidth
 //!
@@ -54,9 +55,9 @@ pub use direction::Traffic;
 pub use line::Bandwidth;
 use schedule::{Datagram, Schedule};
 
-/// The largest possible datagram.
+/// The maximum size of a datagram.
 const DATAGRAM: usize = 65_536;
-/// Size of the kernel's buffers, for bursts that arrive while the relay's thread waits for a processor.
+/// The size of the kernel's socket buffers. They absorb bursts that arrive while the relay's thread waits for a CPU.
 const SOCKET_BUFFER: usize = 4 << 20;
 /// Maximum number of bytes in transit in one direction: 1 Gbit/s over half a second.
 const QUEUE_BYTES: usize = 64 << 20;
@@ -119,12 +120,12 @@ impl Relay {
         self.direction(from, to).set_cut(true);
     }
 
-    /// Ends [`Relay::cut`].
+    /// Reverts [`Relay::cut`].
     pub fn heal(&self, from: NodeId, to: NodeId) {
         self.direction(from, to).set_cut(false);
     }
 
-    /// Loses datagrams from `from` to `to` with this probability, 0 to 1.
+    /// Drops datagrams from `from` to `to` with this probability, between 0 and 1.
     pub fn set_loss(&self, from: NodeId, to: NodeId, probability: f64) {
         self.direction(from, to).set_loss(probability);
     }
@@ -134,17 +135,17 @@ impl Relay {
         self.direction(from, to).set_delay(delay);
     }
 
-    /// Delays each datagram from `from` to `to` by up to `jitter` more, at random, so that neighbours change places.
+    /// Adds a random delay of up to `jitter` to each datagram from `from` to `to`, so that datagrams are reordered.
     pub fn set_jitter(&self, from: NodeId, to: NodeId, jitter: Duration) {
         self.direction(from, to).set_jitter(jitter);
     }
 
-    /// Limits the bandwidth from `from` to `to`; `None`, as at the start: only by the maximum in transit.
+    /// Limits the bandwidth from `from` to `to`. With `None`, the default, only the bytes in transit are limited.
     pub fn set_bandwidth(&self, from: NodeId, to: NodeId, bandwidth: Option<Bandwidth>) {
         self.direction(from, to).set_bandwidth(bandwidth);
     }
 
-    /// The counts of datagrams from `from` to `to` so far.
+    /// Returns the datagram counters from `from` to `to`.
     pub fn traffic(&self, from: NodeId, to: NodeId) -> Traffic {
         self.direction(from, to).traffic()
     }
@@ -163,7 +164,7 @@ impl Drop for Relay {
         self.stopping.store(true, Ordering::Release);
         self.schedule.stop();
         let receivers = std::mem::take(&mut *self.receivers.lock().unwrap_or_else(PoisonError::into_inner));
-        // A datagram wakes the receiver from its read, so that it stops. If none gets through, the thread is not awaited.
+        // An empty datagram wakes the receiver from its blocking read. If the send fails, the thread is not joined.
         if let Ok(knock) = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)) {
             for (address, thread) in receivers {
                 if knock.send_to(&[], address).is_ok() {

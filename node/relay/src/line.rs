@@ -1,18 +1,18 @@
-//! A line of limited bandwidth behind a queue that drops at its tail, like a router's port.
+//! Limits bandwidth with a tail-drop queue, like a router's port.
 
 use std::time::{Duration, Instant};
 
 /// The bandwidth and queue of a direction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Bandwidth {
-    /// Bytes of datagrams; at least 1.
+    /// The rate, counted in datagram bytes; at least 1.
     pub bytes_per_second: u64,
-    /// Maximum size of the queue, including the datagram being sent. A datagram without room is dropped, but an idle line accepts any
-    /// size. Queues of routers are often as long as bandwidth times round trip.
+    /// The maximum size of the queue in bytes, including the datagram being sent. A datagram that does not fit is
+    /// dropped, but an idle link accepts any size. Routers often size their queues to the bandwidth-delay product.
     pub queue: usize,
 }
 
-/// The line. It stores no datagrams, only the time when its queue will be empty.
+/// A bandwidth limiter. It stores no datagrams, only the time at which its queue will be empty.
 #[derive(Debug, Default)]
 pub(super) struct Line {
     bandwidth: Option<Bandwidth>,
@@ -24,7 +24,7 @@ impl Line {
         self.bandwidth = bandwidth;
     }
 
-    /// The time when a datagram that arrived at `now` is sent, or `None` if the queue has no room for it.
+    /// Returns the time at which a datagram that arrived at `now` is sent, or `None` if the queue is full.
     pub(super) fn send(&mut self, now: Instant, length: usize) -> Option<Instant> {
         let Some(bandwidth) = self.bandwidth else {
             return Some(now);
@@ -70,7 +70,8 @@ mod tests {
 
     #[test]
     fn a_line_carries_its_bandwidth_and_what_its_queue_holds() {
-        // 1 MB/s for a second, and 100 kB that still wait when the last one comes, a tenth of a millisecond before its end.
+        // 1 MB/s for one second, plus the 100 kB that are still queued when the last datagram arrives, 0.1 ms before
+        // the end.
         assert_eq!(passed(&mut line(1_000_000, 100_000), 10_000, 1000), 1099);
         assert_eq!(passed(&mut line(1_000_000, 100_000), 900, 1000), 900);
         assert_eq!(passed(&mut Line::default(), 10_000, 0), 10_000);

@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use settings::text;
+use settings::text::{self, TextError};
 
 use super::columns::{Columns, round_trip};
 use super::sheet::rows;
@@ -14,7 +14,7 @@ use super::sheet::rows;
 /// Maximum number of regions that an error suggests.
 const SUGGESTIONS: usize = 3;
 
-/// Round trips between regions; it is complete for all pairs of its regions, in both directions.
+/// Round trips between regions. The table has an entry for every ordered pair of its regions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RttTable {
     regions: BTreeSet<String>,
@@ -27,17 +27,17 @@ pub enum RttError {
     /// The file cannot be read.
     #[error("cannot read the round trips: {} {reason}", path.display())]
     File {
-        /// Which file.
+        /// The path of the file.
         path: PathBuf,
-        /// The fault, as the rest of a sentence.
-        reason: String,
+        /// The reason for the failure.
+        reason: TextError,
     },
     /// A line is invalid.
     #[error("round trips, line {line}: {reason}")]
     Line {
         /// The line's number, from 1.
         line: usize,
-        /// Its fault.
+        /// What is wrong with the line.
         reason: String,
     },
     /// The table is empty, or a pair is missing.
@@ -48,23 +48,23 @@ pub enum RttError {
     UnknownRegion {
         /// The requested region.
         region: String,
-        /// Regions with similar names, or all.
+        /// A suggestion of similar regions, or the list of all regions.
         hint: String,
     },
 }
 
 impl RttTable {
-    /// 19 regions of AWS, ping averages of 2020.
+    /// Returns the built-in table of 19 AWS regions, with ping averages from 2020.
     pub fn aws() -> Self {
         Self::parse(include_str!("../../../deploy/rtt/rtt_aws.csv")).expect("a test parses the table that is built in")
     }
 
-    /// 20 regions of Google Cloud, ping averages of 2020.
+    /// Returns the built-in table of 20 Google Cloud regions, with ping averages from 2020.
     pub fn gcp() -> Self {
         Self::parse(include_str!("../../../deploy/rtt/rtt_gcp.csv")).expect("a test parses the table that is built in")
     }
 
-    /// The built-in table with this name (`aws`, `gcp`), otherwise the file at this path.
+    /// Returns the built-in table with this name (`aws` or `gcp`), or else loads the file at this path.
     pub fn named(name: &str) -> Result<Self, RttError> {
         match name {
             "aws" => Ok(Self::aws()),
@@ -97,7 +97,7 @@ impl RttTable {
             let fault = |reason: String| fault((row.line, reason));
             let [from, to, time] = columns.pick(row).map_err(fault)?;
             let span = round_trip(time, columns.unit).map_err(fault)?;
-            // With decimal commas, "1.234" is 1234.
+            // Mixed decimal separators are rejected, because "1.234" means 1234 in a table with decimal commas.
             let own = time.chars().find(|letter| matches!(letter, '.' | ','));
             if let (Some(own), Some(others)) = (own, point)
                 && own != others
@@ -109,12 +109,12 @@ impl RttTable {
             point = point.or(own);
             let pair = (from.to_owned(), to.to_owned());
             if given.insert(pair, span).is_some_and(|before| before != span) {
-                return Err(fault(format!("{from} to {to} is there twice")));
+                return Err(fault(format!("{from} to {to} is listed twice")));
             }
         }
         let regions: BTreeSet<String> = given.keys().flat_map(|(from, to)| [from.clone(), to.clone()]).collect();
         if regions.is_empty() {
-            return Err(RttError::Incomplete("there is not one line".to_owned()));
+            return Err(RttError::Incomplete("the table is empty".to_owned()));
         }
         let mut round_trips = BTreeMap::new();
         for from in &regions {
@@ -130,7 +130,7 @@ impl RttTable {
         Ok(Self { regions, round_trips })
     }
 
-    /// The round trip between two regions.
+    /// Returns the round trip between two regions.
     pub fn round_trip(&self, from: &str, to: &str) -> Result<Duration, RttError> {
         for region in [from, to] {
             self.check(region)?;
@@ -139,7 +139,7 @@ impl RttTable {
         Ok(*self.round_trips.get(&pair).expect("parsing makes the table complete"))
     }
 
-    /// The error for an unknown region, with suggestions.
+    /// Checks that `region` is in the table. The error suggests similar names.
     pub fn check(&self, region: &str) -> Result<(), RttError> {
         if self.regions.contains(region) {
             return Ok(());
@@ -169,13 +169,13 @@ impl RttTable {
         })
     }
 
-    /// The regions of the table, sorted.
+    /// Returns the regions of the table in sorted order.
     pub fn regions(&self) -> impl Iterator<Item = &str> {
         self.regions.iter().map(String::as_str)
     }
 }
 
-/// The Levenshtein distance of two names.
+/// Returns the Levenshtein distance of two names.
 fn distance(one: &str, other: &str) -> usize {
     let mut row: Vec<usize> = (0..=other.len()).collect();
     for (i, a) in one.bytes().enumerate() {
@@ -223,11 +223,11 @@ mod tests {
             ("a,b,-1", "line 1: a round trip of -1 ms"),
             ("a,b,NaN", "line 1: a round trip of NaN ms"),
             ("a,,1", "line 1: \"a,,1\" lacks"),
-            ("a,b,1\na,b,2", "line 2: a to b is there twice"),
+            ("a,b,1\na,b,2", "line 2: a to b is listed twice"),
             ("a,b,1\nb,c,2", "no line for a and c"),
-            ("", "not one line"),
-            ("from,to,median_ms\n", "not one line"),
-            // A decimal comma between commas, which would be read as 12 ms.
+            ("", "the table is empty"),
+            ("from,to,median_ms\n", "the table is empty"),
+            // An unquoted decimal comma in a comma-separated file must not be read as 12 ms.
             ("a,b,12,5", "line 1: there are 4 columns and no header"),
             (
                 "from,to,ms\na,b,12,5",
@@ -236,14 +236,15 @@ mod tests {
             ("a;b;12,5\na;c;1.234", "line 2: \"1.234\" has a \".\" where"),
             ("a,b,slow\na,c,3\nb,c,4", "line 1: \"slow\" is not a number"),
             ("Region,us,eu\nus,0,70", "line 1: \"eu\" is not a number"),
-            ("a,b,1\na,7,b", "line 2: \"7\" stands where a region"),
+            ("a,b,1\na,7,b", "line 2: \"7\" is not a region"),
         ] {
             let error = RttTable::parse(text).expect_err(text).to_string();
             assert!(error.contains(expected), "{error}");
         }
     }
 
-    /// Tables from spreadsheets and other tools. Each says that a to b takes 12.5 ms, a to c 20 and b to c 30.
+    /// Parses tables as spreadsheets and other tools save them. In each, a to b takes 12.5 ms, a to c 20 ms and b to c
+    /// 30 ms.
     #[test]
     fn a_table_reads_alike_however_it_was_saved() {
         let plain = "a,b,12.5\na,c,20\nb,c,30\n";

@@ -16,7 +16,7 @@ pub(super) struct Datagram {
     pub(super) due: Instant,
     pub(super) destination: SocketAddr,
     pub(super) bytes: Box<[u8]>,
-    /// The socket that received it, and sends it.
+    /// The socket that received the datagram and will send it.
     pub(super) socket: Arc<UdpSocket>,
     pub(super) direction: Arc<Direction>,
 }
@@ -35,7 +35,7 @@ struct State {
     stopping: bool,
 }
 
-/// Ordered by delivery time, then by arrival, so that datagrams of a direction keep their order.
+/// A heap entry, ordered by delivery time and then by arrival, so that the datagrams of a direction keep their order.
 #[derive(Debug)]
 struct Entry {
     number: u64,

@@ -5,19 +5,19 @@
 
 use settings::spelling::trimmed;
 
-/// Separators of columns. A comma may also be a decimal one, so it comes last.
+/// The column separators, in order of preference. The comma is last, because it may also be a decimal separator.
 const SEPARATORS: [char; 3] = ['\t', ';', ','];
 
-/// A line with content.
+/// A non-empty line.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Row {
     /// The line's number, from 1.
     pub(super) line: usize,
-    /// Its cells, without quotes and without blanks around them.
+    /// The cells, without quotes and surrounding whitespace.
     pub(super) cells: Vec<String>,
 }
 
-/// All rows.
+/// Splits `text` into rows.
 pub(super) fn rows(text: &str) -> Vec<Row> {
     let text = text.replace("\r\n", "\n").replace('\r', "\n");
     let lines: Vec<&str> = text.split('\n').map(trimmed_line).collect();
@@ -39,12 +39,12 @@ pub(super) fn rows(text: &str) -> Vec<Row> {
     .collect()
 }
 
-/// Blanks at the end of a line are ignored; tabs may separate empty cells.
+/// Removes a byte order mark and trailing spaces. Trailing tabs stay, because they may separate empty cells.
 fn trimmed_line(line: &str) -> &str {
     line.trim_start_matches('\u{feff}').trim_end_matches(' ')
 }
 
-/// The cells of a line. A quote within a quoted cell is written twice.
+/// Splits a line into cells. A quote within a quoted cell is written twice.
 fn split(line: &str, separator: char) -> Vec<String> {
     let (mut cells, mut cell, mut quoted) = (Vec::new(), String::new(), false);
     let mut letters = line.chars().peekable();

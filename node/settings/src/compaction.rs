@@ -8,24 +8,24 @@ use super::units;
 /// Settings of automatic compaction by the leader.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub struct Compaction {
-    /// The kept history.
+    /// How much history to keep.
     pub keep: Keep,
-    /// Interval of the leader's checks.
+    /// How often the leader checks whether to compact.
     pub interval: Duration,
 }
 
 /// The amount of history to keep.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub enum Keep {
-    /// All of it, until a client compacts.
+    /// All history, until a client compacts.
     Everything,
     /// This number of revisions.
     Revisions(i64),
-    /// The versions of this time span, and the value before it.
+    /// The versions written within this duration, and the last version before it.
     Age(Duration),
 }
 
-/// Each compaction makes every node read through its store once.
+/// The lower bound of the interval, because each compaction makes every node scan its store.
 const LEAST_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Compaction {
@@ -45,7 +45,7 @@ impl Compaction {
             Some("age") => keys
                 .or("compaction.keep", Duration::from_secs(3600), units::duration)
                 .map(Keep::Age),
-            // Its meaning depends on the mode.
+            // The key is accepted but unused, because it has a meaning only in the other modes.
             _ => keys.or("compaction.keep", (), |_| Ok(())).map(|()| Keep::Everything),
         };
         let interval = keys.or("compaction.interval", Duration::from_secs(300), units::duration);
@@ -57,7 +57,7 @@ impl Compaction {
         if compaction.interval < LEAST_INTERVAL {
             keys.fault(
                 "compaction.interval",
-                "is shorter than a second: nodes would do little but compact",
+                "is shorter than a second: the nodes would spend most of their time compacting",
             );
         }
         Some(compaction)

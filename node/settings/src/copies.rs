@@ -1,16 +1,17 @@
-//! Readable copies of files that the node may not read.
+//! Finds readable copies of files that the node has no permission to read.
 //!
-//! Keys often belong to root alone, and the node does not run as root. systemd can give it copies (`LoadCredential=`): a file under its
-//! given name, and a whole folder as `FOLDER_FILE`, with `_` for every `/`.
+//! Private keys are often readable only by root, and the node does not run as root. systemd can provide copies
+//! (`LoadCredential=`): a single file under its given name, and each file of a directory as `DIRECTORY_FILE`, with `_`
+//! for every `/`.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::path::{Component, Path, PathBuf};
 
-/// A folder that a setting names. Its files are read as they are, or as their copies.
+/// A directory that a setting names. Its files are read directly or through their copies.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Folder {
-    /// As the setting names it.
+    /// The path as given in the setting.
     pub path: PathBuf,
     pub(super) copies: Option<PathBuf>,
 }
@@ -22,10 +23,10 @@ impl From<PathBuf> for Folder {
 }
 
 impl Folder {
-    /// The name of each file in it, and where that can be read.
+    /// Returns the name and a readable path of each file in the directory.
     ///
     /// # Errors
-    /// It cannot be read, and there are no copies of its files.
+    /// Fails if the directory cannot be read and there are no copies of its files.
     pub fn files(&self) -> io::Result<Vec<(String, PathBuf)>> {
         match (list(&self.path), self.copies.as_deref()) {
             (Ok(files), copies) => Ok(files
@@ -33,8 +34,8 @@ impl Folder {
                 .map(|(name, file)| (name, readable(file, copies)))
                 .collect()),
             (Err(error), Some(copies)) if error.kind() == ErrorKind::PermissionDenied => {
-                // An empty folder has no copies, but neither has a misspelt one.
-                let advice = "let the node read it, or put it below the folder that the unit copies, with a file in it";
+                // An empty directory has no copies, but neither has a misspelt one, so this is reported as an error.
+                let advice = "give the node read access, or move it below the directory that the systemd unit copies and make sure that it is not empty";
                 copies_of_all(&self.path, copies).ok_or_else(|| io::Error::other(format!("{error}; {advice}")))
             }
             (Err(error), _) => Err(error),
@@ -47,7 +48,7 @@ fn list(folder: &Path) -> io::Result<Vec<(String, PathBuf)>> {
     fs::read_dir(folder)?.map(|entry| entry.map(named)).collect()
 }
 
-/// The copies in `copies` of the files in `folder`, by the names of those; nothing if there are none.
+/// Returns the original name and the copy of each file of the directory, or `None` if there are no copies.
 fn copies_of_all(folder: &Path, copies: &Path) -> Option<Vec<(String, PathBuf)>> {
     let all = list(copies).ok()?;
     names(folder).into_iter().find_map(|folder| {
@@ -59,7 +60,7 @@ fn copies_of_all(folder: &Path, copies: &Path) -> Option<Vec<(String, PathBuf)>>
     })
 }
 
-/// The file itself if it is readable, otherwise its copy in `folder`, if there is one.
+/// Returns `file`, unless reading it is not permitted and the credentials directory has a copy.
 pub(super) fn readable(file: PathBuf, folder: Option<&Path>) -> PathBuf {
     let is_forbidden = || File::open(&file).is_err_and(|error| error.kind() == ErrorKind::PermissionDenied);
     match folder {
@@ -73,7 +74,8 @@ fn copy(file: &Path, folder: &Path) -> Option<PathBuf> {
     copies.find(|copy| copy.is_file())
 }
 
-/// The names that a copy may have. The longest is the best, because files in several folders may have the same name.
+/// Returns the names that a copy of `path` may have. Longer names come first, because files in different directories
+/// may have the same name.
 fn names(path: &Path) -> Vec<String> {
     let parts = path.components().filter_map(|component| match component {
         Component::Normal(part) => part.to_str(),

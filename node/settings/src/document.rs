@@ -1,4 +1,4 @@
-//! TOML with the line number of each value.
+//! Parses TOML and records the line number of each value.
 
 use config::{Map, Value, ValueKind};
 use toml::Spanned;
@@ -6,7 +6,7 @@ use toml::de::{DeTable, DeValue};
 
 use super::fault::Fault;
 
-/// Parses a text; `name` is its name in faults. Returns the valid values and the faults of the others.
+/// Parses `text`, and returns the valid values and the syntax errors. `name` is the file name for error messages.
 pub fn parse(name: &str, text: &str) -> (Map<String, Value>, Vec<Fault>) {
     let lines = Lines {
         name,

@@ -1,22 +1,22 @@
-//! Faults in the settings.
+//! Validation errors in the settings.
 
 use std::fmt;
 
-/// One fault: its place, key and description.
+/// One error in the settings: its origin, key and description.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fault {
     /// The origin of the value, for example `synod.toml line 12` or `SYNOD_NODE`; empty for a missing key.
     pub origin: String,
-    /// The line, if the value is from a file; for sorting.
+    /// The line number if the value comes from a file, otherwise 0. Errors are sorted by it.
     pub line: usize,
-    /// The key; empty if the text as a whole is at fault.
+    /// The key; empty if the error concerns the whole file.
     pub key: String,
-    /// The fault, as the rest of a sentence about the key.
+    /// The description, which continues a sentence that begins with the key.
     pub reason: String,
 }
 
 impl Fault {
-    /// A fault of a value.
+    /// Creates an error, taking the line number from `origin`.
     #[must_use]
     pub fn new(origin: &str, key: &str, reason: impl Into<String>) -> Fault {
         let line = origin
@@ -56,15 +56,15 @@ impl fmt::Display for Fault {
     }
 }
 
-/// All faults of one set of settings.
+/// All errors in one set of settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Faults(pub Vec<Fault>);
 
 impl fmt::Display for Faults {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.0.len() {
-            1 => f.write_str("the settings have a fault:")?,
-            count => write!(f, "the settings have {count} faults:")?,
+            1 => f.write_str("the settings have an error:")?,
+            count => write!(f, "the settings have {count} errors:")?,
         }
         for fault in &self.0 {
             write!(f, "\n  {fault}")?;

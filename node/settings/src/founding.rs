@@ -1,9 +1,9 @@
-//! The founding configuration, which a founder stores in its data folder.
+//! The initial configuration, which an initial member records in its data directory.
 //!
-//! Until the first change is chosen, this configuration governs every slot, but it is not in the log (R2). If it were read from the
-//! settings at every start, an edited file could give one node other quorums than the rest, and acknowledged writes could be lost.
-//! So the first start records it in the data folder. After that, only names and addresses of members are read from the settings;
-//! all else is changed through the log.
+//! Until the first change is chosen, this configuration governs every slot, but it is not in the log (R2). If it were
+//! read from the settings at every start, an edited file could give one node different quorums from the rest, and
+//! acknowledged writes could be lost. The first start therefore records it in the data directory. After that, only the
+//! names and addresses of members are read from the settings; everything else changes through the log.
 
 use std::fs;
 use std::path::Path;
@@ -11,9 +11,10 @@ use std::path::Path;
 use quorum::{Configuration, Proposal};
 use serde::{Deserialize, Serialize};
 
+use super::FileError;
 use super::join::keep_text;
 
-/// The file's name in the data folder.
+/// The name of the file in the data directory.
 pub const KEPT: &str = "founded.toml";
 
 #[derive(Serialize, Deserialize)]
@@ -23,23 +24,19 @@ struct Founding {
     genesis: Proposal,
 }
 
-/// The founding configuration in the data folder; `None` before the first start.
-///
-/// # Errors
-/// A sentence about the file.
-pub(super) fn load(data_dir: &Path) -> Result<Option<Configuration>, String> {
+/// Loads the initial configuration from the data directory. Returns `None` before the first start.
+pub(super) fn load(data_dir: &Path) -> Result<Option<Configuration>, FileError> {
     let path = data_dir.join(KEPT);
-    let shown = path.display();
     let text = match fs::read_to_string(&path) {
         Ok(text) => text,
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
-        Err(error) => return Err(unreadable(&path, &error)),
+        Err(cause) => return Err(FileError::Unreadable { path, cause }),
     };
-    let changed = |fault: &dyn std::fmt::Display| {
-        format!(
-            "{shown} was changed since the node wrote it: {fault}. Copy it from another initial member, or remove it if `system` and \
-             [[member]] in the settings are those of the first start"
-        )
+    let changed = |reason: &dyn std::fmt::Display| FileError::Modified {
+        path: path.clone(),
+        reason: reason.to_string(),
+        remedy: "Copy it from another initial member, or remove it if `system` and [[member]] in the settings are unchanged since \
+                 the first start",
     };
     let founding: Founding = toml::from_str(&text).map_err(|error| changed(&error.message()))?;
     Configuration::new(founding.genesis)
@@ -47,16 +44,16 @@ pub(super) fn load(data_dir: &Path) -> Result<Option<Configuration>, String> {
         .map_err(|faults| changed(&faults))
 }
 
-/// The sentence for a file of the data directory that cannot be read, with the next step.
+/// Returns the message for an unreadable file of the data directory, with the next step.
 pub(super) fn unreadable(path: &Path, error: &std::io::Error) -> String {
     let shown = path.display();
     if error.kind() == std::io::ErrorKind::NotADirectory {
-        return format!("{shown} cannot be read, because its path leads through a file: name a directory");
+        return format!("{shown} cannot be read, because a component of its path is a file: specify a directory");
     }
     base::failure::Failure(format!("{shown} cannot be read: {error}")).to_string()
 }
 
-/// Records it durably, unless it is recorded already.
+/// Writes the initial configuration durably, unless the file exists already.
 pub(super) fn keep(data_dir: &Path, cluster: &str, genesis: &Configuration) -> std::io::Result<()> {
     if data_dir.join(KEPT).exists() {
         return Ok(());
@@ -70,8 +67,8 @@ pub(super) fn keep(data_dir: &Path, cluster: &str, genesis: &Configuration) -> s
     keep_text(data_dir, KEPT, &(head.to_owned() + &text))
 }
 
-/// The configuration of a cluster without any change: the founding one, with names and addresses from the settings
-/// now.
+/// Returns the recorded initial configuration, with the names and addresses of members updated from the current
+/// settings.
 pub(super) fn effective(founded: &Configuration, written: &Configuration) -> Configuration {
     let mut proposal = founded.proposal().clone();
     for member in &mut proposal.members {
@@ -84,7 +81,7 @@ pub(super) fn effective(founded: &Configuration, written: &Configuration) -> Con
     Configuration::new(proposal).unwrap_or_else(|_| founded.clone())
 }
 
-/// Whether two configurations have the same quorums, ignoring names and addresses of members.
+/// Returns whether two configurations have the same quorums, ignoring the names and addresses of members.
 pub(super) fn decides_alike(one: &Configuration, other: &Configuration) -> bool {
     let shape = |of: &Configuration| {
         let members = of.members().iter();

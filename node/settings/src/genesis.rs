@@ -1,4 +1,5 @@
-//! Members and quorum system in a file: parses a [`quorum::Proposal`], and reports faults with their lines.
+//! Parses the members and the quorum system of a settings file into a [`quorum::Proposal`], and reports errors with
+//! line numbers.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -14,7 +15,7 @@ use super::keys::{self, Keys, nearest, unknown};
 use super::restored;
 use super::spelling::{host_and_port, tidy};
 
-/// Keys of a `[[member]]` table; the first ones are required.
+/// The keys of a `[[member]]` table. The first `MEMBER_REQUIRED` of them are required.
 const MEMBER_KEYS: [&str; 8] = [
     "node",
     "name",
@@ -32,9 +33,9 @@ const DIAL_KEYS: [&str; 2] = ["node", "address"];
 /// The first configuration of the log.
 #[derive(Clone, Debug)]
 pub(super) struct Genesis {
-    /// The configuration of a cluster without any change.
+    /// The configuration that applies until the first change through the log.
     pub(super) configuration: Configuration,
-    /// The settings' configuration, if the founding one overrides it.
+    /// The configuration in the settings, if it is overridden by the recorded initial configuration.
     pub(super) ineffective: Option<Configuration>,
 }
 
@@ -47,11 +48,11 @@ impl Genesis {
     }
 }
 
-/// The first configuration of the log, from the join document, the record in the data folder or the settings, in this order. `None`
-/// if there are faults, which are recorded.
+/// Reads the first configuration of the log from the join document, the record in the data directory or the settings,
+/// in this order of precedence. Returns `None` after recording errors in `keys`.
 pub(super) fn read(keys: &mut Keys, join: Option<&Joining>, data_dir: Option<&Path>) -> Option<Genesis> {
-    let values = taken(keys);
-    // A node that has run before.
+    let values = take_values(keys);
+    // A journal means that the node has run before.
     let runs = data_dir.is_some_and(|dir| dir.join("journal").exists());
     if let Some(join) = join {
         let mut genesis = Genesis::new(join.genesis.clone());
@@ -62,11 +63,10 @@ pub(super) fn read(keys: &mut Keys, join: Option<&Joining>, data_dir: Option<&Pa
             && ![written.clone().ok(), literal].into_iter().flatten().any(is_first)
         {
             match written {
-                // As for a founder, later changes of the file have no effect.
+                // As on an initial member, later edits of the file have no effect.
                 Ok(written) if runs => genesis.ineffective = Some(written),
                 _ => {
-                    let reason =
-                        "differ from the cluster's first members, which the document of `join` names; leave them out";
+                    let reason = "tables differ from the cluster's initial members in the join document; remove them";
                     keys.fault_at(members.origin().unwrap_or(""), "member", reason);
                 }
             }
@@ -82,10 +82,11 @@ pub(super) fn read(keys: &mut Keys, join: Option<&Joining>, data_dir: Option<&Pa
     };
     let is_restored = data_dir.is_some_and(|dir| dir.join(restored::KEPT).exists());
     let checked = match &founded {
-        // Founded by a build that used every text unchanged, as the other nodes still do.
+        // An early build bootstrapped this cluster without trimming whitespace, and the other nodes still use the
+        // untrimmed values.
         None if runs && !is_restored => check_literally(&values),
         None => check(&values),
-        // The quorum system of such a cluster may depend on blanks in the names of regions.
+        // The quorum system of such a cluster may depend on whitespace in region names.
         Some(_) => check(&values).or_else(|faults| check_literally(&values).map_err(|_| faults)),
     };
     match (checked, founded) {
@@ -111,7 +112,7 @@ pub(super) fn read(keys: &mut Keys, join: Option<&Joining>, data_dir: Option<&Pa
     }
 }
 
-fn taken(keys: &mut Keys) -> Map<String, Value> {
+fn take_values(keys: &mut Keys) -> Map<String, Value> {
     let taken = ["epoch", "alpha", "system", "member"].map(|key| (key, keys.whole(key)));
     let there = taken
         .into_iter()
@@ -119,15 +120,17 @@ fn taken(keys: &mut Keys) -> Map<String, Value> {
     there.collect()
 }
 
-/// Checks the values of `epoch`, `alpha`, `system` and `member`. Blanks around the members' values, and schemes of their addresses, are removed.
+/// Validates `epoch`, `alpha`, `system` and `member`. Whitespace around the members' values and the schemes of their
+/// addresses are removed.
 ///
 /// # Errors
-/// Every fault, with the line it is on.
+/// Returns every validation error, each with its line number.
 pub fn check(values: &Map<String, Value>) -> Result<Configuration, Vec<Fault>> {
     check_as(values, tidy)
 }
 
-/// Checks a configuration with every text unchanged but the addresses: nodes need not agree on those.
+/// Validates a configuration without trimming whitespace. Only addresses are normalised, because nodes need not agree
+/// on them.
 fn check_literally(values: &Map<String, Value>) -> Result<Configuration, Vec<Fault>> {
     check_as(values, |member| {
         member.address = host_and_port(&member.address).to_owned();
@@ -181,13 +184,18 @@ fn check_as(values: &Map<String, Value>, read: fn(&mut Member)) -> Result<Config
         .filter_map(|key| Some((key.to_owned(), numeric(key, plain(values.get(key)?)))))
         .collect();
     let mut proposal: Proposal = toml::Value::Table(table).try_into().map_err(|error: toml::de::Error| {
-        // The members are valid, so the fault is in another key, which the message names.
+        // The members are valid, so the error is in another key, which the message names.
         let key = ["system", "alpha", "epoch"]
             .into_iter()
             .find(|key| error.to_string().contains(key))
             .unwrap_or("system");
-        // A fault in a quorum system is shown under its position, on separate lines.
-        vec![Fault::new(&origin(key), key, format!("is wrong: {}", error.message()))]
+        // The message for an invalid quorum system spans several lines to mark the position, so it is not joined into
+        // one.
+        vec![Fault::new(
+            &origin(key),
+            key,
+            format!("is invalid: {}", error.message()),
+        )]
     })?;
     proposal.members.iter_mut().for_each(read);
     Configuration::new(proposal).map_err(|found| {
@@ -197,18 +205,18 @@ fn check_as(values: &Map<String, Value>, read: fn(&mut Member)) -> Result<Config
                 Some(Place::Key(key)) => (origin(key), (*key).to_owned()),
                 None => (String::new(), String::new()),
             };
-            Fault::new(&origin, &key, format!("is wrong: {fault}"))
+            Fault::new(&origin, &key, format!("is invalid: {fault}"))
         });
         located.collect()
     })
 }
 
-/// Faults of unknown keys: those that belong neither to the configuration nor to a node's settings.
+/// Returns an error for each key that belongs neither to the configuration nor to a node's settings.
 pub fn strangers(values: &Map<String, Value>) -> Vec<Fault> {
     keys::strangers(values.clone())
 }
 
-/// Where to dial peers instead of at their addresses. A peer may be one that joins later.
+/// Reads the `[[dial]]` tables, which override the addresses of peers. A peer need not be a member yet.
 pub(super) fn read_dial(keys: &mut Keys) -> BTreeMap<NodeId, String> {
     let mut dial = BTreeMap::new();
     let Some(value) = keys.whole("dial") else { return dial };
@@ -252,7 +260,7 @@ pub(super) fn read_dial(keys: &mut Keys) -> BTreeMap<NodeId, String> {
     dial
 }
 
-/// The member that `node` names, by number or by name.
+/// Finds the member that the `node` setting names, by number or by name.
 pub(super) fn this_node(keys: &mut Keys, node: Option<String>, genesis: Option<&Configuration>) -> Option<NodeId> {
     let (node, genesis) = (node?, genesis?);
     let found = match node.parse::<u64>() {
@@ -268,7 +276,7 @@ pub(super) fn this_node(keys: &mut Keys, node: Option<String>, genesis: Option<&
         keys.fault(
             "node",
             &format!(
-                "is \"{node}\", which is no member; the members are {}",
+                "is \"{node}\", which is not a member; the members are {}",
                 members.join(", ")
             ),
         );
@@ -276,7 +284,7 @@ pub(super) fn this_node(keys: &mut Keys, node: Option<String>, genesis: Option<&
     found.map(|member| member.node)
 }
 
-/// Missing and unknown keys in a table of a list.
+/// Returns the errors for missing and unknown keys in one table of an array of tables.
 fn faults_of_table(list: &str, position: usize, entry: &Value, known: &[&str], required: usize) -> Vec<Fault> {
     let origin = entry.origin().unwrap_or("");
     let ValueKind::Table(table) = &entry.kind else {
@@ -311,7 +319,7 @@ fn origin_in(entry: &Value, key: &str) -> String {
     inner.or(entry.origin()).unwrap_or("").to_owned()
 }
 
-/// The origin of the key in serde's message, if it names one.
+/// Returns the origin of the key that serde's message mentions, if any.
 fn place_in(entry: &Value, message: &str) -> Option<String> {
     let key = MEMBER_KEYS.iter().find(|key| message.contains(*key))?;
     Some(origin_in(entry, key))
@@ -321,7 +329,7 @@ fn one_line(text: &str) -> String {
     text.split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
-/// Values from variables and flags are texts, but two keys need numbers.
+/// Converts `alpha` and `epoch` to integers, because values from environment variables and flags are strings.
 fn numeric(key: &str, value: toml::Value) -> toml::Value {
     match (key, &value) {
         ("alpha" | "epoch", toml::Value::String(text)) => {

@@ -1,10 +1,12 @@
-//! The join document for a node that joins a running cluster, written by `synod member add`.
+//! The join document, which `synod member add` writes for a node that joins a running cluster.
 //!
-//! Such a node starts with an empty disk and a new incarnation, and learns everything from the log. The document gives it
-//! the first configuration of the log, so that it checks changes like all others (R2), and the addresses of its peers.
+//! Such a node starts with an empty disk and a new incarnation, and learns everything from the log. The document gives
+//! it the addresses of its peers and the first configuration of the log, so that it validates changes like every other
+//! node (R2).
 //!
-//! The document is for one empty disk. The node keeps a copy in its data folder and does not need the original again; on
-//! another empty disk the same document would start the same incarnation a second time, without its promises (A6).
+//! A document is valid for one empty disk. The node keeps a copy in its data directory and does not need the original
+//! again. On another empty disk, the same document would start the same incarnation a second time, without its promises
+//! (A6).
 
 use std::fs::{self, File};
 use std::io::Write as _;
@@ -12,21 +14,23 @@ use std::path::{Path, PathBuf};
 
 use quorum::{Configuration, Epoch, Incarnation, NodeId, Proposal};
 use serde::{Deserialize, Serialize};
+use thiserror::Error;
 
+use super::FileError;
 use super::copies::{self, Folder};
 use super::keys::Keys;
-use super::text;
+use super::text::{self, TextError};
 
-/// The copy's name in the data folder.
+/// The name of the copy in the data directory.
 pub const KEPT: &str = "join.toml";
 
-/// The document.
+/// A join document as it is stored in a file.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Join {
     /// The cluster's name.
     pub cluster: String,
-    /// The node.
+    /// The joining node.
     pub node: NodeId,
     /// The first configuration of the log.
     pub genesis: Proposal,
@@ -34,7 +38,7 @@ pub struct Join {
     pub introduced: Proposal,
 }
 
-/// The document, checked.
+/// A join document whose configurations have been validated.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Joining {
     pub(super) cluster: String,
@@ -43,16 +47,38 @@ pub(super) struct Joining {
     pub(super) introduced: Configuration,
 }
 
-/// The join document of a node that did not found its cluster.
+/// The join document that applies to a node that is not an initial member.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Invitation {
     pub(super) joining: Joining,
-    /// The path of the operator's document, if there is one.
+    /// The path of the document that the administrator provided, if any.
     pub(super) given: Option<PathBuf>,
 }
 
+/// A join document cannot be used. The message continues a sentence that begins with the file name.
+#[derive(Debug, Error)]
+pub enum JoinDocumentError {
+    /// The file cannot be read.
+    #[error(transparent)]
+    Unreadable(#[from] TextError),
+    /// The text does not parse.
+    #[error("is not a join document from `synod member`: {}", .0.message())]
+    Malformed(Box<toml::de::Error>),
+    /// One of the two configurations is invalid.
+    #[error("has an invalid {which} configuration: {faults}")]
+    InvalidConfiguration {
+        /// `first` or `newest`.
+        which: &'static str,
+        /// The validation errors.
+        faults: quorum::Faults,
+    },
+    /// The node is not a member of the newest configuration.
+    #[error("is for node {0}, which is not among its members")]
+    NotMember(NodeId),
+}
+
 impl Join {
-    /// As a file that [`Join::parse`] reads.
+    /// Serialises the document in the format that [`Join::parse`] reads.
     #[must_use]
     pub fn to_text(&self) -> String {
         let member = self.introduced.members.iter().find(|member| member.node == self.node);
@@ -65,18 +91,14 @@ impl Join {
         )
     }
 
-    /// Reads a document.
-    ///
-    /// # Errors
-    /// A sentence.
-    pub fn parse(text: &str) -> Result<Join, String> {
-        toml::from_str(text).map_err(|error| format!("is not a document of `synod member`: {}", error.message()))
+    /// Parses a join document.
+    pub fn parse(text: &str) -> Result<Join, JoinDocumentError> {
+        toml::from_str(text).map_err(|error| JoinDocumentError::Malformed(Box::new(error)))
     }
 
-    fn check(self) -> Result<Joining, String> {
-        let checked = |what: &str, proposal: Proposal| {
-            Configuration::new(proposal)
-                .map_err(|faults| format!("holds a {what} configuration that cannot be used: {faults}"))
+    fn check(self) -> Result<Joining, JoinDocumentError> {
+        let checked = |which: &'static str, proposal: Proposal| {
+            Configuration::new(proposal).map_err(|faults| JoinDocumentError::InvalidConfiguration { which, faults })
         };
         let joining = Joining {
             cluster: self.cluster,
@@ -86,13 +108,13 @@ impl Join {
         };
         match joining.introduced.member(joining.node) {
             Some(_) => Ok(joining),
-            None => Err(format!("is for node {}, which is not among its members", joining.node)),
+            None => Err(JoinDocumentError::NotMember(joining.node)),
         }
     }
 }
 
 impl Joining {
-    /// The node's incarnation and the epoch in the document, for comparisons.
+    /// Returns the node's incarnation and the document's epoch, which order documents from oldest to newest.
     fn age(&self) -> (Incarnation, Epoch) {
         let life = self.introduced.member(self.node).map(|member| member.incarnation);
         (life.unwrap_or(Incarnation(0)), self.introduced.epoch())
@@ -107,7 +129,7 @@ impl Joining {
         }
     }
 
-    /// Stores a durable copy in the data folder, unless it has the same one.
+    /// Writes a durable copy to the data directory, unless an identical one exists.
     pub(super) fn keep(&self, data_dir: &Path) -> std::io::Result<()> {
         let text = self.document().to_text();
         if fs::read_to_string(data_dir.join(KEPT)).is_ok_and(|kept| kept == text) {
@@ -117,7 +139,7 @@ impl Joining {
     }
 }
 
-/// Writes a file in the data folder, atomically and durably.
+/// Writes a file in the data directory, atomically and durably.
 pub fn keep_text(data_dir: &Path, name: &str, text: &str) -> std::io::Result<()> {
     let fresh = data_dir.join(format!("{name}.new"));
     let mut file = File::create(&fresh)?;
@@ -127,9 +149,9 @@ pub fn keep_text(data_dir: &Path, name: &str, text: &str) -> std::io::Result<()>
     File::open(data_dir)?.sync_all()
 }
 
-/// The document to use: from the settings, or the copy in the data folder. Of two, the one with the higher incarnation or, if
-/// they are equal, the newer one; a document that does not fit the data is refused when the data are opened. `None` if one is
-/// faulty, which `keys` has recorded.
+/// Selects the join document: the one named in the settings, or the copy in the data directory. If both exist, the
+/// higher incarnation wins, and then the higher epoch. A document that does not match the data is rejected later, when
+/// the store is opened. Returns `None` after recording an error in `keys`.
 pub(super) fn read(keys: &mut Keys, data_dir: Option<&Path>) -> Option<Option<Invitation>> {
     let named = keys
         .optional_folder("join")
@@ -144,8 +166,8 @@ pub(super) fn read(keys: &mut Keys, data_dir: Option<&Path>) -> Option<Option<In
     let kept = data_dir.map(|dir| dir.join(KEPT)).filter(|path| path.exists());
     let mut load = |path: Option<&PathBuf>| match path.map(|path| load(path)).transpose() {
         Ok(joining) => Some(joining),
-        Err(reason) => {
-            keys.fault("join", &reason);
+        Err(error) => {
+            keys.fault("join", &error.to_string());
             None
         }
     };
@@ -154,28 +176,30 @@ pub(super) fn read(keys: &mut Keys, data_dir: Option<&Path>) -> Option<Option<In
     Some(latest.map(|joining| Invitation { joining, given }))
 }
 
-/// The document of a node in a folder of documents, `NODE.toml` with `node` as in the settings; `None` if there is none. A
-/// path to a file is the document itself.
+/// Resolves the `join` setting. A file is the document itself. In a directory, the document is `NODE.toml`, named after
+/// the `node` setting; the result is `None` if there is no such file.
 fn in_folder(named: Folder, node: Option<String>) -> Result<Option<PathBuf>, String> {
     let Ok(files) = named.files() else {
         return Ok(Some(copies::readable(named.path, named.copies.as_deref())));
     };
-    let node = node.ok_or("is a folder, so `node` has to say whose document in it is meant")?;
+    let node = node.ok_or("is a directory, so `node` must be set to select a document in it")?;
     let own = files.into_iter().find(|(name, _)| *name == format!("{node}.toml"));
     Ok(own.map(|(_, path)| path).filter(|path| path.exists()))
 }
 
-/// The copy in a data folder; `None` if its node is a founder.
-pub(super) fn kept(data_dir: &Path) -> Result<Option<Joining>, String> {
+/// Loads the copy in a data directory. Returns `None` for an initial member.
+pub(super) fn load_saved(data_dir: &Path) -> Result<Option<Joining>, FileError> {
     let kept = Some(data_dir.join(KEPT)).filter(|path| path.exists());
     kept.as_deref().map(load).transpose()
 }
 
-fn load(path: &Path) -> Result<Joining, String> {
-    let shown = path.display();
-    let text = text::read(path).map_err(|reason| format!("{shown} {reason}"))?;
-    let checked = Join::parse(&text).and_then(Join::check);
-    checked.map_err(|reason| format!("{shown} {reason}"))
+fn load(path: &Path) -> Result<Joining, FileError> {
+    let text = text::read(path).map_err(JoinDocumentError::from);
+    let checked = text.and_then(|text| Join::parse(&text)?.check());
+    checked.map_err(|cause| FileError::JoinDocument {
+        path: path.to_owned(),
+        cause,
+    })
 }
 
 #[cfg(test)]
@@ -198,14 +222,14 @@ mod tests {
             genesis: proposal(1, 3),
             introduced: proposal(2, 4),
         };
-        assert_eq!(Join::parse(&join.to_text()), Ok(join.clone()));
+        assert_eq!(Join::parse(&join.to_text()).ok(), Some(join.clone()));
         assert!(join.clone().check().is_ok());
         let stranger = Join {
             node: NodeId(9),
             ..join
         };
         assert_eq!(
-            stranger.check().expect_err("no member"),
+            stranger.check().expect_err("no member").to_string(),
             "is for node 9, which is not among its members"
         );
         assert!(Join::parse("cluster = 1").is_err());
@@ -220,7 +244,7 @@ mod tests {
             genesis: proposal(1, 3),
             introduced,
         };
-        join.check().expect("sound")
+        join.check().expect("valid")
     }
 
     fn keys(join: Option<&Path>) -> Keys {
@@ -243,10 +267,10 @@ mod tests {
             if let Some(document) = document {
                 fs::write(&given, document.document().to_text()).expect("written");
             }
-            let read = read(&mut keys(document.map(|_| given.as_path())), Some(&data)).expect("no faults");
+            let read = read(&mut keys(document.map(|_| given.as_path())), Some(&data)).expect("no errors");
             read.map(|invitation| (invitation.joining.age(), invitation.given.is_some()))
         };
-        assert_eq!(effective(None), None, "a founder");
+        assert_eq!(effective(None), None, "an initial member");
         assert_eq!(effective(Some(&told(2, 2))), Some(((Incarnation(2), Epoch(2)), true)));
         told(2, 2).keep(&data).expect("kept");
         assert_eq!(
@@ -257,12 +281,12 @@ mod tests {
         assert_eq!(
             effective(Some(&told(1, 1))),
             Some(((Incarnation(2), Epoch(2)), true)),
-            "an old one was forgotten there"
+            "an outdated document is ignored"
         );
         assert_eq!(
             effective(Some(&told(5, 5))),
             Some(((Incarnation(5), Epoch(5)), true)),
-            "the data must refuse it"
+            "a newer document wins, and is rejected when the store is opened"
         );
         fs::write(data.join(KEPT), "rot").expect("written");
         assert!(read(&mut keys(None), Some(&data)).is_none());
@@ -271,7 +295,7 @@ mod tests {
     #[test]
     fn a_folder_holds_documents_for_many_and_perhaps_none_for_this_node() {
         let folder = tempfile::tempdir().expect("a folder");
-        let read = || read(&mut keys(Some(folder.path())), None).expect("no faults");
+        let read = || read(&mut keys(Some(folder.path())), None).expect("no errors");
         assert_eq!(read(), None);
         fs::write(folder.path().join("n3.toml"), "for another node").expect("written");
         assert_eq!(read(), None);
@@ -281,6 +305,6 @@ mod tests {
             Some(folder.path().join("n4.toml"))
         );
         let nameless = in_folder(folder.path().to_owned().into(), None);
-        assert!(nameless.expect_err("whose?").starts_with("is a folder"));
+        assert!(nameless.expect_err("no node is set").starts_with("is a directory"));
     }
 }

@@ -1,4 +1,4 @@
-//! Takes typed values out of the merged settings and collects faults.
+//! Extracts typed values from the merged settings and collects errors.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -8,11 +8,12 @@ use std::path::{Path, PathBuf};
 use config::{Map, Value, ValueKind};
 use transport::identity::check_label;
 
+use super::aliases::{ALIASES, current_name, old_name};
 use super::copies::{self, Folder};
 use super::fault::Fault;
 use super::spelling::{host_and_port, trimmed};
 
-/// Keys with a single text or number, which the environment or a flag may set, too.
+/// The keys with a single string or number as their value. Environment variables and flags can set them too.
 pub(super) const SCALARS: [&str; 73] = [
     "cluster",
     "node",
@@ -24,11 +25,11 @@ pub(super) const SCALARS: [&str; 73] = [
     "listen.cors",
     "listen.domain",
     "listen.keyspaces",
-    "operators.token_file",
+    "admin.token_file",
     "credentials",
-    "certificates.authority",
-    "certificates.certificate",
-    "certificates.key",
+    "certificates.ca_file",
+    "certificates.cert_file",
+    "certificates.key_file",
     "client_tls.cert_file",
     "client_tls.key_file",
     "client_tls.trusted_ca_file",
@@ -51,13 +52,13 @@ pub(super) const SCALARS: [&str; 73] = [
     "timing.election_timeout",
     "timing.request_timeout",
     "timing.batch_interval",
-    "timing.watch_progress",
-    "timing.token_life",
+    "timing.watch_progress_interval",
+    "timing.auth_token_ttl",
     "reluctance",
-    "hand_back",
+    "failback_delay",
     "reads.lease",
     "reads.clock_drift_ppm",
-    "reads.farthest",
+    "reads.max_round_trip",
     "limits.max_request_bytes",
     "limits.max_txn_ops",
     "limits.max_waiting_requests",
@@ -72,13 +73,13 @@ pub(super) const SCALARS: [&str; 73] = [
     "limits.max_log_bytes",
     "limits.max_log_slots",
     "limits.ready_lag",
-    "limits.shares",
+    "limits.keyspace_scheduling",
     "compaction.mode",
     "compaction.keep",
     "compaction.interval",
     "catch_up.max_bytes_per_second",
     "scrub.bytes_per_second",
-    "scrub.rest",
+    "scrub.pause",
     "storage.reserve_bytes",
     "storage.quota_bytes",
     "canary.interval",
@@ -89,44 +90,50 @@ pub(super) const SCALARS: [&str; 73] = [
     "clock_rate_ppm",
 ];
 
-/// Keys of the first configuration, which are read as a whole, from the file only.
+/// The keys of the initial configuration, and `dial`. Their values are read as a whole.
 pub(super) const GENESIS: [&str; 5] = ["epoch", "alpha", "system", "member", "dial"];
 
-/// The key that a variable names: `LISTEN_CLIENTS` is `listen.clients`.
+/// Returns the keys that an environment variable can set, under their current and old names.
+fn variable_keys() -> impl Iterator<Item = &'static str> {
+    let old_names = ALIASES.map(|(old, _)| old);
+    SCALARS.into_iter().chain(["alpha", "system"]).chain(old_names)
+}
+
+/// Returns the key for a variable name without its prefix: `LISTEN_CLIENTS` is `listen.clients`.
 pub(super) fn of_variable(name: &str) -> Option<String> {
-    let all = SCALARS.iter().chain(&["alpha", "system"]);
-    all.copied()
+    variable_keys()
         .find(|key| key.replace('.', "_").eq_ignore_ascii_case(name))
         .map(str::to_owned)
 }
 
-/// The variable that is probably meant by an unknown one: with a letter or two wrong, or without its section.
+/// Returns the variable that an unknown one probably means: the name has a typo, or lacks its section.
 pub(super) fn meant_by(name: &str) -> Option<String> {
     let name = name.strip_prefix("SYNOD_")?.to_lowercase();
-    let last = |key: &str| key.rsplit('.').next().unwrap_or_default().to_owned();
     let distance = |key: &str| {
-        let all = strsim::damerau_levenshtein(&name, &key.replace('.', "_"));
-        // "node" and "mode" are too common as endings.
-        let without_section = strsim::damerau_levenshtein(&name, &last(key));
-        all.min(if last(key).len() > 6 {
-            without_section
+        let full = strsim::damerau_levenshtein(&name, &key.replace('.', "_"));
+        let last = key.rsplit('.').next().unwrap_or_default();
+        // Short endings such as "node" and "mode" are too common. The endings of new names are skipped because a match stops the
+        // node from starting, and earlier releases ignore variables such as `SYNOD_CA_FILE`.
+        if last.len() > 6 && old_name(key).is_none() {
+            full.min(strsim::damerau_levenshtein(&name, last))
         } else {
-            usize::MAX
-        })
+            full
+        }
     };
-    let all = SCALARS.iter().chain(&["alpha", "system"]);
-    let (near, distance) = all.map(|key| (*key, distance(key))).min_by_key(|pair| pair.1)?;
-    (distance <= name.len() / 5).then(|| variable(near))
+    let (near, distance) = variable_keys()
+        .map(|key| (key, distance(key)))
+        .min_by_key(|pair| pair.1)?;
+    (distance <= name.len() / 5).then(|| variable(current_name(near)))
 }
 
-/// The merged settings, consumed key by key.
+/// Consumes the merged settings key by key, and collects errors.
 pub(super) struct Keys {
     left: BTreeMap<String, Value>,
     origins: BTreeMap<String, String>,
     known: BTreeSet<&'static str>,
     faults: Vec<Fault>,
     folder: Option<(String, PathBuf)>,
-    /// The folder with copies of files that the node may not read.
+    /// The directory with readable copies of protected files (the `credentials` setting).
     copies: Option<PathBuf>,
     /// The keys that name a file or a folder.
     #[cfg(test)]
@@ -153,7 +160,7 @@ impl Keys {
         }
     }
 
-    /// The value of a required key.
+    /// Takes the value of a required key.
     pub(super) fn required<T>(
         &mut self,
         key: &'static str,
@@ -167,7 +174,7 @@ impl Keys {
         value
     }
 
-    /// The value of a key, or its default; `None` only if it is faulty.
+    /// Takes the value of a key, or returns its default. Returns `None` only if the value is invalid.
     pub(super) fn or<T>(
         &mut self,
         key: &'static str,
@@ -182,7 +189,7 @@ impl Keys {
         }
     }
 
-    /// A required path; in the file it is relative to the file's folder.
+    /// Takes a required path. A path in the settings file is relative to that file's directory.
     pub(super) fn path(&mut self, key: &'static str) -> Option<PathBuf> {
         #[cfg(test)]
         self.paths.insert(key);
@@ -203,7 +210,7 @@ impl Keys {
         }))
     }
 
-    /// An optional path.
+    /// Takes an optional path.
     fn optional_path(&mut self, key: &'static str) -> Option<PathBuf> {
         #[cfg(test)]
         self.paths.insert(key);
@@ -215,56 +222,55 @@ impl Keys {
         }
     }
 
-    /// Sets the folder with copies, which is searched for all later files as well.
+    /// Takes the `credentials` setting. Files that are taken afterwards may resolve to a copy in that directory.
     pub(super) fn know_copies(&mut self) {
         self.copies = self.optional_path("credentials");
     }
 
-    /// A readable path for a required file.
+    /// Takes a required file, and returns a readable path for it.
     pub(super) fn file(&mut self, key: &'static str) -> Option<PathBuf> {
         let named = self.path(key)?;
         Some(copies::readable(named, self.copies.as_deref()))
     }
 
-    /// A readable path for an optional file.
+    /// Takes an optional file, and returns a readable path for it.
     pub(super) fn optional_file(&mut self, key: &'static str) -> Option<PathBuf> {
         let named = self.optional_path(key)?;
         Some(copies::readable(named, self.copies.as_deref()))
     }
 
-    /// An optional folder whose files the node reads.
+    /// Takes an optional directory whose files the node reads.
     pub(super) fn optional_folder(&mut self, key: &'static str) -> Option<Folder> {
         let (path, copies) = (self.optional_path(key)?, self.copies.clone());
         Some(Folder { path, copies })
     }
 
-    /// A single value, without removing it.
+    /// Returns a scalar value without consuming it.
     pub(super) fn peek(&self, key: &str) -> Option<String> {
         self.left.get(key)?.clone().into_string().ok()
     }
 
-    /// A value that is not just a text.
+    /// Takes a value of any type, including tables and arrays.
     pub(super) fn whole(&mut self, key: &'static str) -> Option<Value> {
         self.known.insert(key);
         self.left.remove(key)
     }
 
-    /// Records a fault of a key, with the origin of its value.
+    /// Records an error for a key, with the origin of its value.
     pub(super) fn fault(&mut self, key: &str, reason: &str) {
         let origin = self.origins.get(key).cloned().unwrap_or_default();
         self.faults.push(Fault::new(&origin, key, reason));
     }
 
-    /// Records a fault with its origin.
+    /// Records an error with an explicit origin.
     pub(super) fn fault_at(&mut self, origin: &str, key: &str, reason: impl Into<String>) {
         self.faults.push(Fault::new(origin, key, reason));
     }
 
-    /// All faults; keys that were not taken are unknown ones.
+    /// Returns all errors, including one for each key that was never taken.
     pub(super) fn finish(mut self) -> Vec<Fault> {
         for (key, value) in std::mem::take(&mut self.left) {
-            let known: Vec<&str> = self.known.iter().copied().collect();
-            let reason = unknown("key", nearest(&key, &known));
+            let reason = unknown_key(&key, self.known.iter().copied());
             self.faults.push(Fault::new(value.origin().unwrap_or(""), &key, reason));
         }
         self.faults
@@ -290,20 +296,21 @@ impl Keys {
     }
 }
 
-/// Adds the faults of all unknown keys.
+/// Returns an error for each unknown key.
 pub(super) fn strangers(values: Map<String, Value>) -> Vec<Fault> {
     let mut flat = BTreeMap::new();
     flatten("", values, &mut flat);
-    let known: Vec<&str> = SCALARS.iter().chain(&GENESIS).copied().collect();
-    flat.retain(|key, _| !known.contains(&key.as_str()));
-    let fault = |(key, value): (String, Value)| {
-        Fault::new(
-            value.origin().unwrap_or(""),
-            &key,
-            unknown("key", nearest(&key, &known)),
-        )
-    };
+    let known = || SCALARS.into_iter().chain(GENESIS);
+    flat.retain(|key, _| known().all(|known| known != current_name(key)));
+    let fault =
+        |(key, value): (String, Value)| Fault::new(value.origin().unwrap_or(""), &key, unknown_key(&key, known()));
     flat.into_iter().map(fault).collect()
+}
+
+/// Returns the message for an unknown key. A misspelt old name gets the current name as its suggestion.
+fn unknown_key(key: &str, known: impl Iterator<Item = &'static str>) -> String {
+    let candidates: Vec<&str> = known.chain(ALIASES.map(|(old, _)| old)).collect();
+    unknown("key", nearest(key, &candidates).map(current_name))
 }
 
 pub(super) fn unknown(what: &str, near: Option<&str>) -> String {
@@ -313,13 +320,13 @@ pub(super) fn unknown(what: &str, near: Option<&str>) -> String {
     }
 }
 
-/// The environment variable of a key.
-fn variable(key: &str) -> String {
+/// Returns the environment variable for a key.
+pub(super) fn variable(key: &str) -> String {
     format!("SYNOD_{}", key.replace('.', "_").to_uppercase())
 }
 
-/// Tables become dotted keys, except `system`, which may be a table.
-fn flatten(prefix: &str, table: Map<String, Value>, into: &mut BTreeMap<String, Value>) {
+/// Flattens nested tables into dotted keys. `system` is kept whole, because its value may be a table.
+pub(super) fn flatten(prefix: &str, table: Map<String, Value>, into: &mut BTreeMap<String, Value>) {
     for (key, value) in table {
         let path = if prefix.is_empty() {
             key
@@ -335,11 +342,11 @@ fn flatten(prefix: &str, table: Map<String, Value>, into: &mut BTreeMap<String, 
     }
 }
 
-/// The known key that is probably meant by `key`.
+/// Returns the known key that is most similar to `key`, if one is close enough.
 pub(super) fn nearest<'a>(key: &str, known: &[&'a str]) -> Option<&'a str> {
     let last = |path: &str| path.rsplit('.').next().unwrap_or_default().to_owned();
     let distance = |candidate: &str| {
-        // A right key in a wrong section counts as one error.
+        // A correct key in the wrong section counts as one edit.
         let misplaced = 1 + strsim::damerau_levenshtein(&last(key), &last(candidate));
         misplaced.min(strsim::damerau_levenshtein(key, candidate))
     };
@@ -350,15 +357,15 @@ pub(super) fn nearest<'a>(key: &str, known: &[&'a str]) -> Option<&'a str> {
     (distance <= 1 + last(key).len() / 3).then_some(near)
 }
 
-/// A cluster's name, which is also part of certificates.
+/// Validates a cluster name. The name also appears in certificates.
 pub(super) fn cluster(text: &str) -> Result<String, String> {
     check_label("the name", text)
         .map(|()| text.to_owned())
-        .map_err(|reason| format!("is wrong: {reason}"))
+        .map_err(|reason| format!("is invalid: {reason}"))
 }
 
 pub(super) fn socket(text: &str) -> Result<SocketAddr, String> {
-    // etcd's addresses are URLs, often with `localhost`.
+    // etcd users write addresses as URLs, often with `localhost`.
     let bare = host_and_port(text);
     let bare = bare
         .strip_prefix("localhost:")
@@ -396,9 +403,13 @@ mod tests {
         assert!(keys.paths.contains("client_tls.keyspace_ca_dir"), "{:?}", keys.paths);
         let unit = include_str!("../../../deploy/systemd/synod.service");
         let test = include_str!("../../../deploy/test/unit.py");
-        for name in keys.paths.into_iter().map(variable) {
-            let is_set = unit.contains(&format!("Environment={name}=")) || test.contains(&format!("\n{name}="));
-            assert!(is_set, "add {name} to EVERY_PATH in deploy/test/unit.py");
+        let is_set = |key: &str| {
+            let name = variable(key);
+            unit.contains(&format!("Environment={name}=")) || test.contains(&format!("\n{name}="))
+        };
+        for key in keys.paths {
+            let is_set = is_set(key) || old_name(key).is_some_and(is_set);
+            assert!(is_set, "add {} to EVERY_PATH in deploy/test/unit.py", variable(key));
         }
     }
 }

@@ -1,7 +1,7 @@
-//! The settings of a further keyspace: those of its node, except for the values that each log has for itself.
+//! The settings of a keyspace other than `default`: those of its node, plus a few values of its own.
 //!
-//! Beside the folder of each keyspace lies a file that says which one it is, so that a node serves its keyspaces while the log of
-//! `default`, which has their catalogue, cannot be read.
+//! A record file next to each keyspace's directory identifies the keyspace. The node can therefore serve its keyspaces
+//! even while the log of `default`, which holds the catalogue, is unreadable.
 
 use std::fs;
 use std::io::ErrorKind;
@@ -12,38 +12,39 @@ use paxos::{ClusterId, MemberId};
 use quorum::{Configuration, Proposal};
 use serde::{Deserialize, Serialize};
 use storage::machine::Keyspace;
+use thiserror::Error;
 
 use super::Settings;
 use super::join::keep_text;
 use super::keys::socket;
 
-/// The keyspace of every cluster. Requests without the name of a keyspace go there.
+/// The keyspace that every cluster has. It receives the requests that name no keyspace.
 pub const DEFAULT: &str = "default";
 
-/// Where the folders and files of keyspaces are in the data folder.
+/// The subdirectory of the data directory that holds the directories and records of keyspaces.
 pub const FOLDER: &str = "keyspaces";
 
-/// Nodes elsewhere than at home wait so much longer before they stand.
+/// The reluctance that is added for nodes outside the home region.
 const AWAY: u32 = 4;
 
-/// What a further keyspace has of its own, besides its folder and its members.
+/// The identity of a keyspace other than `default`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Own {
-    /// Its name.
+    /// The name of the keyspace.
     pub name: String,
-    /// Names its log on the wire.
+    /// The ID of its log on the wire.
     pub log: ClusterId,
-    /// Where it was at home when this node became a member.
+    /// Its home region at the time when this node became a member.
     pub home: String,
 }
 
-/// The file beside a keyspace's folder.
+/// The file that identifies a keyspace, stored next to its directory.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Record {
     name: String,
     number: u64,
-    /// In hexadecimal digits, because TOML has no such large numbers.
+    /// The log ID in hexadecimal, because TOML integers cannot hold every `u64`.
     log: String,
     home: String,
     genesis: Proposal,
@@ -51,8 +52,71 @@ pub struct Record {
     introduced: Option<Proposal>,
 }
 
+/// A keyspace record cannot be read or is invalid.
+#[derive(Debug, Error)]
+pub enum RecordError {
+    /// The record, or the directory of all records, cannot be read.
+    #[error("{} cannot be read: {cause}", path.display())]
+    Unreadable {
+        /// The file or directory.
+        path: PathBuf,
+        /// The operating system's error.
+        cause: std::io::Error,
+    },
+    /// The file does not parse.
+    #[error("{} was changed since the node wrote it: {reason}", path.display())]
+    Modified {
+        /// The file.
+        path: PathBuf,
+        /// The parser's message.
+        reason: String,
+    },
+    /// A configuration in the record is invalid.
+    #[error("keyspace {keyspace} has an invalid configuration: {faults}")]
+    InvalidConfiguration {
+        /// The name of the keyspace.
+        keyspace: String,
+        /// The validation errors.
+        faults: quorum::Faults,
+    },
+    /// The log ID in the record is not a hexadecimal number.
+    #[error("keyspace {keyspace} has an invalid log ID")]
+    InvalidLogId {
+        /// The name of the keyspace.
+        keyspace: String,
+    },
+}
+
+/// A string cannot be the name of a new keyspace.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+pub enum KeyspaceNameError {
+    /// This name is not a lowercase DNS label.
+    #[error(
+        "\"{0}\" cannot be the name of a keyspace: use 1 to 63 lowercase letters, digits and -, and do not begin or end with -"
+    )]
+    Invalid(String),
+    /// The name is `default`.
+    #[error("the keyspace default always exists")]
+    Reserved,
+}
+
+// TEMPORARY
+impl From<RecordError> for String {
+    fn from(error: RecordError) -> String {
+        error.to_string()
+    }
+}
+
+// TEMPORARY
+impl From<KeyspaceNameError> for String {
+    fn from(error: KeyspaceNameError) -> String {
+        error.to_string()
+    }
+}
+
 impl Record {
-    /// For a member that begins now; nothing if the catalogue has no configuration for it.
+    /// Creates the record for a node that joins the keyspace now. Returns `None` if the catalogue has no configuration
+    /// for the keyspace.
     #[must_use]
     pub fn of(keyspace: &Keyspace, node: quorum::NodeId) -> Option<Record> {
         let (genesis, newest) = (keyspace.genesis()?, keyspace.newest()?);
@@ -68,19 +132,19 @@ impl Record {
         })
     }
 
-    /// The name of the keyspace.
+    /// Returns the name of the keyspace.
     #[must_use]
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// Its number.
+    /// Returns the number of the keyspace.
     #[must_use]
     pub fn number(&self) -> u64 {
         self.number
     }
 
-    /// The member that this node is by this record.
+    /// Returns the member identity of `node` according to this record.
     #[must_use]
     pub fn member(&self, node: quorum::NodeId) -> Option<MemberId> {
         let proposal = self.introduced.as_ref().unwrap_or(&self.genesis);
@@ -88,39 +152,41 @@ impl Record {
         Some(MemberId::of(member))
     }
 
-    /// Those of a node with this data folder, by number. One that cannot be read is a sentence.
+    /// Loads all records in a data directory, ordered by keyspace number. An unreadable record yields an error in its
+    /// place.
     #[must_use]
-    pub fn all(data_dir: &Path) -> Vec<Result<Record, String>> {
+    pub fn all(data_dir: &Path) -> Vec<Result<Record, RecordError>> {
         let folder = data_dir.join(FOLDER);
         let entries = match fs::read_dir(&folder) {
             Ok(entries) => entries,
             Err(error) if error.kind() == ErrorKind::NotFound => return Vec::new(),
-            Err(error) => return vec![Err(format!("{} cannot be read: {error}", folder.display()))],
+            Err(cause) => return vec![Err(RecordError::Unreadable { path: folder, cause })],
         };
         let files = entries.flatten().map(|entry| entry.path());
         let files = files.filter(|path| path.extension().is_some_and(|extension| extension == "toml"));
-        let mut records: Vec<Result<Record, String>> = files.map(|path| Record::load(&path)).collect();
+        let mut records: Vec<Result<Record, RecordError>> = files.map(|path| Record::load(&path)).collect();
         records.sort_by_key(|record| record.as_ref().map_or(0, |record| record.number));
         records
     }
 
-    /// That of the keyspace with this number; nothing if it is missing or damaged.
+    /// Loads the record of the keyspace with this number. Returns `None` if it is missing or damaged.
     #[must_use]
     pub fn find(data_dir: &Path, number: u64) -> Option<Record> {
         Record::load(&data_dir.join(FOLDER).join(file_name(number))).ok()
     }
 
-    fn load(path: &Path) -> Result<Record, String> {
-        let shown = path.display();
-        let text = fs::read_to_string(path).map_err(|error| format!("{shown} cannot be read: {error}"))?;
-        toml::from_str(&text)
-            .map_err(|error| format!("{shown} was changed since the node wrote it: {}", error.message()))
+    fn load(path: &Path) -> Result<Record, RecordError> {
+        let text = fs::read_to_string(path).map_err(|cause| RecordError::Unreadable {
+            path: path.to_owned(),
+            cause,
+        })?;
+        toml::from_str(&text).map_err(|error| RecordError::Modified {
+            path: path.to_owned(),
+            reason: error.message().to_owned(),
+        })
     }
 
-    /// Writes it down, durably.
-    ///
-    /// # Errors
-    /// The data folder cannot be written.
+    /// Writes the record durably.
     pub fn keep(&self, data_dir: &Path) -> std::io::Result<()> {
         let text = toml::to_string(self).expect("a record is plain data");
         let head = "# A keyspace in which this node takes part. Written by the node; no edit changes the keyspace.\n\n";
@@ -131,10 +197,7 @@ impl Record {
         )
     }
 
-    /// Removes folder and record of the keyspace with this number, as far as they are there.
-    ///
-    /// # Errors
-    /// The data folder cannot be written.
+    /// Removes the directory and the record of the keyspace with this number, if they exist.
     pub fn erase(data_dir: &Path, number: u64) -> std::io::Result<()> {
         let gone = |removed: std::io::Result<()>| match removed {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
@@ -144,36 +207,31 @@ impl Record {
         gone(fs::remove_file(data_dir.join(FOLDER).join(file_name(number))))
     }
 
-    /// The folder of the keyspace with this number.
+    /// Returns the directory of the keyspace with this number.
     #[must_use]
     pub fn dir(data_dir: &Path, number: u64) -> PathBuf {
         data_dir.join(FOLDER).join(number.to_string())
     }
 }
 
-/// The record of the keyspace with this number.
+/// Returns the file name of the record of the keyspace with this number.
 fn file_name(number: u64) -> String {
     format!("{number}.toml")
 }
 
-/// A name for a keyspace: what the name of a host may have before its first dot.
-///
-/// # Errors
-/// Why it is none.
-pub fn check_name(name: &str) -> Result<(), String> {
+/// Validates the name of a new keyspace. It must be a lowercase DNS label, and must not be `default`.
+pub fn check_name(name: &str) -> Result<(), KeyspaceNameError> {
     let sound = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
     if name.is_empty() || name.len() > 63 || !name.bytes().all(sound) || name.starts_with('-') || name.ends_with('-') {
-        return Err(format!(
-            "\"{name}\" cannot be the name of a keyspace: it has 1 to 63 small letters, digits and -, and neither begins nor ends with -"
-        ));
+        return Err(KeyspaceNameError::Invalid(name.to_owned()));
     }
     if name == DEFAULT {
-        return Err("the keyspace default is always there".to_owned());
+        return Err(KeyspaceNameError::Reserved);
     }
     Ok(())
 }
 
-/// The domain of the names of keyspaces; an empty one is none.
+/// Parses `listen.domain`. An empty string means no domain.
 pub(super) fn domain(text: &str) -> Result<Option<String>, String> {
     let domain = text.trim().trim_matches('.').to_ascii_lowercase();
     let sound = |label: &str| {
@@ -186,17 +244,17 @@ pub(super) fn domain(text: &str) -> Result<Option<String>, String> {
     Ok((!domain.is_empty()).then_some(domain))
 }
 
-/// Ports of keyspaces, as in `orders=0.0.0.0:2479, billing=0.0.0.0:2480`.
+/// Parses `listen.keyspaces`, such as `orders=0.0.0.0:2479, billing=0.0.0.0:2480`.
 pub(super) fn ports(text: &str) -> Result<Vec<(String, SocketAddr)>, String> {
     let mut ports: Vec<(String, SocketAddr)> = Vec::new();
     for entry in text.split(',').map(str::trim).filter(|entry| !entry.is_empty()) {
         let Some((name, at)) = entry.split_once('=') else {
-            return Err(format!("\"{entry}\" does not say NAME=ADDRESS:PORT"));
+            return Err(format!("\"{entry}\" is not of the form NAME=ADDRESS:PORT"));
         };
         let (name, at) = (name.trim().to_owned(), socket(at.trim())?);
-        check_name(&name)?;
+        check_name(&name).map_err(|error| error.to_string())?;
         if ports.iter().any(|(_, taken)| *taken == at && at.port() != 0) {
-            return Err(format!("has {at} twice"));
+            return Err(format!("lists {at} twice"));
         }
         ports.push((name, at));
     }
@@ -204,21 +262,18 @@ pub(super) fn ports(text: &str) -> Result<Vec<(String, SocketAddr)>, String> {
 }
 
 impl Settings {
-    /// The settings of this node for a keyspace.
-    ///
-    /// # Errors
-    /// A sentence about the record.
-    pub fn of_keyspace(&self, record: &Record) -> Result<Settings, String> {
+    /// Returns this node's settings for the keyspace of `record`.
+    pub fn of_keyspace(&self, record: &Record) -> Result<Settings, RecordError> {
         let checked = |proposal: &Proposal| {
-            Configuration::new(proposal.clone()).map_err(|faults| {
-                format!(
-                    "keyspace {} has a configuration that cannot be used: {faults}",
-                    record.name
-                )
+            Configuration::new(proposal.clone()).map_err(|faults| RecordError::InvalidConfiguration {
+                keyspace: record.name.clone(),
+                faults,
             })
         };
         let log = u64::from_str_radix(&record.log, 16);
-        let log = log.map_err(|_| format!("keyspace {} has a log without a number", record.name))?;
+        let log = log.map_err(|_| RecordError::InvalidLogId {
+            keyspace: record.name.clone(),
+        })?;
         Ok(Settings {
             data_dir: Record::dir(&self.data_dir, record.number),
             genesis: checked(&record.genesis)?,
@@ -234,27 +289,29 @@ impl Settings {
         })
     }
 
-    /// The name of the keyspace, unless it is `default`.
+    /// Returns the name of the keyspace, or `None` for `default`.
     #[must_use]
     pub fn keyspace_name(&self) -> Option<&str> {
         self.keyspace.as_ref().map(|keyspace| keyspace.name.as_str())
     }
 
-    /// The data directory of the node, which contains those of its keyspaces.
+    /// Returns the node's top-level data directory, which contains the directories of its keyspaces.
     #[must_use]
     pub fn node_dir(&self) -> &Path {
         let of_node = self.keyspace.as_ref().and_then(|_| self.data_dir.ancestors().nth(2));
         of_node.unwrap_or(&self.data_dir)
     }
 
-    /// The region where the log is at home whose state says `moved`; empty if it is at home nowhere in particular.
+    /// Returns the home region of the keyspace: `moved`, which is the value in its state, or else the initial one. An
+    /// empty string means that the keyspace has no home region.
     #[must_use]
     pub fn home<'h>(&'h self, moved: &'h str) -> &'h str {
         let first = self.keyspace.as_ref().map_or("", |keyspace| keyspace.home.as_str());
         if moved.is_empty() { first } else { moved }
     }
 
-    /// The URL of a further keyspace at this node, if it has a host name.
+    /// Returns the client URL of this keyspace on this node. Returns `None` for `default`, and if `listen.domain` is
+    /// not set.
     #[must_use]
     pub fn keyspace_url(&self) -> Option<String> {
         let (name, domain) = (&self.keyspace.as_ref()?.name, self.domain.as_ref()?);
@@ -262,7 +319,8 @@ impl Settings {
         Some(format!("{scheme}://{name}.{domain}:{}", self.listen.clients.port()))
     }
 
-    /// Whether this node is the first to lead a new keyspace: of the members that may lead at home, the one with the lowest number.
+    /// Returns whether this node is the first leader of a new keyspace: the lowest-numbered member in the home region
+    /// that may lead.
     #[must_use]
     pub fn founds(&self, home: &str) -> bool {
         let mut members = self.genesis.members().iter();
@@ -270,14 +328,14 @@ impl Settings {
         self.keyspace.is_some() && first.is_some_and(|first| first.node == self.node)
     }
 
-    /// How much longer than others this node waits before it stands, if the log is at home there. At home no node waits, whatever its
-    /// settings say of logs that are at home nowhere.
+    /// Returns this node's reluctance in a keyspace with the home region `home`. Nodes in the home region have a
+    /// reluctance of 0, regardless of their `reluctance` setting.
     #[must_use]
     pub fn reluctance_at(&self, home: &str) -> u32 {
         self.reluctance_in(self.member().map_or("", |member| &member.region), home)
     }
 
-    /// The reluctance of this node in `region`, which may be another than when it became a member.
+    /// Returns the reluctance of this node if it is in `region`, which may have changed since the node became a member.
     #[must_use]
     pub fn reluctance_in(&self, region: &str, home: &str) -> u32 {
         if home.is_empty() {

@@ -1,17 +1,19 @@
 //! The layers of the settings, merged by the `config` crate: for each key, the later layer wins.
 
+use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
 use config::{Config, ConfigError, Map, Source, Value};
 
+use super::aliases::ALIASES;
 use super::fault::Fault;
-use super::{document, keys, text};
+use super::{FileError, document, keys, text};
 
 /// Prefix of environment variables for settings.
 const PREFIX: &str = "SYNOD_";
 
-/// Whether this variable is a setting.
+/// Returns whether this environment variable is a setting.
 #[must_use]
 pub fn is_setting(variable: &str) -> bool {
     variable
@@ -28,37 +30,37 @@ pub struct Layers {
 }
 
 impl Layers {
-    /// No layer: only defaults.
+    /// Creates an empty set of layers, which yields only defaults.
     #[must_use]
     pub fn new() -> Layers {
         Layers::default()
     }
 
-    /// Adds a file. Paths in it are relative to its folder.
-    ///
-    /// # Errors
-    /// A sentence if it cannot be read.
-    pub fn with_file(self, path: &Path) -> Result<Layers, String> {
-        let text = text::read(path).map_err(|reason| format!("the settings file {} {reason}", path.display()))?;
+    /// Adds a settings file. Paths in it are relative to its directory.
+    pub fn with_file(self, path: &Path) -> Result<Layers, FileError> {
+        let text = text::read(path).map_err(|cause| FileError::Settings {
+            path: path.to_owned(),
+            cause,
+        })?;
         let folder = path.parent().map(Path::to_owned).unwrap_or_default();
         Ok(self.with_text(&path.display().to_string(), folder, text))
     }
 
-    /// Adds a text instead of a file.
+    /// Adds the content of a settings file from a string.
     #[must_use]
     pub fn with_text(mut self, name: &str, folder: PathBuf, text: String) -> Layers {
         self.file = Some((name.to_owned(), folder, text));
         self
     }
 
-    /// Adds variables, `SYNOD_LISTEN_CLIENTS` for `listen.clients`. Those without the prefix are ignored, and so are those that
-    /// Kubernetes sets for a Service.
+    /// Adds environment variables, such as `SYNOD_LISTEN_CLIENTS` for `listen.clients`. Variables without the prefix
+    /// are ignored, and so are those that Kubernetes sets for a Service.
     #[must_use]
     pub fn with_environment<N: Into<OsString>, V: Into<OsString>>(
         mut self,
         variables: impl IntoIterator<Item = (N, V)>,
     ) -> Layers {
-        // A name that is not UTF-8 is no setting.
+        // A name that is not UTF-8 cannot be a setting.
         let named = variables
             .into_iter()
             .filter_map(|(name, value)| Some((name.into().into_string().ok()?, value.into())));
@@ -67,7 +69,7 @@ impl Layers {
         self
     }
 
-    /// Unknown variables with the prefix: other programs may use them.
+    /// Returns the unknown variables that have the prefix. They are not errors, because other software may use them.
     pub(super) fn ignored(&self) -> impl Iterator<Item = &str> {
         let names = self.environment.iter().map(|(name, _)| name.as_str());
         names.filter(|name| keys::of_variable(&name[PREFIX.len()..]).is_none() && keys::meant_by(name).is_none())
@@ -80,56 +82,91 @@ impl Layers {
         self
     }
 
-    /// The base folder for relative paths in the file.
+    /// Returns the name of the file and the directory that its relative paths start from.
     pub(super) fn folder(&self) -> Option<(String, PathBuf)> {
         self.file
             .as_ref()
             .map(|(name, folder, _)| (name.clone(), folder.clone()))
     }
 
-    /// All values, and the faults.
-    pub(super) fn merge(&self) -> (Map<String, Value>, Vec<Fault>) {
-        let mut faults = Vec::new();
-        let mut builder = Config::builder();
+    /// Merges the layers. The result uses only the current names of settings.
+    pub(super) fn merge(&self) -> MergedLayers {
+        let mut merged = MergedLayers::default();
+        let mut file = BTreeMap::new();
         if let Some((name, _, text)) = &self.file {
-            let (values, found) = document::parse(name, text);
-            faults = found;
-            builder = builder.add_source(Layer(values));
+            let (values, errors) = document::parse(name, text);
+            merged.errors = errors;
+            keys::flatten("", values, &mut file);
         }
-        let mut environment = Map::new();
+        let mut environment = BTreeMap::new();
         for (name, value) in &self.environment {
             let Some(key) = keys::of_variable(&name[PREFIX.len()..]) else {
                 if let Some(meant) = keys::meant_by(name) {
                     let reason = keys::unknown("variable", Some(meant.as_str()));
-                    faults.push(Fault::new("the environment", name, reason));
+                    merged.errors.push(Fault::new("the environment", name, reason));
                 }
                 continue;
             };
             match value.to_str() {
                 Some(value) => _ = environment.insert(key, Value::new(Some(name), value)),
-                None => faults.push(Fault::new(name, &key, "is not text in UTF-8")),
+                None => merged.errors.push(Fault::new(name, &key, "is not text in UTF-8")),
             }
         }
-        builder = builder.add_source(Layer(environment));
         let flags = self.flags.iter().map(|(key, value)| {
             (
                 key.clone(),
                 Value::new(Some(&format!("the flag for {key}")), value.clone()),
             )
         });
-        builder = builder.add_source(Layer(flags.collect()));
+        let mut builder = Config::builder();
+        for mut layer in [file, environment, flags.collect()] {
+            merged.resolve_aliases(&mut layer);
+            builder = builder.add_source(Layer(layer.into_iter().collect()));
+        }
         match builder.build().and_then(|config| config.cache.into_table()) {
-            Ok(values) => (values, faults),
-            Err(error) => {
-                faults.push(Fault::new("", "", format!("the settings do not merge: {error}")));
-                (Map::new(), faults)
+            Ok(values) => merged.values = values,
+            Err(error) => merged
+                .errors
+                .push(Fault::new("", "", format!("cannot merge the settings: {error}"))),
+        }
+        merged
+    }
+}
+
+/// The result of [`Layers::merge`].
+#[derive(Default)]
+pub(super) struct MergedLayers {
+    pub(super) values: Map<String, Value>,
+    pub(super) errors: Vec<Fault>,
+    /// The origin and the old name of each value that was given under an old name.
+    pub(super) old_names: Vec<(String, &'static str)>,
+}
+
+impl MergedLayers {
+    /// Moves the values of one layer from old names to current names, and records conflicts between the two.
+    fn resolve_aliases(&mut self, layer: &mut BTreeMap<String, Value>) {
+        for (old, new) in ALIASES {
+            let Some(value) = layer.remove(old) else { continue };
+            let origin = value.origin().unwrap_or("").to_owned();
+            match layer.get(new) {
+                None => {
+                    layer.insert(new.to_owned(), value);
+                    self.old_names.push((origin, old));
+                }
+                Some(other) if other.kind == value.kind => {}
+                Some(other) => {
+                    let other = other.origin().unwrap_or("");
+                    let reason =
+                        format!("is the old name of {new}, which has a different value ({other}); remove one of them");
+                    self.errors.push(Fault::new(&origin, old, reason));
+                }
             }
         }
     }
 }
 
-/// Variables that Kubernetes sets for every Service of the namespace whose name begins with `synod`, such as
-/// `SYNOD_SERVICE_HOST` and `SYNOD_CLIENTS_PORT_2379_TCP_ADDR`. Links of containers set similar ones.
+/// Returns whether Kubernetes sets this variable for a Service whose name begins with `synod`, such as
+/// `SYNOD_SERVICE_HOST` or `SYNOD_CLIENTS_PORT_2379_TCP_ADDR`. Container links set similar variables.
 fn is_service_link(name: &str) -> bool {
     name.contains("_SERVICE_HOST")
         || name.contains("_SERVICE_PORT")
@@ -138,7 +175,7 @@ fn is_service_link(name: &str) -> bool {
         || name.starts_with("SYNOD_ENV_")
 }
 
-/// Values that are parsed already.
+/// A source for the `config` crate whose values are already parsed.
 #[derive(Clone, Debug)]
 struct Layer(Map<String, Value>);
 

@@ -1,33 +1,36 @@
 //! A node's settings, resolved once into typed values.
 //!
-//! Later layers win: the defaults, the TOML file, the environment (`SYNOD_LISTEN_CLIENTS` is `listen.clients`), the
-//! flags (`--set listen.clients=…`). Every value remembers where it came from, down to the line, and *all* faults are
-//! reported together: an unknown key is a fault (with the nearest known one), so a misspelt key is never ignored.
-//! `deploy/synod.toml` documents every key, and a test reads it.
+//! Later layers win: the defaults, the TOML file, the environment (`SYNOD_LISTEN_CLIENTS` is `listen.clients`), and the
+//! flags (`--set listen.clients=…`). Every value records its origin, down to the line, and *all* errors are reported
+//! together. An unknown key is an error that suggests the nearest known key, so a typo is never ignored.
+//! `deploy/synod.toml` documents every key, and a test generates the settings reference from it.
 //!
 //! The quorum system and the members (`system`, `alpha`, `[[member]]`) are the configuration of the cluster's first slot.
 //! They are read only at the first start, which records them in the data folder; later changes are in the log.
 //!
 //! * [`document`]: TOML with line numbers
 //! * [`layers`]: file, environment and flags, merged by the `config` crate
-//! * [`keys`]: takes typed values out, collects faults
-//! * `timing`, `limits`, [`compaction`]: intervals and timeouts, bounds, and the kept history
+//! * `aliases`: the old names of renamed settings
+//! * [`keys`]: extracts typed values and collects errors
+//! * `timing`, `limits`, [`compaction`]: intervals and timeouts, limits, and history retention
 //! * [`genesis`]: members and quorum system
-//! * `founding`: the record in a founder's data folder
-//! * [`restored`]: the common epoch of the nodes of a restored cluster
-//! * [`join`]: the document for a node that joins a running cluster
-//! * `self_join`: admission without such a document
-//! * [`keyspace`]: the settings of a further keyspace
-//! * `copies`: files that the node may only read as copies
-//! * `remarks`: warnings about valid settings with unexpected effects
-//! * [`tls`]: certificates for clients and operators
-//! * [`token`]: the operators' token
-//! * [`text`], [`spelling`]: encodings of files, and common variants of texts
+//! * `bootstrap`: the initial configuration in the data directory of an initial member
+//! * [`restored`]: the common first epoch of the nodes of a restored cluster
+//! * [`join`]: the join document of a node that joins a running cluster
+//! * `self_join`: joining without such a document
+//! * [`keyspace`]: the settings of keyspaces other than `default`
+//! * `credentials`: readable copies of protected files
+//! * `warnings`: warnings about valid settings with unexpected effects
+//! * [`tls`]: TLS for the client port and the admin port
+//! * [`token`]: the admin token
+//! * [`text`], [`normalize`]: file encodings, whitespace and URL schemes
 //! * [`units`]: `100ms`, `64MiB`
 
+mod aliases;
 mod compaction;
 mod copies;
 pub mod document;
+mod error;
 mod fault;
 mod founding;
 pub mod genesis;
@@ -62,109 +65,113 @@ use quorum::{Configuration, NodeId};
 
 pub use compaction::{Compaction, Keep};
 pub use copies::Folder;
+pub use error::FileError;
 pub use fault::{Fault, Faults};
 pub use founding::KEPT as FOUNDED;
 pub use layers::{Layers, is_setting};
 pub use limits::Limits;
-pub use log_level::parse as parse_log_level;
+pub use log_level::{LogLevelError, parse as parse_log_level};
 pub use origins::Origins;
 pub use self_join::SelfJoin;
 pub use timing::{TOKEN_LIFE, Timing};
 pub use tls::{Authority, Files, TlsVersion};
-pub use units::{parse_bytes, parse_duration};
+pub use units::{ParseUnitError, parse_bytes, parse_duration};
 
 use base::rate_limit::RateLimit;
 use transport::Congestion;
 
 use keys::Keys;
+use layers::MergedLayers;
 
-/// Room for unfinished work when a node stops accepting writes: memtables of journal and state that are being written,
-/// their log files, and a compaction.
+/// The default disk reserve. It leaves space for the work in progress when a node stops accepting writes: memtable
+/// flushes of journal and state, their log files, and a compaction.
 const RESERVE_BYTES: usize = 512 << 20;
 
-/// The speed and the pauses of the scrub.
+/// The settings of the scrub.
 #[derive(Clone, Debug)]
 pub struct ScrubSettings {
-    /// Maximum rate of reading, which the scrubs of all keyspaces share; `None`: no scrub.
+    /// The read rate limit, shared by the scrubs of all keyspaces; `None` disables the scrub.
     pub rate_limit: Option<RateLimit>,
     /// Pause between two passes.
     pub rest: Duration,
 }
 
-/// The checked settings of a node.
+/// The validated settings of a node.
 #[derive(Clone, Debug)]
 pub struct Settings {
     /// The cluster's name; nodes of clusters with different names ignore each other.
     pub cluster: String,
     /// This node's number.
     pub node: NodeId,
-    /// The folder of journal and store.
+    /// The data directory, which holds the journal and the state.
     pub data_dir: PathBuf,
     /// Where the node listens.
     pub listen: Listen,
-    /// The origins whose web pages may call the API for clients.
+    /// The origins of web pages that may call the client API.
     pub cors: Origins,
-    /// Host names below this domain are names of keyspaces.
+    /// The DNS domain whose subdomains name keyspaces.
     pub domain: Option<String>,
-    /// Ports for the clients of one keyspace each.
+    /// The dedicated client ports of keyspaces.
     pub keyspace_ports: Vec<(String, SocketAddr)>,
-    /// The file with the operators' token; `None`: changes are accepted only from this machine.
+    /// The admin token file. Without one, changes are accepted only from this machine.
     pub operator_token: Option<PathBuf>,
     /// The node's certificate for its peers.
     pub certificates: Certificates,
-    /// TLS for clients; `None`: plain text.
+    /// TLS for the client port; `None` means plaintext.
     pub client_tls: Option<Files>,
-    /// TLS for operators, likewise.
+    /// TLS for the admin port; `None` means plaintext.
     pub http_tls: Option<Files>,
     /// The members and the quorum system of the first slot.
     pub genesis: Configuration,
-    /// Members and quorum system in the settings, if the first start recorded others: these have no effect.
+    /// The members and quorum system in the settings, if they differ from those recorded at the first start and so have
+    /// no effect.
     ineffective: Option<Configuration>,
-    /// Unknown variables with the prefix of settings.
+    /// The unknown environment variables that begin with `SYNOD_`.
     ignored: Vec<String>,
     /// The keyspace of these settings; `None` for `default`.
     pub keyspace: Option<keyspace::Own>,
-    /// For a node that has joined later: the configuration that made it a member.
+    /// For a node that joined after the bootstrap: the configuration that made it a member.
     pub introduced: Option<Configuration>,
-    /// The operator's join document, if it still exists.
+    /// The join document that the administrator provided, if it still exists.
     pub invitation: Option<PathBuf>,
-    /// Whether a node with an empty disk asks the others for an identity, and this one admits such nodes.
+    /// The self-join settings; `None` if self-join is disabled.
     pub self_join: Option<SelfJoin>,
-    /// Addresses of peers that replace those of the members, `host:port`.
+    /// Overrides of the members' peer addresses, as `host:port`.
     pub dial: BTreeMap<NodeId, String>,
     /// Intervals and timeouts.
     pub timing: Timing,
-    /// Nodes with a higher value wait longer before they stand for election.
+    /// The inverse leader priority: a node with a higher value waits longer before it campaigns.
     pub reluctance: u32,
-    /// Time for which a less reluctant node must be fit to lead before this one hands over to it; `None`: never.
+    /// How long a node with a lower reluctance must be able to lead before this node transfers leadership to it; `None`
+    /// means never.
     pub hand_back: Option<Duration>,
-    /// Leases for reads; `None`: each is confirmed by a round.
+    /// The options of read leases. Without leases, a quorum round trip confirms each read.
     pub lease: Option<LeaseOptions>,
-    /// By how many parts in a million a clock may run faster or slower than true time.
+    /// The maximum clock drift, in parts per million.
     pub clock_drift_ppm: u32,
-    /// The longest round trip to a node that serves reads by itself.
+    /// The maximum round trip from the leader to a node that serves local reads.
     pub farthest_reader: Duration,
     /// Congestion control for connections to peers.
     pub congestion: Congestion,
-    /// Limits.
+    /// The limits on requests, queues and the journal.
     pub limits: Limits,
     /// Automatic compaction.
     pub compaction: Compaction,
-    /// How a node that is far behind is helped.
+    /// The settings for sending snapshots to lagging peers.
     pub catch_up: CatchUp,
-    /// Speed and pauses of the scrub.
+    /// The settings of the scrub.
     pub scrub: ScrubSettings,
     /// Space that must be free on the disk of the data folder for the node to accept writes.
     pub reserve_bytes: u64,
-    /// Maximum size of the store, above which clients cannot add data; 0: none.
+    /// The size of the store above which clients cannot add data; 0 means no limit.
     pub quota_bytes: u64,
-    /// Interval of test writes that change nothing; zero: none.
+    /// The interval of test writes that change nothing; zero disables them.
     pub canary: Duration,
     /// The log settings.
     pub log: Log,
     /// For tests: a delay for every sync of the journal, to simulate a slow disk.
     pub sync_delay: Duration,
-    /// For tests: by how many parts in a million the node's clock runs too fast or, if negative, too slowly.
+    /// For tests: makes the node's clock run fast (or slow, if negative) by this many parts per million.
     pub clock_rate_ppm: i32,
 }
 
@@ -182,22 +189,22 @@ pub struct Listen {
 /// The files of a node's certificate for peers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Certificates {
-    /// PEM: the authorities whose certificates are accepted from peers.
+    /// The CA certificates that peers are verified against, in PEM.
     pub authority: PathBuf,
-    /// PEM: this node's certificate, which carries its identity.
+    /// This node's certificate, which carries its identity, in PEM.
     pub certificate: PathBuf,
-    /// PEM: the certificate's private key.
+    /// The certificate's private key, in PEM.
     pub key: PathBuf,
 }
 
-/// How a node that is far behind is helped.
+/// The settings for sending snapshots to lagging peers.
 #[derive(Clone, Debug)]
 pub struct CatchUp {
-    /// Maximum rate of all snapshots together that this node sends to peers. The settings of its keyspaces share it.
+    /// The rate limit for all snapshots that this node sends, shared by all its keyspaces.
     pub rate_limit: RateLimit,
 }
 
-/// The default of `log.slow_request`: more than a write between two continents takes.
+/// The default of `log.slow_request`. It exceeds the latency of a write between two continents.
 const SLOW_REQUEST: Duration = Duration::from_millis(500);
 
 /// The log settings.
@@ -205,28 +212,29 @@ const SLOW_REQUEST: Duration = Duration::from_millis(500);
 pub struct Log {
     /// The format of lines.
     pub format: LogFormat,
-    /// A level, or directives as `info,synod::transport=debug`.
+    /// A level, or directives such as `info,synod::transport=debug`.
     pub level: String,
-    /// Requests that take this long are logged; zero: none.
+    /// Requests that take at least this long are logged; zero disables that.
     pub slow_request: Duration,
 }
 
 /// The format of log lines.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub enum LogFormat {
-    /// As text.
+    /// Human-readable text.
     Text,
-    /// One JSON object a line.
+    /// One JSON object per line.
     Json,
 }
 
 impl Settings {
-    /// Merges the layers and checks everything.
-    ///
-    /// # Errors
-    /// All faults, each with its key and the origin of its value.
+    /// Merges the layers and validates the result. The error lists every invalid key with the origin of its value.
     pub fn resolve(layers: &Layers) -> Result<Settings, Faults> {
-        let (values, mut faults) = layers.merge();
+        let MergedLayers {
+            values,
+            errors: mut faults,
+            old_names,
+        } = layers.merge();
         let mut keys = Keys::new(values, layers.folder());
         let read = Settings::read(&mut keys);
         faults.extend(keys.finish());
@@ -236,15 +244,23 @@ impl Settings {
                 Ok(settings)
             }
             _ => {
+                // An error names the key as it was written.
+                for (origin, old) in old_names {
+                    let is_renamed =
+                        |fault: &&mut Fault| fault.origin == origin && fault.key == aliases::current_name(old);
+                    for fault in faults.iter_mut().filter(is_renamed) {
+                        old.clone_into(&mut fault.key);
+                    }
+                }
                 faults.sort();
                 Err(Faults(faults))
             }
         }
     }
 
-    /// Takes every key; `None` if a required one is missing or faulty, which `keys` has recorded.
+    /// Reads every key. Returns `None` after recording an error in `keys` if a key is missing or invalid.
     fn read(keys: &mut Keys) -> Option<Settings> {
-        // Every `take` runs, even after faults, so that all faults are found.
+        // Every key is read before the first early return, so that all errors are reported together.
         let data_dir = keys.path("data_dir");
         keys.know_copies();
         let invited = join::read(keys, data_dir.as_deref());
@@ -265,9 +281,9 @@ impl Settings {
         let served = tls::read(keys);
         let timing = Timing::read(keys);
         let reluctance = keys.or("reluctance", 0, |text| keys::integer(text, 0..=1000));
-        let hand_back = keys.or("hand_back", Duration::from_secs(30), units::duration);
+        let hand_back = keys.or("failback_delay", Duration::from_secs(30), units::duration);
         let lease = read_lease(keys);
-        let farthest_reader = keys.or("reads.farthest", FARTHEST, units::positive_duration);
+        let farthest_reader = keys.or("reads.max_round_trip", FARTHEST, units::positive_duration);
         let congestion = keys.or("peers.congestion_control", Congestion::Rate, |text| match text {
             "rate" => Ok(Congestion::Rate),
             "cubic" => Ok(Congestion::Cubic),
@@ -354,11 +370,9 @@ impl Settings {
         })
     }
 
-    /// Records the first configuration in the data folder: the join document, which is then not needed again, or the founding
-    /// configuration, which later edits of the settings cannot change.
-    ///
-    /// # Errors
-    /// The data folder cannot be written.
+    /// Records the first configuration in the data directory. A joining node saves its join document, so that the
+    /// original is no longer needed. An initial member saves the initial configuration, so that later edits of the
+    /// settings cannot change it.
     pub fn keep_beginning(&self) -> std::io::Result<()> {
         let Some(introduced) = &self.introduced else {
             return founding::keep(&self.data_dir, &self.cluster, &self.genesis);
@@ -372,13 +386,13 @@ impl Settings {
         joining.keep(&self.data_dir)
     }
 
-    /// This node's member entry in the newest configuration of its settings.
+    /// Returns this node's member entry in the newest configuration of its settings.
     #[must_use]
     pub fn member(&self) -> Option<&quorum::Member> {
         self.introduced.as_ref().unwrap_or(&self.genesis).member(self.node)
     }
 
-    /// The log's number on the wire; that of `default` is the cluster's.
+    /// Returns the ID of the log on the wire. The ID of `default` is the cluster ID.
     #[must_use]
     pub fn cluster_id(&self) -> paxos::ClusterId {
         if let Some(keyspace) = &self.keyspace {
@@ -387,12 +401,10 @@ impl Settings {
         restored::cluster_id(&self.cluster, self.genesis.epoch())
     }
 
-    /// Reads the first configuration from a data folder of the cluster, because settings on another machine may differ.
-    ///
-    /// # Errors
-    /// A sentence about a file in the folder.
-    pub fn begin_as(&mut self, dir: &Path) -> Result<(), String> {
-        self.genesis = match (join::kept(dir)?, founding::load(dir)?) {
+    /// Replaces the initial configuration by the one recorded in the data directory `dir`, because the settings on this
+    /// machine may differ from it.
+    pub fn begin_as(&mut self, dir: &Path) -> Result<(), FileError> {
+        self.genesis = match (join::load_saved(dir)?, founding::load(dir)?) {
             (Some(join), _) => join.genesis,
             (None, Some(founded)) => founding::effective(&founded, &self.genesis),
             (None, None) => restored::begun(dir, self.genesis.clone())?,
@@ -401,28 +413,30 @@ impl Settings {
     }
 }
 
-/// Reads the token once, so that a node does not start with an unusable file; later every change reads it again, because it may be replaced.
+/// Reads the admin token once, so that a node does not start with an unusable file. Each admin request reads the file
+/// again, because it may be replaced.
 fn read_operator_token(keys: &mut Keys) -> Option<Option<PathBuf>> {
-    let Some(path) = keys.optional_file("operators.token_file") else {
+    let Some(path) = keys.optional_file("admin.token_file") else {
         return Some(None);
     };
     match token::read(&path) {
         Ok(_) => Some(Some(path)),
-        Err(reason) => {
-            keys.fault("operators.token_file", &reason);
+        Err(error) => {
+            keys.fault("admin.token_file", &error.to_string());
             None
         }
     }
 }
 
-/// The error of a clock's rate.
+/// Parses `clock_rate_ppm`.
 fn clock_rate(text: &str) -> Result<i32, String> {
     let rate: Option<i32> = text.trim().parse().ok();
     rate.filter(|rate| rate.unsigned_abs() <= MAX_RATE_PPM)
         .ok_or_else(|| format!("\"{text}\" is not a whole number between -{MAX_RATE_PPM} and {MAX_RATE_PPM}"))
 }
 
-/// A leader's leases are off unless their length is set, because they depend on clocks. Clients' leases always need the drift.
+/// Returns the read lease options and the clock drift. Read leases are off by default, because they depend on clocks.
+/// The drift is returned separately, because client leases always need it.
 fn read_lease(keys: &mut Keys) -> Option<(Option<LeaseOptions>, u32)> {
     let duration = keys.or("reads.lease", Duration::ZERO, units::duration);
     let drift = keys.or("reads.clock_drift_ppm", 1_000, |text| keys::integer(text, 0..=200_000));
@@ -453,9 +467,9 @@ impl Listen {
 
 impl Certificates {
     fn read(keys: &mut Keys) -> Option<Certificates> {
-        let authority = keys.file("certificates.authority");
-        let certificate = keys.file("certificates.certificate");
-        let key = keys.file("certificates.key");
+        let authority = keys.file("certificates.ca_file");
+        let certificate = keys.file("certificates.cert_file");
+        let key = keys.file("certificates.key_file");
         Some(Certificates {
             authority: authority?,
             certificate: certificate?,
@@ -467,9 +481,9 @@ impl Certificates {
 impl CatchUp {
     fn read(keys: &mut Keys) -> Option<CatchUp> {
         let max_bytes_per_second = keys.or("catch_up.max_bytes_per_second", 32 << 20, |text| {
-            // A piece of a snapshot has about 1 MiB, and its receiver times out after some seconds.
+            // A snapshot piece is about 1 MiB, and its receiver times out after a few seconds.
             units::bytes(text).and_then(|bytes| match bytes {
-                0..0x10_0000 => Err("is below 1MiB: copies for peers would time out".to_owned()),
+                0..0x10_0000 => Err("is below 1MiB: snapshot transfers would time out".to_owned()),
                 _ => Ok(bytes),
             })
         });
@@ -481,7 +495,7 @@ impl CatchUp {
 
 fn read_scrub(keys: &mut Keys) -> Option<ScrubSettings> {
     let bytes_per_second = keys.or("scrub.bytes_per_second", 4 << 20, units::bytes_or_none);
-    let rest = keys.or("scrub.rest", Duration::from_secs(24 * 3600), units::positive_duration);
+    let rest = keys.or("scrub.pause", Duration::from_secs(24 * 3600), units::positive_duration);
     let bytes_per_second = bytes_per_second? as u64;
     Some(ScrubSettings {
         rate_limit: (bytes_per_second > 0).then(|| RateLimit::new(bytes_per_second)),
@@ -496,7 +510,9 @@ impl Log {
             "json" => Ok(LogFormat::Json),
             _ => Err("is neither \"text\" nor \"json\"".to_owned()),
         });
-        let level = keys.or("log.level", log_level::USUAL.to_owned(), log_level::parse);
+        let level = keys.or("log.level", log_level::USUAL.to_owned(), |text| {
+            log_level::parse(text).map_err(|error| error.to_string())
+        });
         let slow_request = keys.or("log.slow_request", SLOW_REQUEST, units::duration);
         Some(Log {
             slow_request: slow_request?,
@@ -506,5 +522,9 @@ impl Log {
     }
 }
 
+#[cfg(test)]
+mod compatibility;
+#[cfg(test)]
+mod reference;
 #[cfg(test)]
 mod tests;

@@ -1,14 +1,14 @@
-//! Bounds of requests, queues and logs.
+//! Limits on requests, queues and the journal.
 
 use transport::frames::MAX_FRAME;
 
 use super::keys::{self, Keys};
 use super::units;
 
-/// Bounds. Sizes are bytes.
+/// Limits on requests, queues and the journal. Sizes are in bytes.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub struct Limits {
-    /// Largest request of a client.
+    /// Maximum size of a client request.
     pub max_request_bytes: usize,
     /// Maximum number of operations in one list of a transaction.
     pub max_txn_ops: usize,
@@ -18,7 +18,7 @@ pub struct Limits {
     pub max_batch_bytes: usize,
     /// Maximum size of all proposed and not yet chosen commands.
     pub max_inflight_bytes: usize,
-    /// Up to this number of slots in flight a leader does not wait for a batch to fill.
+    /// While at most this many slots are in flight, a leader does not wait for a batch to fill.
     pub eager_slots: usize,
     /// Maximum number of commands that wait to be proposed or forwarded.
     pub max_queued: usize,
@@ -28,29 +28,29 @@ pub struct Limits {
     pub cache_bytes: usize,
     /// Applied slots kept in the journal for peers that are slightly behind.
     pub keep_slots: u64,
-    /// Maximum size of their values.
+    /// Maximum total size of the values in those slots.
     pub keep_bytes: usize,
-    /// Bytes of the journal beyond which it is trimmed although a member still needs it.
+    /// The journal size above which it is trimmed even if a member still needs the entries.
     pub max_log_bytes: usize,
-    /// Slots of the journal beyond which it is trimmed although a member still needs it.
+    /// The number of slots above which the journal is trimmed even if a member still needs them.
     pub max_log_slots: u64,
     /// Maximum lag in slots of a node that is ready for clients.
     pub ready_lag: u64,
-    /// Whether a busy keyspace takes turns beside a quiet one.
+    /// Whether a busy keyspace is throttled in favour of quiet ones.
     pub fair_shares: bool,
 }
 
-/// The largest value of a slot: two mebibytes of a frame between nodes are for what comes with it.
+/// The maximum size of a slot's value. Two mebibytes of a peer frame are reserved for the rest of the message.
 const LARGEST_BATCH: usize = MAX_FRAME - (2 << 20);
 
 impl Limits {
-    /// `max_request_bytes`, or less if no frame between nodes could carry such a request.
+    /// Returns `max_request_bytes`, capped at what a peer frame can carry.
     #[must_use]
     pub fn largest_request(&self) -> usize {
         self.max_request_bytes.min(LARGEST_BATCH / 5 * 4)
     }
 
-    /// `max_batch_bytes`, or less if no frame between nodes could carry such a batch.
+    /// Returns `max_batch_bytes`, capped at what a peer frame can carry.
     #[must_use]
     pub fn largest_batch(&self) -> usize {
         self.max_batch_bytes.min(LARGEST_BATCH)
@@ -77,7 +77,7 @@ impl Limits {
         let keep_slots = count("limits.keep_slots", 1_000, 0);
         let max_log_slots = count("limits.max_log_slots", 10_000_000, 1_000);
         let ready_lag = count("limits.ready_lag", 10_000, 0);
-        let fair_shares = keys.or("limits.shares", true, |text| match text {
+        let fair_shares = keys.or("limits.keyspace_scheduling", true, |text| match text {
             "fair" => Ok(true),
             "off" => Ok(false),
             _ => Err(format!("\"{text}\" is neither fair nor off")),
@@ -104,7 +104,7 @@ impl Limits {
             ("limits.max_inflight_bytes", limits.max_inflight_bytes),
             ("limits.max_queued_bytes", limits.max_queued_bytes),
         ] {
-            // A request becomes one command with a header and the lengths of its keys; a quarter more is enough.
+            // Encoding a request as a command adds a header and key lengths, which take at most a quarter more.
             let least = limits.max_request_bytes + limits.max_request_bytes / 4;
             if value < least {
                 keys.fault(

@@ -1,23 +1,25 @@
 //! `log.level`: a level, or directives such as `info,synod::transport=debug`.
 //!
-//! The library takes an unknown word for the name of a module, and logs nothing of modules that no directive names. So a slip of the
-//! finger would silence the log.
+//! `tracing_subscriber` treats an unknown word as a module name, and logs nothing for modules that no directive names.
+//! Without the checks here, a typo would silence the log.
 
+use thiserror::Error;
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::filter::LevelFilter;
 
 use super::keys::nearest;
 
-/// The level of all modules for which the text names none.
+/// The level of all modules that the filter does not mention.
 pub(super) const USUAL: &str = "info";
 
 const LEVELS: [&str; 6] = ["error", "warn", "info", "debug", "trace", "off"];
 
-/// How the names of all libraries of this program begin. A directive covers every module whose name begins like its target.
+/// The common prefix of the names of this binary's library crates. A directive covers every module whose name begins
+/// with its target.
 const PROGRAM: &str = "node";
 
-/// Where the modules are that directives name in short, as in `synod::driver` and `synod::api::watch`: the parent that is written, the true
-/// one, and the modules.
+/// Maps short module paths in directives, such as `synod::driver` and `synod::api::watch`, to the real ones. Each entry
+/// holds the parent as written, the real parent, and the modules below it.
 const PLACES: [(&str, &str, &str); 7] = [
     ("", "base::", "clock renewed worker"),
     (
@@ -32,11 +34,38 @@ const PLACES: [(&str, &str, &str); 7] = [
     ("api::", "api::reads::", "readers"),
 ];
 
-/// The directives for the library.
-///
-/// # Errors
-/// The end of a sentence about the text.
-pub fn parse(text: &str) -> Result<String, String> {
+/// A string is not a valid log filter. The message continues a sentence that begins with the name of the setting.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+pub enum LogLevelError {
+    /// A word is neither a level nor a directive.
+    #[error("\"{given}\" is not a level; {}", advice(*suggestion))]
+    UnknownLevel {
+        /// The word.
+        given: String,
+        /// The most similar level, if one is close enough.
+        suggestion: Option<&'static str>,
+    },
+    /// `tracing_subscriber` rejected the filter with this message.
+    #[error("is not a log filter: {0}")]
+    InvalidFilter(String),
+}
+
+// TEMPORARY
+impl From<LogLevelError> for String {
+    fn from(error: LogLevelError) -> String {
+        error.to_string()
+    }
+}
+
+fn advice(suggestion: Option<&str>) -> String {
+    match suggestion {
+        Some(level) => format!("did you mean {level}?"),
+        None => format!("use one of {}, or MODULE=LEVEL", LEVELS.join(", ")),
+    }
+}
+
+/// Validates a value of `log.level`, and converts it to directives for `tracing_subscriber`.
+pub fn parse(text: &str) -> Result<String, LogLevelError> {
     let given = text.split(',').map(str::trim).filter(|given| !given.is_empty());
     let mut directives = given.map(directive).collect::<Result<Vec<_>, _>>()?;
     if !directives.iter().any(|directive| is_level(directive)) {
@@ -45,7 +74,7 @@ pub fn parse(text: &str) -> Result<String, String> {
     let filter = directives.join(",");
     match filter.parse::<EnvFilter>() {
         Ok(_) => Ok(filter),
-        Err(error) => Err(format!("is not a log filter: {error}")),
+        Err(error) => Err(LogLevelError::InvalidFilter(error.to_string())),
     }
 }
 
@@ -53,7 +82,7 @@ fn is_level(text: &str) -> bool {
     text.parse::<LevelFilter>().is_ok()
 }
 
-fn directive(given: &str) -> Result<String, String> {
+fn directive(given: &str) -> Result<String, LogLevelError> {
     let directive = in_its_crate(given);
     if is_level(given)
         || directive.split('_').next() == Some(PROGRAM)
@@ -64,14 +93,14 @@ fn directive(given: &str) -> Result<String, String> {
     }
     let word = given.to_lowercase();
     let begun = LEVELS.into_iter().find(|level| word.starts_with(level));
-    let advice = match begun.or_else(|| nearest(&word, &LEVELS)) {
-        Some(near) => format!("did you mean {near}?"),
-        None => format!("use one of {}, or MODULE=LEVEL", LEVELS.join(", ")),
-    };
-    Err(format!("\"{given}\" is not a level; {advice}"))
+    Err(LogLevelError::UnknownLevel {
+        given: given.to_owned(),
+        suggestion: begun.or_else(|| nearest(&word, &LEVELS)),
+    })
 }
 
-/// Operators know the modules by the name of the program: `synod::driver` and `node::driver` mean `node_engine::driver`.
+/// Expands a short module path: `synod::driver` and `node::driver` both mean `node_engine::driver`. Administrators know
+/// the name of the binary, not the names of its crates.
 fn in_its_crate(given: &str) -> String {
     let (target, rest) = given.split_at(given.find(['=', '[']).unwrap_or(given.len()));
     match target.split_once("::") {
@@ -118,7 +147,7 @@ mod tests {
             ("degub,quinn=warn", "did you mean debug?"),
             ("quinn=loud", "is not a log filter"),
         ] {
-            let fault = parse(text).expect_err(text);
+            let fault = parse(text).expect_err(text).to_string();
             assert!(fault.contains(advice), "{text}: {fault}");
         }
     }

@@ -1,26 +1,23 @@
 //! `listen.cors`: the web pages that may call the JSON gateway.
 
-/// Origins whose pages may call, besides the port's own.
+/// The origins whose web pages may call the gateway, in addition to the port's own origin.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Origins {
-    /// These, as browsers write them.
+    /// Only these origins, in the form that browsers send.
     Listed(Vec<String>),
-    /// All of them.
+    /// Any origin.
     Any,
 }
 
 impl Origins {
-    /// Only the port's own origin.
+    /// Allows only the port's own origin.
     #[must_use]
     pub fn none() -> Origins {
         Origins::Listed(Vec::new())
     }
 
-    /// Reads `https://app.example.org,http://localhost:3000`, or `*` for all.
-    ///
-    /// # Errors
-    /// A sentence about the text.
-    pub fn parse(text: &str) -> Result<Origins, String> {
+    /// Parses a list such as `https://app.example.org,http://localhost:3000`, or `*` for any origin.
+    pub(super) fn parse(text: &str) -> Result<Origins, String> {
         let parts = text.split(',').map(str::trim).filter(|part| !part.is_empty());
         let origins = parts.map(|part| {
             if part == "*" {
@@ -29,19 +26,19 @@ impl Origins {
                 canonical(part).map(Some)
             }
         });
-        // A `*` allows all, whatever else is in the list.
+        // A `*` allows any origin, regardless of the other entries.
         let origins: Option<Vec<String>> = origins.collect::<Result<Vec<_>, _>>()?.into_iter().collect();
         Ok(origins.map_or(Origins::Any, Origins::Listed))
     }
 }
 
-/// An origin as browsers write it: in lower case, without a path, and without the default port.
+/// Normalises an origin to the form that browsers send: lower case, without a path and without the default port.
 fn canonical(text: &str) -> Result<String, String> {
     let origin = text.strip_suffix('/').unwrap_or(text).to_ascii_lowercase();
     let (scheme, authority) = origin.split_once("://").unwrap_or_default();
     if scheme.is_empty() || authority.is_empty() || authority.contains(['/', '?', '#', '@', ' ', '*']) {
         return Err(format!(
-            "\"{text}\" is not an origin such as https://app.example.org, and not *"
+            "\"{text}\" is neither an origin such as https://app.example.org nor *"
         ));
     }
     let own = match scheme {

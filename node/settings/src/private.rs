@@ -1,10 +1,11 @@
-//! Permissions of a node's files: readable for the owner, and for a group if the operator has allowed it.
+//! Restricts the permissions of a node's files to their owner, and to a group if the administrator has allowed that.
 //!
-//! A data folder and a backup hold every key and the hashes of all passwords. By default, every account of the machine can read new files.
-//! So the node restricts the permissions of its folder and of all files that it creates.
+//! A data directory or a backup contains every key and all password hashes. With the usual umask, every account on the
+//! machine can read new files. The node therefore restricts the permissions of its directory and of all files that it
+//! creates.
 //!
-//! A folder that is open to its group but not to others was configured so, and so was one that gives new files to its group, such as a
-//! volume with `fsGroup`. There the group keeps its access.
+//! The group keeps its access in two cases that indicate a deliberate choice: the directory is accessible to its group
+//! but not to others, or it has the setgid bit, as a volume with `fsGroup` does.
 
 use std::fs::{self, File, Metadata, Permissions};
 use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _};
@@ -15,7 +16,7 @@ use storage::{Content, Store};
 
 const GROUP: u32 = 0o070;
 const OTHERS: u32 = 0o007;
-/// New files in a folder belong to its group.
+/// The setgid bit: new files in such a directory belong to its group.
 const TO_THE_GROUP: u32 = 0o2000;
 
 /// The node's files in a data folder.
@@ -32,19 +33,19 @@ const OWN: [&str; 10] = [
     "restored.toml",
 ];
 
-/// Restricts the permissions of the data folder `dir` and its content, as far as they belong to this user, and of all new files of this
-/// process. Must be called before there are other threads.
+/// Restricts the permissions of the data directory `dir` and its content, where this user owns them, and sets the umask
+/// accordingly. Must be called before any other thread starts.
 pub fn close(dir: &Path) {
     withhold(close_folder(dir));
 }
 
-/// Returns the permission bits that new files there will not have.
+/// Restricts the directory and its content, and returns the permission bits that new files must not have.
 fn close_folder(dir: &Path) -> u32 {
     let Ok(metadata) = fs::metadata(dir) else {
         return closed_at(dir);
     };
     let closed = if is_shared(&metadata) { OTHERS } else { GROUP | OTHERS };
-    // A folder with other content will be refused, so its permissions must not change.
+    // The node will refuse a directory with unrelated content, so its permissions must stay unchanged.
     if Store::found(dir) != Content::Strangers {
         take_away(dir, &metadata, closed);
         for name in OWN {
@@ -54,15 +55,12 @@ fn close_folder(dir: &Path) -> u32 {
     closed
 }
 
-/// Restricts the permissions of all new files of this process, at `place` or elsewhere. Must be called before there are other threads.
+/// Sets the umask of this process to suit new files at `place`. Must be called before any other thread starts.
 pub fn close_new(place: &Path) {
     withhold(closed_at(place));
 }
 
-/// Creates or truncates a file that only its owner may read, and its group if the folder allows it.
-///
-/// # Errors
-/// The system's error.
+/// Creates or truncates a file that only its owner may read, and its group if the directory allows that.
 pub fn create(path: &Path) -> std::io::Result<File> {
     let closed = closed_at(path);
     let mut options = File::options();
@@ -72,7 +70,7 @@ pub fn create(path: &Path) -> std::io::Result<File> {
     Ok(file)
 }
 
-/// The permission bits that a new file at `place` must not have.
+/// Returns the permission bits that a new file at `place` must not have.
 fn closed_at(place: &Path) -> u32 {
     let folder = place.ancestors().skip(1).find_map(|folder| {
         let here = folder == Path::new("");
@@ -86,20 +84,20 @@ fn closed_at(place: &Path) -> u32 {
     }
 }
 
-/// Whether the folder is configured for access by its group.
+/// Returns whether the directory is deliberately shared with its group.
 fn is_shared(folder: &Metadata) -> bool {
     let mode = folder.mode();
     mode & GROUP != 0 && (mode & OTHERS == 0 || mode & TO_THE_GROUP != 0)
 }
 
-/// New files of this process will not have these permissions.
-fn withhold(rights: u32) {
-    let present = rustix::process::umask(Mode::from_raw_mode(rights));
-    rustix::process::umask(present | Mode::from_raw_mode(rights));
+/// Adds these permission bits to the umask of the process.
+fn withhold(bits: u32) {
+    let present = rustix::process::umask(Mode::from_raw_mode(bits));
+    rustix::process::umask(present | Mode::from_raw_mode(bits));
 }
 
 fn close_all(path: &Path, closed: u32) {
-    // A link may point out of the node's folder.
+    // Symbolic links are not followed, because they may point out of the data directory.
     let Ok(metadata) = fs::symlink_metadata(path) else {
         return;
     };
@@ -114,11 +112,12 @@ fn close_all(path: &Path, closed: u32) {
     }
 }
 
-/// Removes permissions, if this user may do that: a volume may belong to root, and its content to the node.
-fn take_away(path: &Path, metadata: &Metadata, rights: u32) {
+/// Removes permission bits. Failure is ignored, because a volume may belong to root while its content belongs to the
+/// node.
+fn take_away(path: &Path, metadata: &Metadata, bits: u32) {
     let mode = metadata.mode() & 0o7777;
-    if mode & rights != 0 {
-        let _ = fs::set_permissions(path, Permissions::from_mode(mode & !rights));
+    if mode & bits != 0 {
+        let _ = fs::set_permissions(path, Permissions::from_mode(mode & !bits));
     }
 }
 
@@ -130,18 +129,18 @@ mod tests {
         fs::metadata(path).expect("it is there").mode() & 0o7777
     }
 
-    /// A data folder with these permissions, and default ones for its content.
-    fn folder(rights: u32) -> tempfile::TempDir {
+    /// Creates a data directory with the given mode, whose content has the default modes.
+    fn folder(bits: u32) -> tempfile::TempDir {
         let dir = tempfile::tempdir().expect("a folder");
         fs::create_dir(dir.path().join("journal")).expect("made");
         fs::write(dir.path().join("journal/000001.log"), "x").expect("written");
-        for (name, rights) in [("journal", 0o755), ("journal/000001.log", 0o644), ("", rights)] {
-            fs::set_permissions(dir.path().join(name), Permissions::from_mode(rights)).expect("it is mine");
+        for (name, bits) in [("journal", 0o755), ("journal/000001.log", 0o644), ("", bits)] {
+            fs::set_permissions(dir.path().join(name), Permissions::from_mode(bits)).expect("the test owns the file");
         }
         dir
     }
 
-    /// Without the umask, which would affect the whole process.
+    /// Does not test the umask, because changing it would affect the whole test process.
     #[test]
     fn access_for_all_is_removed_and_access_for_a_group_stays() {
         for (before, after, log) in [
@@ -158,19 +157,19 @@ mod tests {
         }
         let strange = tempfile::tempdir().expect("a folder");
         fs::write(strange.path().join("letter"), "x").expect("written");
-        fs::set_permissions(strange.path(), Permissions::from_mode(0o755)).expect("it is mine");
+        fs::set_permissions(strange.path(), Permissions::from_mode(0o755)).expect("the test owns the file");
         close_folder(strange.path());
-        assert_eq!(mode(strange.path()), 0o755, "it is no node's");
+        assert_eq!(mode(strange.path()), 0o755, "it is not a data directory");
     }
 
     #[test]
     fn a_new_file_is_closed_unless_its_folder_is_a_groups() {
         for (folder, file) in [(0o755, 0o600), (0o750, 0o600), (0o2770, 0o640)] {
             let dir = tempfile::tempdir().expect("a folder");
-            fs::set_permissions(dir.path(), Permissions::from_mode(folder)).expect("it is mine");
+            fs::set_permissions(dir.path(), Permissions::from_mode(folder)).expect("the test owns the file");
             let path = dir.path().join("backup");
             fs::write(&path, "an earlier one").expect("written");
-            fs::set_permissions(&path, Permissions::from_mode(0o644)).expect("it is mine");
+            fs::set_permissions(&path, Permissions::from_mode(0o644)).expect("the test owns the file");
             create(&path).expect("a writable folder");
             assert_eq!(mode(&path), file, "{folder:o}");
             assert_eq!(fs::read(&path).ok(), Some(Vec::new()));

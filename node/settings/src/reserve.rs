@@ -1,6 +1,7 @@
-//! The reserve for commands that write large files without a node's settings: `snapshot save`, `snapshot convert`, `recover`.
+//! The disk reserve for commands that write large files without a node's settings: `snapshot save`, `snapshot convert`
+//! and `recover`.
 //!
-//! Such a command must not stop a node on the same disk. On any other disk it may use all the space.
+//! Such a command must not fill the disk of a running node. On any other disk it may use all the space.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
@@ -10,12 +11,13 @@ use base::space::{Reserve, nearest_existing};
 
 use super::{RESERVE_BYTES, parse_bytes};
 
-/// The variable of `storage.reserve_bytes`.
+/// The environment variable for `storage.reserve_bytes`.
 pub const VARIABLE: &str = "SYNOD_STORAGE_RESERVE_BYTES";
 
-/// The reserve at `dir`: the value of [`VARIABLE`], or else the default if a running node has its data on that file system.
+/// Returns the reserve for `dir`: the value of [`VARIABLE`] if it is set, the default if a running node has its data on
+/// that file system, and otherwise zero.
 ///
-/// A value that cannot be read counts as the default.
+/// An invalid value is treated as the default.
 #[must_use]
 pub fn at(dir: &Path) -> Reserve {
     let bytes = match std::env::var(VARIABLE) {
@@ -26,7 +28,8 @@ pub fn at(dir: &Path) -> Reserve {
     Reserve::new(dir, bytes as u64)
 }
 
-/// Whether another process of this binary holds a lock on the file system of `dir`, as a node does on its databases.
+/// Returns whether another process of this binary holds a lock on the file system of `dir`, as a node does on its
+/// databases.
 fn hosts_node(dir: &Path) -> bool {
     let (Ok(found), Ok(locks)) = (fs::metadata(nearest_existing(dir)), fs::read_to_string("/proc/locks")) else {
         return false;

@@ -1,9 +1,10 @@
-//! The common first state of all nodes of a restored cluster.
+//! Ensures that all nodes of a restored cluster start from the same state.
 //!
-//! Each node is restored separately, from a file and with flags. If one started with another state than the rest, each would treat its
-//! own as chosen, and no check would detect it. So the first epoch of such a cluster is computed from the restored state, and the
-//! cluster's number on the wire from its name and that epoch. Nodes with different first states then refuse each other, like nodes of
-//! different clusters. A node that joins later gets the epoch with the first configuration.
+//! Each node is restored separately, from a file and with flags. If one node started with a different state, each node
+//! would treat its own state as chosen, and no check would detect that. The first epoch of a restored cluster is
+//! therefore computed from the restored state, and the cluster ID from the cluster's name and that epoch. Nodes with
+//! different initial states then reject each other, like nodes of different clusters. A node that joins later gets the
+//! epoch with the first configuration.
 
 use std::fs;
 use std::io::ErrorKind;
@@ -13,14 +14,17 @@ use paxos::ClusterId;
 use quorum::{Configuration, Epoch, Proposal};
 use serde::{Deserialize, Serialize};
 
-/// The file's name in the data folder.
+use super::FileError;
+
+/// The name of the file in the data directory.
 pub const KEPT: &str = "restored.toml";
 
-/// The first epochs of restored clusters are between this and its double. All other clusters start with 1.
+/// The first epoch of a restored cluster lies between this value and twice this value. All other clusters start with
+/// epoch 1.
 const FIRST: u64 = 1 << 20;
 
-/// The first epoch of a keyspace that was created for a restore. Every member has it before its log begins, so clients are refused
-/// from the first moment on.
+/// The first epoch of a keyspace that was created for a restore. Every member knows it before the log begins, so
+/// clients are rejected from the start.
 pub const FOR_RESTORE: Epoch = Epoch(FIRST);
 
 #[derive(Serialize, Deserialize)]
@@ -28,13 +32,13 @@ struct Restored {
     epoch: Epoch,
 }
 
-/// The first epoch of a cluster that starts with a state of this fingerprint.
+/// Returns the first epoch of a cluster that starts from a state with this fingerprint.
 #[must_use]
 pub fn epoch(fingerprint: u32) -> Epoch {
     Epoch(FIRST + u64::from(fingerprint) % FIRST)
 }
 
-/// The number on the wire of a cluster with this name and first epoch. It is never 0.
+/// Returns the ID of a cluster with this name and first epoch. The ID is never 0.
 #[must_use]
 pub fn cluster_id(cluster: &str, first: Epoch) -> ClusterId {
     // FNV-1a.
@@ -46,7 +50,7 @@ pub fn cluster_id(cluster: &str, first: Epoch) -> ClusterId {
     ClusterId(number.max(1))
 }
 
-/// The content of the file with the first epoch.
+/// Returns the content of the file that records the first epoch.
 #[must_use]
 pub fn to_text(epoch: Epoch) -> String {
     let text = toml::to_string(&Restored { epoch }).expect("a number is plain data");
@@ -55,28 +59,25 @@ pub fn to_text(epoch: Epoch) -> String {
     )
 }
 
-/// The configuration in the settings, with the first epoch from the data folder `dir`.
-///
-/// # Errors
-/// A sentence about the file.
-pub(super) fn begun(dir: &Path, written: Configuration) -> Result<Configuration, String> {
+/// Returns the configuration `written` with the first epoch that is recorded in the data directory `dir`, if there is
+/// one.
+pub(super) fn begun(dir: &Path, written: Configuration) -> Result<Configuration, FileError> {
     let path = dir.join(KEPT);
-    let shown = path.display();
     let text = match fs::read_to_string(&path) {
         Ok(text) => text,
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(written),
-        Err(error) => return Err(super::founding::unreadable(&path, &error)),
+        Err(cause) => return Err(FileError::Unreadable { path, cause }),
     };
-    let restored: Restored = toml::from_str(&text).map_err(|error| {
-        format!(
-            "{shown} was changed since it was written: {}. Copy it from another node",
-            error.message()
-        )
+    let restored: Restored = toml::from_str(&text).map_err(|error| FileError::Modified {
+        path,
+        reason: error.message().to_owned(),
+        remedy: "Copy it from another node",
     })?;
     Ok(in_epoch(written, restored.epoch))
 }
 
-/// Whether this is the first configuration of a cluster; the settings of a restored one do not contain its epoch.
+/// Returns whether `written` is the cluster's first configuration. For a restored cluster the epoch is ignored, because
+/// the settings do not contain it.
 pub(super) fn is_first(written: Configuration, first: &Configuration) -> bool {
     let epoch = if first.epoch().0 >= FIRST {
         first.epoch()
@@ -110,7 +111,7 @@ mod tests {
         assert_eq!(of(7), of(7));
         assert_ne!(of(7), of(8));
         assert_ne!(of(7), cluster_id("order", epoch(7)));
-        // The numbers of clusters that were not restored must not change between builds.
+        // The IDs of clusters that were not restored must not change between builds.
         assert_eq!(cluster_id("orders", Epoch(1)).0, 0x0012_5d92_50be_8b4c);
         assert_eq!(cluster_id("orders", Epoch(3)), cluster_id("orders", Epoch(1)));
     }
@@ -118,7 +119,7 @@ mod tests {
     #[test]
     fn a_restored_node_begins_in_the_epoch_that_was_written_down() {
         let dir = tempfile::tempdir().expect("a folder");
-        assert_eq!(begun(dir.path(), configuration(1)), Ok(configuration(1)));
+        assert_eq!(begun(dir.path(), configuration(1)).ok(), Some(configuration(1)));
         let first = epoch(u32::MAX);
         fs::write(dir.path().join(KEPT), to_text(first)).expect("a writable folder");
         let begun_with = begun(dir.path(), configuration(1)).expect("the file");
@@ -126,6 +127,6 @@ mod tests {
         assert!(is_first(configuration(1), &begun_with));
         assert!(!is_first(configuration(1), &configuration(2)));
         fs::write(dir.path().join(KEPT), "epoch = \"x\"").expect("a writable folder");
-        assert!(begun(dir.path(), configuration(1)).is_err_and(|error| error.contains("was changed")));
+        assert!(begun(dir.path(), configuration(1)).is_err_and(|error| matches!(error, FileError::Modified { .. })));
     }
 }

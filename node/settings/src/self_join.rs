@@ -1,4 +1,4 @@
-//! `[self_join]`: a node with an empty disk asks the others for an identity, in the place of a join document.
+//! `[self_join]`: a node with an empty disk requests an identity from the cluster, instead of using a join document.
 
 use quorum::{Configuration, Incarnation, Member, NodeId, Role};
 use transport::Credentials;
@@ -7,12 +7,12 @@ use super::Certificates;
 use super::keys::Keys;
 use super::spelling::tidy;
 
-/// The settings of a node that asks for admission by itself, and admits others.
+/// The settings of a node that joins by itself and admits other such nodes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SelfJoin {
-    /// Whether a node that is no founder makes itself a voter, once it has caught up.
+    /// Whether a node that is not an initial member promotes itself to a voter once it has caught up.
     pub promotes: bool,
-    /// This node, if it has no data and is no founder. Its address is empty if it is not known.
+    /// This node's member entry, if it has no data and is not an initial member. The address is empty if it is unknown.
     pub newcomer: Option<Member>,
     zone: String,
     address: String,
@@ -20,7 +20,7 @@ pub struct SelfJoin {
 }
 
 impl SelfJoin {
-    /// The inner `None`: it is switched off.
+    /// Reads the settings. The inner `None` means that self-join is disabled.
     pub(super) fn read(keys: &mut Keys) -> Option<Option<SelfJoin>> {
         let promotes = keys.or("self_join.role", None, |text| match text {
             "none" => Ok(None),
@@ -40,7 +40,8 @@ impl SelfJoin {
         }))
     }
 
-    /// Takes this node for a newcomer, unless its name or the number in its certificate is a founder's. Returns that number.
+    /// Sets up this node as a joining node, and returns the node number from its certificate. Returns `None` if its
+    /// name or that number belongs to an initial member.
     pub(super) fn introduce(&mut self, name: &str, files: &Certificates, founders: &Configuration) -> Option<NodeId> {
         if name.parse::<u64>().is_ok() || founders.members().iter().any(|founder| founder.name == name) {
             return None;
@@ -69,7 +70,8 @@ impl SelfJoin {
     }
 }
 
-/// Address and URL of the node `name`, if it and this founder are numbered as the pods of one StatefulSet are.
+/// Derives the address and client URL of the node `name` from those of an initial member, if both are named like pods
+/// of one StatefulSet.
 fn like(founder: &Member, name: &str) -> Option<(String, String)> {
     let ((stem, theirs), (own_stem, own)) = (founder.name.rsplit_once('-')?, name.rsplit_once('-')?);
     let host = founder.address.split(['.', ':']).next()?;

@@ -1,17 +1,17 @@
-//! Normalises texts that were typed, or pasted from a table, a web page or another program's settings.
+//! Normalises strings that were typed, or pasted from a table, a web page or another tool's settings.
 //!
-//! With a blank at its end, a region's name would be another region, and three nodes in one region would look safe. So blanks around a
-//! text are removed. An address may be written as a URL, as in etcd.
+//! With a trailing space, a region name would denote a different region, and three nodes in one region would look safe.
+//! Surrounding whitespace is therefore removed. An address may be written as a URL, as in etcd.
 
 use quorum::Member;
 
-/// The text without blanks around it, including invisible ones.
+/// Returns `text` without surrounding whitespace, including zero-width characters.
 #[must_use]
 pub fn trimmed(text: &str) -> &str {
     text.trim_matches(|c: char| c.is_whitespace() || matches!(c, '\u{200b}'..='\u{200d}' | '\u{2060}' | '\u{feff}'))
 }
 
-/// `host:port` of an address that may be a URL with a scheme and a slash at its end.
+/// Returns the `host:port` part of an address that may have a scheme and a trailing slash.
 #[must_use]
 pub fn host_and_port(text: &str) -> &str {
     let text = trimmed(text);
@@ -19,7 +19,7 @@ pub fn host_and_port(text: &str) -> &str {
     bare.strip_suffix('/').unwrap_or(bare)
 }
 
-/// A member's description, without stray blanks.
+/// Trims the fields of a member, strips the scheme from its address, and defaults its zone to its region.
 pub fn tidy(member: &mut Member) {
     for text in [
         &mut member.name,
@@ -57,7 +57,7 @@ mod tests {
         ] {
             assert_eq!(host_and_port(text), "10.1.0.1:7400", "{text}");
         }
-        // Larger ones are refused elsewhere.
+        // A path is kept here, and is rejected by later validation.
         assert_eq!(host_and_port("http://h:7400/v3"), "h:7400/v3");
         assert_eq!(host_and_port("http://h:7400//"), "h:7400/");
     }

@@ -2,30 +2,57 @@
 
 use std::path::Path;
 
-/// Reads a UTF-8 file, without a byte order mark.
-///
-/// # Errors
-/// The fault, as the rest of a sentence about the file.
-pub fn read(path: &Path) -> Result<String, String> {
-    let bytes = std::fs::read(path).map_err(|error| format!("cannot be read: {error}"))?;
+use thiserror::Error;
+
+/// A text file cannot be read or decoded. The message continues a sentence that begins with the file name.
+#[derive(Debug, Error)]
+pub enum TextError {
+    /// The operating system reported an error.
+    #[error("cannot be read: {0}")]
+    Io(std::io::Error),
+    /// The file is in UTF-16, but UTF-8 is required.
+    #[error("is in UTF-16, which Windows calls \"Unicode\": save it as UTF-8")]
+    Utf16,
+    /// The file is not valid UTF-8.
+    #[error(
+        "is not in UTF-8: line {line} has the byte {byte:#04x}, possibly from a legacy code page. Save it as UTF-8"
+    )]
+    InvalidUtf8 {
+        /// The line of the first invalid byte, counted from 1.
+        line: usize,
+        /// The first invalid byte.
+        byte: u8,
+    },
+    /// The file has a UTF-16 byte order mark, but is not valid UTF-16.
+    #[error("has a UTF-16 byte order mark but is not valid UTF-16: save it as UTF-8")]
+    InvalidUtf16,
+}
+
+// TEMPORARY
+impl From<TextError> for String {
+    fn from(error: TextError) -> String {
+        error.to_string()
+    }
+}
+
+/// Reads a UTF-8 file, and strips its byte order mark.
+pub fn read(path: &Path) -> Result<String, TextError> {
+    let bytes = std::fs::read(path).map_err(TextError::Io)?;
     decoded(bytes)
 }
 
-/// Reads a table, which spreadsheets also save in UTF-16 with a byte order mark.
-///
-/// # Errors
-/// The fault, as the rest of a sentence about the file.
-pub fn read_table(path: &Path) -> Result<String, String> {
-    let bytes = std::fs::read(path).map_err(|error| format!("cannot be read: {error}"))?;
+/// Reads a table file. UTF-16 with a byte order mark is accepted too, because spreadsheets write it.
+pub fn read_table(path: &Path) -> Result<String, TextError> {
+    let bytes = std::fs::read(path).map_err(TextError::Io)?;
     match unmarked(&bytes) {
         Some(text) => text,
         None => decoded(bytes),
     }
 }
 
-fn decoded(bytes: Vec<u8>) -> Result<String, String> {
+fn decoded(bytes: Vec<u8>) -> Result<String, TextError> {
     if is_wide(&bytes) {
-        return Err("is in UTF-16, which Windows calls \"Unicode\": save it as UTF-8".to_owned());
+        return Err(TextError::Utf16);
     }
     match String::from_utf8(bytes) {
         Ok(text) => Ok(match text.strip_prefix('\u{feff}') {
@@ -37,14 +64,13 @@ fn decoded(bytes: Vec<u8>) -> Result<String, String> {
             let before = &error.as_bytes()[..sound];
             let line = 1 + before.iter().filter(|byte| **byte == b'\n').count();
             let byte = error.as_bytes()[sound];
-            Err(format!(
-                "is not in UTF-8: line {line} has the byte {byte:#04x}, perhaps a letter of an older code page. Save it as UTF-8"
-            ))
+            Err(TextError::InvalidUtf8 { line, byte })
         }
     }
 }
 
-/// Whether it is UTF-16: with a byte order mark, or with every other one of its first bytes zero.
+/// Returns whether `bytes` look like UTF-16: they have a byte order mark, or every second one of the first bytes is
+/// zero.
 fn is_wide(bytes: &[u8]) -> bool {
     matches!(
         bytes,
@@ -52,8 +78,8 @@ fn is_wide(bytes: &[u8]) -> bool {
     )
 }
 
-/// Decodes a file with the byte order mark of UTF-16.
-fn unmarked(bytes: &[u8]) -> Option<Result<String, String>> {
+/// Decodes UTF-16. Returns `None` if `bytes` have no UTF-16 byte order mark.
+fn unmarked(bytes: &[u8]) -> Option<Result<String, TextError>> {
     let unit: fn([u8; 2]) -> u16 = match bytes {
         [0xff, 0xfe, ..] => u16::from_le_bytes,
         [0xfe, 0xff, ..] => u16::from_be_bytes,
@@ -62,7 +88,7 @@ fn unmarked(bytes: &[u8]) -> Option<Result<String, String>> {
     let (pairs, rest) = bytes[2..].as_chunks::<2>();
     let units: Vec<u16> = pairs.iter().copied().map(unit).collect();
     let text = String::from_utf16(&units).ok().filter(|_| rest.is_empty());
-    Some(text.ok_or_else(|| "says that it is in UTF-16 and is not: save it as UTF-8".to_owned()))
+    Some(text.ok_or(TextError::InvalidUtf16))
 }
 
 #[cfg(test)]
@@ -75,18 +101,20 @@ mod tests {
 
     #[test]
     fn a_file_that_is_not_utf_8_is_called_what_it_is() {
-        assert_eq!(decoded(b"\xef\xbb\xbfnode = 1".to_vec()), Ok("node = 1".to_owned()));
+        assert_eq!(decoded(b"\xef\xbb\xbfnode = 1".to_vec()).expect("UTF-8"), "node = 1");
         for unit in [u16::to_le_bytes, u16::to_be_bytes] {
             for text in ["\u{feff}node = 1", "node = 1"] {
-                let refused = decoded(wide(text, unit)).expect_err("wide");
+                let refused = decoded(wide(text, unit)).expect_err("UTF-16").to_string();
                 assert!(refused.contains("UTF-16"), "{refused}");
             }
             let table = unmarked(&wide("\u{feff}a\tb\t1\r\n", unit)).expect("marked");
-            assert_eq!(table, Ok("a\tb\t1\r\n".to_owned()));
+            assert_eq!(table.expect("UTF-16"), "a\tb\t1\r\n");
         }
         assert!(unmarked(b"\xff\xfea\0b").expect("marked").is_err());
-        let refused = decoded(b"# caf\xc3\xa9\n# caf\xe9\n".to_vec()).expect_err("Latin-1");
+        let refused = decoded(b"# caf\xc3\xa9\n# caf\xe9\n".to_vec())
+            .expect_err("Latin-1")
+            .to_string();
         assert!(refused.contains("line 2 has the byte 0xe9"), "{refused}");
-        assert_eq!(decoded(Vec::new()), Ok(String::new()));
+        assert_eq!(decoded(Vec::new()).expect("empty"), "");
     }
 }

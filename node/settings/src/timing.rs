@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::keys::Keys;
 use super::units;
 
-/// Default validity of a token.
+/// The default lifetime of an auth token.
 pub const TOKEN_LIFE: Duration = Duration::from_secs(24 * 3600);
 
 /// Intervals and timeouts.
@@ -13,15 +13,15 @@ pub const TOKEN_LIFE: Duration = Duration::from_secs(24 * 3600);
 pub struct Timing {
     /// Interval of a leader's heartbeats.
     pub heartbeat_interval: Duration,
-    /// Shortest silence after which a leader is suspected.
+    /// The minimum time without a message from the leader before a node starts an election.
     pub election_timeout: Duration,
     /// Deadline of requests for which the client sets none.
     pub request_timeout: Duration,
-    /// Shortest time between slots of a leader that has several in flight.
+    /// The minimum time between two slots while the leader has several in flight.
     pub batch_interval: Duration,
     /// Interval of progress notifications for watches without events, if the client requests them.
     pub watch_progress: Duration,
-    /// Validity of tokens.
+    /// The lifetime of auth tokens.
     pub token_life: Duration,
 }
 
@@ -32,8 +32,12 @@ impl Timing {
         let election_timeout = keys.or("timing.election_timeout", millis(1000), units::positive_duration);
         let request_timeout = keys.or("timing.request_timeout", millis(7000), units::positive_duration);
         let batch_interval = keys.or("timing.batch_interval", Duration::from_millis(1), units::duration);
-        let watch_progress = keys.or("timing.watch_progress", millis(600_000), units::positive_duration);
-        let token_life = keys.or("timing.token_life", TOKEN_LIFE, |text| {
+        let watch_progress = keys.or(
+            "timing.watch_progress_interval",
+            millis(600_000),
+            units::positive_duration,
+        );
+        let token_life = keys.or("timing.auth_token_ttl", TOKEN_LIFE, |text| {
             let life = units::duration(text)?;
             if life.as_secs() == 0 {
                 return Err("is shorter than a second: a login would expire before its first use".to_owned());
@@ -52,7 +56,7 @@ impl Timing {
             let interval = timing.heartbeat_interval;
             keys.fault(
                 "timing.election_timeout",
-                &format!("is shorter than three heartbeats (heartbeat_interval is {interval:?}): a single lost one would depose the leader"),
+                &format!("is shorter than three heartbeats (heartbeat_interval is {interval:?}): a single lost heartbeat would trigger an election"),
             );
         }
         Some(timing)

@@ -1,29 +1,30 @@
-//! TLS for clients over TCP: `[client_tls]` for the port of `listen.clients`, `[http_tls]` for that of `listen.http`.
+//! The TLS settings of the TCP ports: `[client_tls]` for the client port and `[http_tls]` for the admin port.
 //!
-//! The keys have etcd's names and meaning: with an authority for clients, certificates are mandatory, unless `client_cert_auth` is false.
+//! The keys have the same names and meaning as in etcd: if a client CA is set, client certificates are required unless
+//! `client_cert_auth` is false.
 
 use std::path::PathBuf;
 
 use super::Folder;
 use super::keys::Keys;
 
-/// The files of a port, with etcd's names.
+/// The TLS settings of one port.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Files {
-    /// PEM: the node's certificate, and those between it and its authority.
+    /// The node's certificate followed by any intermediate certificates, in PEM.
     pub certificate: PathBuf,
-    /// PEM: its private key.
+    /// The certificate's private key, in PEM.
     pub key: PathBuf,
-    /// The accepted certificates of clients; `None`: clients need none.
+    /// How client certificates are verified; `None` if clients need no certificate.
     pub authority: Option<Authority>,
-    /// A folder with authorities of keyspaces, in files such as `orders.pem`. Clients of `orders` need a certificate of that one, which is
-    /// good for no other keyspace.
+    /// A directory of per-keyspace CA certificates, such as `orders.pem`. Clients of `orders` need a certificate issued
+    /// by that CA, which is valid for no other keyspace.
     pub keyspaces: Option<Folder>,
-    /// The oldest version that clients may use.
+    /// The minimum TLS version.
     pub min_version: TlsVersion,
 }
 
-/// A version of TLS that a port can speak.
+/// A TLS version that a port supports.
 #[derive(Copy, Clone, Debug, Default, PartialEq, Eq)]
 pub enum TlsVersion {
     /// TLS 1.2.
@@ -34,7 +35,7 @@ pub enum TlsVersion {
 }
 
 impl TlsVersion {
-    /// Reads the values of etcd's `--tls-min-version`.
+    /// Parses the values of etcd's `--tls-min-version`.
     fn parse(text: &str) -> Result<TlsVersion, String> {
         match text {
             "TLS1.2" => Ok(TlsVersion::Tls12),
@@ -44,18 +45,18 @@ impl TlsVersion {
     }
 }
 
-/// The authorities for clients.
+/// The settings for verifying client certificates.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Authority {
-    /// PEM: one or more authorities.
+    /// One or more CA certificates, in PEM.
     pub file: PathBuf,
-    /// Whether clients without a certificate are refused.
+    /// Whether clients without a certificate are rejected.
     pub required: bool,
-    /// PEM or DER: lists of revoked certificates.
+    /// Certificate revocation lists, in PEM or DER.
     pub revoked: Option<PathBuf>,
 }
 
-/// The keys of one port.
+/// The names of the settings of one port.
 struct Names {
     certificate: &'static str,
     key: &'static str,
@@ -86,7 +87,7 @@ const HTTP: Names = Names {
     min_version: "http_tls.min_version",
 };
 
-/// The certificates of the two ports; an inner `None` means a port without TLS.
+/// The TLS settings of both ports; `None` means that a port has no TLS.
 pub(super) struct Served {
     pub(super) clients: Option<Files>,
     pub(super) http: Option<Files>,
@@ -123,17 +124,17 @@ fn read_port(keys: &mut Keys, names: &Names) -> Option<Option<Files>> {
             } else {
                 names.key
             };
-            keys.fault(missing, "is missing: TLS takes a certificate and its key");
+            keys.fault(missing, "is missing: TLS needs both a certificate and its key");
             return None;
         }
     };
-    let asks = if revoked.is_some() {
+    let dependent_key = if revoked.is_some() {
         names.revoked
     } else {
         names.required
     };
     if authority.is_none() && (required == Some(true) || revoked.is_some()) {
-        let reason = format!("is missing: {asks} needs the authority of the accepted certificates");
+        let reason = format!("is missing: {dependent_key} needs a CA certificate to verify clients against");
         keys.fault(names.authority, &reason);
         return None;
     }

@@ -1,29 +1,54 @@
-//! The operators' token: a file with one line.
+//! Reads the admin token from a file with one line.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
-use super::text;
+use thiserror::Error;
 
-/// A shorter one could be guessed.
+use super::text::{self, TextError};
+
+/// The minimum length of a token. A shorter token could be guessed.
 const SHORTEST: usize = 16;
-/// A longer one does not fit into a header.
+/// The maximum length of a token. A longer token would not fit into an HTTP header.
 const LONGEST: usize = 4096;
 
-/// Reads the token from a file, without the white space around it.
-///
-/// # Errors
-/// A sentence: it cannot be read, or is no word of 16 to 4096 printable ASCII characters.
-pub fn read(path: &Path) -> Result<String, String> {
-    let shown = path.display();
-    let text = text::read(path).map_err(|reason| format!("{shown} {reason}"))?;
+/// The admin token file cannot be used.
+#[derive(Debug, Error)]
+pub enum TokenError {
+    /// The file cannot be read.
+    #[error("{} {cause}", path.display())]
+    Unreadable {
+        /// The file.
+        path: PathBuf,
+        /// The reason for the failure.
+        cause: TextError,
+    },
+    /// The content of this file is not a valid token.
+    #[error(
+        "{} does not hold one word of {} to {} printable ASCII characters; generate a token with: openssl rand -hex 32",
+        .0.display(), SHORTEST, LONGEST
+    )]
+    Malformed(PathBuf),
+}
+
+// TEMPORARY
+impl From<TokenError> for String {
+    fn from(error: TokenError) -> String {
+        error.to_string()
+    }
+}
+
+/// Reads the token from a file, and trims the whitespace around it.
+pub fn read(path: &Path) -> Result<String, TokenError> {
+    let text = text::read(path).map_err(|cause| TokenError::Unreadable {
+        path: path.to_owned(),
+        cause,
+    })?;
     let word = text.trim();
     let plain = word.bytes().all(|byte| byte.is_ascii_graphic());
     if plain && (SHORTEST..=LONGEST).contains(&word.len()) {
         Ok(word.to_owned())
     } else {
-        Err(format!(
-            "{shown} does not hold one word of {SHORTEST} to {LONGEST} printable ASCII characters; make one with: openssl rand -hex 32"
-        ))
+        Err(TokenError::Malformed(path.to_owned()))
     }
 }
 
@@ -35,12 +60,12 @@ mod tests {
     fn a_word_is_taken_without_its_line_end_and_anything_else_is_told() {
         let folder = tempfile::tempdir().expect("a folder");
         let path = folder.path().join("token");
-        assert!(read(&path).expect_err("nothing there").contains("cannot be read"));
+        assert!(matches!(read(&path), Err(TokenError::Unreadable { .. })));
         std::fs::write(&path, "0123456789abcdef\n").expect("written");
-        assert_eq!(read(&path), Ok("0123456789abcdef".to_owned()));
+        assert_eq!(read(&path).expect("a token"), "0123456789abcdef");
         for bad in ["", "short", "0123456789 abcdef", "0123456789abcdef\n0123456789abcdef"] {
             std::fs::write(&path, bad).expect("written");
-            assert!(read(&path).expect_err(bad).contains("does not hold one word"), "{bad}");
+            assert!(matches!(read(&path), Err(TokenError::Malformed(_))), "{bad}");
         }
     }
 }

@@ -2,11 +2,35 @@
 
 use std::time::Duration;
 
-/// Reads `100ms`, `1.5s`, `2m`, `250us`, `0`, and sequences as Go prints them: `1h0m0s`. A number without a unit is refused, except 0.
-///
-/// # Errors
-/// A sentence about the text.
-pub fn parse_duration(text: &str) -> Result<Duration, String> {
+use thiserror::Error;
+
+/// A string is not a valid duration or size. Each variant holds the string.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+pub enum ParseUnitError {
+    /// The duration is malformed.
+    #[error("\"{0}\" is not a duration such as \"100ms\", \"1.5s\" or \"2m\"")]
+    InvalidDuration(String),
+    /// The duration is too long.
+    #[error("\"{0}\" is out of range for a duration")]
+    DurationOutOfRange(String),
+    /// The size is malformed.
+    #[error("\"{0}\" is not a size such as 4096, \"64KiB\" or \"1.5MiB\"")]
+    InvalidSize(String),
+    /// The size is zero or too large.
+    #[error("\"{0}\" is not between 1 byte and 1024 GiB")]
+    SizeOutOfRange(String),
+}
+
+// TEMPORARY
+impl From<ParseUnitError> for String {
+    fn from(error: ParseUnitError) -> String {
+        error.to_string()
+    }
+}
+
+/// Parses `100ms`, `1.5s`, `2m`, `250us`, `0`, and sequences as Go prints them, such as `1h0m0s`. Any number but 0
+/// needs a unit.
+pub fn parse_duration(text: &str) -> Result<Duration, ParseUnitError> {
     const UNITS: [(&str, f64); 9] = [
         ("ns", 1e-9),
         ("us", 1e-6),
@@ -29,9 +53,7 @@ pub fn parse_duration(text: &str) -> Result<Duration, String> {
         let (unit, more) = behind.split_at(end);
         let scale = UNITS.iter().find(|(name, _)| *name == unit.trim_end());
         let (Some((_, scale)), Ok(number)) = (scale, number.parse::<f64>()) else {
-            return Err(format!(
-                "\"{text}\" is not a duration such as \"100ms\", \"1.5s\" or \"2m\""
-            ));
+            return Err(ParseUnitError::InvalidDuration(text.to_owned()));
         };
         seconds += number * scale;
         rest = more;
@@ -39,14 +61,11 @@ pub fn parse_duration(text: &str) -> Result<Duration, String> {
             break;
         }
     }
-    Duration::try_from_secs_f64(seconds).map_err(|_| format!("\"{text}\" is out of range for a duration"))
+    Duration::try_from_secs_f64(seconds).map_err(|_| ParseUnitError::DurationOutOfRange(text.to_owned()))
 }
 
-/// Reads `4096`, `64KiB`, `1.5MiB`, `2GiB`, and `512Mi` as Kubernetes writes it.
-///
-/// # Errors
-/// A sentence about the text.
-pub fn parse_bytes(text: &str) -> Result<usize, String> {
+/// Parses `4096`, `64KiB`, `1.5MiB`, `2GiB`, and the Kubernetes form `512Mi`.
+pub fn parse_bytes(text: &str) -> Result<usize, ParseUnitError> {
     const UNITS: [(&str, u64); 8] = [
         ("", 1),
         ("B", 1),
@@ -60,18 +79,16 @@ pub fn parse_bytes(text: &str) -> Result<usize, String> {
     let (number, unit) = split(text.trim());
     let scale = UNITS.iter().find(|(name, _)| *name == unit).map(|(_, scale)| *scale);
     let (Some(scale), Ok(number)) = (scale, number.parse::<f64>()) else {
-        return Err(format!(
-            "\"{text}\" is not a size such as 4096, \"64KiB\" or \"1.5MiB\""
-        ));
+        return Err(ParseUnitError::InvalidSize(text.to_owned()));
     };
     let bytes = number * scale as f64;
     if !(1.0..=(1_u64 << 40) as f64).contains(&bytes) {
-        return Err(format!("\"{text}\" is not between 1 byte and 1024 GiB"));
+        return Err(ParseUnitError::SizeOutOfRange(text.to_owned()));
     }
     Ok(bytes as usize)
 }
 
-/// The number and its unit.
+/// Splits `text` into the leading number and the rest.
 fn split(text: &str) -> (&str, &str) {
     let end = text
         .find(|c: char| !c.is_ascii_digit() && c != '.')
@@ -80,21 +97,21 @@ fn split(text: &str) -> (&str, &str) {
 }
 
 pub(super) fn duration(text: &str) -> Result<Duration, String> {
-    parse_duration(text).map_err(|reason| format!("is wrong: {reason}"))
+    parse_duration(text).map_err(|reason| format!("is invalid: {reason}"))
 }
 
 pub(super) fn positive_duration(text: &str) -> Result<Duration, String> {
     match duration(text)? {
-        Duration::ZERO => Err("is 0; it must be longer".to_owned()),
+        Duration::ZERO => Err("must be greater than 0".to_owned()),
         positive => Ok(positive),
     }
 }
 
 pub(super) fn bytes(text: &str) -> Result<usize, String> {
-    parse_bytes(text).map_err(|reason| format!("is wrong: {reason}"))
+    parse_bytes(text).map_err(|reason| format!("is invalid: {reason}"))
 }
 
-/// A number of bytes, for keys where 0 is allowed.
+/// Parses a size for a key that also allows 0.
 pub(super) fn bytes_or_none(text: &str) -> Result<usize, String> {
     if text.trim() == "0" { Ok(0) } else { bytes(text) }
 }

@@ -6,9 +6,9 @@ use quorum::{Configuration, NodeId, NodeSet, QuorumSystem as _};
 /// The entry of a slot on one disk.
 #[derive(Clone, PartialEq, Debug)]
 pub(super) struct Witness {
-    /// The owner of the disk.
+    /// The node that the disk belongs to.
     pub(super) node: NodeId,
-    /// Its place among the members, if it is one of them.
+    /// The node's index in the configuration, if it is a member.
     pub(super) index: Option<u8>,
     /// Whether the slot is in this disk's chosen prefix.
     pub(super) knows_chosen: bool,
@@ -16,20 +16,20 @@ pub(super) struct Witness {
     pub(super) logged: Option<Logged>,
 }
 
-/// The decision about a slot.
+/// The outcome for one slot.
 #[derive(Clone, PartialEq, Debug)]
 pub(super) enum Fate {
     /// This value is certainly chosen.
     Chosen(Value),
-    /// This value has the highest ballot of all remaining votes. It may have been chosen, or another value with a
-    /// higher ballot on lost disks, or none.
+    /// This value has the highest ballot of all remaining votes. It may have been chosen. It is also possible that the
+    /// lost disks chose another value in a higher ballot, or that nothing was chosen.
     Adopted {
         value: Value,
         ballot: Ballot,
         voters: Vec<NodeId>,
-        /// Other values had votes in lower ballots.
+        /// The number of votes for other values in lower ballots.
         others: usize,
-        /// A value is known to be chosen, and it may be another one.
+        /// Whether some value is known to be chosen in this slot. It may be a different one.
         known: bool,
     },
     /// A value is chosen, but no disk has it.
@@ -38,14 +38,14 @@ pub(super) enum Fate {
     Unknown,
 }
 
-/// Two disks contradict each other, which no crash explains.
+/// Two disks contradict each other, which no crash can cause.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Contradiction;
 
-/// Decides a slot; `configuration` governs it, if that is known.
+/// Decides the value of a slot. `configuration` is the one that governs the slot, if it is known.
 ///
-/// The decision follows phase 1 (L3 iii), although these disks need not be a phase-1 quorum. A vote on a disk of a non-member
-/// counts in no quorum, but shows the value of its ballot like any other.
+/// The decision follows phase 1 (L3 iii), although these disks need not form a phase-1 quorum. A vote on a non-member's
+/// disk counts in no quorum, but still reveals the value of its ballot.
 pub(super) fn decide(configuration: Option<&Configuration>, witnesses: &[Witness]) -> Result<Fate, Contradiction> {
     let mut chosen: Option<&Value> = None;
     let mut say = |value| match chosen.replace(value) {
@@ -158,7 +158,7 @@ mod tests {
         let learned = witness(1, false, Some(Logged::Learned(value(7))));
         assert_eq!(decide(Some(&five), &[learned]), Ok(Fate::Chosen(value(7))));
         let known = witness(2, true, Some(Logged::Voted(ballot(1), value(7))));
-        // A later ballot has the chosen value, and votes of earlier ones do not count.
+        // A later ballot has the chosen value, and votes of earlier ballots do not count.
         let others = [vote(3, 9, 7), vote(4, 1, 7)];
         let all = [std::slice::from_ref(&known), &others].concat();
         assert_eq!(decide(Some(&five), &all), Ok(Fate::Chosen(value(7))));
@@ -210,7 +210,10 @@ mod tests {
             "{fate:?}"
         );
         let fate = decide(None, &[vote(1, 2, 7), vote(2, 2, 7), vote(3, 2, 7)]);
-        assert!(matches!(fate, Ok(Fate::Adopted { .. })), "whose quorum? {fate:?}");
+        assert!(
+            matches!(fate, Ok(Fate::Adopted { .. })),
+            "no quorum without a configuration: {fate:?}"
+        );
     }
 
     #[test]
@@ -221,7 +224,7 @@ mod tests {
         let fate = decide(Some(&five), &[blind, vote(2, 9, 3)]);
         assert!(
             matches!(fate, Ok(Fate::Adopted { known: true, .. })),
-            "the best guess, and called one: {fate:?}"
+            "the best guess is reported as a guess: {fate:?}"
         );
         assert_eq!(decide(Some(&five), &[witness(1, false, None)]), Ok(Fate::Unknown));
     }

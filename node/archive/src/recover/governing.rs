@@ -8,17 +8,17 @@ use storage::Survivor;
 
 use super::place;
 
-/// The configurations on any disk, each with the first slot that it governs.
+/// The configurations found on any disk, each with the first slot that it governs.
 ///
-/// A disk stores only the newest two; between those and the founding configuration there may be others that no disk has.
+/// A disk stores only the newest two, so there may be unknown configurations between the initial one and those.
 pub(super) struct Governing {
     known: BTreeMap<Epoch, (Slot, Configuration)>,
-    /// A disk has recorded a change, so the settings do not apply to later slots.
+    /// Whether a disk has recorded a change. If so, the settings do not apply to later slots.
     pub(super) changed: bool,
 }
 
 impl Governing {
-    /// The founding configuration alone.
+    /// Creates a history with only the initial configuration.
     pub(super) fn founded(genesis: &Configuration) -> Governing {
         Governing {
             known: BTreeMap::from([(genesis.epoch(), (Slot(1), genesis.clone()))]),
@@ -30,37 +30,38 @@ impl Governing {
     pub(super) fn learn(&mut self, configurations: &Configurations) {
         self.changed = true;
         for (from, configuration) in configurations.entries() {
-            // The disks override the settings, which may have been edited since the cluster was founded.
+            // The disks override the settings, which may have been edited since the bootstrap.
             self.known.insert(configuration.epoch(), (*from, configuration.clone()));
         }
     }
 
-    /// The configuration of a slot, if it is known.
+    /// Returns the configuration that governs `slot`, if it is known.
     pub(super) fn of(&self, slot: Slot) -> Option<&Configuration> {
         let (epoch, (_, configuration)) = self.known.iter().rfind(|(_, (from, _))| *from <= slot)?;
         let next = self.known.range(Epoch(epoch.0 + 1)..).next();
-        // The first slot of an unknown configuration is unknown, too.
+        // If the next epoch is missing, it may have begun before `slot`.
         let sure = next.is_none_or(|(later, _)| later.0 == epoch.0 + 1);
         sure.then_some(configuration)
     }
 
-    /// The configurations that govern `slot` or later ones, oldest first, each with the first slot that it governs.
+    /// Returns the configurations that govern `slot` or later slots, oldest first, each with the first slot that it
+    /// governs.
     pub(super) fn since(&self, slot: Slot) -> impl Iterator<Item = &(Slot, Configuration)> {
         let first = self.known.values().rev().find(|(from, _)| *from <= slot);
         let first = first.map_or(Slot::ZERO, |(from, _)| *from);
         self.known.values().filter(move |(from, _)| *from >= first)
     }
 
-    /// The last of them.
+    /// Returns the newest configuration.
     pub(super) fn newest(&self) -> &Configuration {
         let newest = self.known.values().next_back();
-        &newest.expect("there is one that the cluster was founded with").1
+        &newest.expect("the initial configuration is always present").1
     }
 
-    /// Whether disks hold a quorum of every configuration that governs `slot` or later ones.
+    /// Returns whether the disks form a quorum of every configuration that governs `slot` or later slots.
     ///
-    /// All of them are needed, as in phase 1 (R1): slots of the last configuration may have been chosen as soon as the change to it
-    /// was chosen, even before earlier slots.
+    /// Every such configuration is needed, as in phase 1 (R1): slots of the last configuration may have been chosen as
+    /// soon as the change to it was chosen, even before earlier slots.
     pub(super) fn have_quorum<'s>(
         &self,
         phase: Phase,

@@ -1,17 +1,19 @@
-//! A new cluster from the remaining disks of a lost one: the last resort, when a quorum of disks is destroyed.
+//! Disaster recovery: builds a new cluster's state from the remaining disks of a lost cluster. This is the last resort
+//! when a quorum of disks is destroyed.
 //!
-//! Without a phase-1 quorum of disks, some chosen values may be unknown, because a value may have been chosen on lost
-//! disks. So this is not part of the protocol, and no running node takes part. All remaining disks are read, none is
-//! changed, and the result has three parts:
+//! Without a phase-1 quorum of disks, some chosen values may be unknown, because they may have been chosen on lost
+//! disks. Recovery is therefore not part of the protocol, and no running node takes part. It reads all remaining disks,
+//! changes none, and produces:
 //!
-//! * the most advanced state, with all known chosen values applied, and then the remaining votes (`decide`), as in phase 1;
-//! * a file with that state in the format of `synod snapshot save`, from which `synod snapshot restore` makes a new cluster
-//!   with another name and number, so that nodes of the old one are refused;
-//! * a report of certain, guessed and lost slots ([`Report`]).
+//! * the most advanced state, with all known chosen values applied, followed by the remaining votes as in phase 1
+//!   (`decide`);
+//! * a file with that state in the format of `synod snapshot save`, from which `synod snapshot restore` creates a
+//!   cluster with a new name and ID, so that nodes of the old cluster are rejected;
+//! * a report of certain, guessed and lost slots ([`RecoveryReport`]).
 //!
 //! | module | content |
 //! |---|---|
-//! | `governing` | the configuration of each slot |
+//! | `history` | the configuration of each slot |
 //! | `decide` | the value of one slot |
 //! | `rebuild` | copies the best state, applies the slots, writes the file |
 //! | `report` | the report as text |
@@ -29,90 +31,84 @@ use quorum::{Configuration, NodeId, Phase};
 use storage::journal::Identity;
 use storage::{InspectError, Looked, Survivor, SurvivorError};
 
-use crate::Facts;
+use crate::{ArchiveError, Facts, RecoverError};
 use governing::Governing;
 pub use report::Report;
 
-/// How long a node may take to close the folder of a deleted keyspace, and the interval of looks at it.
+/// How long to wait for a node to close the directory of a deleted keyspace, and how often to check.
 const CLOSING: Duration = Duration::from_secs(15);
 const NAP: Duration = Duration::from_millis(100);
 
 /// The lost cluster, and its remaining disks.
 pub struct Wreck<'w> {
-    /// Its name.
+    /// The name of the cluster.
     pub cluster: &'w str,
-    /// Its number.
+    /// The cluster ID.
     pub cluster_id: u64,
-    /// Its founding members and quorum system. Later changes are read from the disks.
+    /// The initial members and quorum system. Later changes are read from the disks.
     pub genesis: &'w Configuration,
     /// The remaining data folders.
     pub folders: &'w [PathBuf],
-    /// The keyspace that has those folders, unless it is `default`.
+    /// The keyspace that the directories belong to; `None` for `default`.
     pub keyspace: Option<&'w str>,
 }
 
-/// The outcome.
+/// The result of a recovery.
 pub struct Recovered {
-    /// The content of the file.
+    /// The summary of the output file.
     pub facts: Facts,
     /// Certain, guessed and lost slots.
     pub report: Report,
 }
 
-/// Writes the recovered state to the file `to`, which must not exist; meanwhile it uses `to.recovering` beside it.
-///
-/// # Errors
-/// A sentence. No data folder is changed in any case, and there is no file `to` then.
-pub fn recover(wreck: &Wreck<'_>, to: &Path, looked: &mut dyn FnMut(&Path, Looked)) -> Result<Recovered, String> {
+/// Writes the recovered state to the file `to`, which must not exist, using `to.recovering` as a temporary directory.
+/// The data directories are never changed, and after an error `to` is not created.
+pub fn recover(wreck: &Wreck<'_>, to: &Path, looked: &mut dyn FnMut(&Path, Looked)) -> Result<Recovered, RecoverError> {
     if to.exists() {
-        return Err(format!("{} exists already", to.display()));
+        return Err(ArchiveError::AlreadyExists(to.to_owned()).into());
     }
     let survivors = open_all(wreck, looked)?;
     let mut governing = Governing::founded(wreck.genesis);
     for survivor in &survivors {
-        let known = survivor.configurations().map_err(|error| error.to_string())?;
+        let known = survivor.configurations()?;
         known.iter().for_each(|known| governing.learn(known));
     }
     let chosen = survivors.iter().map(Survivor::chosen).max().unwrap_or_default();
     let whole = survivors.iter().filter(|survivor| survivor.is_whole());
     let hold = |governing: &Governing, phase| governing.have_quorum(phase, chosen.next(), whole.clone());
     if hold(&governing, Phase::One) && hold(&governing, Phase::Two) {
-        return Err(
-            "these disks hold a phase-1 quorum and a phase-2 quorum, and their journals are whole: nothing is lost. \
-             Start their nodes; the cluster continues by itself. A deleted keyspace comes back with synod keyspace undelete"
-                .to_owned(),
-        );
+        return Err(RecoverError::NothingLost);
     }
     let mut report = Report::begin(wreck, &survivors, &governing, chosen);
     let facts = rebuild::rebuild(wreck, &survivors, &mut governing, to, &mut report)?;
-    // A change of the configuration among the votes counts too, because it may have been chosen.
+    // The quorum is checked again, because a reconfiguration among the votes may have been chosen.
     report.end(&facts, hold(&governing, Phase::One), to);
     Ok(Recovered { facts, report })
 }
 
-fn open_all(wreck: &Wreck<'_>, looked: &mut dyn FnMut(&Path, Looked)) -> Result<Vec<Survivor>, String> {
+fn open_all(wreck: &Wreck<'_>, looked: &mut dyn FnMut(&Path, Looked)) -> Result<Vec<Survivor>, RecoverError> {
     let mut survivors: Vec<Survivor> = Vec::new();
     for folder in wreck.folders {
         let survivor = open(folder, wreck.keyspace, &mut |so_far| looked(folder, so_far))?;
         let identity = survivor.identity();
-        belongs(wreck, identity).map_err(|what| format!("{} is of no use here: {what}", folder.display()))?;
+        belongs(wreck, identity, folder)?;
         let whose = (identity.node, identity.incarnation);
         let same = |other: &Survivor| (other.identity().node, other.identity().incarnation) == whose;
         if survivors.iter().any(same) {
-            return Err(format!(
-                "{} is a second disk of node {} (incarnation {}): name the one that ran last",
-                folder.display(),
-                identity.node,
-                identity.incarnation
-            ));
+            return Err(RecoverError::DuplicateDisk {
+                dir: folder.clone(),
+                node: identity.node,
+                incarnation: identity.incarnation,
+            });
         }
         survivors.push(survivor);
     }
     Ok(survivors)
 }
 
-/// Waits for the folder of another `keyspace` than `default`: a node closes it a moment after the deletion.
-fn open(folder: &Path, keyspace: Option<&str>, looked: &mut dyn FnMut(Looked)) -> Result<Survivor, String> {
+/// Opens a data directory. For a keyspace other than `default` it retries for a while, because a node closes the
+/// directory shortly after the keyspace is deleted.
+fn open(folder: &Path, keyspace: Option<&str>, looked: &mut dyn FnMut(Looked)) -> Result<Survivor, RecoverError> {
     let begun = Instant::now();
     loop {
         match (Survivor::open(folder, looked), keyspace) {
@@ -120,34 +116,34 @@ fn open(folder: &Path, keyspace: Option<&str>, looked: &mut dyn FnMut(Looked)) -
                 std::thread::sleep(NAP)
             }
             (Err(SurvivorError::Inspect(InspectError::InUse { .. })), Some(name)) => {
-                return Err(format!(
-                    "a node still has {} open. It closes the folder when it hears of `synod keyspace delete {name} --accept-risk \
-                     lost-writes`, or when it stops. Do not purge {name} before this command has succeeded",
-                    folder.display()
-                ));
+                return Err(RecoverError::InUse {
+                    dir: folder.to_owned(),
+                    keyspace: name.to_owned(),
+                });
             }
-            (opened, _) => return opened.map_err(|error| error.to_string()),
+            (opened, _) => return Ok(opened?),
         }
     }
 }
 
-/// Whether a disk belongs to the cluster.
-fn belongs(wreck: &Wreck<'_>, identity: &Identity) -> Result<(), String> {
+/// Checks that a disk belongs to the lost cluster.
+fn belongs(wreck: &Wreck<'_>, identity: &Identity, dir: &Path) -> Result<(), RecoverError> {
     if (identity.cluster.as_str(), identity.cluster_id.0) != (wreck.cluster, wreck.cluster_id) {
-        return Err(format!(
-            "it belongs to cluster \"{}\" ({:016x}), and the settings are of \"{}\" ({:016x})",
-            identity.cluster, identity.cluster_id.0, wreck.cluster, wreck.cluster_id
-        ));
+        return Err(RecoverError::WrongCluster {
+            dir: dir.to_owned(),
+            found: (identity.cluster.clone(), identity.cluster_id.0),
+            expected: (wreck.cluster.to_owned(), wreck.cluster_id),
+        });
     }
     Ok(())
 }
 
-/// The index of a disk's owner among the members. A former or future member has none, but its chosen slots are used as well.
+/// Returns the member index of a disk's node. A former or future member has none, but its chosen slots are still used.
 fn place(configuration: &Configuration, identity: &Identity) -> Option<u8> {
     configuration.index_of(identity.node, identity.incarnation)
 }
 
-/// The entries of a slot on each disk.
+/// Returns the entry of `slot` on each disk.
 fn witnesses(configuration: Option<&Configuration>, survivors: &[Survivor], slot: Slot) -> Vec<decide::Witness> {
     let say = |survivor: &Survivor| decide::Witness {
         node: survivor.identity().node,
@@ -158,7 +154,7 @@ fn witnesses(configuration: Option<&Configuration>, survivors: &[Survivor], slot
     survivors.iter().map(say).collect()
 }
 
-/// Names of nodes as text.
+/// Formats a list of node numbers.
 fn names(nodes: impl IntoIterator<Item = NodeId>) -> String {
     let names: Vec<String> = nodes.into_iter().map(|node| node.to_string()).collect();
     if names.is_empty() {

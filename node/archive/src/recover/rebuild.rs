@@ -14,9 +14,9 @@ use storage::tables::{RocksTables, StateSettings, Tables};
 use super::decide::{Contradiction, Fate, decide};
 use super::{Governing, Report, Wreck, witnesses};
 use crate::part::{Part, PartWriter, folder};
-use crate::{Encoder, Facts, read, seal};
+use crate::{ArchiveError, Encoder, Facts, RecoverError, read, seal};
 
-/// Number of slots in one batch.
+/// The number of slots that are applied in one batch.
 const AT_ONCE: usize = 64;
 
 /// Writes the file, and adds each slot to the report.
@@ -26,28 +26,35 @@ pub(super) fn rebuild(
     governing: &mut Governing,
     to: &Path,
     report: &mut Report,
-) -> Result<Facts, String> {
+) -> Result<Facts, RecoverError> {
     let building = beside(to, ".recovering");
-    let named = |error: std::io::Error| format!("{}: {error}", building.display());
+    let named = ArchiveError::io(&building);
     if building.exists() {
         fs::remove_dir_all(&building).map_err(named)?;
     }
     fs::create_dir_all(folder(to)).map_err(named)?;
     let (part, file) = Part::create(to)?;
-    // The copy of a state and the file are there at the same time, and neither is much smaller than the state.
+    // The copy of the state and the output file exist at the same time, and neither is much smaller than the state.
     let states = wreck.folders.iter().map(|dir| size_of_files(&dir.join("state")));
     part.require(states.min().unwrap_or_default())?;
     fs::create_dir_all(&building).map_err(named)?;
     let written = copy_best(wreck, survivors, governing, &building, &part, report).and_then(|tables| {
-        let failed = |error: &dyn std::fmt::Display| format!("{}: {error}", building.display());
-        let mut machine = Machine::open(tables, 1 << 20).map_err(|error| failed(&error))?;
+        let mut machine = Machine::open(tables, 1 << 20).map_err(state_error(&building))?;
         machine.found(wreck.genesis.clone());
         apply_rest(survivors, governing, &mut machine, &part, report)?;
-        machine.flusher().flush().map_err(|error| failed(&error))?;
+        machine.flusher().flush().map_err(state_error(&building))?;
         save(origin(wreck, governing), machine.tables(), part, file)
     });
     fs::remove_dir_all(&building).map_err(named)?;
     written
+}
+
+/// Returns a function that adds the temporary directory to an error of the storage layer.
+fn state_error<E: std::error::Error + Send + Sync + 'static>(dir: &Path) -> impl Fn(E) -> RecoverError {
+    move |cause| RecoverError::TemporaryState {
+        dir: dir.to_owned(),
+        cause: Box::new(cause),
+    }
 }
 
 fn size_of_files(dir: &Path) -> u64 {
@@ -69,7 +76,7 @@ fn origin(wreck: &Wreck<'_>, governing: &Governing) -> Origin {
     }
 }
 
-/// A copy of the most advanced state; an empty one if no disk has an undamaged state.
+/// Copies the most advanced state. Creates an empty state if no disk has an undamaged one.
 fn copy_best(
     wreck: &Wreck<'_>,
     survivors: &[Survivor],
@@ -77,65 +84,60 @@ fn copy_best(
     building: &Path,
     part: &Part,
     report: &mut Report,
-) -> Result<RocksTables, String> {
-    let failed = |error: &dyn std::fmt::Display| format!("{}: {error}", building.display());
+) -> Result<RocksTables, RecoverError> {
     let best = survivors.iter().max_by_key(|survivor| survivor.applied());
-    let best = best.ok_or("no data folder was named")?;
+    let best = best.ok_or(RecoverError::NoDisks)?;
     let identity: &Identity = best.identity();
     let place = building.join("incoming/state");
     let settings = StateSettings::default();
-    let Some(mut source) = best.source(origin(wreck, governing)).map_err(|error| failed(&error))? else {
+    let Some(mut source) = best.source(origin(wreck, governing)).map_err(state_error(building))? else {
         report.without_state();
-        fs::create_dir_all(&place).map_err(|error| failed(&error))?;
-        return RocksTables::open(&place, true, settings).map_err(|error| failed(&error));
+        fs::create_dir_all(&place).map_err(state_error(building))?;
+        return RocksTables::open(&place, true, settings).map_err(state_error(building));
     };
     report.state_of(identity.node, best.applied());
     let options = RocksSinkOptions::new(settings);
-    let sink = RocksSink::begin(building, identity, &options).map_err(|error| failed(&error))?;
+    let sink = RocksSink::begin(building, identity, &options).map_err(state_error(building))?;
     let mut staging = Staging::new(ClusterId(wreck.cluster_id), best.applied(), sink);
     let mut number = 0;
-    while let Some(piece) = source.piece(number).map_err(|error| failed(&error))? {
+    while let Some(piece) = source.piece(number).map_err(state_error(building))? {
         part.require(piece.payload.len() as u64)?;
-        staging.take(&piece.payload).map_err(|error| failed(&error))?;
+        staging.take(&piece.payload).map_err(state_error(building))?;
         number += 1;
     }
-    staging.finish().map_err(|error| failed(&error))?;
-    RocksTables::open(&place, false, settings).map_err(|error| failed(&error))
+    staging.finish().map_err(state_error(building))?;
+    RocksTables::open(&place, false, settings).map_err(state_error(building))
 }
 
-/// Every slot after the state, up to the last one on any disk.
+/// Decides and applies every slot after the state, up to the last slot on any disk.
 fn apply_rest(
     survivors: &[Survivor],
     governing: &mut Governing,
     machine: &mut Machine<RocksTables>,
     part: &Part,
     report: &mut Report,
-) -> Result<(), String> {
+) -> Result<(), RecoverError> {
     let last = survivors.iter().map(Survivor::last).max().unwrap_or_default();
     let mut slot = machine.progress().applied.next();
     let mut batch = Vec::with_capacity(AT_ONCE);
     while slot <= last {
         let configuration = governing.of(slot);
         let witnesses = witnesses(configuration, survivors, slot);
-        let fate = decide(configuration, &witnesses).map_err(|Contradiction| {
-            format!(
-                "the disks contradict each other about slot {slot}: one of them is wrong. Leave out the folder \
-                 that you trust least: {witnesses:?}"
-            )
+        let fate = decide(configuration, &witnesses).map_err(|Contradiction| RecoverError::Contradiction {
+            slot,
+            entries: format!("{witnesses:?}"),
         })?;
         report.slot(slot, &fate);
         let value = match fate {
             Fate::Chosen(value) | Fate::Adopted { value, .. } => value,
             Fate::Lost | Fate::Unknown => Value::Noop,
         };
-        // R2: later slots may be governed by it.
+        // R2: a reconfiguration may govern later slots, so it is applied at once.
         let change = matches!(value, Value::Reconfigure(_));
         batch.push(Entry { slot, value });
         if batch.len() == AT_ONCE || slot == last || change {
             part.require(batch.iter().map(|entry| entry.value.size() as u64).sum())?;
-            machine
-                .apply(&batch, |_| false, |_, _| {})
-                .map_err(|error| error.to_string())?;
+            machine.apply(&batch, |_| false, |_, _| {})?;
             batch.clear();
         }
         if change && let Some(configurations) = machine.configurations() {
@@ -151,13 +153,19 @@ fn apply_rest(
     Ok(())
 }
 
-/// As in `synod snapshot save`, the file gets its name only after it is checked and durable.
-fn save(origin: Origin, tables: &RocksTables, part: Part, mut file: BufWriter<PartWriter>) -> Result<Facts, String> {
-    let named = |error: std::io::Error| part.explain(&error);
-    let source = Source::new(tables.freeze(), origin, tables.rows(), PIECE_BYTES).map_err(|error| error.to_string())?;
+/// Writes the state to the output file. As in `synod snapshot save`, the file gets its name only once it is verified
+/// and durable.
+fn save(
+    origin: Origin,
+    tables: &RocksTables,
+    part: Part,
+    mut file: BufWriter<PartWriter>,
+) -> Result<Facts, RecoverError> {
+    let named = |error: std::io::Error| part.explain(error);
+    let source = Source::new(tables.freeze(), origin, tables.rows(), PIECE_BYTES)?;
     let mut source = source.for_a_file(seal);
     let (mut encoder, mut number) = (Encoder::default(), 0);
-    while let Some(piece) = source.piece(number).map_err(|error| error.to_string())? {
+    while let Some(piece) = source.piece(number)? {
         file.write_all(&encoder.piece(&piece.payload)).map_err(named)?;
         number += 1;
     }

@@ -1,4 +1,4 @@
-//! The report: certain, guessed and lost slots.
+//! The recovery report, which lists certain, guessed and lost slots.
 
 use std::fmt::Write as _;
 use std::path::Path;
@@ -16,29 +16,29 @@ use crate::Facts;
 /// Maximum number of keys listed for a slot.
 const KEYS: usize = 8;
 
-/// Collected while slots are decided.
+/// The report of a recovery, built up while the slots are decided.
 #[derive(Default)]
 pub struct Report {
     /// The text so far.
     text: String,
-    /// Slots after the state that are certainly chosen.
+    /// The number of slots after the state that are certainly chosen.
     pub certain: u64,
-    /// Slots filled with a vote, which may differ from the chosen value.
+    /// The number of slots filled with a vote, which may differ from the chosen value.
     pub adopted: u64,
-    /// Slots that are known to be chosen, with values that no disk has.
+    /// The number of slots that are known to be chosen, but whose values no disk has.
     pub lost: u64,
-    /// Slots that no disk has, below others.
+    /// The number of gaps: slots that no disk has, although later slots exist.
     pub unknown: u64,
     /// A line for each slot that is not certain.
     doubts: String,
     /// The highest ballot on any disk.
     highest: Ballot,
-    /// The origin of the state.
+    /// A line that states where the state came from.
     origin: String,
 }
 
 impl Report {
-    /// The old and the new progress. Every slot up to `chosen` is known to be chosen.
+    /// Starts the report with the configurations and the disks. Every slot up to `chosen` is known to be chosen.
     pub(super) fn begin(wreck: &Wreck<'_>, survivors: &[Survivor], governing: &Governing, chosen: Slot) -> Report {
         let mut report = Report {
             highest: survivors.iter().map(Survivor::promised).max().unwrap_or_default(),
@@ -50,9 +50,9 @@ impl Report {
             wreck.cluster, wreck.cluster_id
         ));
         report.line(if governing.changed {
-            "Configurations, as the disks have them:".to_owned()
+            "Configurations found on the disks:".to_owned()
         } else {
-            "Configuration, as the settings have it; no disk knows of a change:".to_owned()
+            "Configuration from the settings; no disk has recorded a change:".to_owned()
         });
         for (from, configuration) in governing.since(chosen.next()) {
             let here = |node: NodeId, incarnation| {
@@ -98,7 +98,7 @@ impl Report {
             looked.journal.last
         ));
         if !is_member {
-            self.line("    Not a member at present: its chosen values count, its votes do not".to_owned());
+            self.line("    Not a current member: its chosen values count, its votes do not".to_owned());
         }
         for fault in &looked.journal.faults {
             self.line(format!("    FAULT in its journal: {fault}"));
@@ -114,7 +114,7 @@ impl Report {
 
     pub(super) fn without_state(&mut self) {
         self.origin =
-            "NO DISK HAS A WHOLE STATE: everything is applied anew from the journals, as far as they reach.".to_owned();
+            "NO DISK HAS AN INTACT STATE: it is rebuilt from the slots that remain in the journals.".to_owned();
     }
 
     pub(super) fn slot(&mut self, slot: Slot, fate: &Fate) {
@@ -152,14 +152,15 @@ impl Report {
             }
             Fate::Unknown => {
                 self.unknown += 1;
-                "UNKNOWN  no disk has a vote; nothing is done here".to_owned()
+                "UNKNOWN  no disk has a vote; the slot is left empty".to_owned()
             }
         };
         // Writing to a string does not fail.
         let _ = writeln!(self.doubts, "  slot {slot:<10} {line}");
     }
 
-    /// `quorum`: whether the disks with undamaged journals are a phase-1 quorum of all relevant configurations.
+    /// Completes the report. `quorum` is whether the disks with undamaged journals form a phase-1 quorum of all
+    /// relevant configurations.
     pub(super) fn end(&mut self, facts: &Facts, quorum: bool, to: &Path) {
         let (certain, adopted, lost, unknown) = (self.certain, self.adopted, self.lost, self.unknown);
         // Without a state, trimmed slots are lost.
@@ -167,21 +168,21 @@ impl Report {
         self.line(String::new());
         self.line(match (exact, quorum) {
             (true, _) => {
-                "They hold a phase-1 quorum with whole journals: every value that was ever chosen is in this list."
+                "They hold a phase-1 quorum with intact journals: every value that was ever chosen is in this list."
             }
             (_, true) => {
-                "They hold a phase-1 quorum with whole journals, but no disk has the state any more: slots that are LOST below were \
+                "They hold a phase-1 quorum with intact journals, but no disk has the state any more: slots that are LOST below were \
                  chosen, and perhaps acknowledged to clients."
             }
             _ => {
-                "They hold no phase-1 quorum with whole journals: values may have been chosen, and acknowledged to clients, of \
+                "They hold no phase-1 quorum with intact journals: values may have been chosen, and acknowledged to clients, of \
                  which these disks know nothing."
             }
         }
         .to_owned());
         let origin = std::mem::take(&mut self.origin);
         self.line(format!(
-            "\n{origin}\nBehind it: {certain} slots certain, {adopted} filled with the vote of the highest ballot, {lost} lost, {unknown} \
+            "\n{origin}\nAfter it: {certain} slots certain, {adopted} filled with the vote of the highest ballot, {lost} lost, {unknown} \
              unknown.\n"
         ));
         if self.doubts.is_empty() {
@@ -210,14 +211,14 @@ impl Report {
         ));
     }
 
-    /// The complete text.
+    /// Returns the complete text.
     #[must_use]
     pub fn text(&self) -> &str {
         &self.text
     }
 }
 
-/// A value, shortened to fit a line.
+/// Describes a value in one line.
 fn describe(value: &Value) -> String {
     match value {
         Value::Noop => "nothing (a no-op)".to_owned(),
@@ -268,13 +269,13 @@ fn describe_command(command: &Command) -> String {
         Command::Compact(compact) => format!("compact at revision {}", compact.revision),
         Command::LeaseGrant(grant) => format!("grant lease {:x}", grant.id),
         Command::LeaseRevoke(revoke) => format!("revoke lease {:x}", revoke.id),
-        Command::LeaseExpire(expire) => format!("end {} leases", expire.leases.len()),
-        Command::LeaseTerm(term) => format!("node {} keeps the time of leases", term.leader),
+        Command::LeaseExpire(expire) => format!("expire {} leases", expire.leases.len()),
+        Command::LeaseTerm(term) => format!("node {} takes over the lease timers", term.leader),
         Command::Auth(_) => "a change of users and roles".to_owned(),
-        Command::Alarm(change) => format!("{} an alarm", if change.raise { "raise" } else { "lower" }),
+        Command::Alarm(change) => format!("{} an alarm", if change.raise { "raise" } else { "disarm" }),
         Command::Keyspace(_) => "a change of keyspaces".to_owned(),
-        Command::Copy(_) => "a step of a restore or a take-over".to_owned(),
-        Command::Leave(_) => "a change of leaves".to_owned(),
+        Command::Copy(_) => "a step of a restore or a migration".to_owned(),
+        Command::Leave(_) => "a change of maintenance permits".to_owned(),
         Command::Guarded(guarded) => Command::decode(&guarded.payload)
             .map_or_else(|error| error.to_string(), |command| describe_command(&command)),
     }

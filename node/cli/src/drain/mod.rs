@@ -155,7 +155,7 @@ fn drain(arguments: &Arguments, endpoint: &str, operator: &Operator) -> Result<&
 
 /// The node's settings, if they can be read: a node with faulty settings must be stopped, too.
 fn of_node(file: &Path) -> Option<Settings> {
-    let layers = Layers::new().with_file(file);
+    let layers = Layers::new().with_file(file).map_err(String::from);
     let settings = layers.and_then(|layers| {
         let layers = layers.with_environment(environment());
         Settings::resolve(&layers).map_err(|faults| faults.to_string())

@@ -39,7 +39,7 @@ impl<'a> Nodes<'a> {
         let json = serde_json::to_string(wish).map_err(|error| error.to_string())?;
         let mut reasons = Vec::new();
         for endpoint in &self.whom.endpoints {
-            let reason = match post(endpoint, "/v1/keyspaces", &json, self.operator, ANSWER) {
+            let reason = match post(endpoint, "/v1/keyspaces", &json, self.operator, ANSWER).map_err(String::from) {
                 Err(reason) => reason,
                 Ok((404 | 422, _)) => older(endpoint),
                 Ok((code, body)) => {
@@ -68,7 +68,7 @@ impl<'a> Nodes<'a> {
         for endpoint in &mut whom.endpoints {
             *endpoint = in_keyspace(endpoint, name)?;
         }
-        Live::ask_all(&whom)
+        Live::ask_all(&whom).map_err(String::from)
     }
 
     /// A keyspace as each node that answers sees it; nothing from one that does not know it.

@@ -76,7 +76,7 @@ pub(super) fn run(apply: &Apply) -> ExitCode {
             return ExitCode::from(2);
         }
     };
-    let done = Live::ask_all(&apply.going.whom).and_then(|live| {
+    let done = Live::ask_all(&apply.going.whom).map_err(String::from).and_then(|live| {
         let after = target(&name, &text, live.newest()).map_err(|faults| {
             let faults: Vec<String> = faults.iter().map(|fault| format!("\n  {fault}")).collect();
             format!("{name} cannot be used:{}", faults.concat())

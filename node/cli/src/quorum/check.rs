@@ -163,7 +163,7 @@ mod tests {
         assert_eq!(faults.len(), 1, "{faults:?}");
         let text = faults[0].to_string();
         assert!(
-            text.starts_with("f line 1: system is wrong: phase 1 quorum {"),
+            text.starts_with("f line 1: system is invalid: phase 1 quorum {"),
             "{text}"
         );
         assert!(text.contains("are disjoint"), "{text}");

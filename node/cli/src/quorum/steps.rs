@@ -131,7 +131,7 @@ impl Way<'_> {
                     self.patience, told.last_wait
                 ));
             }
-            match Live::ask(self.whom) {
+            match Live::ask(self.whom).map_err(String::from) {
                 Err(reason) => told.waiting(&reason),
                 Ok(live) if live.newest().epoch() < expected.epoch() => {
                     told.waiting("the nodes asked do not know of it yet")
@@ -214,7 +214,7 @@ impl Way<'_> {
             accept: Accepted::to_nodes(self.accept),
         };
         let wish = serde_json::to_string(&wish).map_err(|error| error.to_string())?;
-        let answer = match post(endpoint, "/v1/reconfigure", &wish, self.operator, ANSWER) {
+        let answer = match post(endpoint, "/v1/reconfigure", &wish, self.operator, ANSWER).map_err(String::from) {
             Ok((_, body)) => {
                 serde_json::from_str::<Said>(&body).map_err(|_| format!("{endpoint} answers: {}", body.trim()))?
             }

@@ -104,7 +104,7 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
     let done = match &arguments.command {
         Command::Save(told) => told.run(),
         Command::Status(told) => newest(&told.file)
-            .and_then(|file| archive::look(&file))
+            .and_then(|file| archive::look(&file).map_err(String::from))
             .map(shown(told.output)),
         Command::Restore(told) => restore(told).map(shown(told.output)),
         Command::Convert(told) => told.run(),
@@ -174,7 +174,7 @@ fn restore_node(told: &Restore, settings: &Path) -> Result<Facts, String> {
         incarnation: member.incarnation,
     };
     private::close(&settings.data_dir);
-    archive::restore(&told.file, &settings, told.bump_revision, identity)
+    archive::restore(&told.file, &settings, told.bump_revision, identity).map_err(String::from)
 }
 
 pub(super) fn show(facts: &Facts, output: Format) -> String {

@@ -109,7 +109,9 @@ impl Save {
                 bar.set_length(expected);
                 bar.set_position(there);
             };
-            let saved = runtime.block_on(archive::save(endpoint, file, &mut progress));
+            let saved = runtime
+                .block_on(archive::save(endpoint, file, &mut progress))
+                .map_err(String::from);
             bar.finish_and_clear();
             saved
         })
@@ -183,7 +185,7 @@ impl Save {
             let read = |text: String| {
                 serde_json::from_str::<Vec<KeyspaceStatus>>(&text).map_err(|error| format!("{node}: {error}"))
             };
-            match get(node, "/v1/keyspaces", SILENCE).and_then(read) {
+            match get(node, "/v1/keyspaces", SILENCE).map_err(String::from).and_then(read) {
                 Ok(all) => {
                     let all = all
                         .into_iter()

@@ -221,7 +221,7 @@ fn name(text: &str) -> Result<String, String> {
     if text == DEFAULT {
         return Err("`default` has the list of keyspaces, and cannot be closed: choose another name".to_owned());
     }
-    check_name(text).map(|()| text.to_owned())
+    check_name(text).map_err(String::from).map(|()| text.to_owned())
 }
 
 fn rate(text: &str) -> Result<usize, String> {

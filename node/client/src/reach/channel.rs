@@ -1,65 +1,43 @@
-//! gRPC over a connection with or without TLS.
+//! gRPC channels to a node's client port.
 
 use std::error::Error;
-use std::pin::Pin;
-use std::task::{Context, Poll};
 use std::time::Duration;
 
-use http::Uri;
-use hyper_util::rt::TokioIo;
-use tonic::codegen::{InterceptedService, Service};
+use tonic::codegen::InterceptedService;
 use tonic::transport::Channel;
 
 use super::login::{self, AddToken};
-use super::{AsyncStream, Endpoint, HTTP2, Trust, dial_with, trust};
+use super::{ChannelError, ConnectError, Endpoint, ForeignServer};
 
-/// Calls a node as this process's user, if it has one.
+/// A gRPC channel that adds this process's auth token, if there is one, to each call.
 pub type Caller = InterceptedService<Channel, AddToken>;
 
-/// A channel to the port for clients. `timeout` is for the connection, and for the login.
-///
-/// # Errors
-/// A sentence that begins with the endpoint.
-pub async fn channel(endpoint: &str, timeout: Duration) -> Result<Caller, String> {
+/// Connects to a node's client port, and logs in if necessary. `timeout` applies to the connection and to the login.
+pub async fn channel(endpoint: &str, timeout: Duration) -> Result<Caller, ChannelError> {
     let channel = connect(endpoint, timeout).await?;
-    let entered = login::through(&channel, timeout).await;
-    entered.map_err(|reason| format!("{endpoint}: {reason}"))?;
+    if login::token().is_none() {
+        login::renew(endpoint, &channel, timeout).await?;
+    }
     Ok(InterceptedService::new(channel, AddToken))
 }
 
-/// A channel to the port for clients, without a login.
-pub(super) async fn connect(endpoint: &str, timeout: Duration) -> Result<Channel, String> {
+/// Connects to a node's client port without logging in.
+pub(super) async fn connect(endpoint: &str, timeout: Duration) -> Result<Channel, ChannelError> {
     let endpoint: Endpoint = endpoint.parse()?;
-    let named = |reason: String| format!("{endpoint}: {reason}");
-    let uri = format!("http://{endpoint}");
-    let builder = Channel::from_shared(uri).map_err(|error| named(error.to_string()))?;
-    let dialler = Dialler(trust::given().clone(), endpoint.clone(), timeout);
-    let connected = builder.connect_timeout(timeout).connect_with_connector(dialler).await;
-    connected.map_err(|error| named(innermost(&error)))
+    let connector = ForeignServer::for_node(&endpoint, timeout);
+    let builder = connector.channel_builder()?.connect_timeout(timeout);
+    let connected = builder.connect_with_connector(connector).await;
+    connected.map_err(|error| ChannelError::Connect {
+        endpoint: endpoint.to_string(),
+        cause: (ConnectError::find(&error).cloned()).unwrap_or_else(|| ConnectError::Network(innermost(&error))),
+    })
 }
 
-/// The reason of an error, which the library's own text hides.
+/// Returns the message of the root cause of `error`, which tonic and hyper omit from their own messages.
 pub fn innermost(error: &dyn Error) -> String {
     let mut error = error;
     while let Some(source) = error.source() {
         error = source;
     }
     error.to_string()
-}
-
-struct Dialler(Trust, Endpoint, Duration);
-
-impl Service<Uri> for Dialler {
-    type Response = TokioIo<Box<dyn AsyncStream>>;
-    type Error = Box<dyn Error + Send + Sync>;
-    type Future = Pin<Box<dyn Future<Output = Result<Self::Response, Self::Error>> + Send>>;
-
-    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
-        Poll::Ready(Ok(()))
-    }
-
-    fn call(&mut self, _: Uri) -> Self::Future {
-        let (trust, endpoint, timeout) = (self.0.clone(), self.1.clone(), self.2);
-        Box::pin(async move { Ok(TokioIo::new(dial_with(&trust, &endpoint, HTTP2, timeout).await?)) })
-    }
 }

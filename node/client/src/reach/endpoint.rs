@@ -1,20 +1,22 @@
-//! The address of a node, in all common forms.
+//! Parses and prints the address of a node.
 
 use std::fmt;
 use std::net::{IpAddr, ToSocketAddrs};
 use std::str::FromStr;
 
-/// `host:port`, `http://host:port`, `https://host:port`, with or without a slash behind.
+use super::EndpointError;
+
+/// An address of the form `host:port`, `http://host:port` or `https://host:port`, with an optional trailing slash.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Endpoint {
-    /// Whether it uses TLS; `None` if the text has no scheme.
+    /// Whether the scheme is `https`; `None` if there is no scheme.
     pub(super) encrypted: Option<bool>,
     pub(super) host: String,
     pub(super) port: u16,
 }
 
 impl Endpoint {
-    /// Whether this is a loopback address without a scheme.
+    /// Returns whether this is a loopback address without a scheme.
     #[must_use]
     pub fn is_here(&self) -> bool {
         let address: Option<IpAddr> = self.host.parse().ok();
@@ -24,8 +26,8 @@ impl Endpoint {
         here && self.encrypted.is_none()
     }
 
-    /// This endpoint with the address instead of the name, if it is a loopback address: a node that accepts changes only from its own machine
-    /// refuses names, because a web page can make any name resolve to it.
+    /// Replaces the host name by its IP address if that is a loopback address. A node that accepts changes only from
+    /// its own machine rejects host names, to prevent DNS rebinding attacks.
     #[must_use]
     pub fn by_address(&self) -> Endpoint {
         let addresses = (self.host.as_str(), self.port).to_socket_addrs();
@@ -39,15 +41,9 @@ impl Endpoint {
 }
 
 impl FromStr for Endpoint {
-    type Err = String;
+    type Err = EndpointError;
 
-    fn from_str(text: &str) -> Result<Endpoint, String> {
-        let wrong = |what: &str| {
-            format!(
-                "\"{}\" {what}; an endpoint is HOST:PORT, http://HOST:PORT or https://HOST:PORT",
-                text.escape_debug()
-            )
-        };
+    fn from_str(text: &str) -> Result<Endpoint, EndpointError> {
         let (scheme, rest) = match text.trim().split_once("://") {
             Some((scheme, rest)) => (Some(scheme.to_ascii_lowercase()), rest),
             None => (None, text.trim()),
@@ -56,12 +52,14 @@ impl FromStr for Endpoint {
             None => None,
             Some("http") => Some(false),
             Some("https") => Some(true),
-            Some(_) => return Err(wrong("has a scheme other than http and https")),
+            Some(_) => return Err(EndpointError::UnsupportedScheme(text.to_owned())),
         };
         let place = rest.trim_end_matches('/');
-        let (host, port) = place.rsplit_once(':').ok_or_else(|| wrong("names no port"))?;
+        let (host, port) = place
+            .rsplit_once(':')
+            .ok_or_else(|| EndpointError::MissingPort(text.to_owned()))?;
         let port = port.parse().ok().filter(|port| *port != 0);
-        let port = port.ok_or_else(|| wrong("has no number from 1 to 65535 behind the last colon"))?;
+        let port = port.ok_or_else(|| EndpointError::InvalidPort(text.to_owned()))?;
         let bare = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));
         let good = match bare {
             Some(address) => address.parse::<std::net::Ipv6Addr>().is_ok(),
@@ -73,9 +71,7 @@ impl FromStr for Endpoint {
             }
         };
         if !good {
-            return Err(wrong(
-                "names no host, or one that cannot be (an IPv6 address stands in [brackets])",
-            ));
+            return Err(EndpointError::InvalidHost(text.to_owned()));
         }
         Ok(Endpoint {
             encrypted,
@@ -141,19 +137,19 @@ mod tests {
     #[test]
     fn nonsense_is_told_with_the_reason() {
         for (text, reason) in [
-            ("", "names no port"),
-            ("db", "names no port"),
-            ("http://db/", "names no port"),
+            ("", "has no port"),
+            ("db", "has no port"),
+            ("http://db/", "has no port"),
             ("unix:///run/x:1", "scheme other than"),
             ("db:0", "no number from 1 to 65535"),
             ("db:70000", "no number from 1 to 65535"),
             ("db:23x", "no number from 1 to 65535"),
-            (":2379", "names no host"),
+            (":2379", "has no valid host"),
             ("fd00::1:2379", "in [brackets]"),
             ("db:2379/v3", "no number from 1 to 65535"),
-            ("a b:2379", "names no host"),
+            ("a b:2379", "has no valid host"),
         ] {
-            let error = text.parse::<Endpoint>().expect_err(text);
+            let error = text.parse::<Endpoint>().expect_err(text).to_string();
             assert!(error.contains(reason), "{text}: {error}");
         }
     }

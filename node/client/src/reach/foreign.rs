@@ -1,35 +1,38 @@
-//! Connections to a server that is not part of the cluster, such as an etcd that is being migrated.
+//! Opens connections to one server: a node, or a member of an etcd cluster that is being migrated.
 
 use std::error::Error;
 use std::fmt;
+use std::io;
 use std::path::PathBuf;
 use std::pin::Pin;
 use std::str::FromStr;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use http::Uri;
+use http::{Request, Uri, header};
 use hyper_util::rt::TokioIo;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::UnixStream;
+use rustls_pki_types::ServerName;
+use tokio::net::{TcpStream, UnixStream, lookup_host};
+use tokio_rustls::TlsConnector;
 use tonic::codegen::Service;
 use tonic::transport::Channel;
 
-use super::{AsyncStream, ConnectError, Endpoint, HTTP2, Trust, dial_with, secure};
+use super::http1::{self, HttpError};
+use super::{AsyncStream, ConnectError, Endpoint, EndpointError, HTTP2, TlsConfigError, Trust, trust};
 
-/// Bytes that the server may send on one stream before they are read.
+/// The HTTP/2 flow-control window of one stream, in bytes.
 const WINDOW: u32 = 8 << 20;
 
-/// Interval and timeout of HTTP/2 keep-alive pings. etcd forbids less than 5 s.
+/// The interval and timeout of HTTP/2 keep-alive pings. etcd rejects intervals below 5 s.
 const PING: Duration = Duration::from_secs(10);
 
-/// Bytes that are read of an HTTP response.
-const MAX_RESPONSE: u64 = 64 << 10;
+/// The maximum number of bytes to read from an HTTP response body.
+const MAX_RESPONSE: usize = 64 << 10;
 
-/// An endpoint as etcdctl takes it: an [`Endpoint`], or a Unix socket as `unix://PATH` or `unixs://PATH`.
+/// An endpoint in etcdctl's syntax: an [`Endpoint`], or a Unix socket as `unix://PATH` or `unixs://PATH`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ForeignEndpoint {
-    /// For a socket, its host is the name that the certificate must have.
+    /// For a Unix socket, the host is the name that the server certificate must contain.
     endpoint: Endpoint,
     socket: Option<PathBuf>,
 }
@@ -39,13 +42,13 @@ impl FromStr for ForeignEndpoint {
 
     fn from_str(text: &str) -> Result<ForeignEndpoint, ConnectError> {
         let Some((scheme @ ("unix" | "unixs"), path)) = text.trim().split_once(':') else {
-            let endpoint = text.parse().map_err(ConnectError::Configuration)?;
+            let endpoint = text.parse()?;
             return Ok(ForeignEndpoint { endpoint, socket: None });
         };
         let path = path.strip_prefix("//").unwrap_or(path);
         let host = path.rsplit('/').next().and_then(|file| file.split(':').next());
         let host = host.filter(|host| !host.is_empty());
-        let host = host.ok_or_else(|| ConnectError::Configuration(format!("{text:?} names no socket")))?;
+        let host = host.ok_or_else(|| EndpointError::MissingSocketPath(text.to_owned()))?;
         let endpoint = Endpoint {
             encrypted: (scheme == "unixs").then_some(true),
             host: host.to_owned(),
@@ -65,7 +68,7 @@ impl fmt::Display for ForeignEndpoint {
     }
 }
 
-/// A server with its own CA and client certificate.
+/// Opens connections to one server, with a given CA certificate and client certificate.
 #[derive(Clone)]
 pub struct ForeignServer {
     address: ForeignEndpoint,
@@ -74,14 +77,11 @@ pub struct ForeignServer {
 }
 
 impl ForeignServer {
-    /// Checks the endpoint and the files of `trust`, and connects nowhere. `timeout` applies to each connection attempt.
-    ///
-    /// # Errors
-    /// [`ConnectError::Configuration`].
+    /// Validates the endpoint and the files of `trust`, without connecting. `timeout` applies to each step of a
+    /// connection attempt.
     pub fn new(endpoint: &str, trust: &Trust, timeout: Duration) -> Result<ForeignServer, ConnectError> {
         let address: ForeignEndpoint = endpoint.parse()?;
-        let checked = trust.towards(&address.endpoint, &[]);
-        checked.map_err(ConnectError::Configuration)?;
+        trust.towards(&address.endpoint, &[])?;
         let trust = trust.clone();
         Ok(ForeignServer {
             address,
@@ -90,15 +90,32 @@ impl ForeignServer {
         })
     }
 
-    /// A gRPC channel that connects whenever a call finds no connection. The status of a failed call has the [`ConnectError`] among its
-    /// causes. Must be called within the runtime.
-    ///
-    /// # Errors
-    /// [`ConnectError::Configuration`].
+    /// Creates a connector to a node, with the TLS options of this process.
+    pub(crate) fn for_node(endpoint: &Endpoint, timeout: Duration) -> ForeignServer {
+        ForeignServer {
+            address: ForeignEndpoint {
+                endpoint: endpoint.clone(),
+                socket: None,
+            },
+            trust: trust::process_options().clone(),
+            timeout,
+        }
+    }
+
+    /// Replaces the TLS options.
+    pub(crate) fn with_tls(self, trust: Trust) -> ForeignServer {
+        ForeignServer { trust, ..self }
+    }
+
+    pub(super) fn channel_builder(&self) -> Result<tonic::transport::Endpoint, EndpointError> {
+        let uri = format!("http://{}", self.address);
+        Channel::from_shared(uri).map_err(|_| EndpointError::InvalidHost(self.address.to_string()))
+    }
+
+    /// Returns a gRPC channel that connects on demand. The status of a call that could not connect has the [`ConnectError`] in its
+    /// source chain. Must be called within a tokio runtime.
     pub fn channel(&self) -> Result<Channel, ConnectError> {
-        let builder = Channel::from_shared(format!("http://{}", self.address));
-        let builder = builder.map_err(|error| ConnectError::Configuration(format!("{}: {error}", self.address)))?;
-        let builder = builder
+        let builder = (self.channel_builder()?)
             .initial_stream_window_size(WINDOW)
             .initial_connection_window_size(4 * WINDOW)
             .http2_keep_alive_interval(PING)
@@ -106,38 +123,65 @@ impl ForeignServer {
         Ok(builder.connect_with_connector_lazy(self.clone()))
     }
 
-    /// The status code of a `GET`, and the beginning of its body.
+    /// Sends a `GET` request, and returns the status code and the beginning of the body.
     ///
     /// # Errors
-    /// [`ConnectError`]; [`ConnectError::Closed`] also if the port does not speak HTTP/1.
+    /// A port that does not speak HTTP/1 is reported as [`ConnectError::Closed`].
     pub async fn get(&self, path: &str) -> Result<(u16, String), ConnectError> {
-        let mut stream = self.dial(&[]).await?;
-        let mut response = Vec::new();
-        let exchange = async {
-            // A response in HTTP/1.0 has no chunks.
-            let request = format!("GET {path} HTTP/1.0\r\nHost: {}\r\n\r\n", self.address);
-            stream.write_all(request.as_bytes()).await?;
-            (&mut stream).take(MAX_RESPONSE).read_to_end(&mut response).await
-        };
-        // Servers may close without a TLS alert, so whatever has arrived counts.
-        let timed_out = tokio::time::timeout(self.timeout, exchange).await.is_err();
-        let text = String::from_utf8_lossy(&response);
-        let parsed = text.split_once("\r\n\r\n").and_then(|(head, body)| {
-            let code = head.strip_prefix("HTTP/")?.split(' ').nth(1)?.parse().ok()?;
-            Some((code, body.to_owned()))
-        });
-        parsed.ok_or(if timed_out {
-            ConnectError::Timeout(self.timeout)
-        } else {
-            ConnectError::Closed
-        })
+        let request = Request::get(path).header(header::HOST, self.address.to_string());
+        let request = request.body(String::new());
+        let request = request.map_err(|_| EndpointError::InvalidHost(self.address.to_string()))?;
+        let response = http1::send(self.dial(&[]).await?, request, self.timeout).await;
+        let mut response = response.map_err(|error| match error {
+            HttpError::Connection(timeout @ ConnectError::Timeout(_)) => timeout,
+            _ => ConnectError::Closed,
+        })?;
+        let mut body = Vec::new();
+        // An incomplete body is enough for the caller, so read errors are ignored.
+        while body.len() < MAX_RESPONSE
+            && let Ok(Some(chunk)) = response.chunk().await
+        {
+            body.extend_from_slice(&chunk);
+        }
+        body.truncate(MAX_RESPONSE);
+        Ok((response.status(), String::from_utf8_lossy(&body).into_owned()))
     }
 
-    async fn dial(&self, protocols: &[&[u8]]) -> Result<Box<dyn AsyncStream>, ConnectError> {
-        let (endpoint, timeout) = (&self.address.endpoint, self.timeout);
-        match &self.address.socket {
-            Some(path) => secure(&self.trust, endpoint, protocols, timeout, UnixStream::connect(path)).await,
-            None => dial_with(&self.trust, endpoint, protocols, timeout).await,
+    /// Opens a connection. If it uses TLS, the handshake offers the ALPN `protocols`.
+    pub async fn dial(&self, protocols: &[&[u8]]) -> Result<Box<dyn AsyncStream>, ConnectError> {
+        let config = self.trust.towards(&self.address.endpoint, protocols)?;
+        let stream: Box<dyn AsyncStream> = match &self.address.socket {
+            Some(path) => Box::new(self.with_timeout(UnixStream::connect(path)).await?),
+            None => Box::new(self.connect_tcp().await?),
+        };
+        let Some(config) = config else { return Ok(stream) };
+        let name = ServerName::try_from(self.address.endpoint.host.clone());
+        let name = name.map_err(|_| TlsConfigError::InvalidServerName)?;
+        let handshake = TlsConnector::from(config).connect(name, stream);
+        Ok(Box::new(self.with_timeout(handshake).await?))
+    }
+
+    /// Tries each address of the host in turn.
+    async fn connect_tcp(&self) -> Result<TcpStream, ConnectError> {
+        let Endpoint { host, port, .. } = &self.address.endpoint;
+        let mut result = Err(ConnectError::Network("the host name has no address".to_owned()));
+        for address in self.with_timeout(lookup_host((host.as_str(), *port))).await? {
+            let connecting = async {
+                let stream = TcpStream::connect(address).await?;
+                stream.set_nodelay(true).map(|()| stream)
+            };
+            result = self.with_timeout(connecting).await;
+            if result.is_ok() {
+                break;
+            }
+        }
+        result
+    }
+
+    async fn with_timeout<T>(&self, operation: impl Future<Output = io::Result<T>>) -> Result<T, ConnectError> {
+        match tokio::time::timeout(self.timeout, operation).await {
+            Ok(result) => result.map_err(|error| ConnectError::of(&error, self.timeout)),
+            Err(_) => Err(ConnectError::Timeout(self.timeout)),
         }
     }
 }

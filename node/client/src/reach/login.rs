@@ -1,6 +1,6 @@
-//! The user of a command.
+//! Authenticates a command as an etcd user.
 //!
-//! The command logs in with its first connection, and sends its token with every later call, to every node.
+//! The command logs in over its first connection, and sends the token with every later call to any node.
 
 use std::io::IsTerminal;
 use std::sync::{OnceLock, PoisonError, RwLock};
@@ -10,66 +10,82 @@ use clap::Args;
 use http::HeaderValue;
 use proto::etcdserverpb::AuthenticateRequest;
 use proto::etcdserverpb::auth_client::AuthClient;
+use thiserror::Error;
 use tonic::metadata::AsciiMetadataValue;
 use tonic::service::Interceptor;
 use tonic::transport::Channel;
 use tonic::{Request, Status};
 
-/// The values of command line and environment; the same for all connections of one run.
+use super::ChannelError;
+
+/// The credentials from the command line and the environment, shared by all connections of the process.
 static GIVEN: OnceLock<Credentials> = OnceLock::new();
 
-/// The token of this process.
+/// The auth token of this process.
 static TOKEN: RwLock<Option<HeaderValue>> = RwLock::new(None);
 
-/// The error of a cluster with users switched off.
+/// etcd's error message when authentication is disabled.
 const NOT_ASKED: &str = "etcdserver: authentication is not enabled";
 
-/// The user of commands that use the port for clients. Flags and variables are etcdctl's.
+/// The login options of commands that use the client port. Flags and environment variables are the same as etcdctl's.
 #[derive(Clone, Default, Args)]
-#[command(next_help_heading = "Users")]
+#[command(next_help_heading = "Authentication")]
 pub struct Login {
     /// The user, as NAME or NAME:PASSWORD [env: ETCDCTL_USER]
     #[arg(long, value_name = "NAME[:PASSWORD]")]
     pub user: Option<String>,
-    /// The password, unless it follows the name; without it, a prompt on the terminal asks for it [env: ETCDCTL_PASSWORD]
+    /// The password, unless it is part of --user. If neither has one, the command prompts for it [env:
+    /// ETCDCTL_PASSWORD]
     #[arg(long, value_name = "PASSWORD")]
     pub password: Option<String>,
 }
 
 impl std::fmt::Debug for Login {
-    /// Without the password.
+    /// Omits the password.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let name = self.user.as_deref().and_then(|user| user.split(':').next());
         f.debug_struct("Login").field("name", &name).finish_non_exhaustive()
     }
 }
 
-/// A name and its password.
+/// A user name and password.
 #[derive(Clone)]
 pub struct Credentials {
-    /// The name.
+    /// The user name.
     pub name: String,
     /// The password.
     pub password: String,
 }
 
+/// A user is given, but no password could be obtained.
+#[derive(Debug, Error)]
+pub enum PasswordError {
+    /// No password is given, and there is no terminal for a prompt.
+    #[error("the user has no password: pass --user NAME:PASSWORD or --password, or set ETCDCTL_PASSWORD")]
+    Missing,
+    /// The prompt failed.
+    #[error("cannot read the password: {0}")]
+    Prompt(std::io::Error),
+}
+
+// TEMPORARY
+impl From<PasswordError> for String {
+    fn from(error: PasswordError) -> String {
+        error.to_string()
+    }
+}
+
 impl Login {
-    /// Sets the user of this process. Call it before the first connection.
-    ///
-    /// # Errors
-    /// A sentence: there is no password, and no terminal for a prompt.
-    pub fn rule(&self) -> Result<(), String> {
+    /// Sets the credentials of this process. Call it before the first connection.
+    pub fn rule(&self) -> Result<(), PasswordError> {
         if let Some(given) = self.credentials()? {
             let _ = GIVEN.set(given);
         }
         Ok(())
     }
 
-    /// The user of command line and environment, if there is one.
-    ///
-    /// # Errors
-    /// As [`rule`](Login::rule).
-    pub fn credentials(&self) -> Result<Option<Credentials>, String> {
+    /// Returns the credentials from the command line and the environment, if a user is given.
+    pub fn credentials(&self) -> Result<Option<Credentials>, PasswordError> {
         let variable = |name| std::env::var(name).ok().filter(|value| !value.is_empty());
         let user = self.user.clone().or_else(|| variable("ETCDCTL_USER"));
         let password = self.password.clone().or_else(|| variable("ETCDCTL_PASSWORD"));
@@ -77,12 +93,12 @@ impl Login {
     }
 }
 
-/// As in etcdctl, the name contains a password only if the password is not given separately.
+/// As in etcdctl, `user` is split into name and password only if no separate password is given.
 fn credentials(
     user: Option<String>,
     password: Option<String>,
-    ask: impl FnOnce() -> Result<String, String>,
-) -> Result<Option<Credentials>, String> {
+    ask: impl FnOnce() -> Result<String, PasswordError>,
+) -> Result<Option<Credentials>, PasswordError> {
     let Some(user) = user else { return Ok(None) };
     let (name, password) = match (password, user.split_once(':')) {
         (Some(password), _) => (user, password),
@@ -92,58 +108,47 @@ fn credentials(
     Ok(Some(Credentials { name, password }))
 }
 
-/// Asks for the password at the terminal.
-fn ask() -> Result<String, String> {
+/// Prompts for the password on the terminal.
+fn ask() -> Result<String, PasswordError> {
     if !std::io::stdin().is_terminal() {
-        return Err("the user has no password: --user NAME:PASSWORD, --password or ETCDCTL_PASSWORD".to_owned());
+        return Err(PasswordError::Missing);
     }
     eprint!("Password: ");
     let read = console::Term::stderr().read_secure_line();
-    read.map_err(|error| format!("the password cannot be read: {error}"))
+    read.map_err(PasswordError::Prompt)
 }
 
-/// The token for calls, once this process has logged in.
+/// Returns the auth token, if this process has logged in.
 pub fn token() -> Option<HeaderValue> {
-    // The value is replaced as a whole.
+    // A poisoned lock is harmless, because the value is only ever replaced as a whole.
     TOKEN.read().unwrap_or_else(PoisonError::into_inner).clone()
 }
 
-/// Logs in through a connection, if there is a user without a token. The error is a sentence.
-pub(super) async fn through(channel: &Channel, timeout: Duration) -> Result<(), String> {
-    if token().is_none() {
-        renew(channel, timeout).await
-    } else {
-        Ok(())
-    }
-}
-
-/// Logs in for commands that make their own connections.
-///
-/// # Errors
-/// A sentence.
-pub async fn at(endpoint: &str, timeout: Duration) -> Result<(), String> {
+/// Logs in at `endpoint` if a user is given. This is for commands that open their own connections.
+pub async fn at(endpoint: &str, timeout: Duration) -> Result<(), ChannelError> {
     if GIVEN.get().is_none() {
         return Ok(());
     }
     super::channel(endpoint, timeout).await.map(drop)
 }
 
-/// Gets another token, if this process has a user.
-async fn renew(channel: &Channel, timeout: Duration) -> Result<(), String> {
+/// Fetches a new token, if a user is given.
+pub(super) async fn renew(endpoint: &str, channel: &Channel, timeout: Duration) -> Result<(), ChannelError> {
     let Some(given) = GIVEN.get() else {
         return Ok(());
     };
     let token = given.log_in(channel, timeout).await;
-    let token = token.map_err(|status| format!("{} cannot log in: {}", given.name, status.message()))?;
+    let token = token.map_err(|status| ChannelError::Login {
+        endpoint: endpoint.to_owned(),
+        user: given.name.clone(),
+        status: Box::new(status),
+    })?;
     *TOKEN.write().unwrap_or_else(PoisonError::into_inner) = token;
     Ok(())
 }
 
 impl Credentials {
-    /// A new token; `None` if users are switched off.
-    ///
-    /// # Errors
-    /// The server's.
+    /// Returns a new token, or `None` if authentication is disabled.
     pub async fn log_in(&self, channel: &Channel, timeout: Duration) -> Result<Option<HeaderValue>, Status> {
         let (name, password) = (self.name.clone(), self.password.clone());
         let mut request = Request::new(AuthenticateRequest { name, password });
@@ -151,7 +156,7 @@ impl Credentials {
         match AuthClient::new(channel.clone()).authenticate(request).await {
             Ok(answer) => match HeaderValue::try_from(answer.into_inner().token) {
                 Ok(token) => Ok(Some(token)),
-                Err(_) => Err(Status::internal("the answer has no valid token")),
+                Err(_) => Err(Status::internal("the response has no valid token")),
             },
             Err(status) if status.message() == NOT_ASKED => Ok(None),
             Err(status) => Err(status),
@@ -159,21 +164,18 @@ impl Credentials {
     }
 }
 
-/// Replaces a refused token. Of several simultaneous calls only the first logs in.
-///
-/// # Errors
-/// A sentence.
-pub async fn again(endpoint: &str, refused: &HeaderValue, timeout: Duration) -> Result<(), String> {
+/// Replaces a token that the server rejected. Of several concurrent callers, only the first logs in.
+pub async fn again(endpoint: &str, refused: &HeaderValue, timeout: Duration) -> Result<(), ChannelError> {
     static TURN: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
     let _turn = TURN.lock().await;
     if token().as_ref() != Some(refused) {
         return Ok(());
     }
     let channel = super::channel::connect(endpoint, timeout).await?;
-    renew(&channel, timeout).await
+    renew(endpoint, &channel, timeout).await
 }
 
-/// Adds the token to each call.
+/// An interceptor that adds the auth token to each call.
 #[derive(Copy, Clone, Debug)]
 pub struct AddToken;
 
@@ -181,7 +183,7 @@ impl Interceptor for AddToken {
     fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
         if let Some(token) = token() {
             let token = AsciiMetadataValue::try_from(token.as_bytes());
-            let token = token.map_err(|_| Status::internal("the token is no header"))?;
+            let token = token.map_err(|_| Status::internal("the token is not a valid header value"))?;
             request.metadata_mut().insert("token", token);
         }
         Ok(request)
@@ -194,10 +196,11 @@ mod tests {
 
     #[test]
     fn names_and_passwords_are_read_as_etcdctl_reads_them() {
-        let no_terminal = || Err("no terminal".to_owned());
+        let no_terminal = || Err(PasswordError::Missing);
         let read = |user: Option<&str>, password: Option<&str>| {
-            let given = credentials(user.map(str::to_owned), password.map(str::to_owned), no_terminal)?;
-            Ok::<_, String>(given.map(|given| format!("{} with {}", given.name, given.password)))
+            let given = credentials(user.map(str::to_owned), password.map(str::to_owned), no_terminal);
+            let given = given.map_err(|_| "no terminal".to_owned());
+            given.map(|given| given.map(|given| format!("{} with {}", given.name, given.password)))
         };
         for (user, password, expected) in [
             (None, None, Ok(None)),

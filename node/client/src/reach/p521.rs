@@ -19,7 +19,7 @@ type Algorithm = &'static dyn SignatureVerificationAlgorithm;
 
 const P521: &[Algorithm] = &[&P521Sha512];
 
-/// The signature algorithms of the provider, and P-521.
+/// Returns the signature algorithms of the crypto provider, plus P-521.
 pub(super) fn algorithms() -> WebPkiSupportedAlgorithms {
     static ALL: LazyLock<Vec<Algorithm>> =
         LazyLock::new(|| [provider().signature_verification_algorithms.all, P521].concat());
@@ -50,7 +50,7 @@ impl SignatureVerificationAlgorithm for P521Sha512 {
     }
 }
 
-/// A private key on this curve; `None` for any other key.
+/// Loads a P-521 private key. Returns `None` for any other kind of key.
 pub(super) fn signing_key(key: &PrivateKeyDer<'_>) -> Option<Arc<dyn sign::SigningKey>> {
     let secret = SecretKey::from_der(key.secret_der()).ok()?;
     Some(Arc::new(P521Key(secret.into())))

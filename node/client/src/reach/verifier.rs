@@ -1,10 +1,12 @@
 //! Verifies a server's certificate.
 //!
-//! rustls does that, with three additions for certificates that Go, and so etcdctl, accepts:
+//! rustls does the verification. This module also accepts three kinds of certificate that Go, and therefore etcdctl,
+//! accepts:
 //!
-//! * one that is itself in the CA file, such as a self-signed one;
-//! * one that a CA in the file has signed directly, and that is marked as a CA itself (`openssl req -x509 -CA`) or for any purpose;
-//! * keys on the curve P-521.
+//! * a certificate that is itself in the CA file, such as a self-signed one;
+//! * a certificate that a CA in the file has signed directly, and that is marked as a CA (`openssl req -x509 -CA`) or
+//!   for any purpose;
+//! * a certificate with a key on the curve P-521.
 
 use rustls::RootCertStore;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -19,15 +21,15 @@ use x509_parser::prelude::{FromDer, X509Version};
 
 use super::p521::algorithms;
 
-/// Which certificates a command accepts.
+/// Decides which server certificates a command accepts.
 #[derive(Debug)]
 pub(super) enum ServerVerifier {
-    /// Those that lead to the CA file.
+    /// Accepts certificates that chain to the CA file.
     Trusting {
         listed: Vec<CertificateDer<'static>>,
         roots: RootCertStore,
     },
-    /// All. Such a server is not authenticated, so its handshake signature proves nothing either.
+    /// Accepts any certificate. The server is not authenticated, so its handshake signature is not checked either.
     Insecure,
 }
 
@@ -46,7 +48,8 @@ fn check_validity(certificate: &X509Certificate<'_>, now: UnixTime) -> Result<()
     }
 }
 
-/// Only rustls evaluates name constraints, so a CA that has some does not count here.
+/// Returns whether `issuer` is a valid CA that signed `certificate`. A CA with name constraints is not accepted here,
+/// because only rustls evaluates them.
 fn has_issued(issuer: &X509Certificate<'_>, certificate: &X509Certificate<'_>, now: UnixTime) -> bool {
     (issuer.is_ca() || issuer.version() == X509Version::V1)
         && matches!(issuer.name_constraints(), Ok(None))
@@ -56,23 +59,23 @@ fn has_issued(issuer: &X509Certificate<'_>, certificate: &X509Certificate<'_>, n
         && certificate.verify_signature(Some(issuer.public_key())).is_ok()
 }
 
-/// Checks a certificate that rustls has refused with `refusal`.
+/// Checks a certificate that rustls has rejected with the error `rejection`.
 fn verify_directly(
-    shown: &CertificateDer<'_>,
+    end_entity: &CertificateDer<'_>,
     listed: &[CertificateDer<'_>],
     now: UnixTime,
-    refusal: Error,
+    rejection: Error,
 ) -> Result<(), Error> {
-    let certificate = parse(shown).ok_or(CertificateError::BadEncoding)?;
-    let is_trusted = listed.iter().any(|one| one[..] == shown[..])
+    let certificate = parse(end_entity).ok_or(CertificateError::BadEncoding)?;
+    let is_trusted = listed.iter().any(|one| one[..] == end_entity[..])
         || (listed.iter().filter_map(parse)).any(|issuer| has_issued(&issuer, &certificate, now));
     if !is_trusted {
-        // For a self-signed certificate rustls would only say that a CA is no server.
+        // For a self-signed certificate, rustls reports the less helpful "CA used as end entity".
         let is_self_signed = certificate.subject() == certificate.issuer();
         return Err(if is_self_signed {
             CertificateError::UnknownIssuer.into()
         } else {
-            refusal
+            rejection
         });
     }
     match certificate.extended_key_usage() {
@@ -90,16 +93,16 @@ fn verify_directly(
 impl ServerCertVerifier for ServerVerifier {
     fn verify_server_cert(
         &self,
-        shown: &CertificateDer<'_>,
+        end_entity: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
         name: &ServerName<'_>,
         _: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         if let ServerVerifier::Trusting { listed, roots } = self {
-            let parsed = ParsedCertificate::try_from(shown)?;
+            let parsed = ParsedCertificate::try_from(end_entity)?;
             verify_server_cert_signed_by_trust_anchor(&parsed, roots, intermediates, now, algorithms().all)
-                .or_else(|refusal| verify_directly(shown, listed, now, refusal))?;
+                .or_else(|rejection| verify_directly(end_entity, listed, now, rejection))?;
             verify_server_name(&parsed, name)?;
         }
         Ok(ServerCertVerified::assertion())

@@ -1,12 +1,13 @@
-//! The probable addresses of members without a given endpoint.
+//! Guesses the admin addresses of members for which no endpoint was given.
 //!
-//! A configuration has a member's addresses for peers and clients, but not that of its HTTP port. Usually that port is on the same machine, with
-//! the same number or the same offset from the other ports as at a node that answered. The answer shows whether it belongs to the member.
+//! A configuration lists each member's peer and client addresses, but not its admin port. That port is usually on the
+//! same host, and has either the same number as on a node that responded or the same offset from the other ports. The
+//! status response shows whether a guess was right.
 
 use quorum::Member;
 use settings::spelling::host_and_port;
 
-/// Possible addresses of `member`, if `own` answered at `endpoint`; the most probable first.
+/// Returns the likely admin addresses of `member`, best first, given that the member `own` responded at `endpoint`.
 pub fn guesses(endpoint: &str, own: &Member, member: &Member) -> Vec<String> {
     let Some((_, page)) = parted(endpoint) else {
         return Vec::new();

@@ -1,18 +1,19 @@
-//! Predictions from incomplete round trips.
+//! Predicts latencies when only some round trips have been measured.
 //!
-//! An unmeasured round trip may have any length. So each prediction is computed with 0 and with infinity for the unknown ones, and is valid only
-//! if both results are equal: latencies only grow with round trips, so the true value is between the two.
+//! An unmeasured round trip may have any length. Each prediction is therefore computed twice, with 0 and with infinity
+//! for the unknown round trips, and is reported only if both results agree. Latency grows monotonically with round
+//! trips, so the true value lies between the two.
 
 use quorum::latency::{Prediction, RoundTrips, commit_cost};
 use quorum::{Configuration, Phase};
 
-/// The latency of both phases for a leader, in microseconds: at least, and at most.
+/// The lower and upper bounds of a leader's commit and election latency, in microseconds.
 struct Costs {
     commit: [Option<u64>; 2],
     election: [Option<u64>; 2],
 }
 
-/// A prediction for each region with a possible leader, in the order of their first nodes.
+/// Returns a prediction for each region that has a possible leader, ordered by the first such node.
 pub fn predict(configuration: &Configuration, round_trips: &RoundTrips) -> Vec<Prediction> {
     let members = configuration.members();
     let mut regions: Vec<(&str, Vec<(u8, Costs)>)> = Vec::new();
@@ -33,7 +34,7 @@ pub fn predict(configuration: &Configuration, round_trips: &RoundTrips) -> Vec<P
             .iter()
             .min_by_key(|(_, costs)| most(costs))
             .expect("a region is listed for one of its nodes");
-        // Another node there may be nearer to a quorum than this one.
+        // Another node in the region may be closer to a quorum than the best known one.
         let least = leaders.iter().filter_map(|(_, costs)| costs.commit[0]).min();
         let sure = |cost: [Option<u64>; 2]| cost[1].filter(|most| cost[0] == Some(*most));
         Prediction {
@@ -56,7 +57,7 @@ fn costs(configuration: &Configuration, leader: u8, round_trips: &RoundTrips) ->
             .collect();
         let cost = |phase| commit_cost(configuration, phase, leader, &costs);
         let (one, two) = (cost(Phase::One), cost(Phase::Two));
-        // An election: a round of canvasses, which needs both phases, and phase 1.
+        // An election is a pre-vote round, which needs quorums of both phases, followed by phase 1.
         (two, one.zip(two).map(|(one, two)| one.max(two).saturating_add(one)))
     });
     Costs {
@@ -94,7 +95,7 @@ mod tests {
         for (to, micros) in [(1, 1_500), (2, 75_000), (3, 75_000), (4, 150_000)] {
             round_trips.note(&members[0], &members[to], micros);
         }
-        // Between the two in "eu" there may be a millisecond, or an ocean.
+        // The round trip between the two nodes in "eu" is unknown, and could have any length.
         assert_eq!(commits(&configuration, &round_trips), [Some(1_500), None, None]);
         let predicted = predict(&configuration, &round_trips);
         assert_eq!(predicted[0].election, Some(150_000), "the second farthest, twice");
@@ -106,7 +107,7 @@ mod tests {
             commits(&configuration, &round_trips),
             [Some(1_500), Some(1_200), Some(150_000)]
         );
-        // The planner's result for complete round trips.
+        // With all round trips known, the result equals the planner's.
         assert_eq!(
             predict(&configuration, &round_trips),
             quorum::latency::predict(&configuration, &round_trips)

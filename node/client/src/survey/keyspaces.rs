@@ -1,4 +1,4 @@
-//! The keyspaces of a cluster, each as its leader sees it.
+//! Summarises each keyspace of a cluster from the status of its leader.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,38 +11,38 @@ use super::live::Live;
 use super::now::Now;
 use super::region;
 
-/// Keyspaces that are asked about at the same time.
+/// The maximum number of keyspaces that are queried concurrently.
 const AT_ONCE: usize = 16;
 
-/// A keyspace in a line.
+/// The summary of one keyspace: a row of the table in `synod status`.
 #[derive(Debug, PartialEq)]
 pub struct Line {
     /// The keyspace's name.
     pub name: String,
-    /// The region where it is at home; empty if it is led from anywhere.
+    /// The home region; empty if the keyspace has none.
     pub home: String,
     /// Name and region of the leader.
     pub leader: Option<(String, String)>,
-    /// Of all clients.
+    /// The write rate of all clients combined.
     pub writes_per_second: Option<f64>,
-    /// Whether writes work.
+    /// A short description of whether writes work.
     pub state: String,
-    /// How well the keyspace works.
+    /// The health of the keyspace.
     pub condition: Condition,
-    /// The losses that it survives, whichever they are.
+    /// A description of the failures that the keyspace is guaranteed to survive.
     pub survives: String,
-    /// Whether the leader's region commits alone: its loss takes the newest writes along.
+    /// Whether the leader's region can commit alone. Losing that region then loses the newest writes.
     pub decided_at_home: bool,
-    /// How reads are served, if it is read everywhere.
+    /// How reads are served, if the keyspace has local reads.
     pub reads: Option<String>,
 }
 
-/// How a keyspace is, from good to bad.
+/// The health of a keyspace, ordered from best to worst.
 #[derive(Copy, Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Condition {
-    /// Writes work, and every member that answers votes.
+    /// Writes work, and every reachable member votes.
     Sound,
-    /// Writes work, and some member that answers does not vote.
+    /// Writes work, but a reachable member does not vote.
     Weakened,
     /// Writes do not work.
     Stopped,
@@ -55,7 +55,8 @@ struct Word<'l> {
     shown: KeyspaceStatus,
 }
 
-/// A line for each keyspace; none if there is only `default`, or if a node was asked about one keyspace alone.
+/// Returns a summary of each keyspace. The result is empty if only `default` exists, or if the endpoints name a single
+/// keyspace.
 pub fn lines(live: &Live, timeout: Duration) -> Vec<Line> {
     let mut words: BTreeMap<String, Vec<Word<'_>>> = BTreeMap::new();
     for (endpoint, node, list) in ask(live, timeout) {
@@ -68,14 +69,14 @@ pub fn lines(live: &Live, timeout: Duration) -> Vec<Line> {
     if words.keys().all(|name| name == DEFAULT) {
         return Vec::new();
     }
-    // That of the cluster comes first.
+    // `default` is listed first.
     let mut words: Vec<_> = words.into_iter().collect();
     words.sort_by_key(|(name, _)| name != DEFAULT);
     let mut lines = Vec::new();
     for some in words.chunks(AT_ONCE) {
         std::thread::scope(|scope| {
             let threads = some.iter();
-            let threads = threads.map(|(name, words)| scope.spawn(move || line(name, words, timeout)));
+            let threads = threads.map(|(name, words)| scope.spawn(move || summarize(name, words, timeout)));
             let threads: Vec<_> = threads.collect();
             lines.extend(threads.into_iter().filter_map(|thread| thread.join().ok()));
         });
@@ -83,7 +84,7 @@ pub fn lines(live: &Live, timeout: Duration) -> Vec<Line> {
     lines
 }
 
-/// The lists of all nodes that have one.
+/// Fetches the list of keyspaces from every node, skipping nodes that return none.
 fn ask(live: &Live, timeout: Duration) -> Vec<(&str, &NodeStatus, Vec<KeyspaceStatus>)> {
     std::thread::scope(|scope| {
         let whole = live.nodes.iter().filter(|(endpoint, _)| parted(endpoint).1.is_empty());
@@ -99,8 +100,8 @@ fn ask(live: &Live, timeout: Duration) -> Vec<(&str, &NodeStatus, Vec<KeyspaceSt
     })
 }
 
-/// Asks the leader, or else a node that serves the keyspace.
-fn line(name: &str, words: &[Word<'_>], timeout: Duration) -> Line {
+/// Summarises a keyspace from the status of its leader, or else of any node that serves it.
+fn summarize(name: &str, words: &[Word<'_>], timeout: Duration) -> Line {
     let mut serving: Vec<&Word<'_>> = words.iter().filter(|word| word.shown.unserved.is_none()).collect();
     serving.sort_by_key(|word| word.shown.leader != Some(word.node.node));
     let told = serving.iter().find_map(|word| {
@@ -119,14 +120,14 @@ fn line(name: &str, words: &[Word<'_>], timeout: Duration) -> Line {
             home: words.first().map(|word| word.shown.home.clone()).unwrap_or_default(),
             leader: None,
             writes_per_second: None,
-            state: reason.unwrap_or_else(|| "no node says how it is".to_owned()),
+            state: reason.unwrap_or_else(|| "no node reports its status".to_owned()),
             condition: Condition::Stopped,
             survives: String::new(),
             decided_at_home: false,
             reads: None,
         };
     };
-    // Nodes of older builds do not tell their leader.
+    // Older builds do not report a full disk to their leader.
     let full = words.iter().filter(|word| !word.node.disk.enough);
     status
         .abstaining
@@ -142,7 +143,7 @@ fn line(name: &str, words: &[Word<'_>], timeout: Duration) -> Line {
     line
 }
 
-/// `closed` are nodes that do not serve it.
+/// Builds the summary from one node's status. `closed` lists the nodes that do not serve the keyspace.
 fn of(name: &str, mut status: NodeStatus, recent: &Summary, closed: &[&NodeStatus]) -> Line {
     let leader = status.leader.and_then(|leader| status.member(leader));
     let leader = leader.map(|leader| (leader.name.clone(), leader.region.clone()));
@@ -162,7 +163,12 @@ fn of(name: &str, mut status: NodeStatus, recent: &Summary, closed: &[&NodeStatu
         .extend(closed.iter().map(|node| (node.node, Abstention::Unserved)));
     let live = match Live::of(vec![(name.to_owned(), status)], Vec::new()) {
         Ok(live) => live,
-        Err(state) => return Line { state, ..line },
+        Err(error) => {
+            return Line {
+                state: error.to_string(),
+                ..line
+            };
+        }
     };
     let (now, newest) = (Now::of(&live), live.newest());
     let region = line.leader.as_ref().map(|(_, region)| region);
@@ -238,7 +244,7 @@ mod tests {
             name: format!("n{node}"),
             ..NodeStatus::default()
         };
-        // Node 7 is no member.
+        // Node 7 is not a member.
         let line = told(status("majority"), &[&node(2), &node(7)]);
         assert_eq!(
             [line.state, line.survives],

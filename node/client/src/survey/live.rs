@@ -7,20 +7,23 @@ use quorum::latency::RoundTrips;
 use quorum::{Configuration, Member, NodeId};
 use settings::parse_duration;
 use status::NodeStatus;
+use thiserror::Error;
 
 use super::around::guesses;
-use super::get::{get, parted};
+use super::get::{RequestError, get, parted};
 use crate::reach::Trust;
 
-/// The page with a node's status.
+/// The route of a node's status.
 const STATUS: &str = "/v1/status";
 
-/// The given endpoints.
+/// The command-line options that select the nodes to query.
 #[derive(Clone, Debug, Args)]
 pub struct Endpoints {
-    /// A node's HTTP address (listen.http), host:port; may be repeated. One is enough if the others are reached in the same way
+    /// Admin addresses of nodes (listen.http), separated by commas or repeated. One is enough if the other nodes use
+    /// the same ports
     #[arg(
-        long = "endpoint",
+        long = "endpoints",
+        alias = "endpoint",
         value_name = "HOST:PORT",
         env = "SYNOD_ENDPOINTS",
         value_delimiter = ',',
@@ -30,14 +33,14 @@ pub struct Endpoints {
     /// Timeout for each node
     #[arg(long, value_parser = parse_duration, default_value = "3s")]
     pub timeout: Duration,
-    /// The authority and the certificate for TLS.
+    /// The TLS options.
     #[command(flatten)]
     pub trust: Trust,
 }
 
 impl Endpoints {
-    /// Reads all of them in parallel: the status of each as received, or the reason why there is none.
-    pub fn ask(&self) -> Vec<(&str, Result<String, String>)> {
+    /// Queries all endpoints in parallel, and returns the unparsed status or the error for each.
+    pub fn ask(&self) -> Vec<(&str, Result<String, RequestError>)> {
         self.trust.rule();
         std::thread::scope(|scope| {
             let threads = self
@@ -50,47 +53,92 @@ impl Endpoints {
     }
 }
 
-/// Timeout for members without a given endpoint.
+/// The timeout for a guessed endpoint.
 const GUESS: Duration = Duration::from_secs(1);
 
-/// The answers of the nodes.
+/// The combined status responses of a cluster's nodes.
 #[derive(Clone, Debug)]
 pub struct Live {
-    /// Endpoint and status.
+    /// The endpoint and status of each node that responded.
     pub nodes: Vec<(String, NodeStatus)>,
-    /// The nodes that did not answer, and why.
+    /// The error message for each endpoint that returned no status.
     pub silent: Vec<String>,
     newest: Configuration,
     newest_from: u64,
 }
 
+/// The responses of the nodes do not add up to the status of one cluster.
+#[derive(Debug, Error)]
+pub enum SurveyError {
+    /// No endpoint returned a status.
+    #[error("no node responded: {}. Pass the admin port of a running node with --endpoints", failures.join("; "))]
+    NoResponse {
+        /// The error message for each endpoint.
+        failures: Vec<String>,
+    },
+    /// The endpoints belong to different clusters.
+    #[error(
+        "{endpoint} belongs to cluster {cluster}, but the first endpoint to cluster {expected}: pass the nodes of one cluster"
+    )]
+    DifferentClusters {
+        /// The endpoint that differs from the first.
+        endpoint: String,
+        /// The name of its cluster.
+        cluster: String,
+        /// The name of the first endpoint's cluster.
+        expected: String,
+    },
+    /// No status contains a configuration.
+    #[error("{endpoint} did not report its configuration")]
+    MissingConfiguration {
+        /// The first endpoint that responded.
+        endpoint: String,
+    },
+    /// The newest configuration is invalid.
+    #[error("{endpoint} has an invalid configuration: {faults}")]
+    InvalidConfiguration {
+        /// The first endpoint that responded.
+        endpoint: String,
+        /// The validation errors.
+        faults: quorum::Faults,
+    },
+}
+
+// TEMPORARY
+impl From<SurveyError> for String {
+    fn from(error: SurveyError) -> String {
+        error.to_string()
+    }
+}
+
 impl Live {
-    /// Reads all endpoints in parallel. The error is a sentence: no node answered, or they belong to different clusters.
-    pub fn ask(whom: &Endpoints) -> Result<Live, String> {
+    /// Queries the given endpoints in parallel.
+    pub fn ask(endpoints: &Endpoints) -> Result<Live, SurveyError> {
         let (mut nodes, mut silent) = (Vec::new(), Vec::new());
-        for (endpoint, answer) in whom.ask() {
-            match answer.and_then(|text| status_in(endpoint, &text)) {
-                Ok(status) => nodes.push((endpoint.to_owned(), status)),
-                Err(reason) => silent.push(reason),
+        for (endpoint, answer) in endpoints.ask() {
+            match answer.map(|text| serde_json::from_str(&text)) {
+                Ok(Ok(status)) => nodes.push((endpoint.to_owned(), status)),
+                Ok(Err(_)) => silent.push(format!("{endpoint}: the response is not the status of a Synod node")),
+                Err(error) => silent.push(error.to_string()),
             }
         }
         Live::of(nodes, silent)
     }
 
-    /// Reads all endpoints, and then all members of the cluster that are found.
-    pub fn ask_all(whom: &Endpoints) -> Result<Live, String> {
-        let mut live = Live::ask(whom)?;
-        live.look_around(whom.timeout);
+    /// Queries the given endpoints, and then all other members that can be discovered.
+    pub fn ask_all(endpoints: &Endpoints) -> Result<Live, SurveyError> {
+        let mut live = Live::ask(endpoints)?;
+        live.look_around(endpoints.timeout);
         Ok(live)
     }
 
-    /// Reads the remaining members at their probable addresses.
+    /// Queries the members that have not responded yet, at their likely addresses.
     pub fn look_around(&mut self, timeout: Duration) {
         let (cluster, patience) = (self.nodes[0].1.cluster_id, timeout.min(GUESS));
         let missing = self.missing();
         let found: Vec<_> = std::thread::scope(|scope| {
             let ask = |guess: String, node: NodeId| {
-                let status = status_in(&guess, &get(&guess, STATUS, patience).ok()?).ok()?;
+                let status: NodeStatus = serde_json::from_str(&get(&guess, STATUS, patience).ok()?).ok()?;
                 (status.node == node.0 && status.cluster_id == cluster).then_some((guess, status))
             };
             let threads = missing
@@ -105,17 +153,17 @@ impl Live {
                 self.nodes.push((endpoint, status));
             }
         }
-        // If no endpoint is left, the first one that answered is used.
+        // If the new responses yield no valid configuration, the previous one is kept.
         if let Ok((newest, from)) = newest(&self.nodes) {
             (self.newest, self.newest_from) = (newest, from);
         }
     }
 
-    /// Members without an answer, each with its possible addresses.
+    /// Returns the likely endpoints of the members that have not responded.
     fn missing(&self) -> Vec<(String, NodeId)> {
         let (endpoint, status) = &self.nodes[0];
         let (page, keyspace) = parted(endpoint);
-        // The others use TLS if this one does.
+        // If the first node uses TLS, the others are assumed to use it too.
         let scheme = page.find("://").map_or("", |end| &page[..end + 3]);
         let Some(own) = self.newest.member(NodeId(status.node)) else {
             return Vec::new();
@@ -130,36 +178,34 @@ impl Live {
             .collect()
     }
 
-    /// Members without an answer: they may be down, or have other addresses.
+    /// Returns the members that have not responded. They may be down, or listen at other addresses.
     pub fn unheard(&self) -> Vec<&Member> {
         let heard = |member: &&Member| self.nodes.iter().any(|(_, status)| status.node == member.node.0);
         self.newest.members().iter().filter(|member| !heard(member)).collect()
     }
 
-    /// The endpoints for later requests: the given ones, and those that were found.
+    /// Returns the endpoints for later requests: the given ones and the discovered ones.
     pub fn whom(&self, named: &Endpoints) -> Endpoints {
-        let mut whom = named.clone();
+        let mut known = named.clone();
         for (endpoint, _) in &self.nodes {
-            if !whom.endpoints.contains(endpoint) {
-                whom.endpoints.push(endpoint.clone());
+            if !known.endpoints.contains(endpoint) {
+                known.endpoints.push(endpoint.clone());
             }
         }
-        whom
+        known
     }
 
-    /// Combines the answers.
-    pub fn of(nodes: Vec<(String, NodeStatus)>, silent: Vec<String>) -> Result<Live, String> {
+    /// Combines status responses, and checks that they belong to one cluster.
+    pub fn of(nodes: Vec<(String, NodeStatus)>, silent: Vec<String>) -> Result<Live, SurveyError> {
         let Some((_, first)) = nodes.first() else {
-            return Err(format!(
-                "no node answers: {}. Name the HTTP port of a running node with --endpoint",
-                silent.join("; ")
-            ));
+            return Err(SurveyError::NoResponse { failures: silent });
         };
         if let Some((endpoint, other)) = nodes.iter().find(|(_, status)| status.cluster_id != first.cluster_id) {
-            return Err(format!(
-                "{endpoint} is of cluster {}, the first endpoint of cluster {}: ask the nodes of one cluster",
-                other.cluster, first.cluster
-            ));
+            return Err(SurveyError::DifferentClusters {
+                endpoint: endpoint.clone(),
+                cluster: other.cluster.clone(),
+                expected: first.cluster.clone(),
+            });
         }
         let (newest, newest_from) = newest(&nodes)?;
         Ok(Live {
@@ -170,24 +216,24 @@ impl Live {
         })
     }
 
-    /// The newest configuration that any of them knows, which may not be in force yet.
+    /// Returns the newest configuration that any node knows. It may not be in force yet.
     pub fn newest(&self) -> &Configuration {
         &self.newest
     }
 
-    /// The configuration before it, as long as that is not retired.
+    /// Returns the previous configuration, unless it is retired.
     pub fn older(&self) -> Option<Configuration> {
         let known = self.leader().or(self.nodes.first().map(|(_, status)| status))?;
         let older = known.configurations.iter().rev().nth(1)?;
         Configuration::new(older.configuration.clone()).ok()
     }
 
-    /// The first slot that it governs.
+    /// Returns the first slot that the newest configuration governs.
     pub fn newest_from(&self) -> u64 {
         self.newest_from
     }
 
-    /// The leader's status, if it is among the answers: of several, the one with the highest ballot.
+    /// Returns the leader's status, if it responded. If several nodes claim to lead, the highest ballot wins.
     pub fn leader(&self) -> Option<&NodeStatus> {
         let leading = self.nodes.iter().map(|(_, status)| status);
         leading
@@ -195,7 +241,7 @@ impl Live {
             .max_by_key(|status| status.ballot_round)
     }
 
-    /// The highest slot that any of them knows to be chosen.
+    /// Returns the highest slot that any node knows to be chosen.
     pub fn chosen(&self) -> u64 {
         let chosen = self
             .nodes
@@ -204,7 +250,7 @@ impl Live {
         chosen.max().unwrap_or(0)
     }
 
-    /// The nodes' measured round trips.
+    /// Returns the round trips that the nodes have measured.
     pub fn round_trips(&self) -> RoundTrips {
         let mut round_trips = RoundTrips::default();
         for (_, status) in &self.nodes {
@@ -222,19 +268,21 @@ impl Live {
     }
 }
 
-/// The newest configuration that any of them knows, and the first slot that it governs.
-fn newest(nodes: &[(String, NodeStatus)]) -> Result<(Configuration, u64), String> {
+/// Returns the newest configuration that any node knows, and the first slot that it governs.
+fn newest(nodes: &[(String, NodeStatus)]) -> Result<(Configuration, u64), SurveyError> {
     let known = nodes.iter().flat_map(|(_, status)| &status.configurations);
-    let newest = known
-        .max_by_key(|known| known.configuration.epoch)
-        .ok_or_else(|| format!("{} does not say which configuration it has", nodes[0].0))?;
-    let checked = Configuration::new(newest.configuration.clone())
-        .map_err(|faults| format!("{} has an invalid configuration: {faults}", nodes[0].0))?;
+    let newest =
+        known
+            .max_by_key(|known| known.configuration.epoch)
+            .ok_or_else(|| SurveyError::MissingConfiguration {
+                endpoint: nodes[0].0.clone(),
+            })?;
+    let checked =
+        Configuration::new(newest.configuration.clone()).map_err(|faults| SurveyError::InvalidConfiguration {
+            endpoint: nodes[0].0.clone(),
+            faults,
+        })?;
     Ok((checked, newest.from_slot))
-}
-
-fn status_in(endpoint: &str, text: &str) -> Result<NodeStatus, String> {
-    serde_json::from_str(text).map_err(|_| format!("{endpoint}: the answer is not a status of synod"))
 }
 
 #[cfg(test)]
@@ -297,15 +345,18 @@ mod tests {
 
     #[test]
     fn silence_and_strangers_are_told() {
-        let nobody = Live::of(vec![], vec!["x: refused".to_owned()]).expect_err("no node");
-        assert!(nobody.starts_with("no node answers: x: refused. Name"), "{nobody}");
+        let nobody = Live::of(vec![], vec!["x: refused".to_owned()])
+            .expect_err("no node")
+            .to_string();
+        assert!(nobody.starts_with("no node responded: x: refused. Pass"), "{nobody}");
         let mut other = status(1, 1);
         other.cluster_id = 6;
         let mixed = vec![("a".to_owned(), status(1, 1)), ("b".to_owned(), other)];
         assert!(
             Live::of(mixed, vec![])
                 .expect_err("two clusters")
-                .starts_with("b is of cluster")
+                .to_string()
+                .starts_with("b belongs to cluster")
         );
     }
 }

@@ -1,13 +1,13 @@
-//! The answers of a cluster's nodes, put together for commands and for the console.
+//! Queries the nodes of a cluster and combines their responses, for the CLI and the console.
 //!
-//! * [`live`]: the status of the reachable nodes and of the members that they name
-//! * [`one_log`]: endpoints for commands about the log of one keyspace
-//! * [`get`]: requests to a node's port for operators
-//! * [`keyspaces`]: a line for each keyspace
-//! * [`now`]: whether writes and elections work with the members that vote
-//! * [`estimate`]: the latency of commits and elections, from measured round trips
-//! * [`reads`]: what reads at every node would save, and writes pay
-//! * [`around`]: the addresses of members that the caller did not name
+//! * [`cluster_status`]: the status of the given nodes and of the other members
+//! * [`keyspace_endpoints`]: endpoints for commands that act on one keyspace
+//! * [`admin`]: requests to a node's admin port
+//! * [`keyspaces`]: a summary of each keyspace
+//! * [`availability`]: whether writes and elections work with the members that currently vote
+//! * [`estimate`]: commit and election latency, predicted from measured round trips
+//! * [`reads`]: what local reads would save for reads and cost for writes
+//! * [`discovery`]: the likely admin addresses of members that the caller did not name
 //! * [`region`]: whether the loss of one region could lose acknowledged writes
 
 pub mod around;

@@ -1,4 +1,4 @@
-//! Availability of a cluster with the members that vote.
+//! Computes the availability of a cluster from the members that currently vote.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,30 +9,32 @@ use status::{Abstention, CORRUPT, NO_SPACE, NodeStatus, TakeOver, short_of_votes
 
 use super::live::Live;
 
-/// The cluster from the view of the leader or, without one, of the node that reaches the most members.
+/// The availability of a cluster, as seen by the leader or, without a leader, by the node that reaches the most
+/// members.
 pub struct Now {
-    /// The configurations that are not retired: the loss of a quorum in either of two stops the cluster.
+    /// The configurations that are not retired. Losing a quorum in any of them stops the cluster.
     configurations: Vec<Configuration>,
     members: Vec<Member>,
-    /// Members that the others do not reach, including learners.
+    /// The members that the other nodes cannot reach, including learners.
     pub down: Vec<NodeId>,
-    /// Members that the others reach, and that do not vote.
+    /// The members that are reachable but do not vote.
     abstaining: BTreeMap<NodeId, Abstention>,
-    /// Members that did not answer this command, but are connected to the others: their HTTP ports have other addresses, or
-    /// they have just failed.
+    /// The members that did not respond to this command but are connected to their peers. Either their admin ports have
+    /// other addresses, or they have just failed.
     unheard: Vec<NodeId>,
-    /// Voters that are down, and have never run under their present identity.
+    /// The voters that are down and have never run under their current identity.
     unstarted: Vec<NodeId>,
-    /// Members that may stop at any moment, or have stopped with leave.
+    /// The members that hold a maintenance permit. They may have stopped, or may stop at any moment.
     pub on_leave: Vec<NodeId>,
-    /// The problem that keeps the cluster from writing, if there is one.
+    /// The reason why the cluster cannot accept writes, if any. The console's JSON carries these strings as the values of
+    /// `no_writes`, so they must not change.
     pub no_writes: Option<&'static str>,
-    /// While the keyspace follows a live etcd, which serves its clients.
+    /// The state of the migration, while the keyspace follows an etcd cluster that still serves the clients.
     take_over: Option<TakeOver>,
 }
 
 impl Now {
-    /// Judges the answers of the nodes.
+    /// Evaluates the responses of the nodes.
     pub fn of(live: &Live) -> Now {
         let statuses = || live.nodes.iter().map(|(_, status)| status);
         let reached = |status: &&NodeStatus| status.members.iter().filter(|member| member.connected).count();
@@ -85,13 +87,14 @@ impl Now {
         now
     }
 
-    /// The problem that keeps the cluster from writing, if there is one.
+    /// Returns the reason why the cluster cannot accept writes, if any.
     fn obstacle(&self, live: &Live) -> Option<&'static str> {
-        // The status with the highest ballot counts: the others may not know that ballot yet.
+        // The status with the highest ballot is used, because other nodes may not know that ballot yet.
         let led = (live.nodes.iter().map(|(_, status)| status))
             .filter(|status| status.leader.is_some())
             .max_by_key(|status| (status.ballot_round, status.leader == Some(status.node)));
-        // Without a leader an election needs its votes, too. A disk is trusted as soon as one begins.
+        // Without a leader, a phase-1 quorum is needed too. An untrusted disk becomes trusted again as soon as an
+        // election begins.
         let phases: &[Phase] = if led.is_some() { &[Phase::Two] } else { &Phase::BOTH };
         let lasts = |reason: Abstention| reason.blocks_commits() && (led.is_some() || reason != Abstention::Untrusted);
         match led {
@@ -111,7 +114,7 @@ impl Now {
         }
     }
 
-    /// Whether one of the phases lacks its quorum because of the members that abstain for such reasons.
+    /// Returns whether one of `phases` lacks a quorum because of members that abstain for a reason matching `such`.
     fn is_short(&self, phases: &[Phase], such: impl Fn(Abstention) -> bool) -> bool {
         let answers = |member: &Member| !self.down.contains(&member.node);
         let abstains = |member: &Member| self.abstention(member.node).is_some_and(&such);
@@ -120,18 +123,19 @@ impl Now {
         self.configurations.iter().any(is_short)
     }
 
-    /// Why a member that is not down does not vote.
+    /// Returns why a reachable member does not vote.
     pub fn abstention(&self, node: NodeId) -> Option<Abstention> {
         self.abstaining.get(&node).copied()
     }
 
-    /// The members that count in no quorum now: they are down, or do not vote.
+    /// Returns the members that currently count in no quorum, because they are down or do not vote.
     pub fn away(&self) -> Vec<NodeId> {
         self.down.iter().chain(self.abstaining.keys()).copied().collect()
     }
 
-    /// The number of further nodes, zones or regions that the phase survives, whichever they are: `None` if it has no quorum, and
-    /// an error if the computation takes too long.
+    /// Returns how many more nodes, zones or regions the phase can lose in the worst case. With `everybody`, all
+    /// members are assumed to vote. The result is `None` if the phase has no quorum, and an error if the computation
+    /// takes too long.
     fn slack(&self, phase: Phase, domain: Domain, everybody: bool) -> Result<Option<u32>, ()> {
         let away = self.away();
         let voters = if everybody {
@@ -142,7 +146,8 @@ impl Now {
         voters.slack(phase, domain).map_err(drop)
     }
 
-    /// A row for each phase and kind: its name, its tolerance with all members up, and its present tolerance.
+    /// Returns a table row for each phase and failure domain: its label, the slack with all members up, and the current
+    /// slack.
     pub fn rows(&self) -> Vec<[String; 3]> {
         let mut rows = Vec::new();
         for (phase, purpose) in [(Phase::One, "electing"), (Phase::Two, "committing")] {
@@ -150,7 +155,7 @@ impl Now {
                 let told = |everybody| match self.slack(phase, domain, everybody) {
                     Ok(Some(slack)) => slack.to_string(),
                     Ok(None) => "no quorum".to_owned(),
-                    Err(()) => "too many to tell".to_owned(),
+                    Err(()) => "too many to count".to_owned(),
                 };
                 rows.push([format!("{purpose}: {domain}s"), told(true), told(false)]);
             }
@@ -158,14 +163,14 @@ impl Now {
         rows
     }
 
-    /// The names of these members after a heading; `None` if there are none.
+    /// Formats the names of the matching members after `heading`. Returns `None` if no member matches.
     fn named(&self, heading: &str, is_meant: impl Fn(NodeId) -> bool) -> Option<String> {
         let named = self.members.iter().filter(|member| is_meant(member.node));
         let names: Vec<&str> = named.map(|member| member.name.as_str()).collect();
         (!names.is_empty()).then(|| format!("{heading} {}", names.join(", ")))
     }
 
-    /// For each reason not to vote, the members that have it.
+    /// Returns one line for each abstention reason, listing the affected members.
     pub fn abstentions(&self) -> Vec<String> {
         let reasons: BTreeSet<Abstention> = self.abstaining.values().copied().collect();
         let named = |reason: Abstention| self.named(reason.heading(), |node| self.abstention(node) == Some(reason));
@@ -183,7 +188,8 @@ impl Now {
         !matches!(self.slack(Phase::One, Domain::Node, false), Ok(None))
     }
 
-    /// Whether writes work, and will without the present leader; and the members that answer and do not vote.
+    /// Returns a short summary: whether writes work, whether a new leader can be elected, and which reachable members
+    /// do not vote.
     pub(crate) fn in_short(&self) -> String {
         let mut parts = vec![self.writes()];
         parts.extend((!self.can_elect()).then(|| "NO LEADER CAN BE ELECTED".to_owned()));
@@ -191,7 +197,8 @@ impl Now {
         parts.join("; ")
     }
 
-    /// The summary line: whether writes and elections work, the losses that the cluster can still survive, and the nodes that are away.
+    /// Returns the summary line: whether writes and elections work, which failures the cluster can still survive, and
+    /// which nodes are unavailable.
     pub fn sentence(&self) -> String {
         let writes = self.writes();
         let elections = if self.can_elect() {
@@ -206,19 +213,19 @@ impl Now {
         }
         away.extend(self.abstentions());
         let heading = if away.is_empty() {
-            "no node is known to be down, but there was no answer from"
+            "no node is known to be down, but there was no response from"
         } else {
-            "no answer from"
+            "no response from"
         };
         away.extend(self.named(heading, |node| self.unheard.contains(&node)));
         if away.is_empty() {
             away.push("no node is down".to_owned());
         }
-        away.extend(self.named("on leave:", |node| self.on_leave.contains(&node)));
+        away.extend(self.named("in maintenance:", |node| self.on_leave.contains(&node)));
         format!("{writes}; {elections}; {}; {}", self.spare(), away.join("; "))
     }
 
-    /// The nodes and the regions that both phases can lose.
+    /// Returns how many nodes and how many regions can be lost with both phases keeping a quorum.
     fn least(&self) -> Option<(u32, u32)> {
         let least = |domain| {
             let [one, two] = Phase::BOTH.map(|phase| self.slack(phase, domain, false));
@@ -227,7 +234,7 @@ impl Now {
         Some((least(Domain::Node)?, least(Domain::Region)?))
     }
 
-    /// The tolerance of both phases.
+    /// Describes the remaining fault tolerance for the summary line.
     fn spare(&self) -> String {
         match self.least() {
             None => "too many quorums to compute the survivable losses".to_owned(),
@@ -241,17 +248,18 @@ impl Now {
         }
     }
 
-    /// The tolerance of both phases, in a few words.
+    /// Describes the remaining fault tolerance for a table cell.
     pub fn survives(&self) -> String {
         match self.least() {
-            None => "too many to tell".to_owned(),
+            None => "too many to count".to_owned(),
             Some((0, _)) => "nothing".to_owned(),
             Some((nodes, 0)) => format!("any {}", counted(nodes, "node")),
             Some((nodes, regions)) => format!("any {}, any {}", counted(nodes, "node"), counted(regions, "region")),
         }
     }
 
-    /// As JSON: `null` if there are too many quorums to count, -1 if there is none now.
+    /// Returns the availability as JSON. A slack is `null` if there are too many quorums to count, and -1 if there is
+    /// no quorum.
     pub fn json(&self) -> Value {
         let slack = |phase| {
             let told = Domain::ALL.map(|domain| {
@@ -273,7 +281,8 @@ impl Now {
     }
 }
 
-/// The members that do not vote, by the word of any node. About its disk, and whether it serves, a node's own word is the newest.
+/// Returns the members that any node reports as not voting. For its own disk and for whether it serves the keyspace, a
+/// node's own report takes precedence, because it is the most recent.
 fn abstaining(live: &Live) -> BTreeMap<NodeId, Abstention> {
     let statuses = || live.nodes.iter().map(|(_, status)| status);
     let has_answered = |node: u64| statuses().any(|status| status.node == node);
@@ -283,7 +292,7 @@ fn abstaining(live: &Live) -> BTreeMap<NodeId, Abstention> {
     let own = statuses().filter_map(|status| Some((status.node, status.abstention(status.node)?)));
     let mut abstaining = BTreeMap::new();
     for (node, reason) in hearsay.map(|(node, reason)| (*node, *reason)).chain(own) {
-        // Of several reasons the first in their order says most.
+        // If a member has several reasons, the first in the enum's order is the most informative.
         let known = abstaining.entry(NodeId(node)).or_insert(reason);
         *known = reason.min(*known);
     }
@@ -297,7 +306,7 @@ fn counted(count: u32, what: &str) -> String {
     }
 }
 
-/// The alarm that keeps clients from writing, or from adding anything.
+/// Returns the active alarm that blocks all writes, or writes that add data.
 fn alarm(status: &NodeStatus) -> Option<&'static str> {
     if status.has_alarm(CORRUPT) {
         return Some("alarm CORRUPT: members hold different data");
@@ -316,7 +325,8 @@ mod tests {
 
     use super::*;
 
-    /// A cluster led by node 1: some nodes are down, and the others have not detected all of these failures yet.
+    /// Builds a cluster led by node 1. The nodes in `down` are known to be down; those in `unheard` only fail to
+    /// respond.
     fn live(system: &str, down: &[u64], unheard: &[u64]) -> Live {
         let mut text = format!("system = \"{system}\"\n");
         for (node, region) in [(1, "us"), (2, "us"), (3, "eu"), (4, "eu"), (5, "ap")] {
@@ -363,13 +373,13 @@ mod tests {
                 &[],
                 &[2, 3],
                 "writes work; a new leader can be elected; any 2 nodes or any 1 region may still be lost; no node is \
-                 known to be down, but there was no answer from n2, n3",
+                 known to be down, but there was no response from n2, n3",
             ),
             (
                 "majority",
                 &[5],
                 &[4],
-                "writes work; a new leader can be elected; any 1 node may still be lost, but no region; down: n5; no answer from n4",
+                "writes work; a new leader can be elected; any 1 node may still be lost, but no region; down: n5; no response from n4",
             ),
             (
                 "majority",
@@ -451,7 +461,7 @@ mod tests {
                 "writes work; NO LEADER CAN BE ELECTED; no further node may be lost; NOT SERVED by n3, n4",
             ),
         ] {
-            // Only the leader tells of them.
+            // Only the leader reports the abstaining members.
             let unheard: Vec<u64> = abstaining.iter().map(|(node, _)| *node).collect();
             let mut live = live(system, down, &unheard);
             live.nodes[0].1.abstaining = abstaining.iter().copied().collect();

@@ -1,29 +1,29 @@
-//! The endpoints for commands that are about one log: that of `default`, or of the keyspace that is named.
+//! The endpoints for commands that act on one keyspace: `default`, or the one that is named.
 
 use std::ops::Deref;
 
 use clap::error::ErrorKind;
 use clap::{ArgMatches, Args, Command, Error, FromArgMatches};
-use settings::keyspace::{DEFAULT, check_name};
+use settings::keyspace::{DEFAULT, KeyspaceNameError, check_name};
 
 use super::get::in_keyspace;
 use super::live::Endpoints;
 
-/// Endpoints that each name the keyspace.
+/// Endpoints that all name the selected keyspace.
 #[derive(Clone, Debug)]
 pub struct OneLog(Endpoints);
 
-/// The endpoints and the keyspace, as operators write them.
+/// The endpoints and the keyspace as given on the command line.
 #[derive(Debug, Args)]
 struct Written {
     #[command(flatten)]
     nodes: Endpoints,
-    /// The keyspace that the command is about [default: the one in the endpoint, otherwise `default`]
-    #[arg(long, value_name = "NAME", env = "SYNOD_KEYSPACE", value_parser = name_of_keyspace)]
+    /// The keyspace to act on [default: the one in the endpoint, otherwise `default`]
+    #[arg(long, value_name = "NAME", env = "SYNOD_KEYSPACE", value_parser = name_of_keyspace, help_heading = None::<&str>)]
     keyspace: Option<String>,
 }
 
-fn name_of_keyspace(text: &str) -> Result<String, String> {
+fn name_of_keyspace(text: &str) -> Result<String, KeyspaceNameError> {
     if text != DEFAULT {
         check_name(text)?;
     }
@@ -75,18 +75,24 @@ mod tests {
     #[derive(Parser, Debug)]
     struct Program {
         #[command(flatten)]
-        whom: OneLog,
+        nodes: OneLog,
     }
 
     fn endpoints(words: &[&str]) -> Result<Vec<String>, Error> {
         let program = Program::try_parse_from([&["synod"], words].concat())?;
-        Ok(program.whom.endpoints.clone())
+        Ok(program.nodes.endpoints.clone())
     }
 
     #[test]
+    fn the_keyspace_flag_is_not_listed_under_tls() {
+        let command = <Program as clap::CommandFactory>::command();
+        let flag = command.get_arguments().find(|flag| flag.get_id() == "keyspace");
+        assert_eq!(flag.expect("the flag exists").get_help_heading(), None);
+    }
+    #[test]
     fn each_endpoint_names_the_keyspace() {
         let both = "a:1,b:2/keyspaces/orders";
-        let named = endpoints(&["--endpoint", both, "--keyspace", "orders"]);
+        let named = endpoints(&["--endpoints", both, "--keyspace", "orders"]);
         assert_eq!(named.expect("valid"), ["a:1/keyspaces/orders", "b:2/keyspaces/orders"]);
         assert_eq!(
             endpoints(&["--endpoint", both]).expect("valid"),

@@ -1,4 +1,4 @@
-//! What reads at every node would save a running log, and what its writes would pay.
+//! Estimates what local reads would save for the reads of a running keyspace, and what they would cost its writes.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use status::{NodeStatus, Summary};
 use super::get::get;
 use super::live::Live;
 
-/// For each region, with the present members and leader; `None` without a leader.
+/// Returns the trade-off for each region with the current members and leader, or `None` without a leader.
 #[must_use]
 pub fn trades(status: &NodeStatus, planned: &Everywhere, round_trips: &RoundTrips) -> Option<Vec<Trade>> {
     let configuration = Configuration::new(status.newest()?.configuration.clone()).ok()?;
@@ -18,7 +18,7 @@ pub fn trades(status: &NodeStatus, planned: &Everywhere, round_trips: &RoundTrip
     Some(planned.trades(&configuration, leader, round_trips, status.reads.leases))
 }
 
-/// The writes of all clients in the last minute, as the first node that answers has counted them.
+/// Returns the write rate of all clients over the last minute, as counted by the first node that responds.
 #[must_use]
 pub fn writes_per_second(live: &Live, timeout: Duration) -> Option<f64> {
     live.nodes.iter().find_map(|(endpoint, _)| {

@@ -1,10 +1,11 @@
-//! Regions that hold a phase 2 quorum alone.
+//! Detects regions that hold a phase-2 quorum on their own.
 
 use quorum::Configuration;
 use quorum::resilience::Domain;
 
-/// A sentence about the new risk of losing acknowledged writes with one region; `None` if there is no such risk, if the previous configuration
-/// had it already, or if the loss of a node or a zone would be enough, which the nodes themselves refuse (R7).
+/// Returns a warning if, after the change, losing one region could lose acknowledged writes. Returns `None` if there is
+/// no such risk or if it existed before. Also returns `None` if losing a node or a zone would be enough, because the
+/// nodes reject such a change themselves (R7).
 pub fn newly_decisive(before: &Configuration, after: &Configuration) -> Option<String> {
     let had_it = !before.hazards_of(Domain::Region).is_empty() || !before.hazards().is_empty();
     if had_it || !after.hazards().is_empty() {
@@ -18,7 +19,8 @@ pub fn newly_decisive(before: &Configuration, after: &Configuration) -> Option<S
     (!hazards.is_empty()).then(|| format!("{}. So one region could lose acknowledged writes", hazards.join("; ")))
 }
 
-/// Whether this region alone holds a phase 2 quorum, so that a leader there needs no vote from elsewhere.
+/// Returns whether `region` holds a phase-2 quorum on its own, so that a leader there needs no vote from another
+/// region.
 pub fn decides(configuration: &Configuration, region: &str) -> bool {
     let deciding = configuration.hazards_of(Domain::Region);
     deciding.iter().any(|hazard| hazard.unit.name == region)

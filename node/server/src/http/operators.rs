@@ -70,7 +70,7 @@ fn judge(file: Option<&Path>, peer: IpAddr, called: &str, said: Option<&str>) ->
         };
     };
     // Read the file for each request: admin requests are rare, and the file may be replaced.
-    let word = token::read(file).map_err(Denied::Unreadable)?;
+    let word = token::read(file).map_err(|error| Denied::Unreadable(error.to_string()))?;
     let said = said.and_then(|said| said.split_once(' '));
     let said = said.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"));
     // Compare hashes, so that the timing reveals nothing about the token.

@@ -126,7 +126,7 @@ async fn restore_partly(cluster: &Cluster, file: &Path, name: &str) {
         all.push(step);
         Ok(())
     };
-    steps.rest(&mut keep).expect("a whole file");
+    steps.rest::<archive::ArchiveError>(&mut keep).expect("a whole file");
     assert!(matches!(all[2..4], [CopyStep::Page { .. }, CopyStep::Page { .. }]));
     for step in all.into_iter().take(3) {
         let proposed = Proposed::of(CopyChange {
