@@ -130,6 +130,7 @@ REJECTIONS: list[tuple[Object, str]] = [
     ({"image": "synod:latest"}, "a version or a digest"),
     ({"addedNodes": [3]}, "initial member local-2"),
     ({"settings": {"log": {"levl": "debug"}}}, "there is no log.levl"),
+    ({"settings": {"scrub": {"rest": "1h", "pause": "2h"}}}, "scrub.rest is the old name of scrub.pause"),
     ({"settings": {"listen": {"peers": "0.0.0.0:1"}}}, "is set by the topology"),
     ({"backup": {"schedule": "daily"}}, "minute, hour"),
     ({"backup": {"keep": 3}}, "no backup is taken"),

@@ -145,6 +145,9 @@ monitoring: {labels: {}, namespace: monitoring}
     {{- end }}
   {{- end }}
   {{- range $new, $old := $root.Files.Get "files/renamed-settings.yaml" | fromYaml }}
+    {{- if and (hasKey $settings $new) (hasKey $settings $old) (ne (toString (get $settings $new)) (toString (get $settings $old))) }}
+      {{- fail (printf "settings: %s is the old name of %s, which has a different value; remove one of them" $old $new) }}
+    {{- end }}
     {{- if hasKey $settings $new }}{{ $_ := set $settings $old (get $settings $new) }}{{ $_ := unset $settings $new }}{{ end }}
   {{- end }}
   {{- range $key, $value := $settings }}
