@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use thiserror::Error;
 
+use super::founding::unreadable_message;
 use super::join::JoinDocumentError;
 use super::text::TextError;
 
@@ -20,7 +21,7 @@ pub enum FileError {
         cause: TextError,
     },
     /// A file of the data directory cannot be read.
-    #[error("{}", super::founding::unreadable(path, cause))]
+    #[error("{}", unreadable_message(path, cause))]
     Unreadable {
         /// The file.
         path: PathBuf,

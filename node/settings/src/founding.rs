@@ -45,7 +45,7 @@ pub(super) fn load(data_dir: &Path) -> Result<Option<Configuration>, FileError> 
 }
 
 /// Returns the message for an unreadable file of the data directory, with the next step.
-pub(super) fn unreadable(path: &Path, error: &std::io::Error) -> String {
+pub(super) fn unreadable_message(path: &Path, error: &std::io::Error) -> String {
     let shown = path.display();
     if error.kind() == std::io::ErrorKind::NotADirectory {
         return format!("{shown} cannot be read, because a component of its path is a file: specify a directory");

@@ -7,9 +7,9 @@ use thiserror::Error;
 use super::text::{self, TextError};
 
 /// The minimum length of a token. A shorter token could be guessed.
-const SHORTEST: usize = 16;
+const MIN_TOKEN_LEN: usize = 16;
 /// The maximum length of a token. A longer token would not fit into an HTTP header.
-const LONGEST: usize = 4096;
+const MAX_TOKEN_LEN: usize = 4096;
 
 /// The admin token file cannot be used.
 #[derive(Debug, Error)]
@@ -25,7 +25,7 @@ pub enum TokenError {
     /// The content of this file is not a valid token.
     #[error(
         "{} does not hold one word of {} to {} printable ASCII characters; generate a token with: openssl rand -hex 32",
-        .0.display(), SHORTEST, LONGEST
+        .0.display(), MIN_TOKEN_LEN, MAX_TOKEN_LEN
     )]
     Malformed(PathBuf),
 }
@@ -45,7 +45,7 @@ pub fn read(path: &Path) -> Result<String, TokenError> {
     })?;
     let word = text.trim();
     let plain = word.bytes().all(|byte| byte.is_ascii_graphic());
-    if plain && (SHORTEST..=LONGEST).contains(&word.len()) {
+    if plain && (MIN_TOKEN_LEN..=MAX_TOKEN_LEN).contains(&word.len()) {
         Ok(word.to_owned())
     } else {
         Err(TokenError::Malformed(path.to_owned()))

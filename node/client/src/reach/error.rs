@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use thiserror::Error;
 
-use super::trust;
+use super::trust::describe_error;
 
 /// A connection could not be established, or failed. The message does not name the endpoint.
 #[derive(Clone, Debug, Error)]
@@ -27,7 +27,7 @@ pub enum ConnectError {
     )]
     Closed,
     /// The TLS handshake failed.
-    #[error("{}", trust::explain(.0))]
+    #[error("{}", describe_error(.0))]
     Tls(rustls::Error),
     /// The endpoint is invalid.
     #[error(transparent)]

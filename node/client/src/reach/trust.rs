@@ -197,7 +197,7 @@ fn system() -> Option<PathBuf> {
 }
 
 /// Returns a message for a failed TLS handshake, with the next step.
-pub(super) fn explain(error: &rustls::Error) -> String {
+pub(super) fn describe_error(error: &rustls::Error) -> String {
     match error {
         rustls::Error::InvalidMessage(InvalidMessage::InvalidContentType) => {
             "TLS is not enabled at the port: use the endpoint http://HOST:PORT".to_owned()
