@@ -150,3 +150,46 @@ impl Keeper {
         self.lessor.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use paxos::{Inquirer, MemberId, Question};
+    use prometheus::Registry;
+    use quorum::{Incarnation, NodeId};
+    use status::NodeStatus;
+
+    use super::*;
+
+    #[test]
+    fn keep_alives_get_no_response_after_a_migration_rollback() {
+        for handed_back in [false, true] {
+            let clock = Clock::start();
+            let status = NodeStatus {
+                handed_back,
+                ..NodeStatus::default()
+            };
+            let (requests, _inbox) = crate::requests::open(clock, 1, status);
+            let table = Keeper::new(clock, 0, std::iter::empty(), LeaseMetrics::new(&Registry::new()));
+            table.speak_for(requests);
+            let member = MemberId {
+                node: NodeId(2),
+                incarnation: Incarnation(1),
+            };
+            let is_answered = |query: LeaseQuestion| {
+                let question = Question {
+                    inquirer: Inquirer {
+                        member,
+                        boot: 1,
+                        number: 1,
+                    },
+                    ballot: Ballot::default(),
+                    arrived: clock.now(),
+                    text: query.encode(),
+                };
+                table.answer(&question).is_some()
+            };
+            assert_eq!(is_answered(LeaseQuestion::Renew(vec![7])), !handed_back);
+            assert!(is_answered(LeaseQuestion::Left(7)), "a TTL query changes nothing");
+        }
+    }
+}

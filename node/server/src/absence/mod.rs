@@ -73,6 +73,28 @@ enum Refused {
     NotNow(String),
 }
 
+/// The next step in handling a request for a permit.
+#[derive(Copy, Clone, Debug, PartialEq, Eq)]
+enum GrantStep {
+    /// End the node's permit for an earlier stop, and start over.
+    EndUsedPermit(LeaveChange),
+    /// Grant the permit if every log can spare the node.
+    CheckQuorums,
+    /// Grant the permit without a check.
+    Grant,
+}
+
+impl GrantStep {
+    /// Decides the next step. `own_start` is the start slot of this process if `node` is this node, and otherwise `None`.
+    fn next(leaves: &Leaves, node: NodeId, kind: LeaveKind, own_start: Option<Slot>) -> GrantStep {
+        match own_start.and_then(|start| leaves.come_back(node, start)) {
+            Some(end) => GrantStep::EndUsedPermit(end),
+            None if leaves.needs_judging(node, kind) => GrantStep::CheckQuorums,
+            None => GrantStep::Grant,
+        }
+    }
+}
+
 impl Absence {
     pub(crate) fn new(logs: Logs, on_leave: watch::Sender<BTreeSet<NodeId>>, metrics: AbsenceMetrics) -> Absence {
         Absence {
@@ -98,13 +120,15 @@ impl Absence {
     async fn judge_and_record(&self, node: NodeId, seconds: u64, kind: LeaveKind) -> Result<(), Refused> {
         for _ in 0..ATTEMPTS {
             let leaves = self.current().await?;
-            if let Some(used) = self.used_leave(&leaves).filter(|_| node == self.logs.me) {
+            let own_start = self.begun.get().copied().filter(|_| node == self.logs.me);
+            let step = GrantStep::next(&leaves, node, kind, own_start);
+            if let GrantStep::EndUsedPermit(used) = step {
                 // The earlier stop is over, so its permit must not exempt this request from the quorum check.
                 self.end(Some(used), "the node has restarted and requests a new permit")
                     .await?;
                 continue;
             }
-            if leaves.needs_judging(node, kind)
+            if step == GrantStep::CheckQuorums
                 && let Err(reason) = self.logs.judge(&leaves, node).await
             {
                 // V5: withdraw any earlier permit, because two permits that cannot be used would block each other.
@@ -175,4 +199,35 @@ fn without_default(failure: engine::requests::Failure) -> Refused {
     Refused::NotNow(format!(
         "the keyspace default, which stores the maintenance permits, is unavailable ({failure})"
     ))
+}
+
+#[cfg(test)]
+mod tests {
+    use storage::machine::Leave;
+
+    use super::*;
+
+    #[test]
+    fn a_used_permit_is_checked_again_when_it_is_renewed() {
+        let (node, granted, kind) = (NodeId(1), 5, LeaveKind::Taken);
+        let mut leaves = Leaves::default();
+        leaves.nodes.insert(
+            node,
+            Leave {
+                granted,
+                seconds: 60,
+                kind,
+            },
+        );
+        let renew = |leaves: &Leaves, start| GrantStep::next(leaves, node, kind, Some(Slot(start)));
+
+        // This process got the permit and has not stopped yet.
+        assert_eq!(renew(&leaves, granted - 1), GrantStep::Grant);
+
+        // The node has restarted since it got the permit.
+        let end = LeaveChange::End { node, granted };
+        assert_eq!(renew(&leaves, granted + 1), GrantStep::EndUsedPermit(end));
+        leaves.nodes.clear();
+        assert_eq!(renew(&leaves, granted + 1), GrantStep::CheckQuorums);
+    }
 }

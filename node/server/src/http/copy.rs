@@ -308,3 +308,70 @@ fn of_error(error: KvError) -> Refused {
     };
     (StatusCode::CONFLICT, reason)
 }
+
+#[cfg(test)]
+mod tests {
+    use status::{MemberStatus, NodeStatus};
+    use storage::machine::{Extent, MirrorChange, Sighting};
+
+    use super::*;
+    use crate::http::tests::test_state;
+
+    /// Returns the error for a migration step on a node with this disk headroom and quota.
+    async fn error_for(step: MirrorStep, headroom: u64, quota: u64) -> Refused {
+        let member = MemberStatus {
+            headroom_bytes: Some(headroom),
+            ..MemberStatus::default()
+        };
+        let state = test_state(NodeStatus {
+            members: vec![member],
+            store_quota_bytes: quota,
+            ..NodeStatus::default()
+        });
+        state.requests.close();
+        let step = CopyStep::Mirror(
+            MirrorChange {
+                turn: 1,
+                sighting: Sighting::default(),
+                step,
+            }
+            .into(),
+        );
+        let request = Proposed::of(CopyChange { source: 1, step });
+        propose(State(state), Json(request))
+            .await
+            .expect_err("there is no core")
+    }
+
+    #[tokio::test]
+    async fn migration_pages_and_changes_need_free_space_and_quota() {
+        let extent = Extent {
+            at: 1,
+            first: Bytes::new(),
+            end: None,
+        };
+        let changes = MirrorStep::Changes {
+            after: 1,
+            part: 0,
+            versions: Vec::new(),
+            more: false,
+        };
+        // A step that passes the checks fails later, at the missing core.
+        let proposed = of_failure(Failure::Stopping);
+        for step in [MirrorStep::Page(extent, Vec::new()), changes] {
+            for (headroom, quota, setting) in [(1, 0, "storage.reserve_bytes"), (1 << 30, 1, "storage.quota_bytes")] {
+                let (code, message) = error_for(step.clone(), headroom, quota).await;
+                assert!(
+                    code == StatusCode::CONFLICT && message.contains(setting),
+                    "{code}: {message}"
+                );
+            }
+            assert_eq!(error_for(step, 1 << 30, 0).await, proposed);
+        }
+        assert_eq!(
+            error_for(MirrorStep::Abandon, 0, 1).await,
+            proposed,
+            "an abort needs no space"
+        );
+    }
+}

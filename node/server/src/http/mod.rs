@@ -28,6 +28,8 @@ mod namesakes;
 mod operators;
 mod others;
 pub mod reconfigure;
+#[cfg(test)]
+mod reference_tests;
 mod visit;
 
 pub use console::Console;
@@ -334,14 +336,8 @@ mod tests {
         answer
     }
 
-    #[tokio::test]
-    async fn every_page_answers() {
-        let status = NodeStatus {
-            recovered: true,
-            node: 3,
-            name: "c".to_owned(),
-            ..NodeStatus::default()
-        };
+    /// Returns the admin state of a node with this status. Its core is gone, so nothing is ever committed.
+    pub(super) fn test_state(status: NodeStatus) -> Arc<Pages> {
         let (requests, _inbox) = engine::requests::open(base::clock::Clock::start(), 1, status);
         let registry = Registry::new();
         let metrics = engine::metrics::ApiMetrics::new(&registry);
@@ -351,7 +347,7 @@ mod tests {
         let (drain, signs) = Drain::new();
         signs.empty.send_replace(true);
         let nowhere = std::net::SocketAddr::from(([127, 0, 0, 1], 0));
-        let pages = Arc::new(Pages {
+        Arc::new(Pages {
             requests,
             registry,
             gauges,
@@ -381,8 +377,19 @@ mod tests {
                 node: quorum::NodeId(3),
                 names: Arc::new(api::OnlyDefault),
             }),
-        });
-        let listener = listen::bind(nowhere).expect("loopback has ports");
+        })
+    }
+
+    #[tokio::test]
+    async fn every_page_answers() {
+        let status = NodeStatus {
+            recovered: true,
+            node: 3,
+            name: "c".to_owned(),
+            ..NodeStatus::default()
+        };
+        let pages = test_state(status);
+        let listener = listen::bind(pages.listen.http).expect("loopback has ports");
         let address = listener.local_addr().expect("it is bound");
         let (stop, stopped) = watch::channel(false);
         let catalogue = Catalogue {
@@ -406,6 +413,10 @@ mod tests {
             ("/console/", "200", "content-security-policy: default-src 'none'"),
             ("/console/main.js", "200", "content-type: text/javascript"),
             ("/console/../mod.rs", "404", ""),
+            ("/v1/copy/address/orders", "200", "false"),
+            ("/v1/migration/address/orders", "200", "false"),
+            ("/v1/copy", "503", "this node is starting"),
+            ("/v1/migration", "503", "this node is starting"),
             ("/v1/backup", "403", "by its address"),
             ("/v1/cluster", "503", "has not read its disk yet"),
             ("/console/v3/kv/range", "403", "by its address"),
@@ -454,6 +465,18 @@ mod tests {
                 answer.starts_with(&format!("HTTP/1.1 {code} ")) && answer.contains(part),
                 "{json}: {answer}"
             );
+        }
+        for path in [
+            "copy",
+            "copy/back",
+            "migration",
+            "migration/check",
+            "migration/page",
+            "migration/rollback",
+        ] {
+            let request = format!("POST /v1/{path} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n");
+            let answer = ask(address, &request).await;
+            assert!(answer.starts_with("HTTP/1.1 403 "), "{path}: {answer}");
         }
         drop(stop);
         server.await.expect("no panic");

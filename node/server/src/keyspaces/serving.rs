@@ -7,6 +7,7 @@ use api::listen::stopped;
 use base::failure::Failure;
 use engine::allowance::{OPENED_AT_ONCE, admits_keyspaces, entries};
 use engine::drain::{keep_from_leading, leave_to_another};
+use engine::requests::Requests;
 use paxos::MemberId;
 use prometheus::Registry;
 use settings::Settings;
@@ -100,17 +101,18 @@ pub(super) async fn serve(
 ///
 /// R6: the catalogue learns of a change as soon as it is chosen. But until the previous configuration is retired, its
 /// members are needed for elections.
-async fn offer_until_retired(directory: &Directory, name: &str, open: Open, mut left_out: watch::Receiver<bool>) {
+async fn offer_until_retired(directory: &Directory, name: &str, open: Open, left_out: watch::Receiver<bool>) {
+    let set_served = |is_served: bool| directory.put(name, is_served.then(|| open.clone()).ok_or(Unserved::Outside));
+    wait_until_retired(&open.requests, left_out, set_served).await;
+}
+
+/// Resolves once this node is left out and `log` reports that it may stop. Calls `on_change` with whether the node is still a member.
+async fn wait_until_retired(log: &Requests, mut left_out: watch::Receiver<bool>, on_change: impl Fn(bool)) {
     loop {
         let is_left_out = *left_out.borrow_and_update();
-        let entry = if is_left_out {
-            Err(Unserved::Outside)
-        } else {
-            Ok(open.clone())
-        };
-        directory.put(name, entry);
+        on_change(!is_left_out);
         tokio::select! {
-            () = open.requests.status_with(|status| status.may_stop.is_some()), if is_left_out => return,
+            () = log.status_with(|status| status.may_stop.is_some()), if is_left_out => return,
             Ok(()) = left_out.changed() => {}
             else => std::future::pending().await,
         }
@@ -220,5 +222,42 @@ impl Serving {
         self.open.requests.close();
         self.group.end(failed).await;
         self.node.neighbours.forget(log, &self.node.transport);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+    use std::pin::pin;
+    use std::task::{Context, Waker};
+
+    use base::clock::Clock;
+    use status::NodeStatus;
+
+    use super::*;
+
+    /// R6: elections need the members of the previous configuration until it is retired.
+    #[test]
+    fn a_removed_replica_runs_until_its_configuration_is_retired() {
+        let (requests, inbox) = engine::requests::open(Clock::start(), 1, NodeStatus::default());
+        let (left_out, is_left_out) = watch::channel(false);
+        let is_served = Cell::new(false);
+        let mut retired = pin!(wait_until_retired(&requests, is_left_out, |served| is_served.set(served)));
+        let mut has_stopped = || {
+            retired
+                .as_mut()
+                .poll(&mut Context::from_waker(Waker::noop()))
+                .is_ready()
+        };
+        assert!(!has_stopped() && is_served.get());
+
+        left_out.send_replace(true);
+        assert!(!has_stopped(), "the replica must keep voting");
+        assert!(!is_served.get(), "clients must go to the remaining members");
+
+        inbox
+            .status
+            .send_modify(|status| Arc::make_mut(status).may_stop = Some(2));
+        assert!(has_stopped());
     }
 }

@@ -1,0 +1,110 @@
+//! Checks that the reference of the HTTP API lists every route and every field of `/v1/status`.
+
+use std::fs;
+use std::path::Path;
+
+use engine::metrics::{LastCommit, Quorums};
+use quorum::Proposal;
+use serde_json::Value;
+use status::{CatchingUp, ConfigurationStatus, KeyspaceStatus, MemberStatus, NodeStatus, Quantiles, Summary, TakeOver};
+
+use super::StatusPage;
+
+const REFERENCE: &str = include_str!("../../../../docs/reference/http-api.md");
+
+/// String literals that start with a slash but are only parts of routes.
+const FRAGMENTS: [&str; 3] = ["/v3", "/keyspaces/", "/console{call}"];
+
+/// Objects that the reference describes by pointing to another object with the same fields.
+const DESCRIBED_ELSEWHERE: [&str; 4] = [
+    "genesis",
+    "configurations[].configuration",
+    "outlook.phase1.slack_of_all",
+    "outlook.phase2",
+];
+
+/// Collects the string literals that start with a slash from the code in `dir`, without its tests. A router cannot list its routes.
+fn collect_routes(dir: &Path, routes: &mut Vec<String>) {
+    for entry in fs::read_dir(dir).expect("the sources are readable") {
+        let path = entry.expect("the sources are readable").path();
+        let name = path.to_string_lossy();
+        if path.is_dir() {
+            collect_routes(&path, routes);
+        } else if name.ends_with(".rs") && !name.ends_with("tests.rs") {
+            let source = fs::read_to_string(&path).expect("the sources are readable");
+            let code = source.split("mod tests {").next().unwrap_or_default();
+            let literals = code.split("\"/").skip(1).filter_map(|rest| rest.split_once('"'));
+            routes.extend(literals.map(|(literal, _)| format!("/{literal}")));
+        }
+    }
+}
+
+/// Collects the paths of the leaves of `value`, such as `members[].name`.
+fn collect_fields(path: &str, value: &Value, fields: &mut Vec<String>) {
+    match value {
+        Value::Object(object) if !object.is_empty() && !DESCRIBED_ELSEWHERE.contains(&path) => {
+            for (name, value) in object {
+                collect_fields(format!("{path}.{name}").trim_start_matches('.'), value, fields);
+            }
+        }
+        Value::Array(items) if !items.is_empty() => collect_fields(&format!("{path}[]"), &items[0], fields),
+        _ => fields.push(path.to_owned()),
+    }
+}
+
+fn assert_documented(value: &Value) {
+    let mut fields = Vec::new();
+    collect_fields("", value, &mut fields);
+    fields.retain(|field| !REFERENCE.contains(&format!("`{field}`")));
+    assert!(fields.is_empty(), "add these fields to http-api.md: {fields:?}");
+}
+
+#[test]
+fn every_route_is_documented() {
+    let mut routes = Vec::new();
+    collect_routes(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src"), &mut routes);
+    assert!(routes.iter().any(|route| route == "/v1/status"), "{routes:?}");
+    let is_documented = |route: &str| {
+        ["`", "/{"]
+            .iter()
+            .any(|end| REFERENCE.contains(&format!("{route}{end}")))
+    };
+    routes.retain(|route| !FRAGMENTS.contains(&route.as_str()) && !is_documented(route));
+    assert!(routes.is_empty(), "add these routes to http-api.md: {routes:?}");
+}
+
+#[test]
+fn every_status_field_is_documented() {
+    let member = "[[member]]\nnode = 1\nname = \"n1\"\nregion = \"r\"\naddress = \"h:1\"\n";
+    let configuration: Proposal = toml::from_str(member).expect("a valid configuration");
+    // Every optional object is present, so that its fields are checked too.
+    let node = NodeStatus {
+        node: 1,
+        genesis: Some(configuration.clone()),
+        configurations: vec![ConfigurationStatus {
+            from_slot: 1,
+            configuration,
+        }],
+        members: vec![MemberStatus::default()],
+        catching_up: Some(CatchingUp::default()),
+        take_over: Some(TakeOver::default()),
+        ..NodeStatus::default()
+    };
+    let response = StatusPage {
+        node: &node,
+        recent: Summary {
+            consensus_latency_ms: Some(Quantiles { p50: 1.0, p99: 2.0 }),
+            ..Summary::default()
+        },
+        outlook: Quorums::new(Box::new(|_| None)).outlook(&node),
+        last_commit: Some(LastCommit {
+            slot: 1,
+            took_ms: 1.0,
+            last: 1,
+            voters: Vec::new(),
+        }),
+    };
+    assert!(response.outlook.is_some());
+    assert_documented(&serde_json::to_value(response).expect("plain data"));
+    assert_documented(&serde_json::to_value(KeyspaceStatus::default()).expect("plain data"));
+}
