@@ -1,48 +1,49 @@
-//! Faults in simulation: a deterministic cluster of real replicas, faults, and checkers that see everything.
+//! Deterministic simulation of a cluster of real replicas, with fault injection and checkers that see every event.
 //!
-//! One seed is one run, bit for bit: one thread, one queue of events ordered by (moment, sequence), random numbers in one
-//! stream per concern, no map with a random order, no clock but the simulated one. A [`Plan`] has the decisions of a seed: the
-//! cluster and its quorum system, options, weather, faults and load (swarm testing). [`run()`] plays it: first a
-//! phase in which any fault may occur, then a calm in which a healed core must make progress.
+//! A seed determines a run exactly. The simulator has one thread, one event queue ordered by (time, sequence number),
+//! one random stream per concern, no randomly ordered map and no real clock. A [`Plan`] holds everything that is drawn
+//! from the seed: the cluster, its quorum system and options, the network profile, the faults and the workload (swarm
+//! testing). [`run()`] executes a plan in two phases. In the fault phase, any fault may occur. In the recovery phase, a
+//! healed subset of the nodes must make progress.
 //!
-//! Simulated are the network, the disks, the clocks, the processes' lives and the clients; real are the `Replica` with
-//! its recovery, the codec of messages, which every message goes through, and the key-value store with its commands.
+//! The network, disks, clocks, process lifecycles and clients are simulated. The `Replica` and its recovery, the codec
+//! that every message passes through, and the key-value store are the real code.
 //!
 //! | module | content |
 //! |---|---|
-//! | `plan` | the decisions of a seed, and how a failed run is reduced |
+//! | `plan` | everything that is drawn from a seed, and the shrinking of failed runs |
 //! | `world` | the simulated cluster: event loop, network, disks, clocks, state machines, clients |
-//! | `judge` | the facts that no node can know, the properties, and the clients' histories judged by themselves ([`linearizable`]) |
-//! | `run` | one seed from its plan to its summary or violation |
-//! | [`random`] | random numbers that a seed repeats |
-//! | [`explorer`] | every path through a small cluster, up to a bound |
-//! | `scene` | the shortest way to the harm that a mutant does, played on the small cluster of the crate `stage` |
-//! | `mutant` | nodes made wrong on purpose, which the checkers must kill: the catalogue, the matrix and the book |
+//! | `verification` | the global facts, the properties, and the black-box check of histories ([`linearizable`]) |
+//! | `run` | executes a plan, and returns its summary or violation |
+//! | [`random`] | reproducible random numbers |
+//! | [`explorer`] | a bounded model checker for small clusters |
+//! | `scenario` | the shortest script with which a mutant violates a property, run on the `stage` crate's cluster |
+//! | `mutant` | deliberate bugs that the checkers must detect: their catalogue, test matrix and documentation |
 //!
-//! Not here: time limits, threads, real sockets or files (the node's tests have those), and any knowledge of how
-//! the replica works inside. Checkers judge records, messages and answers against the rules of the protocol.
+//! The simulator does not test timing, threads, real sockets or files; the node's tests do. It also knows nothing of
+//! the replica's internals: the checkers compare only records, messages and replies with the rules of the protocol.
 
 pub mod explorer;
 mod judge;
 mod mutant;
+mod node_index;
 mod plan;
 pub mod random;
 mod run;
 mod scene;
-mod seat;
 mod world;
 
 pub use judge::checker::{Property, Violation};
-pub use judge::coverage::{Counts, Fault, Sometimes, Step, Tally};
+pub use judge::coverage::{Counts, CoveragePoint, CrashPoint, Fault, Tally};
 pub use judge::linearizable;
 pub use mutant::{
-    CATALOGUE, Chapter, Entry, Expected, Kill, MISSING, MUTANTS, Missing, Mutant, Recorded, Row, book, book_file,
-    entries, record, recorded,
+    CATALOGUE, CatalogueError, Chapter, Entry, Expected, Kill, MISSING, MUTANTS, Missing, Mutant, Recorded, Row, book,
+    book_file, entries, record, recorded,
 };
 pub use paxos::MUTABLE;
-pub use plan::reduction::Reduction;
+pub use plan::reduction::{ParseReductionError, Reduction};
 pub use plan::shrink::{Shrunk, shrink};
 pub use plan::swarm::Plan;
 pub use run::{Failure, run, tell, transcribe};
-pub use scene::{Played, Scene, Story, play};
+pub use scene::{ParseScenarioError, ParseSketchError, Played, Scene, Story, play};
 pub use world::cluster::Summary;

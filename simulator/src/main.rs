@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use clap::Parser;
 
 fn main() -> ExitCode {
-    // The reader may have read enough, as `head` does.
+    // Exit quietly if the reader closes the pipe, as `head` does.
     sigpipe::reset();
     command::Cli::parse().execute()
 }

@@ -1,44 +1,45 @@
-//! Random numbers that are the same on every machine: one stream per concern, so that shrinking one leaves the others.
+//! Random numbers that are the same on every machine. Each concern has its own stream, so shrinking one part of a run
+//! does not change the others.
 
 use std::time::Duration;
 
-/// The concerns that have random numbers. Each concern draws from a stream of its own.
+/// Identifies an independent stream of random numbers within a run.
 #[derive(Copy, Clone, Debug)]
 pub enum Concern {
-    /// The parts of a run.
+    /// The plan of a run.
     Swarm,
-    /// Messages on their way.
+    /// Message loss, duplication and delay.
     Network,
-    /// The durable data.
+    /// Sync times and disk behaviour.
     Disk,
-    /// Rates and jumps.
+    /// Clock rates and jumps.
     Clock,
     /// The clients' requests.
     Workload,
-    /// The times and the targets of strikes.
+    /// The times and targets of faults.
     Faults,
-    /// Lives and deaths.
+    /// Process crashes and restarts.
     Process,
-    /// Changes of quorum system, members and leader.
+    /// An administrator's changes of quorum system, members and leader.
     Operator,
-    /// How long leases last, and whether there are any.
+    /// Whether leases are enabled, and their length.
     Leases,
-    /// How much may wait for a disk.
+    /// The limit on unwritten bytes.
     Backlog,
-    /// The actions of clients that watch.
+    /// The actions of watchers.
     Watches,
-    /// Reads at every node.
+    /// Local reads.
     Lending,
 }
 
-/// xoshiro256++, seeded through splitmix64.
+/// A xoshiro256++ generator, seeded with SplitMix64.
 #[derive(Clone, Debug)]
 pub struct Random {
     state: [u64; 4],
 }
 
 impl Random {
-    /// The stream of this concern in the run of this seed.
+    /// Creates the generator of one stream in the run of `seed`.
     pub fn new(seed: u64, concern: Concern) -> Random {
         let mut mix = seed ^ (concern as u64 + 1).wrapping_mul(0xA076_1D64_78BD_642F);
         let mut word = || {
@@ -53,19 +54,19 @@ impl Random {
         }
     }
 
-    /// Another stream, which this one's next word decides.
+    /// Creates an independent generator, seeded with this one's next output.
     pub fn fork(&mut self) -> Random {
         Random::new(self.word(), Concern::Swarm)
     }
 
-    /// Puts things in a random order.
+    /// Shuffles a slice.
     pub fn shuffle<T>(&mut self, things: &mut [T]) {
         for last in (1..things.len()).rev() {
             things.swap(last, self.index(last + 1));
         }
     }
 
-    /// The next 64 bits.
+    /// Returns the next 64 random bits.
     pub fn word(&mut self) -> u64 {
         let s = &mut self.state;
         let result = s[0].wrapping_add(s[3]).rotate_left(23).wrapping_add(s[0]);
@@ -79,45 +80,45 @@ impl Random {
         result
     }
 
-    /// A number below `bound`, which is at least 1.
+    /// Returns a number below `bound`, which must be at least 1.
     pub fn below(&mut self, bound: u64) -> u64 {
         ((u128::from(self.word()) * u128::from(bound)) >> 64) as u64
     }
 
-    /// A place in a list of `len` elements, of which there is at least one.
+    /// Returns an index into a slice of length `len`, which must be at least 1.
     pub fn index(&mut self, len: usize) -> usize {
         self.below(len as u64) as usize
     }
 
-    /// A number from `low` to `high`, both included.
+    /// Returns a number from `low` to `high`, inclusive.
     pub fn between(&mut self, low: u64, high: u64) -> u64 {
         low + self.below(high - low + 1)
     }
 
-    /// A number from `low` to `high` whose order of magnitude is uniform: 1 to 10 is as likely as 10 to 100.
+    /// Returns a roughly log-uniform number from `low` to `high`: 1 to 10 is as likely as 10 to 100.
     pub fn magnitude(&mut self, low: u64, high: u64) -> u64 {
         let doublings = u64::from(high.ilog2() - low.ilog2());
         let top = low.saturating_mul(1 << self.below(doublings + 1)).min(high);
         self.between((top / 2).max(low), top)
     }
 
-    /// True `per_mille` times in a thousand.
+    /// Returns true with a probability of `per_mille` in 1,000.
     pub fn chance(&mut self, per_mille: u32) -> bool {
         per_mille > 0 && self.below(1000) < u64::from(per_mille)
     }
 
-    /// One of these, of which there is at least one.
+    /// Returns a random element of a non-empty slice.
     pub fn pick<'a, T>(&mut self, from: &'a [T]) -> &'a T {
         &from[self.index(from.len())]
     }
 
-    /// A span from `low` to `high`, both included.
+    /// Returns a duration from `low` to `high`, inclusive.
     pub fn span(&mut self, low: Duration, high: Duration) -> Duration {
         Duration::from_nanos(self.between(nanos(low), nanos(high).max(nanos(low))))
     }
 
-    /// Exponentially distributed around `mean`, by integers only: the logarithm's mantissa is taken as linear, which
-    /// is at most 9 % off and the same on every machine.
+    /// Returns an exponentially distributed duration with this mean. It uses only integers and approximates the
+    /// logarithm's mantissa linearly, which is at most 9 % off and gives the same result on every machine.
     pub fn exponential(&mut self, mean: Duration) -> Duration {
         let word = self.word() | 1;
         let zeros = word.leading_zeros();
@@ -127,7 +128,7 @@ impl Random {
     }
 }
 
-/// Nanoseconds of a duration that is far shorter than 500 years.
+/// Converts a duration to nanoseconds. The duration must be far below 500 years.
 pub(crate) fn nanos(span: Duration) -> u64 {
     span.as_secs() * 1_000_000_000 + u64::from(span.subsec_nanos())
 }

@@ -1,4 +1,4 @@
-//! One seed, one run: starting it, catching its violations, and telling its story.
+//! Executes the run of one seed, catches its violations, and produces its trace.
 
 use std::cell::{Cell, RefCell};
 use std::fmt;
@@ -12,21 +12,21 @@ use crate::plan::swarm::Plan;
 use crate::world::cluster::{Cluster, Summary};
 use crate::world::keyspaces::World;
 
-/// How many events before the end of a failed run are told.
+/// The number of final events that the report of a failed run shows.
 const STORY: u64 = 50;
 
-/// A run in which something did not hold.
+/// A run that violated a property.
 #[derive(Clone, Debug)]
 pub struct Failure {
     /// The seed.
     pub seed: u64,
     /// The violated property.
     pub violation: Violation,
-    /// After how many events.
+    /// The number of events before the violation.
     pub events: u64,
-    /// After how many strikes of the adversary.
+    /// The number of scheduled faults before the violation.
     pub(crate) strikes: u64,
-    /// The last events, one line each; what followed from an event is indented below it.
+    /// The last events, one per line, with each event's consequences indented below it.
     pub story: Vec<String>,
 }
 
@@ -39,23 +39,23 @@ impl fmt::Display for Failure {
     }
 }
 
-/// Runs a plan to its end or to the first property that does not hold.
+/// Runs a plan to its end, or to the first violation.
 ///
 /// # Errors
-/// The property, with the story of the run's last events.
+/// A [`RunFailure`] with the violation and the run's last events.
 pub fn run(plan: &Plan) -> Result<Summary, Box<Failure>> {
     let first = run_once(plan, u64::MAX);
     let violation = match first.result {
         Ok(summary) => return Ok(summary),
         Err(violation) => violation,
     };
-    // The same run again, bit for bit, this time with its end put into words.
+    // Repeat the run, this time formatting its last events.
     let again = run_once(plan, first.events.saturating_sub(STORY));
     let same = first.events == again.events && again.result.is_err_and(|other| other.detail == violation.detail);
     let mut story = again.story;
     if !same {
         story.push(format!(
-            "(run again, the seed did not repeat itself: {} events)",
+            "(the seed is not deterministic: a second run had {} events)",
             again.events
         ));
     }
@@ -68,7 +68,7 @@ pub fn run(plan: &Plan) -> Result<Summary, Box<Failure>> {
     }))
 }
 
-/// Whether a plan fails: which property, after how many events and strikes.
+/// Runs a plan. If it fails, returns the violated property and the numbers of events and faults before the violation.
 pub(crate) fn fails(plan: &Plan) -> Option<(Property, u64, u64)> {
     let run = run_once(plan, u64::MAX);
     run.result
@@ -76,23 +76,23 @@ pub(crate) fn fails(plan: &Plan) -> Option<(Property, u64, u64)> {
         .map(|violation| (violation.property, run.events, run.strikes))
 }
 
-/// Runs a plan and tells all of it from an event on.
+/// Runs a plan, and returns its result with the trace of all events from number `from` on.
 pub fn tell(plan: &Plan, from: u64) -> (Result<Summary, Violation>, Vec<String>) {
     let run = run_once(plan, from);
     (run.result, run.story)
 }
 
-/// Plays a plan and tells its first `steps` as a TLA+ module that the model must be able to explain, unless the nodes are
-/// wrong. Disks lose nothing that they synced; the run is otherwise that of its seed.
+/// Runs a plan and returns its first `steps` as a TLA+ module, which the model must accept unless a mutant is enabled.
+/// Disks never lose synced data in this run; otherwise it is the normal run of its seed.
 #[must_use]
 pub fn transcribe(plan: &Plan, steps: usize) -> String {
     Mutant::set(plan.mutant);
     let mut plan = plan.clone().sparing_disks();
-    // The model knows no time, and so no read leases.
+    // The model has no time, and therefore no read leases.
     plan.lending = None;
     let mut cluster = Cluster::new(plan.clone(), u64::MAX);
     cluster.spec = Some(SpecTrace::new(plan.nodes(), steps));
-    // A run that violates something has been told up to there, which is what the model is to judge.
+    // After a violation the trace ends there, and the model validates that much.
     let _ = caught(|| cluster.run());
     let mutant = plan.mutant.map(|mutant| format!(", {}", mutant.name()));
     let title = format!("Seed {}, {}{}.", plan.seed, plan.system(), mutant.unwrap_or_default());
@@ -102,7 +102,7 @@ pub fn transcribe(plan: &Plan, steps: usize) -> String {
         .unwrap_or_default()
 }
 
-/// How a run went.
+/// The result and the trace of one execution.
 struct Run {
     result: Result<Summary, Violation>,
     events: u64,
@@ -139,7 +139,8 @@ thread_local! {
     static CATCHING: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Does what must not panic. A panic's words are kept for the report, instead of printed.
+/// Runs a closure and converts a panic into a violation. The panic message goes into the report instead of being
+/// printed.
 pub(crate) fn caught<T>(must_not_panic: impl FnOnce() -> T) -> Result<T, Violation> {
     static HOOK: Once = Once::new();
     HOOK.call_once(|| {

@@ -1,10 +1,10 @@
-//! Small instances explored to the end, the reductions held against doing without, and some mutants killed.
+//! Explores small instances exhaustively, compares the results with and without reductions, and kills some mutants.
 
-use simulator::explorer::{Bounds, Ending, Exploration, Reach, explore};
+use simulator::explorer::{Bounds, CoverageGoal, Ending, Exploration, explore};
 
-/// Explores everything within the bounds; nothing may be violated, and each of `reached` must have been possible.
-fn exhaust(bounds: &Bounds, reached: &[Reach]) -> Exploration {
-    let exploration = explore(bounds, |_, _| true).expect("the bounds make sense");
+/// Explores all states within the bounds. No property may be violated, and each goal in `reached` must be reached.
+fn exhaust(bounds: &Bounds, reached: &[CoverageGoal]) -> Exploration {
+    let exploration = explore(bounds, |_, _| true).expect("the bounds are valid");
     match &exploration.ending {
         Ending::Exhausted => {}
         Ending::Violated(violation, path) => panic!("{}\n{violation}", path.join("\n")),
@@ -21,13 +21,13 @@ fn exhaust(bounds: &Bounds, reached: &[Reach]) -> Exploration {
     exploration
 }
 
-const DUEL: [Reach; 6] = [
-    Reach::Chosen,
-    Reach::Applied,
-    Reach::Duelled,
-    Reach::Adopted,
-    Reach::Differed,
-    Reach::GaveWay,
+const DUEL: [CoverageGoal; 6] = [
+    CoverageGoal::Chosen,
+    CoverageGoal::Applied,
+    CoverageGoal::Contended,
+    CoverageGoal::Adopted,
+    CoverageGoal::Differed,
+    CoverageGoal::SteppedDown,
 ];
 
 #[test]
@@ -51,7 +51,7 @@ fn two_nodes_with_a_crash_are_explored_to_the_end() {
     };
     exhaust(
         &bounds,
-        &[&DUEL[..], &[Reach::LostWrites, Reach::CrashedAfter]].concat(),
+        &[&DUEL[..], &[CoverageGoal::LostWrites, CoverageGoal::CrashedAfter]].concat(),
     );
 }
 
@@ -63,7 +63,7 @@ fn three_nodes_with_a_crash_are_explored_to_the_end() {
     };
     exhaust(
         &bounds,
-        &[&DUEL[..], &[Reach::LostWrites, Reach::CrashedAfter]].concat(),
+        &[&DUEL[..], &[CoverageGoal::LostWrites, CoverageGoal::CrashedAfter]].concat(),
     );
 }
 
@@ -73,7 +73,7 @@ fn three_nodes_that_fetch_what_they_missed_are_explored_to_the_end() {
         fetches: 1,
         ..Bounds::smallest(3)
     };
-    exhaust(&bounds, &[&DUEL[..], &[Reach::Learned]].concat());
+    exhaust(&bounds, &[&DUEL[..], &[CoverageGoal::Learned]].concat());
 }
 
 #[test]
@@ -83,7 +83,7 @@ fn a_change_of_configuration_is_explored_to_the_end() {
         change: true,
         ..Bounds::smallest(nodes)
     };
-    let moved = [Reach::Changed, Reach::Moved];
+    let moved = [CoverageGoal::Changed, CoverageGoal::NewConfigurationChose];
     exhaust(&change(3), &moved);
     let crash = Bounds {
         crashes: 1,
@@ -91,26 +91,34 @@ fn a_change_of_configuration_is_explored_to_the_end() {
     };
     exhaust(
         &crash,
-        &[&moved[..], &[Reach::Retired, Reach::LostWrites, Reach::CrashedAfter]].concat(),
+        &[
+            &moved[..],
+            &[
+                CoverageGoal::Retired,
+                CoverageGoal::LostWrites,
+                CoverageGoal::CrashedAfter,
+            ],
+        ]
+        .concat(),
     );
-    // Answers to heartbeats say which slots are durable at a node.
+    // Heartbeat acknowledgements report which slots are durable at a node.
     let retired = Bounds {
         ballots: 1,
         courtesies: true,
         ..change(3)
     };
-    exhaust(&retired, &[&moved[..], &[Reach::Retired]].concat());
+    exhaust(&retired, &[&moved[..], &[CoverageGoal::Retired]].concat());
 }
 
-/// A reduction must not make anything impossible: what can be chosen, in which ballot, is the same without.
+/// Checks that the reductions lose no outcome: the same values can be chosen in the same ballots without them.
 fn compare_with_plain(bounds: &Bounds) {
-    let reduced = exhaust(bounds, &[Reach::Chosen]);
+    let reduced = exhaust(bounds, &[CoverageGoal::Chosen]);
     let plain = exhaust(
         &Bounds {
             plain: true,
             ..bounds.clone()
         },
-        &[Reach::Chosen],
+        &[CoverageGoal::Chosen],
     );
     assert!(reduced.states < plain.states, "{} states either way", plain.states);
     assert_eq!(reduced.outcomes, plain.outcomes, "{bounds:?}");
@@ -158,20 +166,20 @@ fn an_exploration_repeats_itself() {
     assert_eq!(counts(), counts());
 }
 
-/// The core made wrong: what breaks a rule is found, and where the rule is only sufficient, nothing is.
+/// Mutants of the core: unsafe ones are killed, and those of rules that are sufficient but not necessary survive.
 #[cfg(feature = "mutants")]
 mod mutants {
     use super::exhaust;
-    use paxos::mutant::Mutant as Core;
+    use paxos::mutant::Mutant as CoreMutant;
     use simulator::explorer::{Bounds, Ending, explore};
     use simulator::{Mutant, Property};
 
-    fn kill(mutant: Core, bounds: Bounds, by: Property, steps: usize) {
+    fn kill(mutant: CoreMutant, bounds: Bounds, by: Property, steps: usize) {
         let bounds = Bounds {
             mutant: Some(Mutant::Core(mutant)),
             ..bounds
         };
-        let exploration = explore(&bounds, |_, _| true).expect("the bounds make sense");
+        let exploration = explore(&bounds, |_, _| true).expect("the bounds are valid");
         let Ending::Violated(violation, path) = exploration.ending else {
             panic!("{mutant:?} survived {} states", exploration.states)
         };
@@ -187,54 +195,54 @@ mod mutants {
     #[test]
     fn broken_rules_are_found() {
         let smallest = || Bounds::smallest(3);
-        kill(Core::PromiseLowered, smallest(), Property::PromisesGrow, 3);
-        kill(Core::AcceptUnchecked, smallest(), Property::NoVoteBelow, 8);
-        kill(Core::VoteBeforeWrite, smallest(), Property::Evidence, 6);
-        kill(Core::AdoptNone, smallest(), Property::Adoption, 10);
-        kill(Core::ChosenByOne, smallest(), Property::Claims, 6);
-        kill(Core::AnyVoteBlessed, smallest(), Property::Claims, 14);
+        kill(CoreMutant::PromiseLowered, smallest(), Property::PromisesGrow, 3);
+        kill(CoreMutant::AcceptUnchecked, smallest(), Property::NoVoteBelow, 8);
+        kill(CoreMutant::VoteBeforeWrite, smallest(), Property::Evidence, 6);
+        kill(CoreMutant::AdoptNone, smallest(), Property::Adoption, 10);
+        kill(CoreMutant::ChosenByOne, smallest(), Property::Claims, 6);
+        kill(CoreMutant::AnyVoteBlessed, smallest(), Property::Claims, 14);
         let three = Bounds {
             ballots: 3,
             ..smallest()
         };
-        kill(Core::AdoptLowest, three, Property::Adoption, 16);
+        kill(CoreMutant::AdoptLowest, three, Property::Adoption, 16);
         let crash = Bounds {
             crashes: 1,
             ..smallest()
         };
-        kill(Core::BallotReused, crash.clone(), Property::Ballots, 4);
+        kill(CoreMutant::BallotReused, crash.clone(), Property::Ballots, 4);
         let twice = Bounds { duplicates: 1, ..crash };
-        kill(Core::DuplicatesCounted, twice, Property::Claims, 12);
+        kill(CoreMutant::DuplicatesCounted, twice, Property::Claims, 12);
         let reminder = Bounds {
             reminders: 1,
             ..smallest()
         };
-        kill(Core::TwoValues, reminder, Property::OneValue, 6);
+        kill(CoreMutant::TwoValues, reminder, Property::OneValue, 6);
         let change = |slots: u64| Bounds {
             slots,
             change: true,
             ..smallest()
         };
-        kill(Core::NewcomersUnasked, change(2), Property::Adoption, 8);
-        kill(Core::RetiredWhenChosen, change(2), Property::Configurations, 8);
-        kill(Core::InForceAtOnce, change(3), Property::Claims, 11);
+        kill(CoreMutant::NewcomersUnasked, change(2), Property::Adoption, 8);
+        kill(CoreMutant::RetiredWhenChosen, change(2), Property::Configurations, 8);
+        kill(CoreMutant::InForceAtOnce, change(3), Property::Claims, 11);
     }
 
-    /// The rules on the way judge soon; agreement alone, judged by votes, sees the same mutants later.
+    /// The supporting invariants fail early. The agreement check alone detects the same mutants later.
     #[test]
     fn broken_rules_are_found_by_agreement_alone() {
         let only = || Bounds {
             only: Some(Property::Agreement),
             ..Bounds::smallest(3)
         };
-        kill(Core::AcceptUnchecked, only(), Property::Agreement, 30);
-        kill(Core::AdoptNone, only(), Property::Agreement, 30);
-        kill(Core::PromiseLowered, only(), Property::Agreement, 30);
+        kill(CoreMutant::AcceptUnchecked, only(), Property::Agreement, 30);
+        kill(CoreMutant::AdoptNone, only(), Property::Agreement, 30);
+        kill(CoreMutant::PromiseLowered, only(), Property::Agreement, 30);
     }
 
     #[test]
     fn what_breaks_no_rule_survives() {
-        for mutant in [Core::VoteKept, Core::Thrifty] {
+        for mutant in [CoreMutant::VoteKept, CoreMutant::Thrifty] {
             exhaust(
                 &Bounds {
                     ballots: 3,

@@ -1,8 +1,8 @@
-//! Several logs on the same nodes: whole runs with keyspaces, whose nodes lose disks and folders, and come and go as members.
+//! Whole runs with keyspaces, in which nodes lose disks and directories, and are removed and added again.
 
-use simulator::{Plan, Sometimes, Tally, run};
+use simulator::{CoveragePoint, Plan, Tally, run};
 
-/// Seeds of the smoke run, which `simulate --keyspaces --seeds 0..60` repeats.
+/// The number of seeds in the smoke test. `simulate --keyspaces --seeds 0..60` runs the same ones.
 const SMOKE: u64 = 60;
 
 #[test]
@@ -14,19 +14,20 @@ fn seeds_with_keyspaces_hold_and_something_happened_in_them() {
             Err(failure) => panic!("{failure}"),
         }
     }
-    // A leader must be behind while another has just made a change. The mutant of that rule has a seed of its own.
-    let rare = [Sometimes::FollowRefused];
-    for seen in Sometimes::OF_KEYSPACES.iter().filter(|seen| !rare.contains(seen)) {
+    // This needs a lagging leader just after another leader has made a change. The mutant of that rule has its own
+    // seed.
+    let rare = [CoveragePoint::FollowRefused];
+    for seen in CoveragePoint::OF_KEYSPACES.iter().filter(|seen| !rare.contains(seen)) {
         assert!(
-            tally.sometimes.of(*seen) > 0,
+            tally.coverage.of(*seen) > 0,
             "in {SMOKE} seeds it never happened that {}",
             seen.name()
         );
     }
 }
 
-/// A keyspace replaced a disk and promoted a learner while it kept a member that was to leave. One zone then held a quorum, so the leader
-/// refused the step for ever (R7).
+/// Regression test: a keyspace replaced a disk and promoted a learner, while it kept a member that was to be removed.
+/// One zone then held a quorum, so the leader rejected the step for ever (R7).
 #[test]
 fn a_seed_with_keyspaces_that_once_failed_holds() {
     if let Err(failure) = run(&Plan::new(1_798_225_443_000_408).with_keyspaces()) {

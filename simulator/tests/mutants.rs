@@ -1,15 +1,16 @@
-//! Every mutant meets the end that the catalogue foretells, and the book tells it as it happens. Run it with
-//! `cargo test --release -p simulator --features mutants`.
+//! Checks that every mutant has the result that the catalogue expects, and that the generated page is up to date. Run
+//! it with `cargo test --release -p simulator --features mutants`.
 
 #![cfg(feature = "mutants")]
 
 use simulator::{book, book_file, entries, recorded};
 
-/// What a mutant must survive here, or die within; `simulate mutants` takes longer.
+/// The number of events that a mutant must survive, or be killed within. `simulate mutants` uses more.
 const EVENTS: u64 = 300_000;
 
-/// Each scene does its harm, and none with the rule kept. What has no scene dies in the simulated cluster. Recorded seeds
-/// shift whenever the simulator draws another random number, so for what has a scene a stale seed is news, not a failure.
+/// Each scenario violates its property with the mutant, and nothing without it. A mutant without a scenario must be
+/// killed in the simulated cluster. Recorded seeds become stale whenever the simulator draws an additional random
+/// number, so a stale seed of a mutant with a scenario is only reported, and does not fail the test.
 #[test]
 fn every_mutant_meets_its_end() {
     let seeds = recorded().expect("the recorded seeds");
@@ -22,11 +23,11 @@ fn every_mutant_meets_its_end() {
         stale += u32::from(known.is_some() && row.kill.map(|kill| kill.seed) != known);
     }
     if stale > 0 {
-        println!("{stale} recorded seeds kill no more: `simulate mutants --record` writes down others");
+        println!("{stale} recorded seeds no longer kill their mutants; `simulate mutants --record` records new ones");
     }
     assert!(
         wrong.is_empty(),
-        "{}\n`simulate mutants --record` looks for new seeds, `simulate mutants --search` for new scenes",
+        "{}\n`simulate mutants --record` looks for new seeds, `simulate mutants --search` for new scenarios",
         wrong.join("\n")
     );
 }
@@ -34,11 +35,11 @@ fn every_mutant_meets_its_end() {
 #[test]
 fn the_book_tells_what_happens() {
     let written = std::fs::read_to_string(book_file()).expect("docs/paxos-made-wrong.md");
-    let told = book().expect("every scene plays");
+    let told = book().expect("every scenario plays");
     let differing = written.lines().zip(told.lines()).position(|(old, new)| old != new);
     assert!(
         written == told,
-        "docs/paxos-made-wrong.md differs from line {:?} on; write it anew with\n\
+        "docs/paxos-made-wrong.md differs from line {:?} on; regenerate it with\n\
          cargo run --release -p simulator --features mutants -- explain --book > docs/paxos-made-wrong.md",
         differing.map(|line| line + 1)
     );

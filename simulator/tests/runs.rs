@@ -1,16 +1,21 @@
-//! Whole runs: a smoke number of seeds, the same seed twice, and every mutant killed.
+//! Whole runs: a smoke test of many seeds, determinism, and the killing of mutants.
 
-use simulator::{Fault, MUTANTS, Mutant, Plan, Property, Sometimes, Step, Tally, recorded, run, shrink};
+use simulator::{CoveragePoint, CrashPoint, Fault, MUTANTS, Mutant, Plan, Property, Tally, recorded, run, shrink};
 
-/// Seeds of the smoke run, which `simulate --seeds 0..400` repeats.
+/// The number of seeds in the smoke test. `simulate --seeds 0..400` runs the same ones.
 const SMOKE: u64 = 400;
-/// Seeds within which every mutant must die.
+/// The number of seeds within which every mutant must be killed.
 const HUNT: u64 = 1200;
 
-/// What these found is mended: 500952 read a prefix confirmed before its node froze, and 1795240545015131 adopted a vote
-/// from the first page of a promise whose second never came. Both times the judge was wrong. 1795241896000287 had no leader
-/// for long: with slow disks, each phase 1 of many pages was interrupted by the next candidate. In 1797841517001126 followers passed over each
-/// value that came with the word that the last one was chosen, because the two did not fit into their memory.
+/// Seeds that found bugs, which are now fixed:
+///
+/// - 500952 read a prefix that was confirmed before its node was paused. The checker was wrong.
+/// - 1795240545015131 adopted a vote from the first page of a promise whose second page never arrived. The checker was
+///   wrong.
+/// - 1795241896000287 had no leader for a long time: with slow disks, the next candidate interrupted each multi-page
+///   phase 1.
+/// - In 1797841517001126, followers skipped each value that arrived with the news that the previous one was chosen,
+///   because the two did not fit into their memory.
 const ONCE_FAILED: [u64; 6] = [
     1815,
     10_852,
@@ -29,9 +34,9 @@ fn seeds_that_once_failed_hold() {
     }
 }
 
-/// Reduced runs. In the first a member came back under its old identity, on an old copy of its disk (R9). In the second the promise of a
-/// node without state made every candidate wait for a slot that it could not serve (C3). In the third full memories took one slot for each
-/// election timeout (E6).
+/// Reduced runs that found bugs. In the first, a member returned with its old identity on a rolled-back disk (R9). In
+/// the second, the promise of a node without a state made every candidate wait for a slot that the node could not serve
+/// (C3). In the third, nodes with full memory accepted only one slot per election timeout (E6).
 const ONCE_FAILED_REDUCED: [(u64, &str); 3] = [
     (
         1_797_947_253_017_356,
@@ -71,19 +76,20 @@ fn smoke_seeds_hold_and_something_happened_in_them() {
             fault.name()
         );
     }
-    for step in Step::ALL {
+    for step in CrashPoint::ALL {
         assert!(
             tally.steps.of(*step) > 0,
-            "in {SMOKE} seeds no process ever died at: {}",
+            "in {SMOKE} seeds no process ever crashed at: {}",
             step.name()
         );
     }
-    // A node that has trimmed what a candidate lacks denies it its candidacy (E1), so this takes peers that have not.
-    let rare = [Sometimes::InstalledInPhase1];
-    let here = |seen: &&Sometimes| !rare.contains(seen) && !Sometimes::OF_KEYSPACES.contains(seen);
-    for seen in Sometimes::ALL.iter().filter(here) {
+    // A node that has trimmed slots that a candidate lacks denies its pre-vote (E1), so this needs peers that have not
+    // trimmed them.
+    let rare = [CoveragePoint::InstalledInPhase1];
+    let here = |seen: &&CoveragePoint| !rare.contains(seen) && !CoveragePoint::OF_KEYSPACES.contains(seen);
+    for seen in CoveragePoint::ALL.iter().filter(here) {
         assert!(
-            tally.sometimes.of(*seen) > 0,
+            tally.coverage.of(*seen) > 0,
             "in {SMOKE} seeds it never happened that {}",
             seen.name()
         );
@@ -104,20 +110,22 @@ fn a_seed_repeats_itself_bit_for_bit() {
 #[test]
 fn a_shrunk_failure_is_the_same_failure_and_repeats_from_its_words() {
     let plan = Plan::new(1).with(Some(Mutant::ForgetVotes));
-    let failure = run(&plan).expect_err("the mutant dies");
+    let failure = run(&plan).expect_err("the mutant is killed");
     let mut tries = 200;
     let shrunk = shrink(&plan, &failure, || {
         tries -= 1;
         tries > 0
     });
-    let shrunk = shrunk.expect("something can be taken away");
+    let shrunk = shrunk.expect("the run can be shrunk");
     assert_eq!(shrunk.failure.violation.property, failure.violation.property);
     let words = shrunk.reduction.to_string();
-    let again = run(&plan.reduced(&words.parse().expect("its own words"))).expect_err("it fails again");
+    let again =
+        run(&plan.reduced(&words.parse().expect("a reduction parses from its text"))).expect_err("it fails again");
     assert_eq!(again.violation.detail, shrunk.failure.violation.detail, "{words}");
 }
 
-/// The death of a mutant by a safety property (by `only`, if given), at its recorded seed or else at the first that kills it.
+/// Returns the seed, property and event count at which a safety property (`only`, if given) kills the mutant. Tries the
+/// recorded seed first.
 fn kill(mutant: Mutant, only: Option<Property>) -> Option<(u64, Property, u64)> {
     let deaths = recorded().expect("the recorded seeds");
     let known = deaths.get(mutant.name()).map(|death| death.seed);
@@ -135,7 +143,7 @@ fn kill(mutant: Mutant, only: Option<Property>) -> Option<(u64, Property, u64)> 
 
 #[test]
 fn every_mutant_dies() {
-    // A read takes its place in the order of things when the lease is looked at, not when it is served.
+    // This mutant is safe: a read is linearized when the lease is checked, not when the read is served.
     let harmless = [Mutant::ReadServedLate];
     for (name, mutant, rule) in MUTANTS.iter().filter(|(_, mutant, _)| !harmless.contains(mutant)) {
         let killed = kill(*mutant, None);
@@ -149,8 +157,8 @@ fn every_mutant_dies() {
     }
 }
 
-/// What is lost from disks must show in what is chosen, and what is read wrongly to clients, even without a look at the
-/// messages.
+/// Even without the checkers of messages, lost disk data must show in the chosen values, and wrong reads must show to
+/// clients.
 #[test]
 fn mutants_are_caught_by_their_consequences_alone() {
     let hunts = [
@@ -161,9 +169,9 @@ fn mutants_are_caught_by_their_consequences_alone() {
         (Mutant::LoseSynced, Property::Agreement),
         (Mutant::LoseSynced, Property::ChosenStays),
         (Mutant::AcknowledgeBeforeSync, Property::Acknowledged),
-        (Mutant::SkipEntry, Property::SameBits),
-        (Mutant::SkipEntry, Property::Witness),
-        (Mutant::ApplyTwice, Property::SameBits),
+        (Mutant::SkipEntry, Property::IdenticalState),
+        (Mutant::SkipEntry, Property::Replies),
+        (Mutant::ApplyTwice, Property::IdenticalState),
         (Mutant::ReadLocally, Property::Starved),
         (Mutant::ReadLocally, Property::Linearizable),
     ];
@@ -171,7 +179,7 @@ fn mutants_are_caught_by_their_consequences_alone() {
         let killed = kill(mutant, Some(only));
         assert!(
             killed.is_some(),
-            "{}, judged by {} alone, survived {HUNT} seeds",
+            "{}, checked by {} alone, survived {HUNT} seeds",
             mutant.name(),
             only.name()
         );

@@ -1,4 +1,4 @@
-//! The scenes that do harm with a rule broken, played by the core as it is: a rule that is deleted from it shows here.
+//! Plays every mutant's scenario with the unmodified core. If a rule is deleted from the core, its scenario fails here.
 
 use simulator::{entries, play};
 
@@ -6,7 +6,7 @@ use simulator::{entries, play};
 fn no_scene_does_the_core_any_harm() {
     let mut played = 0;
     for entry in entries() {
-        let Some(scene) = entry.scene().expect("a scene that can be read") else {
+        let Some(scene) = entry.scene().expect("a valid scenario file") else {
             continue;
         };
         let harm = play(&scene, None, None);
@@ -18,5 +18,5 @@ fn no_scene_does_the_core_any_harm() {
         );
         played += 1;
     }
-    assert!(played > 50, "only {played} scenes were found");
+    assert!(played > 50, "only {played} scenarios were found");
 }

@@ -1,9 +1,10 @@
-//! The command line, and the rounds that it asks for.
+//! The command line, and the loop over rounds.
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
+use anyhow::{Context, anyhow};
 use clap::{Parser, ValueEnum};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
@@ -13,23 +14,23 @@ use crate::report::Report;
 use crate::round::{Game, play};
 use crate::sabotage::Sabotage;
 
-/// Duration of the faults in one round, unless there is less time.
+/// The duration of a round's fault phase, unless less time remains.
 const STORM: Duration = Duration::from_secs(120);
 
-/// How to report.
+/// The output format.
 #[derive(Copy, Clone, Debug, PartialEq, Eq, ValueEnum)]
 enum Output {
-    /// For people
+    /// Human-readable text
     Text,
-    /// One object, at the end
+    /// One JSON object, printed at the end
     Json,
 }
 
-/// Breaks real clusters on this machine, and checks their clients' histories.
+/// Injects faults into real clusters on this machine, and checks their clients' histories.
 ///
-/// Each round starts a cluster in three regions behind a relay, with clients of the etcd API, and then for two minutes kills and
-/// pauses processes, cuts and spoils the network, slows and wipes disks, and changes quorums, members and leader. Then all
-/// faults end, the cluster must work, and one order must explain all answers to all clients.
+/// Each round starts a cluster in three regions behind a relay, with clients of the etcd API. For two minutes it then
+/// kills and pauses processes, partitions and degrades the network, slows and wipes disks, and changes quorums, members
+/// and leader. After that all faults stop. The cluster must recover, and the clients' histories must be linearizable.
 #[derive(Debug, Parser)]
 #[command(
     name = "synod-chaos",
@@ -41,60 +42,56 @@ Examples:
   synod-chaos --seed 17 --rounds 1         the plan of seed 17: the same faults in the same order
   synod-chaos --minutes 60 -o json
 
-Exit codes: 0 no violation; 1 a violation, with the path of its history; 2 it could not run; 130 interrupted."
+Exit codes: 0 no violation; 1 a violation, with the path of its history; 2 the test could not run; 130 interrupted."
 )]
 pub(crate) struct Arguments {
-    /// Time with faults, over all rounds
+    /// The total duration of faults, over all rounds
     #[arg(long, value_name = "MIN", default_value_t = 1.0)]
     minutes: f64,
-    /// The first round's seed; the next one's is one more [default: from the clock]
+    /// The seed of the first round; each later round adds 1 [default: from the clock]
     #[arg(long, value_name = "S")]
     seed: Option<u64>,
-    /// Most rounds
+    /// The maximum number of rounds
     #[arg(long, value_name = "N")]
     rounds: Option<u64>,
-    /// Keeps settings, histories, logs and data of all rounds in this folder, which must be new [default: only of a round that
-    /// fails, in a temporary one]
+    /// Keep the settings, histories, logs and data of all rounds in this directory, which must not exist yet [default:
+    /// keep only a failed round, in a temporary directory]
     #[arg(long, value_name = "DIR")]
     dir: Option<PathBuf>,
-    /// The binary to test [default: synod, beside this one]
+    /// The binary to test [default: synod in the directory of this binary]
     #[arg(long, value_name = "FILE")]
     synod: Option<PathBuf>,
-    /// Serves reads at every node in all rounds, and not only in half of them
+    /// Enable local reads in all rounds, instead of half of them
     #[arg(long)]
     read_everywhere: bool,
-    /// How to report
+    /// The output format
     #[arg(short, long, value_name = "FORMAT", default_value = "text")]
     output: Output,
-    /// Sabotages the cluster; the checks must notice
+    /// Sabotage the cluster, to verify that the checks detect it
     #[arg(long, value_name = "KIND", hide = true)]
     sabotage: Option<Sabotage>,
 }
 
 impl Arguments {
     pub(crate) fn execute(self) -> ExitCode {
-        let runtime = tokio::runtime::Runtime::new();
-        let done = match runtime {
-            Ok(runtime) => runtime.block_on(self.run()),
-            Err(error) => Err(format!("cannot start the runtime: {error}")),
-        };
-        match done {
+        let runtime = tokio::runtime::Runtime::new().context("cannot start the runtime");
+        match runtime.and_then(|runtime| runtime.block_on(self.run())) {
             Ok(code) => code,
-            Err(reason) => {
-                eprintln!("synod-chaos: {reason}");
+            Err(error) => {
+                eprintln!("synod-chaos: {error:#}");
                 ExitCode::from(2)
             }
         }
     }
 
-    async fn run(&self) -> Result<ExitCode, String> {
+    async fn run(&self) -> anyhow::Result<ExitCode> {
         let synod = self.binary()?;
         let interrupted = on_interrupt()?;
         if let Some(dir) = &self.dir {
-            std::fs::create_dir(dir).map_err(|error| format!("cannot create {}: {error}", dir.display()))?;
+            std::fs::create_dir(dir).with_context(|| format!("cannot create {}", dir.display()))?;
         }
         let first = self.seed.unwrap_or_else(seed_of_the_clock);
-        let whole = Duration::try_from_secs_f64(self.minutes * 60.0).map_err(|error| format!("--minutes: {error}"))?;
+        let whole = Duration::try_from_secs_f64(self.minutes * 60.0).context("invalid value for --minutes")?;
         let begun = Instant::now();
         let mut report = Report::default();
         let mut left = whole;
@@ -102,7 +99,7 @@ impl Arguments {
             if left.is_zero() || !report.is_good() || *interrupted.borrow() {
                 break;
             }
-            // Shorter rounds would have no faults.
+            // A shorter last round would have almost no faults, so extend this one instead.
             let storm = if left < STORM * 3 / 2 { left } else { STORM };
             left -= storm;
             let mut plan = Plan::of(first.wrapping_add(round));
@@ -116,7 +113,7 @@ impl Arguments {
                 plan.lease
                     .map_or("off".to_owned(), |lease| format!("{} ms", lease.as_millis())),
                 plan.clients,
-                if plan.read_everywhere { ", read everywhere" } else { "" }
+                if plan.read_everywhere { ", local reads" } else { "" }
             );
             self.round(&mut report, plan, storm, &synod, interrupted.clone())
                 .await?;
@@ -145,12 +142,12 @@ impl Arguments {
         storm: Duration,
         synod: &Path,
         interrupted: watch::Receiver<bool>,
-    ) -> Result<(), String> {
+    ) -> anyhow::Result<()> {
         let folder = tempfile::Builder::new()
             .prefix(&format!("synod-chaos-{}-", plan.seed))
             .tempdir_in(self.dir.clone().unwrap_or_else(std::env::temp_dir))
-            .map_err(|error| format!("cannot create a folder: {error}"))?;
-        let game = Game {
+            .context("cannot create a directory for the round")?;
+        let config = Game {
             plan,
             folder: folder.path(),
             synod,
@@ -158,22 +155,22 @@ impl Arguments {
             sabotage: self.sabotage,
             interrupted,
         };
-        match play(game).await {
+        match play(config).await {
             Ok(round) => {
                 let bad = !round.violations.is_empty();
                 let kept = (bad || self.dir.is_some()).then(|| folder.keep());
                 report.add(round, kept.filter(|_| bad));
                 Ok(())
             }
-            Err(reason) => Err(format!(
-                "{reason}\nsettings and logs are in {}",
+            Err(error) => Err(anyhow!(
+                "{error:#}\nsettings and logs are in {}",
                 folder.keep().display()
             )),
         }
     }
 
-    /// The program to test.
-    fn binary(&self) -> Result<PathBuf, String> {
+    /// Returns the path of the binary to test.
+    fn binary(&self) -> anyhow::Result<PathBuf> {
         let beside = || {
             let own = std::env::current_exe().ok()?;
             Some(own.parent()?.join("synod"))
@@ -182,9 +179,9 @@ impl Arguments {
             .synod
             .clone()
             .or_else(beside)
-            .ok_or("where is synod? Name it with --synod")?;
+            .context("cannot find the synod binary; pass it with --synod")?;
         path.canonicalize().map_err(|error| {
-            format!(
+            anyhow!(
                 "{}: {error}; build it with cargo build --release -p synod",
                 path.display()
             )
@@ -192,11 +189,11 @@ impl Arguments {
     }
 }
 
-/// Becomes true on Ctrl-C and SIGTERM.
-fn on_interrupt() -> Result<watch::Receiver<bool>, String> {
-    let failed = |error: std::io::Error| format!("cannot listen for signals: {error}");
-    let mut interrupt = signal(SignalKind::interrupt()).map_err(failed)?;
-    let mut terminate = signal(SignalKind::terminate()).map_err(failed)?;
+/// Returns a channel whose value becomes true on Ctrl-C or SIGTERM.
+fn on_interrupt() -> anyhow::Result<watch::Receiver<bool>> {
+    let failed = "cannot listen for signals";
+    let mut interrupt = signal(SignalKind::interrupt()).context(failed)?;
+    let mut terminate = signal(SignalKind::terminate()).context(failed)?;
     let (told, hears) = watch::channel(false);
     tokio::spawn(async move {
         tokio::select! {
@@ -211,7 +208,7 @@ fn on_interrupt() -> Result<watch::Receiver<bool>, String> {
     Ok(hears)
 }
 
-/// A seed that differs from run to run.
+/// Returns a seed derived from the current time.
 fn seed_of_the_clock() -> u64 {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     now.as_secs()

@@ -1,4 +1,4 @@
-//! Clients: each does one operation after another, through nodes at random.
+//! The key-value clients. Each runs one operation at a time through a random node.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,16 +9,16 @@ use tokio::task::{JoinSet, spawn_blocking};
 
 use crate::cluster::Cluster;
 use crate::key_history::{KeyHistory, Next};
+use crate::node_process::State;
 use crate::sabotage::Sabotage;
-use crate::seat::State;
 use crate::wire::{Link, Outcome};
 
-/// Pause of a client before it tries another node, or asks for its next operation again.
+/// The delay before a client tries another node, or asks the history again for an operation.
 const PAUSE: Duration = Duration::from_millis(20);
-/// The longest time between an answer and the next question.
+/// The maximum delay between a response and the next request.
 const THINKING: Duration = Duration::from_millis(10);
 
-/// Starts the clients; each ends when the history has no more operations for it.
+/// Starts the clients. Each exits when the history has no more operations for it.
 pub(crate) fn start(
     history: &Arc<KeyHistory>,
     cluster: &Arc<Cluster>,
@@ -64,7 +64,7 @@ async fn work(client: u64, history: &KeyHistory, cluster: &Cluster, mut random: 
             {
                 history.absorb(verdict);
             }
-            // A connection that has failed is not trusted again, and sometimes another node is nearer.
+            // Reconnect after any failure, and occasionally switch to another node anyway.
             if !matches!(outcome, Outcome::Done(_)) || random.chance(20) {
                 tokio::time::sleep(PAUSE).await;
                 break;

@@ -1,4 +1,4 @@
-//! The processes of one cluster, the relay between them, and their status.
+//! The processes of one cluster, the relay between them, and queries of their status.
 
 use std::fmt::Write;
 use std::fs;
@@ -8,6 +8,7 @@ use std::process::Output;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use anyhow::{Context, bail};
 use cli::certs::Authority;
 use quorum::NodeId;
 use relay::Relay;
@@ -17,59 +18,58 @@ use status::{KeyspaceStatus, NodeStatus, Role};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use transport::Identity;
 
+use crate::node_process::{NodeProcess, State, first_port, free_ports, own_environment};
 use crate::plan::{CLUSTER, KEYSPACE, MIGRATED, Plan, TENANTS};
 use crate::process::Starter;
-use crate::seat::{Seat, State, first_port, free_ports, own_environment};
 
 const STATUS_TIMEOUT: Duration = Duration::from_millis(500);
-/// Time for a cluster to elect its first leader on a busy machine.
+/// The time within which a cluster must elect its first leader, even on a busy machine.
 const FIRST_LEADER: Duration = Duration::from_secs(120);
 const POLL: Duration = Duration::from_millis(50);
 
-/// Dropping it ends the processes.
+/// A running cluster. Dropping it stops the processes.
 pub(crate) struct Cluster {
     pub(crate) plan: Plan,
     pub(crate) folder: PathBuf,
     pub(crate) synod: PathBuf,
     pub(crate) relay: Relay,
-    seats: Vec<Mutex<Seat>>,
-    // Last: when its thread ends, the kernel kills what is left.
-    starter: Starter,
+    processes: Vec<Mutex<NodeProcess>>,
+    // Must be dropped last: when its thread exits, the kernel kills the remaining processes.
+    spawner: Starter,
 }
 
 impl Cluster {
-    /// Writes certificates and settings, opens the links, starts the founders.
-    pub(crate) fn start(plan: Plan, folder: &Path, synod: &Path) -> Result<Cluster, String> {
-        let sentence = |error: std::io::Error| error.to_string();
-        let relay = Relay::start().map_err(sentence)?;
-        let starter = Starter::new().map_err(sentence)?;
+    /// Writes the certificates and settings, opens the relay's links, and starts the initial members.
+    pub(crate) fn start(plan: Plan, folder: &Path, synod: &Path) -> anyhow::Result<Cluster> {
+        let relay = Relay::start().context("cannot start the relay")?;
+        let spawner = Starter::new().context("cannot start the spawner thread")?;
         let mut port = first_port();
         let mut ports = Vec::new();
         for _ in plan.nodes() {
             ports.push(free_ports(&mut port)?);
         }
         certify(&plan, folder)?;
-        let mut seats = Vec::new();
+        let mut processes = Vec::new();
         let mut random = Random::new(plan.seed, Concern::Clock);
         for (node, own) in plan.nodes().zip(&ports) {
             let settings = folder.join(format!("n{node}.toml"));
             let clock_rate = plan.clock_rate(&mut random);
-            let mut seat = Seat::new(node, *own, settings, clock_rate);
-            seat.self_join = node.0 <= plan.founders;
-            seats.push(seat);
+            let mut process = NodeProcess::new(node, *own, settings, clock_rate);
+            process.self_join = node.0 <= plan.founders;
+            processes.push(process);
         }
-        for (node, seat) in plan.nodes().zip(&seats) {
-            let text = settings(&plan, &relay, seat, &seats)?;
+        for (node, process) in plan.nodes().zip(&processes) {
+            let text = settings(&plan, &relay, process, &processes)?;
             let path = folder.join(format!("n{node}.toml"));
-            fs::write(&path, text).map_err(|error| format!("cannot write {}: {error}", path.display()))?;
+            fs::write(&path, text).with_context(|| format!("cannot write {}", path.display()))?;
         }
         let cluster = Cluster {
             plan,
             folder: folder.to_owned(),
             synod: synod.to_owned(),
             relay,
-            seats: seats.into_iter().map(Mutex::new).collect(),
-            starter,
+            processes: processes.into_iter().map(Mutex::new).collect(),
+            spawner,
         };
         for node in 1..=cluster.plan.founders {
             cluster.boot(NodeId(node), true, None)?;
@@ -77,44 +77,47 @@ impl Cluster {
         Ok(cluster)
     }
 
-    pub(crate) fn seat(&self, node: NodeId) -> MutexGuard<'_, Seat> {
+    pub(crate) fn process(&self, node: NodeId) -> MutexGuard<'_, NodeProcess> {
         let place = node.0 as usize - 1;
-        self.seats[place].lock().unwrap_or_else(PoisonError::into_inner)
+        self.processes[place].lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(crate) fn starter(&self) -> &Starter {
-        &self.starter
+    pub(crate) fn spawner(&self) -> &Starter {
+        &self.spawner
     }
 
     /// Starts a node's process.
-    pub(crate) fn boot(&self, node: NodeId, bootstrap: bool, sync_delay: Option<Duration>) -> Result<(), String> {
-        self.seat(node).start(&self.starter, &self.synod, bootstrap, sync_delay)
+    pub(crate) fn boot(&self, node: NodeId, bootstrap: bool, sync_delay: Option<Duration>) -> anyhow::Result<()> {
+        self.process(node)
+            .start(&self.spawner, &self.synod, bootstrap, sync_delay)
     }
 
-    /// Starts the process of a node that is down; nothing if another member has taken the seat.
-    pub(crate) fn restart(&self, node: NodeId, sync_delay: Option<Duration>) -> Result<(), String> {
-        let mut seat = self.seat(node);
-        if seat.state != State::Down {
+    /// Restarts a node that is down. Does nothing if the node is in another state, for example because it was removed.
+    pub(crate) fn restart(&self, node: NodeId, sync_delay: Option<Duration>) -> anyhow::Result<()> {
+        let mut process = self.process(node);
+        if process.state != State::Down {
             return Ok(());
         }
-        seat.start(&self.starter, &self.synod, false, sync_delay)
+        process.start(&self.spawner, &self.synod, false, sync_delay)
     }
 
-    /// All nodes in one of these states.
+    /// Returns all nodes that are in one of these states.
     pub(crate) fn nodes_in(&self, states: &[State]) -> Vec<NodeId> {
         let nodes = self.plan.nodes();
-        nodes.filter(|node| states.contains(&self.seat(*node).state)).collect()
+        nodes
+            .filter(|node| states.contains(&self.process(*node).state))
+            .collect()
     }
 
-    /// The ports of all nodes that may listen.
+    /// Returns the admin ports of all nodes that are up.
     pub(crate) fn http_ports(&self) -> Vec<u16> {
         let up = self.nodes_in(&[State::Up]);
-        up.into_iter().map(|node| self.seat(node).ports.http).collect()
+        up.into_iter().map(|node| self.process(node).ports.http).collect()
     }
 
-    /// The port of a node for the clients.
+    /// Returns the port at which a node serves the clients' keyspace.
     pub(crate) fn port(&self, node: NodeId) -> u16 {
-        let ports = self.seat(node).ports;
+        let ports = self.process(node).ports;
         if self.plan.in_keyspace {
             ports.keyspace
         } else {
@@ -122,12 +125,12 @@ impl Cluster {
         }
     }
 
-    /// What all reachable nodes say about the log of `default`, which has the cluster's members.
+    /// Returns the status of `default`, whose members are the cluster's, from all reachable nodes.
     pub(crate) async fn statuses(&self) -> Vec<NodeStatus> {
         self.statuses_at("/v1/status").await
     }
 
-    /// What all reachable nodes say about the clients' log.
+    /// Returns the status of the clients' keyspace from all reachable nodes.
     pub(crate) async fn client_statuses(&self) -> Vec<NodeStatus> {
         if self.plan.in_keyspace {
             self.statuses_in(KEYSPACE).await
@@ -136,7 +139,7 @@ impl Cluster {
         }
     }
 
-    /// What all reachable nodes say about another keyspace than `default`.
+    /// Returns the status of a keyspace other than `default` from all reachable nodes.
     pub(crate) async fn statuses_in(&self, keyspace: &str) -> Vec<NodeStatus> {
         self.statuses_at(&format!("/keyspaces/{keyspace}/v1/status")).await
     }
@@ -149,7 +152,8 @@ impl Cluster {
         answers
     }
 
-    /// The keyspaces as the leader of `default` lists them, that one first; none without a leader.
+    /// Returns the keyspaces as the leader of `default` lists them, `default` first. Returns an empty list if there is
+    /// no leader.
     pub(crate) async fn keyspaces(&self) -> Vec<KeyspaceStatus> {
         let Some(node) = leader(&self.statuses().await).map(|leader| NodeId(leader.node)) else {
             return Vec::new();
@@ -157,14 +161,14 @@ impl Cluster {
         self.keyspaces_at(node).await.unwrap_or_default()
     }
 
-    /// The keyspaces as this node lists them, if it answers.
+    /// Returns the keyspaces as this node lists them, or `None` if it does not respond.
     pub(crate) async fn keyspaces_at(&self, node: NodeId) -> Option<Vec<KeyspaceStatus>> {
-        let port = self.seat(node).ports.http;
+        let port = self.process(node).ports.http;
         ask(port, "/v1/keyspaces").await
     }
 
-    /// Creates the keyspaces of clients and tenants, each at home in another region, if the plan has them.
-    pub(crate) async fn create_keyspaces(&self) -> Result<(), String> {
+    /// Creates the keyspaces of the clients and tenants, each with a different home region, if the plan has them.
+    pub(crate) async fn create_keyspaces(&self) -> anyhow::Result<()> {
         if !self.plan.in_keyspace {
             return Ok(());
         }
@@ -177,8 +181,9 @@ impl Cluster {
         Ok(())
     }
 
-    /// Has the clients' keyspace read at every node, if the plan says so. That is refused until a node has reached all others.
-    pub(crate) async fn place_reads(&self) -> Result<(), String> {
+    /// Enables local reads for the clients' keyspace, if the plan has them. Retries, because the command is rejected
+    /// until a node has reached all others.
+    pub(crate) async fn place_reads(&self) -> anyhow::Result<()> {
         let begun = Instant::now();
         while self.plan.read_everywhere
             && let Err(reason) = self.synod(&self.plan.reads(&["--everywhere"]), FIRST_LEADER).await
@@ -192,25 +197,22 @@ impl Cluster {
     }
 
     /// Waits for the first leader.
-    pub(crate) async fn first_leader(&self) -> Result<(), String> {
+    pub(crate) async fn first_leader(&self) -> anyhow::Result<()> {
         let begun = Instant::now();
         while leader(&self.statuses().await).is_none() {
-            if let Some(text) = self.plan.nodes().find_map(|node| self.seat(node).obituary()) {
-                return Err(text);
+            if let Some(text) = self.plan.nodes().find_map(|node| self.process(node).obituary()) {
+                bail!(text);
             }
             if begun.elapsed() > FIRST_LEADER {
-                return Err(format!(
-                    "no leader within {FIRST_LEADER:?}\n{}",
-                    self.seat(NodeId(1)).tail()
-                ));
+                bail!("no leader within {FIRST_LEADER:?}\n{}", self.process(NodeId(1)).tail());
             }
             tokio::time::sleep(POLL).await;
         }
         Ok(())
     }
 
-    /// Runs `synod` with these arguments, asking all nodes that are up.
-    pub(crate) async fn synod(&self, arguments: &[String], limit: Duration) -> Result<String, String> {
+    /// Runs `synod` with these arguments, and with all nodes that are up as its endpoints.
+    pub(crate) async fn synod(&self, arguments: &[String], limit: Duration) -> anyhow::Result<String> {
         let mut command = std::process::Command::new(&self.synod);
         own_environment(&mut command);
         let endpoints: Vec<String> = self
@@ -221,7 +223,7 @@ impl Cluster {
         let clients = self.nodes_in(&[State::Up]);
         let clients: Vec<String> = clients
             .into_iter()
-            .map(|node| format!("127.0.0.1:{}", self.seat(node).ports.clients))
+            .map(|node| format!("127.0.0.1:{}", self.process(node).ports.clients))
             .collect();
         command
             .args(arguments)
@@ -238,15 +240,15 @@ impl Cluster {
                     Ok(out.into_owned())
                 } else {
                     let last = err.lines().last().or(out.lines().last()).unwrap_or("nothing");
-                    Err(format!("{status}: {last}"))
+                    bail!("{status}: {last}")
                 }
             }
-            Ok(Err(error)) => Err(error.to_string()),
-            Err(_) => Err(format!("no end within {limit:?}")),
+            Ok(Err(error)) => Err(error.into()),
+            Err(_) => bail!("timed out after {limit:?}"),
         }
     }
 
-    /// Restores all links to their first state.
+    /// Restores all links to their initial state.
     pub(crate) fn heal(&self) {
         for (from, to) in self.pairs() {
             self.relay.heal(from, to);
@@ -255,14 +257,14 @@ impl Cluster {
         }
     }
 
-    /// All ordered pairs of nodes.
+    /// Returns all ordered pairs of distinct nodes.
     pub(crate) fn pairs(&self) -> Vec<(NodeId, NodeId)> {
         let from = self.plan.nodes();
         let pairs = from.flat_map(|from| self.plan.nodes().map(move |to| (from, to)));
         pairs.filter(|(from, to)| from != to).collect()
     }
 
-    /// Datagrams that the relay has passed on, and those that it has dropped.
+    /// Returns the numbers of datagrams that the relay has forwarded and dropped.
     pub(crate) fn traffic(&self) -> (u64, u64) {
         let all = self.pairs().into_iter().map(|(from, to)| self.relay.traffic(from, to));
         all.fold((0, 0), |(passed, dropped), one| {
@@ -273,13 +275,13 @@ impl Cluster {
 
 impl Drop for Cluster {
     fn drop(&mut self) {
-        for seat in &self.seats {
-            seat.lock().unwrap_or_else(PoisonError::into_inner).end();
+        for process in &self.processes {
+            process.lock().unwrap_or_else(PoisonError::into_inner).end();
         }
     }
 }
 
-/// The node that leads in the highest ballot and hears from a quorum.
+/// Returns the status of the healthy leader with the highest ballot.
 pub(crate) fn leader(statuses: &[NodeStatus]) -> Option<&NodeStatus> {
     let leaders = statuses
         .iter()
@@ -287,7 +289,7 @@ pub(crate) fn leader(statuses: &[NodeStatus]) -> Option<&NodeStatus> {
     leaders.max_by_key(|status| status.ballot_round)
 }
 
-/// A page of JSON, if the node answers soon.
+/// Fetches a JSON page from an admin port. Returns `None` if the node does not respond in time.
 async fn ask<T: DeserializeOwned>(port: u16, page: &str) -> Option<T> {
     let asked = async {
         let mut stream = tokio::net::TcpStream::connect(("127.0.0.1", port)).await.ok()?;
@@ -301,22 +303,21 @@ async fn ask<T: DeserializeOwned>(port: u16, page: &str) -> Option<T> {
     tokio::time::timeout(STATUS_TIMEOUT, asked).await.ok()?
 }
 
-fn certify(plan: &Plan, folder: &Path) -> Result<(), String> {
-    let sentence = |error: cli::certs::CertsError| error.to_string();
+fn certify(plan: &Plan, folder: &Path) -> anyhow::Result<()> {
     let dir = folder.join("certs");
-    let authority = Authority::create(CLUSTER, 30).map_err(sentence)?;
-    authority.write(&dir, false).map_err(sentence)?;
+    let authority = Authority::create(CLUSTER, 30)?;
+    authority.write(&dir, false)?;
     for node in plan.nodes() {
-        let identity = Identity::new(CLUSTER, node, Plan::region(node))?;
-        let issued = authority.issue(&identity, &[], 30).map_err(sentence)?;
-        issued.write(&dir, &identity, false).map_err(sentence)?;
+        let identity = Identity::new(CLUSTER, node, Plan::region(node)).map_err(anyhow::Error::msg)?;
+        let issued = authority.issue(&identity, &[], 30)?;
+        issued.write(&dir, &identity, false)?;
     }
     Ok(())
 }
 
-/// The settings of one node, with a link through the relay to every other.
-fn settings(plan: &Plan, relay: &Relay, seat: &Seat, seats: &[Seat]) -> Result<String, String> {
-    let node = seat.node;
+/// Returns the settings file of one node, and opens a relay link from it to every other node.
+fn settings(plan: &Plan, relay: &Relay, process: &NodeProcess, processes: &[NodeProcess]) -> anyhow::Result<String> {
+    let node = process.node;
     let mut text = String::new();
     if node.0 <= plan.founders {
         write!(
@@ -324,7 +325,7 @@ fn settings(plan: &Plan, relay: &Relay, seat: &Seat, seats: &[Seat]) -> Result<S
             "cluster = \"{CLUSTER}\"\nnode = {node}\nsystem = \"{}\"\n",
             plan.system
         )
-        .expect("a String");
+        .expect("writing to a String cannot fail");
     }
     let lease = plan
         .lease
@@ -335,8 +336,8 @@ fn settings(plan: &Plan, relay: &Relay, seat: &Seat, seats: &[Seat]) -> Result<S
     let keyspaces = if plan.in_keyspace {
         let ports = TENANTS
             .into_iter()
-            .zip(seat.ports.tenants)
-            .chain([(KEYSPACE, seat.ports.keyspace), (MIGRATED, seat.ports.migrated)]);
+            .zip(process.ports.tenants)
+            .chain([(KEYSPACE, process.ports.keyspace), (MIGRATED, process.ports.migrated)]);
         let ports: Vec<String> = ports.map(|(name, port)| format!("{name}=127.0.0.1:{port}")).collect();
         format!("keyspaces = \"{}\"\n", ports.join(","))
     } else {
@@ -351,35 +352,36 @@ fn settings(plan: &Plan, relay: &Relay, seat: &Seat, seats: &[Seat]) -> Result<S
          [reads]\nlease = \"{lease}\"\nclock_drift_ppm = {drift}\n\n\
          [limits]\nkeep_slots = {keep}\nmax_log_slots = {most}\ncache_bytes = \"64KiB\"\n",
         plan.reluctance(node),
-        seat.ports.peers,
-        seat.ports.clients,
-        seat.ports.http,
+        process.ports.peers,
+        process.ports.clients,
+        process.ports.http,
         drift = plan.drift_ppm,
         keep = plan.keep_slots,
         most = (plan.keep_slots * 4).max(1000),
     )
-    .expect("a String");
+    .expect("writing to a String cannot fail");
     if node.0 <= plan.founders {
-        for founder in seats.iter().take(plan.founders as usize) {
+        for member in processes.iter().take(plan.founders as usize) {
             write!(
                 text,
                 "\n[[member]]\nnode = {}\nname = \"{}\"\nregion = \"{}\"\naddress = \"127.0.0.1:{}\"\n\
                  client_url = \"http://127.0.0.1:{}\"\n",
-                founder.node,
-                founder.name(),
-                Plan::region(founder.node),
-                founder.ports.peers,
-                founder.ports.clients,
+                member.node,
+                member.name(),
+                Plan::region(member.node),
+                member.ports.peers,
+                member.ports.clients,
             )
-            .expect("a String");
+            .expect("writing to a String cannot fail");
         }
     }
-    for other in seats.iter().filter(|other| other.node != node) {
+    for other in processes.iter().filter(|other| other.node != node) {
         let target = SocketAddr::from((Ipv4Addr::LOCALHOST, other.ports.peers));
         let address = relay
             .link(node, other.node, target, plan.round_trip(node, other.node))
-            .map_err(|error| format!("cannot open a link from node {node} to node {}: {error}", other.node))?;
-        write!(text, "\n[[dial]]\nnode = {}\naddress = \"{address}\"\n", other.node).expect("a String");
+            .with_context(|| format!("cannot open a link from node {node} to node {}", other.node))?;
+        write!(text, "\n[[dial]]\nnode = {}\naddress = \"{address}\"\n", other.node)
+            .expect("writing to a String cannot fail");
     }
     Ok(text)
 }

@@ -1,4 +1,5 @@
-//! Clients that hold leases, attach keys to them, and wait for a lock; each keeps its lease alive through any node.
+//! Clients that hold leases, attach keys to them, and compete for a lock. Each keeps its lease alive through random
+//! nodes.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -8,8 +9,8 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use crate::cluster::Cluster;
+use crate::node_process::State;
 use crate::sabotage::Sabotage;
-use crate::seat::State;
 use crate::watch_history::{LEASED, WatchHistory};
 use crate::wire::Link;
 use crate::wire::lease::is_without_lease;
@@ -19,7 +20,7 @@ const PAUSE: Duration = Duration::from_millis(20);
 /// The lock's key.
 pub(crate) const LOCK: &str = "lock";
 
-/// Starts the clients; each ends with the round and stops its keep-alives.
+/// Starts the clients. Each stops, with its keep-alives, when `over` becomes true.
 pub(crate) fn start(
     watches: &Arc<WatchHistory>,
     cluster: &Arc<Cluster>,
@@ -38,7 +39,7 @@ pub(crate) fn start(
         holders.spawn(async move {
             tokio::select! {
                 () = holder.run(number, random) => {}
-                // An error means that the round is gone.
+                // An error means that the round has ended.
                 _ = over.wait_for(|over| *over) => {}
             }
         });
@@ -54,7 +55,7 @@ struct Holder {
 
 impl Holder {
     async fn run(&self, number: i64, mut random: Random) {
-        // No name is used twice.
+        // Lease IDs are never reused.
         for lease in (number..).step_by(HOLDERS as usize) {
             let (mut own, mut other) = (random.fork(), random.fork());
             let seconds = random.between(2, 5) as i64;
@@ -73,7 +74,7 @@ impl Holder {
         }
     }
 
-    /// A connection to any node that has one.
+    /// Connects to a random node, retrying until one accepts.
     async fn link(&self, random: &mut Random) -> Link {
         loop {
             let node = *random.pick(&self.cluster.nodes_in(&State::MEMBERS));
@@ -85,7 +86,7 @@ impl Holder {
         }
     }
 
-    /// Keeps a lease alive until it ends in spite of that.
+    /// Keeps a lease alive, and returns if it expires nevertheless.
     async fn keep(&self, lease: i64, seconds: i64, random: &mut Random) {
         let interval = Duration::from_secs(seconds.unsigned_abs()) / 4;
         loop {
@@ -112,7 +113,7 @@ impl Holder {
         }
     }
 
-    /// A lease has ended: so has its key.
+    /// Records that a lease has ended, and checks that its key is deleted.
     async fn bury(&self, lease: i64, sign: &str, random: &mut Random) {
         self.watches.ended(lease, sign);
         loop {
@@ -125,7 +126,7 @@ impl Holder {
         }
     }
 
-    /// The client's use of a lease; at its end it is revoked or left to expire.
+    /// Attaches a key to the lease and takes the lock a few times. Then revokes the lease or lets it expire.
     async fn live(&self, lease: i64, random: &mut Random) {
         let key = format!("{LEASED}{lease}");
         for _ in 0..random.between(1, 4) {
@@ -144,7 +145,7 @@ impl Holder {
             self.hold(lease, &mut link, random).await;
         }
         if random.chance(600) {
-            // The lease expires without a keep-alive.
+            // Without keep-alives the lease expires.
             return self.watches.count("leases forgotten");
         }
         self.watches.revokes(lease);
@@ -163,7 +164,7 @@ impl Holder {
         self.watches.count("locks held");
         self.watches.holds(held.clone());
         tokio::time::sleep(random.span(Duration::ZERO, Duration::from_millis(300))).await;
-        // If no node receives this request, the lock ends with the lease.
+        // If this request is lost, the lock is released when the lease ends.
         let _ = link.unlock(&held).await;
     }
 }

@@ -1,4 +1,5 @@
-//! Checks all nodes during the faults: no process ends by itself, and nodes that have applied the same slots have the same state.
+//! Monitors all nodes during the faults: no process may exit by itself, and nodes that have applied the same slots must
+//! have the same state.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,18 +12,18 @@ use crate::cluster::Cluster;
 use crate::key_history::{KeyHistory, Violation};
 
 const POLL: Duration = Duration::from_millis(200);
-/// Digests that are remembered, newest slots first.
+/// The number of most recent slots whose digests are remembered.
 const SLOTS: usize = 10_000;
 
 const ALIVE: &str = "no node fails by itself";
 const SAME: &str = "nodes with the same applied slots have the same state";
 
-/// The digest of the state at a slot, and the node that reported it.
+/// The state digest at each slot, and the node that first reported it.
 #[derive(Default)]
 pub(crate) struct Digests(BTreeMap<u64, (String, u64)>);
 
 impl Digests {
-    /// Whether this agrees with the reports of other nodes.
+    /// Records a node's digest, and checks it against the reports of other nodes.
     fn add(&mut self, status: &NodeStatus) -> Result<(), Violation> {
         if status.digest.is_empty() || !status.recovered {
             return Ok(());
@@ -53,12 +54,12 @@ pub(crate) async fn run(cluster: Arc<Cluster>, history: Arc<KeyHistory>, mut ove
             }
         }
         for node in cluster.plan.nodes() {
-            let obituary = cluster.seat(node).obituary();
+            let obituary = cluster.process(node).obituary();
             if let Some(text) = obituary {
                 history.accuse(Violation::new(ALIVE, text));
             }
         }
-        // An error means that the round is gone.
+        // An error means that the round has ended.
         let _ = tokio::time::timeout(POLL, over.wait_for(|over| *over)).await;
     }
 }

@@ -1,26 +1,27 @@
 //! # `synod-chaos`: faults in real clusters
 //!
-//! The simulator tests the core; this tests the *program*: real processes of the binary that users run, real sockets through a
-//! relay that cuts, loses and delays, real disks, and an operator with real commands. Clients use the etcd v3 API, all their
-//! answers are recorded, and checks look for contradictions. See `docs/chaos.md`.
+//! The simulator tests the core; this tests the *binary* that users run. It uses real processes, real disks, real
+//! sockets through a relay that cuts, drops and delays, and real administrative commands. Clients use the etcd v3 API.
+//! All their responses are recorded and checked for contradictions. See `docs/chaos.md`.
 //!
 //! | module | content |
 //! |---|---|
 //! | [`plan`] | the settings that the seed determines |
-//! | [`process`], [`seat`], [`cluster`] | processes that end with this one; a node's place; all of them and the relay |
-//! | [`faults`] | faults: network, processes, operator, folders and homes of keyspaces; drills of automatic actions |
-//! | [`client`], [`watcher`], [`holder`] | clients that read and write, that watch, that hold leases and a lock |
-//! | [`wire`] | their requests and answers |
-//! | [`key_history`] | requests and answers, and their checks: witness, search, exactly-once |
-//! | [`watch_history`] | answers to watchers and holders, and their checks |
+//! | [`process`], [`node_process`], [`cluster`] | child processes that never outlive this one; one node; all nodes and the relay |
+//! | [`faults`] | faults of the network, processes and keyspaces; administrative changes; drills of automatic actions |
+//! | [`client`], [`watcher`], [`lease_client`] | clients that read and write, that watch, and that hold leases and a lock |
+//! | [`wire`] | the clients' requests and responses |
+//! | [`key_history`] | the key-value history, and its checks: revision order, linearizability, exactly once |
+//! | [`watch_history`] | the history of watches, leases and locks, and its checks |
 //! | [`tenant_history`] | the keys that a tenant must find, before and after a restore |
-//! | [`lookout`] | no process fails by itself; equal slots, equal states |
-//! | [`status_check`] | `synod status` tells when writes do not work |
-//! | [`round`] | faults, recovery, checks |
-//! | [`sabotage`] | deliberate faults that the checks must find |
-//! | [`report`], [`arguments`] | the command's two ends |
+//! | [`node_monitor`] | checks that no process exits by itself, and that equal slots have equal states |
+//! | [`status_check`] | checks that `synod status` reports when writes do not work |
+//! | [`round`] | the phases of a round: faults, recovery, final checks |
+//! | [`sabotage`] | deliberate faults that the checks must detect |
+//! | [`report`], [`arguments`] | the output and the command line |
 //!
-//! Not here: a linearizability checker (the simulator's is used), time limits for answers, and any knowledge of ballots.
+//! This crate uses the simulator's linearizability checker. It does not check response times, and knows nothing of
+//! ballots.
 
 mod arguments;
 mod client;
@@ -29,12 +30,12 @@ mod faults;
 mod holder;
 mod key_history;
 mod lookout;
+mod node_process;
 mod plan;
 mod process;
 mod report;
 mod round;
 mod sabotage;
-mod seat;
 mod status_check;
 mod tenant_history;
 mod watch_history;

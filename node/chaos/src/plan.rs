@@ -1,44 +1,44 @@
-//! The plan, which the seed determines: regions of the nodes, their settings, and their distances.
+//! The plan that a seed determines: the nodes' regions, settings and round trips.
 //!
-//! Round trips are 4 to 50 ms, and clocks may drift by 0.1, 2 or 10 %. Six of ten rounds have leases of 300 to 900 ms, and half of them reads
-//! at every node.
+//! Round trips are 4 to 50 ms, and clocks may drift by 0.1, 2 or 10 %. Six of ten rounds have leader leases of 300 to
+//! 900 ms, and half of the rounds have local reads.
 
 use std::time::Duration;
 
 use quorum::NodeId;
 use simulator::random::{Concern, Random};
 
-/// The keyspace of the clients, if they use one.
+/// The clients' keyspace, in rounds where they do not use `default`.
 pub(crate) const KEYSPACE: &str = "orders";
-/// Further keyspaces beside that one, which lose their homes and are restored.
+/// The tenants' keyspaces in those rounds, which lose their quorums and are restored.
 pub(crate) const TENANTS: [&str; 2] = ["billing", "stock"];
-/// The keyspace into which an etcd is migrated, in the same rounds.
+/// The keyspace into which an etcd is migrated in those rounds.
 pub(crate) const MIGRATED: &str = "ledger";
 /// The name of every cluster.
 pub(crate) const CLUSTER: &str = "chaos";
 pub(crate) const REGIONS: [&str; 3] = ["east", "west", "south"];
-/// Nodes that are not members at first, and may be added.
+/// The number of nodes that are not initial members, and may be added.
 const SPARES: u64 = 2;
 
-/// One round: a cluster and its clients.
+/// The cluster and the clients of one round.
 #[derive(Clone, Debug)]
 pub(crate) struct Plan {
     pub(crate) seed: u64,
     pub(crate) founders: u64,
     pub(crate) system: String,
-    /// Length of the leases for reads, if they are on.
+    /// The length of leader leases, if they are enabled.
     pub(crate) lease: Option<Duration>,
-    /// The bound on clock drift in all nodes' settings, in parts in a million.
+    /// The bound on clock drift in all nodes' settings, in parts per million.
     pub(crate) drift_ppm: u32,
-    /// Time for which a less reluctant node must have been fit before it gets leadership; `None`: never.
+    /// How long a less reluctant node must be healthy before leadership is transferred to it. `None` disables that.
     pub(crate) hand_back: Option<Duration>,
-    /// Slots of the journal that are kept for members that lag; a member that lags further fetches a snapshot.
+    /// The number of journal slots kept for lagging members. A member that lags further fetches a snapshot.
     pub(crate) keep_slots: u64,
     pub(crate) clients: u64,
-    /// Whether clients use a keyspace beside `default`: its members follow those of the cluster, its home moves, its folders get lost, and
-    /// there are [`TENANTS`].
+    /// Whether the clients use a keyspace other than `default`. Its members follow the cluster's, its home moves, and
+    /// its directories get lost. Such rounds also have [`TENANTS`].
     pub(crate) in_keyspace: bool,
-    /// Whether the clients' keyspace is read at every node, most of the time.
+    /// Whether the clients' keyspace has local reads most of the time.
     pub(crate) read_everywhere: bool,
     round_trips: [[Duration; REGIONS.len()]; REGIONS.len()],
     reluctance: [u32; REGIONS.len()],
@@ -69,13 +69,13 @@ impl Plan {
         }
     }
 
-    /// The command that has the clients' keyspace read in this way.
+    /// Returns the command that sets where the clients' keyspace serves reads.
     pub(crate) fn reads(&self, how: &[&str]) -> Vec<String> {
         let command = ["keyspace", "reads", if self.in_keyspace { KEYSPACE } else { "default" }];
         command.iter().chain(how).map(|word| (*word).to_owned()).collect()
     }
 
-    /// All nodes that there can be.
+    /// Returns all nodes, including the spare ones.
     pub(crate) fn nodes(&self) -> impl Iterator<Item = NodeId> + use<> {
         (1..=self.founders + SPARES).map(NodeId)
     }
@@ -92,7 +92,7 @@ impl Plan {
         self.round_trips[Plan::place(from)][Plan::place(to)]
     }
 
-    /// The clock error of a process, in parts in a million: often the largest allowed one.
+    /// Draws the clock drift of a process, in parts per million. It is often the maximum allowed.
     pub(crate) fn clock_rate(&self, random: &mut Random) -> i32 {
         let most = self.drift_ppm as i32;
         match random.below(4) {
@@ -108,7 +108,7 @@ impl Plan {
     }
 }
 
-/// Quorum systems for this number of voters that survive the loss of any one node in both phases.
+/// Returns the quorum systems for this number of voters that survive the loss of any one node in both phases.
 pub(crate) fn systems(voters: u64) -> Vec<String> {
     let mut systems = vec!["majority".to_owned()];
     if voters >= 4 {

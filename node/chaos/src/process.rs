@@ -1,15 +1,15 @@
-//! Processes that always end with this one.
+//! Starts child processes that never outlive this process.
 //!
-//! A node stops when its standard input closes, which happens when this process ends. But a paused node does not notice that. So
-//! each is started through `setpriv --pdeathsig KILL` if that program exists: then the kernel kills it when the *thread* that
-//! started it ends. So one thread starts them all and runs as long as they do.
+//! A node stops when its standard input closes, which happens when this process exits. A paused node does not notice
+//! that, so each node is started through `setpriv --pdeathsig KILL` if that tool exists. The kernel then kills the node
+//! when the *thread* that started it exits. Therefore one long-lived thread starts all nodes.
 
 use std::io;
 use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::thread::{self, JoinHandle};
 
-/// The thread that starts processes.
+/// A handle to the thread that starts processes.
 pub(crate) struct Starter {
     orders: Option<SyncSender<Order>>,
     thread: Option<JoinHandle<()>>,
@@ -26,7 +26,7 @@ impl Starter {
         let (orders, inbox) = sync_channel::<Order>(1);
         let thread = thread::Builder::new().name("starter".to_owned()).spawn(move || {
             for mut order in inbox {
-                // The caller has ended: then the child's handle is dropped, and its standard input with it.
+                // If the caller is gone, the child's handle is dropped, which closes its standard input.
                 let _ = order.child.send(order.command.spawn());
             }
         })?;
@@ -42,7 +42,7 @@ impl Starter {
         })
     }
 
-    /// A command that runs this program.
+    /// Returns a command that runs this binary, through `setpriv` if that is available.
     pub(crate) fn command(&self, program: &std::path::Path) -> Command {
         if self.guarded {
             let mut command = Command::new("setpriv");
@@ -54,7 +54,7 @@ impl Starter {
     }
 
     pub(crate) fn start(&self, command: Command) -> io::Result<Child> {
-        let gone = || io::Error::other("the thread that starts processes has ended");
+        let gone = || io::Error::other("the thread that starts processes has exited");
         let (child, started) = sync_channel(1);
         let orders = self.orders.as_ref().ok_or_else(gone)?;
         orders.send(Order { command, child }).map_err(|_| gone())?;
@@ -66,13 +66,13 @@ impl Drop for Starter {
     fn drop(&mut self) {
         drop(self.orders.take());
         if let Some(thread) = self.thread.take() {
-            // The thread only starts processes; a panic was printed.
+            // A panic of the thread has already been printed.
             let _ = thread.join();
         }
     }
 }
 
-/// Sends a signal, by its name for `kill`.
+/// Sends a signal, named as for `kill -s`. Returns whether it was sent.
 pub(crate) fn signal(child: &Child, name: &str) -> bool {
     let sent = Command::new("kill")
         .args(["-s", name, &child.id().to_string()])

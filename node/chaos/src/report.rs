@@ -11,25 +11,25 @@ use crate::faults::Tries;
 use crate::key_history::{Tally, Violation};
 use crate::plan::Plan;
 
-/// Lines of a violation that are printed; the history file has the rest.
+/// The maximum number of lines printed per violation. The history file has the rest.
 const LINES: usize = 30;
 
-/// The result of one cluster.
+/// The result of one round.
 pub(crate) struct Round {
     pub(crate) plan: Plan,
     pub(crate) tally: Tally,
     pub(crate) violations: Vec<Violation>,
-    /// The operations of clients that watch, hold leases and take locks.
+    /// The counts of operations of watchers and lease clients, by kind.
     pub(crate) told: BTreeMap<&'static str, u64>,
     pub(crate) faults: BTreeMap<&'static str, u64>,
     pub(crate) changes: BTreeMap<&'static str, Tries>,
-    /// Datagrams between nodes: passed on, and dropped.
+    /// The numbers of datagrams between nodes that were forwarded and dropped.
     pub(crate) traffic: (u64, u64),
     pub(crate) length: Duration,
     pub(crate) interrupted: bool,
 }
 
-/// All rounds.
+/// The accumulated results of all rounds.
 #[derive(Default)]
 pub(crate) struct Report {
     seeds: Vec<u64>,
@@ -42,7 +42,7 @@ pub(crate) struct Report {
     length: Duration,
     interrupted: bool,
     violations: Vec<Violation>,
-    /// The round that failed: its seed, and where its history and logs are.
+    /// The seed of the failed round, and the directory with its history and logs.
     failed: Option<(u64, PathBuf)>,
 }
 
@@ -134,7 +134,7 @@ impl fmt::Display for Report {
         let total = self.traffic.0 + self.traffic.1;
         writeln!(
             f,
-            "\n{} keys judged, {} of them undecided; the longest time without any answer was {:.1} s; {} of {total} datagrams \
+            "\n{} keys checked, {} of them undecided; the longest time without any answer was {:.1} s; {} of {total} datagrams \
              dropped",
             self.tally.keys,
             self.tally.undecided,
@@ -152,7 +152,7 @@ impl fmt::Display for Report {
         if let Some((seed, folder)) = &self.failed {
             writeln!(
                 f,
-                "\nseed {seed}: history, settings and logs are in {}\nthe same plan again: synod-chaos --seed {seed} --rounds 1",
+                "\nseed {seed}: history, settings and logs are in {}\nrepeat the plan with: synod-chaos --seed {seed} --rounds 1",
                 folder.display()
             )?;
         }

@@ -1,4 +1,4 @@
-//! Deliberate faults that the histories do not record: the checks must detect each kind.
+//! Deliberate faults that the histories do not record. The checks must detect each kind.
 
 use clap::ValueEnum;
 use simulator::random::Random;
@@ -16,9 +16,9 @@ pub(crate) enum Sabotage {
     DoubledAppend,
     /// Reads are answered from one node's own state, which may be old
     StaleRead,
-    /// All disks are set back by some seconds
+    /// All disks are rolled back by a few seconds
     Rollback,
-    /// A watcher that reconnects leaves out a revision
+    /// A watcher that reconnects skips a revision
     MissedEvent,
     /// A watcher that reconnects receives known events again
     RepeatedEvent,
@@ -32,14 +32,14 @@ pub(crate) enum Sabotage {
     SharedLock,
     /// Acknowledged keys of a tenant are removed; needs an odd seed
     LostTenantKey,
-    /// The backup for the way back to etcd is taken before writes stop; needs an odd seed, and etcd
+    /// The backup for the rollback to etcd is taken before writes stop; needs an odd seed, and etcd
     EarlyBackup,
-    /// Nodes get leave although the log needs them
+    /// Nodes get a maintenance permit although the log needs them
     ForcedLeave,
 }
 
 impl Sabotage {
-    /// The placeholder for a request.
+    /// Returns the request to send instead of the recorded one.
     pub(crate) fn instead(self, ask: &Ask) -> Ask {
         match (self, ask) {
             (Sabotage::StaleRead, Ask::Get { key, .. }) => Ask::Get {
@@ -73,17 +73,17 @@ impl Sabotage {
         }
     }
 
-    /// The revision from which a client watches that expects this one next.
+    /// Returns the revision from which a watcher resumes if it expects `next`.
     pub(crate) fn begins_at(self, next: i64) -> i64 {
         match self {
-            // Not at the beginning: then there is nothing to repeat.
+            // Skip the first watch, which has nothing to repeat.
             Sabotage::MissedEvent if next > 2 => next + 1,
             Sabotage::RepeatedEvent if next > 2 => next - 1,
             _ => next,
         }
     }
 
-    /// Changes a client's response.
+    /// Changes the events that a watcher has received.
     pub(crate) fn spoil(self, events: &mut [Event]) {
         if self == Sabotage::SwappedEvents {
             events.reverse();
@@ -93,7 +93,7 @@ impl Sabotage {
     /// Injects the fault after a client has kept its lease alive.
     pub(crate) async fn after_keep_alive(self, lease: i64, link: &mut Link, random: &mut Random) {
         if self == Sabotage::EarlyEnd && random.chance(300) {
-            // If no node receives this, the next time will do.
+            // If this request is lost, a later one will succeed.
             let _ = link.revoke(lease).await;
         }
     }
@@ -101,7 +101,7 @@ impl Sabotage {
     /// Injects the fault after a client has attached a key to its lease.
     pub(crate) async fn after_attach(self, key: &str, link: &mut Link) {
         if self == Sabotage::KeptKey {
-            // As above.
+            // If this request is lost, a later one will succeed.
             let _ = link.attach(key, 0).await;
         }
     }

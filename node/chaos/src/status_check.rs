@@ -1,7 +1,7 @@
 //! Checks that `synod status` does not say "writes work" while nothing is committed.
 //!
-//! The clients write all the time, so the highest chosen slot shows whether writes work. No node can know of a failure at once, so the status may
-//! be wrong for [`TOLERANCE`].
+//! The clients write constantly, so the highest chosen slot shows whether writes work. No node can detect a failure
+//! instantly, so the status may be wrong for up to [`TOLERANCE`].
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -14,13 +14,13 @@ use crate::plan::KEYSPACE;
 
 const TRUTHFUL: &str = "synod status does not say that writes work while they do not";
 
-/// How long the status may claim that writes work without a commit: longer than a client waits for a node that is paused.
+/// How long the status may claim that writes work without a commit. It is longer than a client waits for a paused node.
 const TOLERANCE: Duration = Duration::from_secs(12);
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The time for which the status has claimed that writes work, without a commit.
+/// Tracks how long the status has claimed that writes work without a commit.
 #[derive(Default)]
 struct FalseClaim {
     chosen: u64,
@@ -28,7 +28,7 @@ struct FalseClaim {
 }
 
 impl FalseClaim {
-    /// Takes the highest chosen slot that any node knows; returns whether it has grown.
+    /// Records the highest chosen slot that any node knows. Returns whether it has grown.
     fn has_advanced(&mut self, chosen: u64) -> bool {
         let has_advanced = chosen > self.chosen;
         if has_advanced {
@@ -37,7 +37,7 @@ impl FalseClaim {
         has_advanced
     }
 
-    /// Takes the output of the command.
+    /// Checks the output of `synod status`.
     fn check(&mut self, status: &str, now: Instant) -> Result<(), Violation> {
         let summary = status.lines().next().unwrap_or_default();
         self.since = summary.starts_with("writes work").then(|| self.since.unwrap_or(now));
@@ -52,7 +52,7 @@ impl FalseClaim {
     }
 }
 
-/// Must be aborted before the clients stop writing.
+/// Polls the status until a violation occurs. The task must be aborted before the clients stop writing.
 pub(crate) async fn run(cluster: Arc<Cluster>, history: Arc<KeyHistory>) {
     let mut command = ["status", "--timeout", "700ms"].map(str::to_owned).to_vec();
     command.extend(cluster.plan.in_keyspace.then(|| format!("--keyspace={KEYSPACE}")));

@@ -1,7 +1,7 @@
 //! The keys that a tenant must find in its keyspace, and those that it may find.
 //!
-//! A keyspace that is buried and restored has a new log, which clients see as another cluster id. A node that is cut off may still serve
-//! the old one: the operator has accepted that, so such answers do not count.
+//! A keyspace that is deleted and restored has a new log, which clients see as a different cluster ID. An isolated node
+//! may still serve the old log. The administrator has accepted that risk, so such responses are ignored.
 
 use std::collections::BTreeSet;
 
@@ -10,12 +10,12 @@ use crate::key_history::Violation;
 const KEPT: &str = "a keyspace keeps what it acknowledged, or what its backup held";
 const OWN: &str = "a keyspace has only its own keys";
 
-/// What a keyspace or a backup holds.
+/// The expected contents of a keyspace or a backup.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Keys {
-    /// Acknowledged, or read.
+    /// The keys that were acknowledged or read.
     certain: BTreeSet<String>,
-    /// Those, and the writes with an unknown outcome.
+    /// The certain keys, and those whose writes had an unknown outcome.
     possible: BTreeSet<String>,
 }
 
@@ -23,7 +23,7 @@ pub(crate) struct TenantHistory {
     name: &'static str,
     written: u64,
     keys: Keys,
-    /// The logs that have answered since the last burial, and before it.
+    /// The IDs of the logs that have responded since the last deletion. `deleted_logs` has the earlier ones.
     present: BTreeSet<u64>,
     buried: BTreeSet<u64>,
 }
@@ -43,7 +43,7 @@ impl TenantHistory {
         self.keys.clone()
     }
 
-    /// A key that was never written, and may be there from now on.
+    /// Returns a new key to write, which may be present from now on.
     pub(crate) fn next_key(&mut self) -> String {
         self.written += 1;
         let key = format!("{}/{}", self.name, self.written);
@@ -51,12 +51,12 @@ impl TenantHistory {
         key
     }
 
-    /// Notes that `log` has acknowledged a key; returns whether that counts.
+    /// Records that `log` has acknowledged a key. Returns false if that log was deleted.
     pub(crate) fn acknowledged(&mut self, log: u64, key: String) -> bool {
         self.counts(log) && self.keys.certain.insert(key)
     }
 
-    /// Judges a linearizable read of all keys; returns whether it counts.
+    /// Checks a linearizable read of all keys. Returns false if the log was deleted, in which case the read is ignored.
     pub(crate) fn read(&mut self, log: u64, found: BTreeSet<String>) -> Result<bool, Violation> {
         if !self.counts(log) {
             return Ok(false);
@@ -71,7 +71,7 @@ impl TenantHistory {
         Ok(true)
     }
 
-    /// From now on the keyspace is that of a backup.
+    /// Marks the current logs as deleted, and expects the contents of the backup from now on.
     pub(crate) fn bury(&mut self, backup: Keys) {
         self.buried.append(&mut self.present);
         self.keys = backup;
@@ -103,7 +103,7 @@ mod tests {
             let judged = history.read(log, keys.iter().map(|key| (*key).to_owned()).collect());
             judged.map_err(|violation| violation.property)
         };
-        assert_eq!(read(1, &["t/1", "t/3"]), Ok(false), "the buried one");
+        assert_eq!(read(1, &["t/1", "t/3"]), Ok(false), "the deleted log");
         assert_eq!(read(2, &[]), Err(KEPT));
         assert_eq!(read(2, &["t/1", "t/3"]), Err(OWN));
         assert_eq!(read(2, &["t/1", "other/1"]), Err(OWN));

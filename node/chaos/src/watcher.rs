@@ -1,4 +1,4 @@
-//! Clients that watch: each continues at one node after another.
+//! Watchers, each of which keeps resuming its watch at random nodes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,12 +7,13 @@ use simulator::random::Random;
 use tokio::task::JoinSet;
 
 use crate::cluster::Cluster;
+use crate::node_process::State;
 use crate::sabotage::Sabotage;
-use crate::seat::State;
 use crate::watch_history::{LEASED, WatchHistory};
 use crate::wire::{Heard, Interest, Link, Stream};
 
-/// Silence after which a client requests its progress, and then after which it tries another node.
+/// The idle time after which a watcher requests a progress notification. After the same time again it tries another
+/// node.
 const SILENCE: Duration = Duration::from_millis(700);
 const PAUSE: Duration = Duration::from_millis(20);
 
@@ -37,7 +38,7 @@ const fn all(previous: bool) -> Interest {
     Interest { prefix: "", previous }
 }
 
-/// Starts the watchers; each ends when it has all events.
+/// Starts the watchers. Each exits when it has all events.
 pub(crate) fn start(
     watches: &Arc<WatchHistory>,
     cluster: &Arc<Cluster>,
@@ -81,7 +82,7 @@ impl Watcher {
         }
     }
 
-    /// Until the stream ends, the node is silent, or another one is nearer.
+    /// Receives events until the stream ends, the node stops responding, or the watcher randomly switches nodes.
     async fn listen(&self, mut stream: Stream, random: &mut Random) {
         let mut asked = false;
         while self.watches.next(self.number).is_some() {

@@ -1,14 +1,14 @@
-//! The command itself, for a few seconds: an honest run passes, a sabotaged one fails, and no process is left running.
+//! Runs the binary briefly: a normal run passes, a sabotaged one fails, and no process is left running.
 
 use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-/// Timeout for everything in these tests.
+/// The timeout for every wait in these tests.
 const PATIENCE: Duration = Duration::from_secs(600);
 
-/// One cluster at a time: they would only slow each other down.
+/// Lets only one cluster run at a time, because concurrent ones would slow each other down.
 fn alone() -> MutexGuard<'static, ()> {
     static ALONE: Mutex<()> = Mutex::new(());
     ALONE.lock().unwrap_or_else(PoisonError::into_inner)
@@ -54,7 +54,7 @@ fn a_minute_of_everything_contradicts_nothing() {
     let keys = report["keys_judged"].as_u64().expect("a number");
     let undecided = report["keys_undecided"].as_u64().expect("a number");
     assert!(keys > 8 && undecided * 2 < keys, "{report:#}");
-    println!("{done} operations done, {faults} faults, {keys} keys judged");
+    println!("{done} operations done, {faults} faults, {keys} keys checked");
 }
 
 #[test]
@@ -114,7 +114,7 @@ fn harm_done_on_purpose_is_found_and_told() {
         assert!(Path::new(history).is_file(), "{kind}: {history}");
         let folder = Path::new(history).parent().expect("a folder");
         println!("{kind}: {}", found[0]["text"]);
-        std::fs::remove_dir_all(folder).expect("it was kept for us");
+        std::fs::remove_dir_all(folder).expect("a failed round's directory is kept");
     }
 }
 
@@ -154,12 +154,12 @@ fn ended(process: &mut Child) -> Option<i32> {
 fn wait_for(what: &str, mut holds: impl FnMut() -> bool) {
     let begun = Instant::now();
     while !holds() {
-        assert!(begun.elapsed() < PATIENCE, "{what} does not come");
+        assert!(begun.elapsed() < PATIENCE, "timed out waiting for {what}");
         std::thread::sleep(Duration::from_millis(50));
     }
 }
 
-/// The command lines of all running `synod start` processes in this folder.
+/// Returns the command lines of all running `synod start` processes in this directory.
 fn nodes(folder: &str) -> Vec<String> {
     let processes = std::fs::read_dir("/proc").expect("Linux").flatten();
     let lines = processes.filter_map(|process| {

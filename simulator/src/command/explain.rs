@@ -1,7 +1,8 @@
-//! `simulate explain`: the harm of a mutant, as a sequence of messages.
+//! `simulate explain`: shows the sequence of messages with which a mutant violates a property.
 
 use std::process::ExitCode;
 
+use anyhow::Context;
 use clap::Args;
 use simulator::{Entry, book, entries};
 
@@ -9,25 +10,25 @@ use super::mutants::paxos_is_mutable;
 
 #[derive(Args)]
 pub(super) struct Arguments {
-    /// The mutant.
+    /// The name of the mutant.
     #[arg(value_name = "MUTANT", required_unless_present = "book")]
     mutant: Option<String>,
-    /// As a Mermaid sequence diagram.
+    /// Print a Mermaid sequence diagram.
     #[arg(long)]
     mermaid: bool,
-    /// All of them: prints docs/paxos-made-wrong.md.
+    /// Explain all mutants: prints docs/paxos-made-wrong.md.
     #[arg(long, conflicts_with_all = ["mutant", "mermaid"])]
     book: bool,
 }
 
 pub(super) fn execute(arguments: &Arguments) -> ExitCode {
     if !paxos_is_mutable() {
-        eprintln!("The core of this build cannot be made wrong. Build it so:");
+        eprintln!("This build has no mutants of the core. Build it with:");
         eprintln!("  cargo run --release -p simulator --features mutants -- explain NAME");
         return ExitCode::from(2);
     }
     let told = match &arguments.mutant {
-        None => book(),
+        None => book().map_err(anyhow::Error::from),
         Some(name) => explain(name, arguments.mermaid),
     };
     match told {
@@ -42,12 +43,12 @@ pub(super) fn execute(arguments: &Arguments) -> ExitCode {
     }
 }
 
-fn explain(name: &str, mermaid: bool) -> Result<String, String> {
-    let entry = Entry::named(name).ok_or_else(|| {
+fn explain(name: &str, mermaid: bool) -> anyhow::Result<String> {
+    let entry = Entry::named(name).with_context(|| {
         let names: Vec<_> = entries()
             .map(|entry| format!("  {:<26} {}", entry.name, entry.title))
             .collect();
-        format!("there is no mutant {name}; there are:\n{}", names.join("\n"))
+        format!("unknown mutant {name}; the mutants are:\n{}", names.join("\n"))
     })?;
     let story = match entry.scene()? {
         None => entry.sketch()?,
@@ -56,7 +57,7 @@ fn explain(name: &str, mermaid: bool) -> Result<String, String> {
     if mermaid {
         return story
             .map(|story| story.mermaid())
-            .ok_or_else(|| format!("{name} has no diagram; `simulate explain {name}` describes it"));
+            .with_context(|| format!("{name} has no diagram; `simulate explain {name}` describes it"));
     }
     let rule = entry.mutant().map_or("", simulator::Mutant::rule);
     let story = story.map_or(String::new(), |story| format!("\n{}", story.text()));

@@ -1,4 +1,4 @@
-//! `simulate explore`: every path through a small cluster, up to a bound.
+//! `simulate explore`: checks every execution of a small cluster, up to a bound.
 
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
@@ -6,71 +6,72 @@ use std::time::{Duration, Instant};
 use clap::{Args, ValueEnum};
 use quorum::SystemSpec;
 use serde_json::json;
-use simulator::explorer::{Bounds, Ending, Exploration, Hunted, Reach, explore, hunt};
+use simulator::explorer::{Bounds, CoverageGoal, Ending, Exploration, Hunted, explore, hunt};
 use simulator::{Mutant, Property};
 
-use super::choice;
+use super::plan_options;
 
 #[derive(Args)]
 pub(super) struct Arguments {
-    /// Nodes: 2 or 3.
+    /// The number of nodes: 2 or 3.
     #[arg(long, value_name = "N", default_value_t = 3)]
     nodes: usize,
-    /// Which nodes are quorums, for example 'majority' or 'counts 3/1'.
+    /// The quorum system, for example 'majority' or 'counts 3/1'.
     #[arg(long, value_name = "SYSTEM", default_value = "majority")]
     system: SystemSpec,
-    /// How many of the nodes may stand for election.
+    /// The number of nodes that may campaign for leadership.
     #[arg(long, value_name = "N", default_value_t = 2)]
     proposers: usize,
-    /// Candidacies of all nodes together.
+    /// The maximum number of campaigns, over all nodes.
     #[arg(long, value_name = "N", default_value_t = 2)]
     ballots: u8,
-    /// Slots of the log.
+    /// The number of slots in the log.
     #[arg(long, value_name = "N", default_value_t = 1)]
     slots: u64,
-    /// Ask every new leader to replace the first node: the last of three, a learner before, votes in its place.
+    /// Ask every new leader to replace the first node. With three nodes, the last one is promoted from learner to
+    /// voter.
     #[arg(long)]
     change: bool,
-    /// Crashes of all nodes together; each loses what is not durable, and the node starts again.
+    /// The maximum number of crashes, over all nodes. A crashed node loses its unsynced writes and restarts.
     #[arg(long, value_name = "N", default_value_t = 0)]
     crashes: u8,
-    /// Messages that arrive twice. Any message may be lost, without a bound.
+    /// The maximum number of duplicated messages. Message loss is unbounded.
     #[arg(long, value_name = "N", default_value_t = 0)]
     duplicates: u8,
-    /// Times that a leader repeats messages without an answer.
+    /// The maximum number of times that a leader retransmits unanswered messages.
     #[arg(long, value_name = "N", default_value_t = 0)]
     reminders: u8,
-    /// Times that a node fetches missed slots.
+    /// The maximum number of times that a node fetches missed slots.
     #[arg(long, value_name = "N", default_value_t = 0)]
     fetches: u8,
-    /// One vote on each page of a promise.
+    /// Limit each page of a promise to one vote.
     #[arg(long)]
     pages: bool,
-    /// Carry heartbeats and rejections as well.
+    /// Also deliver heartbeats and rejections.
     #[arg(long)]
     courtesies: bool,
-    /// Without any reduction: slow, to test the reductions.
+    /// Disable all state-space reductions. This is slow, and exists to test the reductions.
     #[arg(long)]
     plain: bool,
-    /// Most steps from the start.
+    /// The maximum number of steps from the initial state.
     #[arg(long, value_name = "N")]
     depth: Option<u32>,
-    /// Most distinct states; the default takes about 4 GiB.
+    /// The maximum number of distinct states; the default needs about 4 GiB.
     #[arg(long, value_name = "N", default_value_t = 30_000_000)]
     states: u32,
     /// Stop after this many minutes.
     #[arg(long, value_name = "M", default_value_t = 10.0)]
     minutes: f64,
-    /// Make every node wrong in this way.
-    #[arg(long, value_name = "NAME", value_parser = choice::core_mutant)]
+    /// Enable this mutant on every node.
+    #[arg(long, value_name = "NAME", value_parser = plan_options::parse_core_mutant)]
     mutant: Option<Mutant>,
-    /// Hunt every mutant of the core through small instances, with at most 600,000 states in each, and print a table.
+    /// Run every mutant of the core through small instances, with at most 600,000 states each, and print a table.
     #[arg(long, conflicts_with_all = ["mutant", "output"])]
     mutants: bool,
-    /// Check only the property whose name begins like this (for example I1).
-    #[arg(long, value_name = "PROPERTY", value_parser = choice::property)]
+    /// Check only the property whose name starts with this prefix (for example I1).
+    #[arg(long, value_name = "PROPERTY", value_parser = plan_options::parse_property)]
     only: Option<Property>,
-    /// How the result is printed.
+    /// The output format.
     #[arg(long, short, value_enum, default_value_t = Format::Text)]
     output: Format,
 }
@@ -105,7 +106,7 @@ impl Arguments {
     }
 }
 
-/// Most states of an instance in which a mutant is hunted.
+/// The maximum number of states to explore per instance when searching for a mutant's violation.
 const HUNTED_STATES: u32 = 600_000;
 
 pub(super) fn execute(arguments: &Arguments) -> ExitCode {
@@ -132,7 +133,7 @@ pub(super) fn execute(arguments: &Arguments) -> ExitCode {
     }
 }
 
-/// Prints what becomes of each mutant, as a table in Markdown.
+/// Prints the result for each mutant as a Markdown table.
 fn hunt_all(only: Option<Property>) -> ExitCode {
     println!("| mutant | breaks | instance | states | steps | found by |");
     println!("|---|---|---|---|---|---|");
@@ -148,7 +149,7 @@ fn hunt_all(only: Option<Property>) -> ExitCode {
                 let (steps, by) = (path.len(), violation.property.name());
                 println!("| {name} | {rule} | `{instance}` | {states} | {steps} | {by} |");
             }
-            Ok(Hunted::Survived { asked: 0, .. }) => println!("| {name} | {rule} | – | | | never asked |"),
+            Ok(Hunted::Survived { asked: 0, .. }) => println!("| {name} | {rule} | – | | | never triggered |"),
             Ok(Hunted::Survived { exhausted, .. }) => {
                 let (seen, of) = exhausted;
                 println!("| {name} | {rule} | – | | | survives; {seen} of {of} exhausted |");
@@ -162,14 +163,16 @@ fn hunt_all(only: Option<Property>) -> ExitCode {
     ExitCode::SUCCESS
 }
 
-/// How it ended, in words.
+/// Describes the outcome of an exploration in one line.
 fn verdict(ending: &Ending) -> String {
     match ending {
-        Ending::Exhausted => "exhausted: every state within the bounds was seen, and none violates anything".to_owned(),
+        Ending::Exhausted => {
+            "exhausted: every state within the bounds was visited, and none violates a property".to_owned()
+        }
         Ending::Violated(violation, path) => format!("violated after {} steps: {violation}", path.len()),
-        Ending::TooDeep => "not exhausted: there is more beyond this depth".to_owned(),
-        Ending::TooMany => "not exhausted: there are more states than the limit".to_owned(),
-        Ending::Stopped => "not exhausted: the time was up".to_owned(),
+        Ending::TooDeep => "not exhausted: the depth limit was reached".to_owned(),
+        Ending::TooMany => "not exhausted: the state limit was reached".to_owned(),
+        Ending::Stopped => "not exhausted: the time limit was reached".to_owned(),
     }
 }
 
@@ -207,7 +210,7 @@ fn print_text(arguments: &Arguments, exploration: &Exploration, took: Duration) 
         *states as f64 / seconds.max(0.001)
     );
     println!("reached:");
-    for reach in Reach::ALL {
+    for reach in CoverageGoal::ALL {
         println!("  {:>10}  {}", reached.of(*reach), reach.name());
     }
     if let Ending::Violated(_, path) = ending {
@@ -217,7 +220,7 @@ fn print_text(arguments: &Arguments, exploration: &Exploration, took: Duration) 
 }
 
 fn print_json(arguments: &Arguments, exploration: &Exploration, took: Duration) {
-    let reached = Reach::ALL
+    let reached = CoverageGoal::ALL
         .iter()
         .map(|reach| (reach.name(), exploration.reached.of(*reach)));
     let (violation, path) = match &exploration.ending {

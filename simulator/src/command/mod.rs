@@ -1,21 +1,21 @@
-//! The commands of `simulate`, one to a file. Each has its arguments, a `clap` struct, and an `execute`.
+//! The subcommands of `simulate`, one per file. Each has a `clap` struct of arguments and an `execute` function.
 //!
-//! | file | command |
+//! | module | content |
 //! |---|---|
-//! | `run` | `simulate run`, also what is meant when no command is named: seeds under faults, every checker on |
-//! | `explore` | `simulate explore`: every path through a small cluster, up to a bound |
-//! | `mutants` | `simulate mutants`: the verdict on every mutant, as a table |
-//! | `explain` | `simulate explain`: the harm of a mutant, as a sequence of messages |
-//! | `trace` | `simulate trace`: a run in the words of the TLA+ model |
-//! | `choice` | which mutant and which properties: arguments that several commands share |
-//! | `report`, `progress` | the result of all runs, and their progress |
-//! | `host` | data of the real machine: time, CPU time, revision |
+//! | `run` | `simulate run`, the default: runs seeds with faults and all checkers enabled |
+//! | `explore` | `simulate explore`: checks every execution of a small cluster, up to a bound |
+//! | `mutants` | `simulate mutants`: tests every mutant and prints a table |
+//! | `explain` | `simulate explain`: shows the messages with which a mutant violates a property |
+//! | `trace` | `simulate trace`: prints a run as a trace for the TLA+ model |
+//! | `plan_options` | the arguments that several commands share |
+//! | `report`, `progress` | the final report and the progress bar |
+//! | `host` | the host's time, CPU time and Git revision |
 
-mod choice;
 mod explain;
 mod explore;
 mod host;
 mod mutants;
+mod plan_options;
 mod progress;
 mod report;
 mod run;
@@ -25,7 +25,7 @@ use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
 
-/// Runs simulated clusters of the real replica under faults, one per seed, with every checker on.
+/// Runs simulated clusters of the real replica under faults, one per seed, with all checkers enabled.
 #[derive(Parser)]
 #[command(name = "simulate", version, args_conflicts_with_subcommands = true)]
 pub(crate) struct Cli {
@@ -37,15 +37,15 @@ pub(crate) struct Cli {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Run seeds and report what was seen; the default.
+    /// Run seeds and report the results; the default.
     Run(run::Arguments),
-    /// Explore every path of two or three nodes, up to a bound.
+    /// Explore every execution of two or three nodes, up to a bound.
     Explore(explore::Arguments),
-    /// Break every rule in turn and report which checker notices.
+    /// Break each protocol rule in turn and report which checker detects it.
     Mutants(mutants::Arguments),
-    /// Tell what a mutant does wrong, message by message.
+    /// Show how a mutant violates a property, message by message.
     Explain(explain::Arguments),
-    /// Print a run's first steps as a TLA+ module, for the model to explain.
+    /// Print the first steps of a run as a TLA+ module, for validation against the model.
     Trace(trace::Arguments),
 }
 

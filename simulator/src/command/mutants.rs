@@ -1,26 +1,27 @@
-//! `simulate mutants`: the verdict on every mutant, as a table.
+//! `simulate mutants`: tests every mutant and prints the results as a table.
 
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
+use anyhow::Context;
 use clap::{Args, ValueEnum};
 use simulator::{Entry, Expected, MISSING, Mutant, Row, entries, record, recorded};
 
 #[derive(Args)]
 pub(super) struct Arguments {
-    /// Judge this mutant only.
+    /// Test only this mutant.
     #[arg(long, value_name = "NAME")]
     only: Option<String>,
-    /// Look for shorter scenes on the stage first, and keep them in simulator/scenes/.
+    /// First search for shorter scenarios, and save them in simulator/scenes/.
     #[arg(long)]
     search: bool,
-    /// Look for killing seeds from seed 0 on, and write them to simulator/mutants.csv.
+    /// Search for seeds that kill the mutants, starting at seed 0, and write them to simulator/mutants.csv.
     #[arg(long, conflicts_with = "only")]
     record: bool,
-    /// Events without a violation after which a mutant has survived in the simulated cluster.
+    /// The number of events without a violation after which a mutant counts as surviving.
     #[arg(long, value_name = "N", default_value_t = 3_000_000)]
     events: u64,
-    /// How to print the result.
+    /// The output format.
     #[arg(short, long, value_enum, default_value_t = Form::Table)]
     output: Form,
 }
@@ -33,7 +34,7 @@ enum Form {
 
 pub(super) fn execute(arguments: &Arguments) -> ExitCode {
     if !paxos_is_mutable() {
-        eprintln!("The core of this build cannot be made wrong. Build it so:");
+        eprintln!("This build has no mutants of the core. Build it with:");
         eprintln!("  cargo run --release -p simulator --features mutants -- mutants");
         return ExitCode::from(2);
     }
@@ -47,16 +48,16 @@ pub(super) fn execute(arguments: &Arguments) -> ExitCode {
     }
 }
 
-/// Whether the mutants of the core are in this build.
+/// Returns whether this build includes the mutants of the core.
 pub(super) fn paxos_is_mutable() -> bool {
     Mutant::all().any(|mutant| matches!(mutant, Mutant::Core(_)))
 }
 
-fn judge(arguments: &Arguments) -> Result<bool, String> {
+fn judge(arguments: &Arguments) -> anyhow::Result<bool> {
     let begun = Instant::now();
     let chosen: Vec<&'static Entry> = match &arguments.only {
         None => entries().collect(),
-        Some(name) => vec![Entry::named(name).ok_or_else(|| format!("there is no mutant {name}"))?],
+        Some(name) => vec![Entry::named(name).with_context(|| format!("unknown mutant {name}"))?],
     };
     let seeds = if arguments.record {
         Default::default()
@@ -114,13 +115,13 @@ fn show(row: &Row) {
         row.took.as_millis(),
     );
     if let Some(wrong) = &row.wrong {
-        println!("        WRONG: {wrong}");
+        println!("        UNEXPECTED: {wrong}");
     }
 }
 
 fn conclude(rows: &[Row], arguments: &Arguments, took: Duration) {
     if arguments.only.is_none() {
-        println!("\nWithout a mutant of their own:");
+        println!("\nBugs that other tests cover instead of a mutant:");
         for missing in MISSING {
             println!("  {}: {}", missing.what, missing.why);
         }
@@ -138,7 +139,7 @@ fn conclude(rows: &[Row], arguments: &Arguments, took: Duration) {
     );
 }
 
-/// Names and sentences here are plain ASCII, so Rust's quoting is JSON's.
+/// Prints the rows as JSON. All strings are plain ASCII, so Rust's debug quoting produces valid JSON.
 fn json(rows: &[Row]) {
     let line = |row: &Row| {
         let mutant = row.entry.mutant();

@@ -1,4 +1,4 @@
-//! The progress in one line on a terminal; nothing without a terminal.
+//! A one-line progress bar, shown only on a terminal.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -14,7 +14,7 @@ pub(super) struct Progress {
 }
 
 impl Progress {
-    /// For these seeds, or for that long.
+    /// Creates a progress bar that counts seeds, or seconds if there is a time limit.
     pub(super) fn new(seeds: &Range<u64>, limit: Option<Duration>) -> Progress {
         let (length, unit) = match limit {
             Some(limit) => (limit.as_secs(), "s"),
@@ -51,7 +51,7 @@ impl Progress {
         self.bar.tick();
     }
 
-    /// Prints something else in between.
+    /// Hides the progress bar while `print` runs.
     pub(super) fn suspend(&self, print: impl FnOnce()) {
         self.bar.suspend(print);
     }

@@ -1,19 +1,19 @@
-//! The result of all runs so far, for people and for programs.
+//! The accumulated results of all runs, as text and as JSON.
 
 use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use simulator::{Counts, Failure, Fault, Shrunk, Sometimes, Step, Summary, Tally};
+use simulator::{Counts, CoveragePoint, CrashPoint, Failure, Fault, Shrunk, Summary, Tally};
 
 use super::host::cpu_time;
 
-/// A failure, and how to repeat it.
+/// A failure and the command that reproduces it.
 pub(super) struct Failed {
     pub(super) failure: Box<Failure>,
     pub(super) command: String,
-    /// The same made smaller, and how to repeat that.
+    /// The shrunk failure and the command that reproduces it.
     pub(super) shrunk: Option<(String, Shrunk)>,
     pub(super) revision: String,
 }
@@ -43,10 +43,10 @@ impl fmt::Display for Failed {
     }
 }
 
-/// So many seeds should have seen everything.
+/// The number of seeds after which every coverage point should have been hit.
 const MANY: u64 = 200;
 
-/// Everything so far.
+/// The accumulated results of all runs so far.
 pub(super) struct Total {
     revision: String,
     cpu_before: Duration,
@@ -58,9 +58,9 @@ pub(super) struct Total {
     systems: BTreeMap<String, u64>,
     tally: Tally,
     failed: Vec<Failed>,
-    /// Seeds that did not repeat themselves.
+    /// The seeds whose second run differed from the first, each with its fingerprint.
     unrepeatable: Vec<(u64, u64)>,
-    /// The quorum system and the fingerprint of a run that was asked for by name.
+    /// The quorum system and fingerprint of the run, if a single seed was requested with `--seed`.
     named: Option<(String, u64)>,
 }
 
@@ -111,7 +111,7 @@ impl Total {
         (self.failed.len() + self.unrepeatable.len()) as u64
     }
 
-    /// Events per second of CPU time, the shrinking of failures included.
+    /// Returns the events per second of CPU time, including the time spent shrinking failures.
     fn rate(&self) -> f64 {
         let cpu = cpu_time().saturating_sub(self.cpu_before);
         self.events as f64 / cpu.as_secs_f64().max(0.01)
@@ -149,15 +149,15 @@ impl Total {
             "operations": { "begun": self.ops.0, "done": self.ops.1 },
             "quorum_systems": self.systems,
             "faults": table(Fault::ALL, Fault::name, &self.tally.faults),
-            "died_at": table(Step::ALL, Step::name, &self.tally.steps),
-            "sometimes": table(Sometimes::ALL, Sometimes::name, &self.tally.sometimes),
+            "died_at": table(CrashPoint::ALL, CrashPoint::name, &self.tally.steps),
+            "sometimes": table(CoveragePoint::ALL, CoveragePoint::name, &self.tally.coverage),
             "failures": self.failed.iter().map(failed).collect::<Vec<_>>(),
             "unrepeatable": unrepeatable,
         })
     }
 }
 
-/// Counts by name.
+/// Returns a JSON object that maps the name of each kind to its count.
 fn table<K: Copy + Into<usize>>(kinds: &[K], name: impl Fn(K) -> &'static str, counts: &Counts) -> Value {
     let rows = kinds
         .iter()
@@ -173,7 +173,7 @@ impl fmt::Display for Total {
         for (seed, hash) in &self.unrepeatable {
             writeln!(
                 f,
-                "seed {seed} does not repeat itself: fingerprint {hash:016x} and another"
+                "seed {seed} is not deterministic: the second run's fingerprint differs from {hash:016x}"
             )?;
         }
         writeln!(
@@ -201,17 +201,17 @@ impl fmt::Display for Total {
         for fault in Fault::ALL {
             writeln!(f, "  {:>10}  {}", self.tally.faults.of(*fault), fault.name())?;
         }
-        writeln!(f, "processes that died at a step:")?;
-        for step in Step::ALL {
+        writeln!(f, "crashes by crash point:")?;
+        for step in CrashPoint::ALL {
             writeln!(f, "  {:>10}  {}", self.tally.steps.of(*step), step.name())?;
         }
-        writeln!(f, "sometimes:")?;
-        for seen in Sometimes::ALL {
-            writeln!(f, "  {:>10}  {}", self.tally.sometimes.of(*seen), seen.name())?;
+        writeln!(f, "coverage:")?;
+        for seen in CoveragePoint::ALL {
+            writeln!(f, "  {:>10}  {}", self.tally.coverage.of(*seen), seen.name())?;
         }
-        let never: Vec<_> = Sometimes::ALL
+        let never: Vec<_> = CoveragePoint::ALL
             .iter()
-            .filter(|seen| self.tally.sometimes.of(**seen) == 0)
+            .filter(|seen| self.tally.coverage.of(**seen) == 0)
             .map(|seen| seen.name())
             .collect();
         if !never.is_empty() && self.seeds >= MANY {

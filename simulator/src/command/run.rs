@@ -1,23 +1,24 @@
-//! `simulate run`: seeds under faults, with every checker on.
+//! `simulate run`: runs seeds with faults and all checkers enabled.
 
 use std::ops::Range;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
+use anyhow::{Context, anyhow, ensure};
 use clap::{Args, ValueEnum};
 use simulator::{Failure, MUTABLE, Plan, Reduction, run, shrink, tell};
 
-use super::choice::Choice;
 use super::host::{clock_seed, revision};
+use super::plan_options::Choice;
 use super::progress::Progress;
 use super::report::{Failed, Total};
 
-/// How to report.
+/// The output format.
 #[derive(Copy, Clone, Eq, PartialEq, ValueEnum)]
 enum Output {
-    /// For people.
+    /// Human-readable text.
     Text,
-    /// One object, at the end.
+    /// One JSON object, printed at the end.
     Json,
 }
 
@@ -27,39 +28,48 @@ pub(super) struct Arguments {
     #[arg(long, value_name = "S", conflicts_with_all = ["seeds", "minutes"])]
     seed: Option<u64>,
     /// Run the seeds from A up to, not including, B.
-    #[arg(long, value_name = "A..B", value_parser = range)]
+    #[arg(long, value_name = "A..B", value_parser = parse_range)]
     seeds: Option<Range<u64>>,
-    /// Run seed after seed for this many minutes, from the first of --seeds or from a seed taken from the clock.
+    /// Run consecutive seeds for this many minutes, starting at the first of --seeds or at a seed derived from the
+    /// clock.
     #[arg(long, value_name = "M")]
     minutes: Option<f64>,
     #[command(flatten)]
-    choice: Choice,
-    /// Continue after a failure, up to this number.
+    options: Choice,
+    /// Stop after this many failures.
     #[arg(long, value_name = "N", default_value_t = 1)]
     failures: u64,
-    /// Print every event from this one on (with --seed).
+    /// Print every event, starting at this event number (with --seed).
     #[arg(long, value_name = "EVENT", requires = "seed")]
     tell: Option<u64>,
     /// Run each seed twice and compare the fingerprints.
     #[arg(long)]
     twice: bool,
-    /// Reduce each failure for this many seconds.
+    /// Spend at most this many seconds shrinking each failure.
     #[arg(long, value_name = "SECONDS", default_value_t = 20)]
     shrink: u64,
-    /// How to report.
+    /// The output format.
     #[arg(short, long, value_name = "FORMAT", default_value = "text")]
     output: Output,
 }
 
-fn range(text: &str) -> Result<Range<u64>, String> {
-    let (from, to) = text.split_once("..").ok_or("write it as A..B, for example 0..100")?;
-    let number = |text: &str| text.trim().parse::<u64>().map_err(|error| format!("{text:?}: {error}"));
+fn parse_range(text: &str) -> anyhow::Result<Range<u64>> {
+    let (from, to) = text
+        .split_once("..")
+        .context("expected a range A..B, for example 0..100")?;
+    let number = |text: &str| {
+        text.trim()
+            .parse::<u64>()
+            .map_err(|error| anyhow!("{text:?} is not a number: {error}"))
+    };
     let range = number(from)?..number(to)?;
-    if range.is_empty() {
-        Err(format!("{} is not below {}", range.start, range.end))
-    } else {
-        Ok(range)
-    }
+    ensure!(
+        !range.is_empty(),
+        "the range is empty: {} is not below {}",
+        range.start,
+        range.end
+    );
+    Ok(range)
 }
 
 pub(super) fn execute(arguments: &Arguments) -> ExitCode {
@@ -71,7 +81,7 @@ pub(super) fn execute(arguments: &Arguments) -> ExitCode {
 }
 
 fn tell_seed(arguments: &Arguments, seed: u64, from: u64) -> bool {
-    let plan = arguments.choice.plan(seed);
+    let plan = arguments.options.plan(seed);
     println!("{plan:?}");
     let (result, story) = tell(&plan, from);
     story.iter().for_each(|line| println!("{line}"));
@@ -99,7 +109,7 @@ fn run_seeds(arguments: &Arguments) -> bool {
         if limit.is_some_and(|limit| begun.elapsed() >= limit) || total.failures() >= arguments.failures {
             break;
         }
-        let plan = arguments.choice.plan(seed);
+        let plan = arguments.options.plan(seed);
         let result = run(&plan).and_then(|summary| {
             let again = if arguments.twice { Some(run(&plan)?) } else { None };
             Ok((summary, again))
@@ -133,7 +143,7 @@ fn run_seeds(arguments: &Arguments) -> bool {
     total.failures() == 0
 }
 
-/// Makes a failure smaller for as long as allowed, and says how to repeat it.
+/// Shrinks a failure until the time limit, and adds the commands that reproduce it.
 fn shrink_failure(arguments: &Arguments, plan: &Plan, failure: Box<Failure>) -> Failed {
     let begun = Instant::now();
     let allowed = Duration::from_secs(arguments.shrink);
@@ -143,7 +153,7 @@ fn shrink_failure(arguments: &Arguments, plan: &Plan, failure: Box<Failure>) -> 
         format!(
             "cargo run --release -p simulator{features} --bin simulate -- --seed {}{}",
             failure.seed,
-            arguments.choice.arguments(reduction)
+            arguments.options.arguments(reduction)
         )
     };
     Failed {

@@ -1,28 +1,28 @@
-//! `simulate trace`: a run in the words of the TLA+ model, for `paxos/spec` to explain.
+//! `simulate trace`: prints a run as a trace that the TLA+ model in `paxos/spec` can validate.
 
 use std::process::ExitCode;
 
 use clap::Args;
 use simulator::transcribe;
 
-use super::choice::Choice;
+use super::plan_options::Choice;
 
 #[derive(Args)]
 pub(super) struct Arguments {
     /// The seed.
     #[arg(long, value_name = "S")]
     seed: u64,
-    /// How many steps to tell.
+    /// The number of steps to print.
     #[arg(long, value_name = "N", default_value_t = 500)]
     steps: usize,
     #[command(flatten)]
-    choice: Choice,
+    options: Choice,
 }
 
 pub(super) fn execute(arguments: &Arguments) -> ExitCode {
     print!(
         "{}",
-        transcribe(&arguments.choice.plan(arguments.seed), arguments.steps)
+        transcribe(&arguments.options.plan(arguments.seed), arguments.steps)
     );
     ExitCode::SUCCESS
 }

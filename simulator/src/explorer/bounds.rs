@@ -1,52 +1,71 @@
-//! How far an exploration goes.
+//! The bounds of an exploration.
 
-use quorum::{Configuration, Epoch, Incarnation, Member, NodeId, Proposal, Role, SystemSpec};
+use quorum::{Configuration, Epoch, Faults, Incarnation, Member, NodeId, Proposal, Role, SystemSpec};
 
 use crate::judge::checker::Property;
 use crate::mutant::Mutant;
 
-/// The possible events, and their bounds. Everything within these bounds is explored; nothing is known of what lies beyond.
+/// The kinds of events that an exploration includes, and a limit for each. Every execution within these bounds is
+/// checked; the result says nothing about executions beyond them.
 #[derive(Clone, Debug)]
 pub struct Bounds {
-    /// Nodes: 2 or 3.
+    /// The number of nodes: 2 or 3.
     pub nodes: usize,
-    /// Which nodes are quorums.
+    /// The quorum system.
     pub system: SystemSpec,
-    /// How many nodes, the first ones, may stand for election.
+    /// The number of nodes that may campaign for leadership, counted from the first node.
     pub proposers: usize,
-    /// Candidacies of all nodes together.
+    /// The maximum number of campaigns, over all nodes.
     pub ballots: u8,
-    /// Slots that hold anything; also the window α, unless there is a change.
+    /// The number of slots in the log. Without a configuration change, this is also the window α.
     pub slots: u64,
-    /// Whether each new leader is asked to do without the first node: the last one of three, a learner before, votes in its
-    /// place. The change gets slot 1, and the window is such that it governs the last slot (R1 to R6).
+    /// Whether each new leader is asked to remove the first node. With three nodes, the last one is promoted from
+    /// learner to voter in its place. The change is chosen in slot 1, and the window is sized so that the new
+    /// configuration governs the last slot (R1 to R6).
     pub change: bool,
-    /// Crashes of all nodes together; each loses what is not durable, and the node starts again.
+    /// The maximum number of crashes, over all nodes. A crashed node loses its unsynced writes and restarts.
     pub crashes: u8,
-    /// Messages that arrive twice.
+    /// The maximum number of duplicated messages.
     pub duplicates: u8,
-    /// Times that a leader repeats messages without an answer.
+    /// The maximum number of times that a leader retransmits unanswered messages.
     pub reminders: u8,
-    /// Times that a node fetches missed slots.
+    /// The maximum number of times that a node fetches missed slots.
     pub fetches: u8,
-    /// Whether a page of a promise has room for one vote only (L9).
+    /// Whether each page of a promise holds only one vote (L9).
     pub pages: bool,
-    /// Whether heartbeats and rejections are carried; without, they are lost, and safety does not need them.
+    /// Whether heartbeats and rejections are delivered. Safety does not depend on them, so they are dropped by default.
     pub courtesies: bool,
-    /// Whether every reduction is left out: slow, to test the reductions.
+    /// Whether all state-space reductions are disabled. This is slow, and exists to test the reductions.
     pub plain: bool,
-    /// Stop after so many steps from the start.
+    /// The maximum number of steps from the initial state.
     pub depth: Option<u32>,
-    /// Stop at so many distinct states. One takes about 60 bytes, and 150 while it waits to be explored.
+    /// The maximum number of distinct states. A state takes about 60 bytes, or 150 bytes while it is queued.
     pub states: u32,
-    /// Makes every node wrong in this way.
+    /// The mutant to enable on every node.
     pub mutant: Option<Mutant>,
-    /// Judge this property alone.
+    /// The only property to check, or `None` to check all.
     pub only: Option<Property>,
 }
 
+/// An error for [`Bounds`] that do not describe a valid cluster.
+#[derive(Debug, thiserror::Error)]
+pub enum BoundsError {
+    /// The number of nodes is not 2 or 3.
+    #[error("cannot explore {0} nodes; use 2 or 3")]
+    NodeCount(usize),
+    /// The log is too short.
+    #[error("{0} slots are too few; use at least 1, or at least 2 with a configuration change")]
+    TooFewSlots(u64),
+    /// The number of slots does not fit into the window size.
+    #[error("{0} slots are too many")]
+    TooManySlots(u64),
+    /// The quorum system does not fit the nodes.
+    #[error("{0}")]
+    InvalidConfiguration(Faults),
+}
+
 impl Bounds {
-    /// The smallest instance in which two proposers duel over one slot, with `nodes` nodes.
+    /// Returns the smallest instance with `nodes` nodes in which two proposers compete for one slot.
     #[must_use]
     pub fn smallest(nodes: usize) -> Bounds {
         Bounds {
@@ -70,19 +89,16 @@ impl Bounds {
         }
     }
 
-    /// The configuration of the nodes.
+    /// Returns the initial configuration.
     ///
     /// # Errors
-    /// Why the quorum system does not fit the nodes.
-    pub fn configuration(&self) -> Result<Configuration, String> {
+    /// [`BoundsError`] if the number of nodes or slots is out of range, or the quorum system does not fit the nodes.
+    pub fn configuration(&self) -> Result<Configuration, BoundsError> {
         if !(2..=3).contains(&self.nodes) {
-            return Err(format!("{} nodes: there may be 2 or 3", self.nodes));
+            return Err(BoundsError::NodeCount(self.nodes));
         }
         if self.slots < if self.change { 2 } else { 1 } {
-            return Err(format!(
-                "{} slots: a change needs one, and another one to govern",
-                self.slots
-            ));
+            return Err(BoundsError::TooFewSlots(self.slots));
         }
         let learns = |node: u64| self.change && node > 2;
         let members = (1..=self.nodes as u64)
@@ -100,23 +116,23 @@ impl Bounds {
         let window = if self.change { self.slots - 1 } else { self.slots };
         let proposal = Proposal {
             epoch: Epoch(1),
-            alpha: u32::try_from(window).map_err(|_| "too many slots")?,
+            alpha: u32::try_from(window).map_err(|_| BoundsError::TooManySlots(self.slots))?,
             system: self.system.clone(),
             members,
         };
-        Configuration::new(proposal).map_err(|faults| faults.to_string())
+        Configuration::new(proposal).map_err(BoundsError::InvalidConfiguration)
     }
 
-    /// The configuration that leaders are asked for, if there is a change.
+    /// Returns the configuration that leaders are asked to change to, if the bounds include a change.
     ///
     /// # Errors
-    /// Why the quorum system does not fit the nodes.
-    pub fn next_configuration(&self) -> Result<Option<Configuration>, String> {
+    /// [`BoundsError`] if the initial or the new configuration is invalid.
+    pub fn next_configuration(&self) -> Result<Option<Configuration>, BoundsError> {
         let mut proposal = self.configuration()?.proposal().clone();
         proposal.epoch = Epoch(2);
         proposal.members.remove(0);
         proposal.members.iter_mut().for_each(|member| member.role = Role::Voter);
         let next = self.change.then(|| Configuration::new(proposal)).transpose();
-        next.map_err(|faults| faults.to_string())
+        next.map_err(BoundsError::InvalidConfiguration)
     }
 }

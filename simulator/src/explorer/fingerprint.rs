@@ -1,5 +1,5 @@
-//! 128 bits for a state: so wide that two states of an exploration never share them by chance (at 10⁸ states the odds
-//! are one in 10²²).
+//! 128-bit fingerprints of states. At this width an accidental collision is negligible: with 10⁸ states the probability
+//! is one in 10²².
 
 use std::collections::HashMap;
 use std::hash::{BuildHasherDefault, Hash, Hasher};
@@ -7,7 +7,7 @@ use std::hash::{BuildHasherDefault, Hash, Hasher};
 /// The fingerprint of a state.
 pub(super) type Print = u128;
 
-/// Two lanes of multiply and fold, with different keys.
+/// A 128-bit hasher: two multiply-and-fold lanes with different keys.
 pub(super) struct Lanes(u64, u64);
 
 const KEYS: [u64; 4] = [
@@ -60,7 +60,7 @@ impl Hasher for Lanes {
     }
 }
 
-/// The fingerprint of what `feed` feeds.
+/// Returns the fingerprint of the data that `feed` writes to the hasher.
 pub(super) fn print(feed: impl FnOnce(&mut Lanes)) -> Print {
     let mut lanes = Lanes(KEYS[3], KEYS[0]);
     feed(&mut lanes);
@@ -68,7 +68,7 @@ pub(super) fn print(feed: impl FnOnce(&mut Lanes)) -> Print {
     u128::from(lanes.0) << 64 | u128::from(lanes.1)
 }
 
-/// Takes a fingerprint for its own hash.
+/// A hasher that uses the low bits of a fingerprint as the hash.
 #[derive(Default)]
 pub(super) struct AsIs(u64);
 
@@ -79,8 +79,8 @@ impl Hasher for AsIs {
         }
     }
 
-    fn write_u128(&mut self, print: u128) {
-        self.0 = print as u64;
+    fn write_u128(&mut self, fingerprint: u128) {
+        self.0 = fingerprint as u64;
     }
 
     fn finish(&self) -> u64 {
@@ -88,10 +88,10 @@ impl Hasher for AsIs {
     }
 }
 
-/// Hashes a fingerprint by taking it as it is.
+/// Builds an [`IdentityHasher`], for maps whose keys are fingerprints.
 pub(super) type ByPrint = BuildHasherDefault<AsIs>;
 
-/// Things met in an exploration, each kept once and named by a number.
+/// Stores each distinct value once and identifies it by a number.
 pub(super) struct Kept<T> {
     things: Vec<T>,
     numbers: HashMap<Print, u32, ByPrint>,
@@ -107,12 +107,12 @@ impl<T> Default for Kept<T> {
 }
 
 impl<T> Kept<T> {
-    /// The number of the thing with this fingerprint, which is kept if it is new.
-    pub(super) fn number(&mut self, print: Print, thing: T) -> u32 {
-        let next = u32::try_from(self.things.len()).expect("an exploration stops long before");
-        let number = *self.numbers.entry(print).or_insert(next);
+    /// Returns the number of the value with this fingerprint, and stores the value if it is new.
+    pub(super) fn number(&mut self, fingerprint: Print, value: T) -> u32 {
+        let next = u32::try_from(self.things.len()).expect("the state limit keeps the count within u32");
+        let number = *self.numbers.entry(fingerprint).or_insert(next);
         if number == next {
-            self.things.push(thing);
+            self.things.push(value);
         }
         number
     }
@@ -127,9 +127,9 @@ impl<T> Kept<T> {
 }
 
 impl<T: Hash> Kept<T> {
-    /// The number of a thing that says itself what it is.
-    pub(super) fn keep(&mut self, thing: T) -> u32 {
-        self.number(print(|into| thing.hash(into)), thing)
+    /// Interns a value under the fingerprint of its `Hash` implementation.
+    pub(super) fn keep(&mut self, value: T) -> u32 {
+        self.number(print(|into| value.hash(into)), value)
     }
 }
 

@@ -1,36 +1,37 @@
-//! Which instance kills a mutant: small ones first, each with more of one thing that may happen.
+//! Searches for an instance that kills a mutant. Small instances come first, and each raises the bound on one kind of
+//! event.
 
 use quorum::SystemSpec;
 
-use crate::explorer::bounds::Bounds;
+use crate::explorer::bounds::{Bounds, BoundsError};
 use crate::explorer::search::{Ending, explore};
 use crate::judge::checker::{Property, Violation};
 use crate::mutant::Mutant;
 
-/// The verdict on a mutant.
+/// The result of running a mutant through all instances.
 #[derive(Clone, Debug)]
 pub enum Hunted {
-    /// An instance killed it.
+    /// An instance killed the mutant.
     Killed {
-        /// The instance, in the words of the command line.
+        /// The instance, as command-line arguments.
         instance: &'static str,
-        /// How many states it took.
+        /// The number of states that were explored.
         states: u64,
-        /// The path.
+        /// The steps that lead to the violation.
         path: Vec<String>,
         /// The violated property.
         violation: Violation,
     },
-    /// No instance did.
+    /// No instance killed the mutant.
     Survived {
-        /// How many instances were seen to the end, out of how many.
+        /// The number of instances that were explored exhaustively, and the total number.
         exhausted: (usize, usize),
-        /// In how many instances a replica asked whether it is wrong in this way, and was.
+        /// The number of instances in which the mutated code ran.
         asked: usize,
     },
 }
 
-/// The instances, smallest first, in the words of the command line.
+/// Returns the instances, smallest first, each with its command-line arguments.
 #[must_use]
 pub fn instances() -> Vec<(&'static str, Bounds)> {
     let three = || Bounds::smallest(3);
@@ -111,11 +112,12 @@ pub fn instances() -> Vec<(&'static str, Bounds)> {
     ]
 }
 
-/// Hunts a mutant through the instances, with at most `states` states in each; judges `only` one property, or all.
+/// Runs a mutant through the instances, exploring at most `states` states in each. Checks the property `only`, or all
+/// properties.
 ///
 /// # Errors
-/// If an instance makes no sense.
-pub fn hunt(mutant: Mutant, states: u32, only: Option<Property>) -> Result<Hunted, String> {
+/// [`BoundsError`] if an instance is invalid.
+pub fn hunt(mutant: Mutant, states: u32, only: Option<Property>) -> Result<Hunted, BoundsError> {
     let instances = instances();
     let (mut exhausted, mut asked) = (0, 0);
     let of = instances.len();

@@ -1,43 +1,52 @@
-//! Everything that can happen, up to a bound: two or three real replicas, and every order in which messages arrive or do
-//! not, timers fire, writes become durable, and nodes crash.
+//! A bounded model checker for two or three real replicas. It explores every order in which messages are delivered or
+//! lost, timers fire, writes become durable and nodes crash.
 //!
-//! A seed of the simulator takes one path through a large cluster; this takes all paths through a small one. Nodes are the
-//! real `Replica` with a disk and a journal. At each state any message may arrive, next or never (so loss needs no bound of
-//! its own), a bounded number of them twice; a node may stand for election, again and against another; its oldest write may
-//! become durable, long after it was made; it may crash, lose what was not durable, and start again. Each step is judged:
-//! agreement by votes that were ever durable, and the rules that lead to it (I1 to I10 of the test plan, as `Property`).
+//! A seed of the simulator follows one execution of a large cluster; the explorer covers all executions of a small one.
+//! Each node is the real `Replica` with a disk and a journal. In each state:
 //!
-//! # What makes it finite, and what that costs
+//! - Any message may be delivered next, or never, so message loss needs no bound. A bounded number of messages are
+//!   delivered twice.
+//! - A node may campaign, repeatedly and against another candidate.
+//! - A node's oldest write may become durable, however long ago it was issued.
+//! - A node may crash, lose its unsynced writes and restart.
 //!
-//! - Spans are zero and clocks stand still, so every timer is due at any moment and may fire or not. Nothing is lost for
-//!   safety, which never depends on time. Leaders are found ailing (E3) at their first tick.
-//! - A canvass (E1) and its answers are one step. A node never stands with an answer that is older than its candidacy.
-//! - Heartbeats and rejections are lost, unless [`Bounds::courtesies`]. Forwarded commands and reads are left out:
-//!   each leader has commands of its own, one for every slot that is left when it begins to lead.
-//! - Of changes there is one: the first node goes, and the last takes its place. Each new leader is asked for it if it does not
-//!   know it yet, accepts every risk, and does not wait for members that are behind (R5, R7).
-//! - The state machine keeps nothing over a crash, and nothing is trimmed: snapshots and trimming are not explored.
-//! - A node that can crash no more (the bound on crashes is used up) syncs at once: what its journal would hold back, the
-//!   network can hold back as well, messages to itself included.
-//! - Messages that are dead are taken away: a reply to a ballot that its receiver has left for a higher one, or when it may
-//!   stand no more; a request of a ballot below a durable promise. Only if the node does nothing with it when tried, and
-//!   because no used ballot is begun again and promises grow, which is judged itself (L1, I5).
+//! After each step the explorer checks agreement, based on the votes that were ever durable, and the invariants that
+//! imply agreement (I1 to I10 of the test plan; see `Property`).
 //!
-//! States are told apart by 128-bit fingerprints. What a node does with an input is computed once for each pair of both,
-//! and so is what the judge says to it.
+//! # Simplifications that keep the state space finite
+//!
+//! - All timeouts are zero and clocks do not advance, so every timer is always due and may or may not fire. Safety
+//!   never depends on time, so this hides no violation. A leader counts as unhealthy (E3) from its first tick.
+//! - A pre-vote (E1) and its replies are one step. A node never campaigns on the basis of a reply to an earlier
+//!   pre-vote.
+//! - Heartbeats and rejections are dropped, unless [`Bounds::courtesies`] is set. There are no forwarded commands and
+//!   no reads: each leader has its own commands, one for every slot that is free when it is elected.
+//! - There is only one configuration change, in which the last node replaces the first. Each new leader that does not
+//!   know the change is asked for it, accepts every risk, and does not wait for lagging members (R5, R7).
+//! - The state machine loses everything in a crash, and the journal is never trimmed, so snapshots and trimming are not
+//!   explored.
+//! - Once the crash budget is used up, nodes sync immediately. Any delay that the journal could cause, the network can
+//!   cause too, including for a node's messages to itself.
+//! - Obsolete messages are removed: a reply for a ballot that the receiver has abandoned for a higher one, a reply to a
+//!   node that can no longer campaign, and a request with a ballot below a durable promise. The explorer first verifies
+//!   that delivering the message has no effect. The message then stays obsolete because ballots are never reused and
+//!   promises never decrease, both of which are checked (L1, I5).
+//!
+//! States are identified by 128-bit fingerprints. A node's transition is computed once for each pair of node state and
+//! input, and so is the result of checking it.
 //!
 //! | module | content |
 //! |---|---|
-//! | `bounds` | how far it goes |
-//! | `node` | a replica with its surroundings, and what can be seen of it |
-//! | `judge` | the properties |
-//! | `world` | a state, and what may happen in it |
-//! | `rules` | the permitted next steps, from tables |
-//! | `search` | breadth first through all of them |
-//! | `hunt` | which small instance kills which mutant |
-//! | `reached` | events that must occur in an exploration; without them it proves nothing |
-//! | `story` | a path as lines |
-//! | `fingerprint` | numbers for states |
+//! | `bounds` | the limits of an exploration |
+//! | `node` | a replica with its disk and journal, and its observable events |
+//! | `checker` | the properties |
+//! | `state` | a global state, and the possible actions |
+//! | `transitions` | the memoized transition function |
+//! | `search` | the breadth-first search |
+//! | `mutant_search` | finds a small instance that kills a mutant |
+//! | `coverage` | the events that an exploration must reach to be meaningful |
+//! | `transcript` | formats an execution as text |
+//! | `fingerprint` | hashing and interning of states |
 
 mod bounds;
 mod fingerprint;
@@ -50,7 +59,7 @@ mod search;
 mod story;
 mod world;
 
-pub use bounds::Bounds;
+pub use bounds::{Bounds, BoundsError};
 pub use hunt::{Hunted, hunt, instances};
-pub use reached::Reach;
+pub use reached::CoverageGoal;
 pub use search::{Ending, Exploration, explore};

@@ -1,9 +1,10 @@
-//! One node: the real replica, a disk, and a journal whose writes complete when the exploration says so.
+//! One node of an exploration: the real replica, a disk, and a journal whose writes complete when the explorer chooses.
 //!
-//! Every span in the replica's options is zero and its clock stands still. So each of its timers is due at any moment, and
-//! whether one fires is for the exploration to choose; and no random number makes a difference.
+//! Every timeout in the replica's options is zero and its clock does not advance. So every timer is always due, the
+//! explorer decides whether it fires, and random numbers have no effect.
 //!
-//! It is not a node of the crate `stage`: a search copies and fingerprints millions of nodes, so one holds no history and no clients.
+//! This is not a node of the `stage` crate. A search clones and fingerprints millions of nodes, so a node holds no
+//! history and no clients.
 
 use std::collections::VecDeque;
 use std::hash::{Hash, Hasher};
@@ -18,30 +19,30 @@ use quorum::Configuration;
 
 use crate::explorer::bounds::Bounds;
 use crate::explorer::fingerprint::{Print, print};
-use crate::seat::Seat;
+use crate::node_index::NodeIndex;
 use crate::world::store::Store;
 
-/// The bytes of every command: what differs is whose it is.
+/// The payload of every command. Commands differ only in their IDs.
 pub(super) const PAYLOAD: &[u8] = b"x";
 
-/// When everything happens. A process starts at zero, so that what it waits for before it has measured any round trip, and
-/// found it to be nothing, is due.
+/// The constant time of every step. A process starts at time zero, so its initial timeouts, which apply until it has
+/// measured a round trip of zero, have already expired.
 const NOW: Time = Time(1_000_000_000);
 
-/// The visible events of a node.
+/// An observable event of a node.
 #[derive(Clone, Debug)]
 pub(super) enum Fact {
-    /// A message left.
+    /// The node sent a message.
     Sent(Envelope),
-    /// A record reached the disk.
+    /// A record became durable.
     Durable(Record),
-    /// An entry went to the state machine, which had everything below `.1`.
+    /// The node passed an entry to its state machine. The slot is that of the previous entry.
     Handed(Entry, Slot),
-    /// A client gave a command.
+    /// A client submitted a command.
     Given(CommandId),
-    /// The replica says so.
+    /// The replica reported an event.
     Noted(Event),
-    /// It crashed, with so many records on their way to the disk.
+    /// The node crashed, and lost this many unsynced records.
     Crashed(usize),
 }
 
@@ -49,18 +50,18 @@ pub(super) enum Fact {
 #[derive(Clone)]
 struct Surroundings {
     slots: u64,
-    /// Bytes of a page of a promise.
+    /// The maximum size of one page of a promise, in bytes.
     page: usize,
     nodes: usize,
     configuration: Configuration,
-    /// The change requested when it begins to lead.
+    /// The configuration that the node is asked to change to when it is elected.
     next: Option<Configuration>,
 }
 
 /// A node between two steps.
 #[derive(Clone)]
 pub(super) struct Node {
-    pub(super) seat: Seat,
+    pub(super) host: NodeIndex,
     surroundings: Surroundings,
     replica: Replica,
     disk: Store,
@@ -72,9 +73,9 @@ pub(super) struct Node {
 }
 
 impl Node {
-    /// A node that starts on an empty disk.
+    /// Creates a node that starts on an empty disk.
     pub(super) fn new(
-        seat: Seat,
+        host: NodeIndex,
         (configuration, next): (&Configuration, Option<&Configuration>),
         bounds: &Bounds,
     ) -> Node {
@@ -85,23 +86,23 @@ impl Node {
             configuration: configuration.clone(),
             next: next.cloned(),
         };
-        Node::start(seat, surroundings, (Store::default(), 1), &mut Vec::new())
+        Node::start(host, surroundings, (Store::default(), 1), &mut Vec::new())
     }
 
-    fn start(seat: Seat, surroundings: Surroundings, (disk, boot): (Store, u64), facts: &mut Vec<Fact>) -> Node {
+    fn start(host: NodeIndex, surroundings: Surroundings, (disk, boot): (Store, u64), facts: &mut Vec<Fact>) -> Node {
         let options = Options {
             heartbeat_interval: Duration::ZERO,
             election_timeout: Duration::ZERO,
-            // One command to a slot.
+            // One command per slot.
             max_batch_bytes: 28 + PAYLOAD.len(),
             keep_slots: 1 << 20,
             page_bytes: surroundings.page,
-            ..Options::new(ClusterId(1), seat.member(), boot, surroundings.configuration.clone())
+            ..Options::new(ClusterId(1), host.member(), boot, surroundings.configuration.clone())
         };
-        // The state machine forgets everything in a crash, so the journal has all that was ever applied.
+        // The state machine loses everything in a crash, so the whole journal is replayed.
         let recovered = disk.recovered(Slot::ZERO);
         let mut node = Node {
-            seat,
+            host,
             surroundings,
             replica: Replica::new(options, recovered, 0, Time::ZERO),
             disk,
@@ -110,7 +111,7 @@ impl Node {
             commands: 0,
             handed: Slot::ZERO,
         };
-        for peer in Seat::all(node.surroundings.nodes).filter(|peer| *peer != seat) {
+        for peer in NodeIndex::all(node.surroundings.nodes).filter(|peer| *peer != host) {
             let path = Path {
                 round_trip: Duration::ZERO,
                 relays: false,
@@ -121,11 +122,11 @@ impl Node {
             };
             node.step(input, facts);
         }
-        node.step(Input::Receive(stage::reassurance(seat.node().0)), facts);
+        node.step(Input::Receive(stage::reassurance(host.node().0)), facts);
         node
     }
 
-    /// The same for two nodes only if they do the same from now on.
+    /// Returns the node's fingerprint. Two nodes have the same one only if they behave identically from now on.
     pub(super) fn print(&self) -> Print {
         print(|into| {
             self.replica.fingerprint(into);
@@ -140,7 +141,7 @@ impl Node {
         })
     }
 
-    /// The ballot under which it stands or leads, and whether it leads.
+    /// Returns the ballot in which the node is a candidate or the leader, and whether it is the leader.
     pub(super) fn reign(&self) -> Option<(Ballot, bool)> {
         let status = self.replica.status();
         match status.standing {
@@ -150,18 +151,18 @@ impl Node {
         }
     }
 
-    /// The prefix that it says is chosen.
+    /// Returns the chosen prefix that the replica reports.
     pub(super) fn chosen(&self) -> Slot {
         self.replica.status().chosen
     }
 
-    /// Whether it knows that it lacks chosen slots.
+    /// Returns whether the replica knows that it is missing chosen slots.
     pub(super) fn is_behind(&self) -> bool {
         let status = self.replica.status();
         status.known > status.chosen
     }
 
-    /// The promise on its disk.
+    /// Returns the promise on the node's disk.
     pub(super) fn promised(&self) -> Ballot {
         self.disk.promised
     }
@@ -170,12 +171,12 @@ impl Node {
         !self.journal.is_empty()
     }
 
-    /// A message arrives.
+    /// Delivers a message to the replica.
     pub(super) fn receive(&mut self, envelope: Envelope, facts: &mut Vec<Fact>) {
         self.step(Input::Receive(envelope), facts);
     }
 
-    /// The oldest write completes: what it carries is durable, and what rests on it leaves (A3, A4).
+    /// Completes the oldest write: its records become durable, and the messages that depend on them are sent (A3, A4).
     pub(super) fn sync(&mut self, facts: &mut Vec<Fact>) {
         let Some(write) = self.journal.pop_front() else { return };
         for record in write.records {
@@ -186,8 +187,9 @@ impl Node {
         self.step(Input::Persisted(write.id), facts);
     }
 
-    /// Its patience ends: it asks `peers` whether they miss a leader too, and stands if that is enough. A candidate gives
-    /// up and stands again. Asking and being answered are one step here; what other peers would say is lost.
+    /// Expires the election timeout. The node sends a pre-vote to `peers`, and campaigns if enough of them grant it. A
+    /// candidate abandons its current campaign first. Requests and replies are a single step, and the messages to all
+    /// other peers are lost. Returns whether the node is now a candidate or the leader.
     pub(super) fn stand(&mut self, peers: &[&Node], facts: &mut Vec<Fact>) -> bool {
         for _ in 0..2 {
             let mut said = Vec::new();
@@ -201,7 +203,7 @@ impl Node {
                 }
             }
             for peer in peers {
-                let asked = canvass.iter().find(|envelope| envelope.to == peer.seat.member());
+                let asked = canvass.iter().find(|envelope| envelope.to == peer.host.member());
                 let mut answers = Vec::new();
                 if let Some(envelope) = asked {
                     (*peer).clone().receive(envelope.clone(), &mut answers);
@@ -209,7 +211,8 @@ impl Node {
                 for answer in answers {
                     if let Fact::Sent(mut envelope) = answer {
                         if let Message::CanvassReply(message::CanvassReply { others, .. }) = &mut envelope.message {
-                            // Disks lose nothing here, so the extents that peers remember make no difference (A10).
+                            // Disks never lose data here, so the disk watermarks that peers remember have no effect
+                            // (A10).
                             others.clear();
                         }
                         self.step(Input::Receive(envelope), facts);
@@ -223,25 +226,25 @@ impl Node {
         false
     }
 
-    /// A timer fires: a leader sends again, a node that is behind fetches.
+    /// Fires a timer: a leader retransmits, and a lagging node fetches missed slots.
     pub(super) fn tick(&mut self, facts: &mut Vec<Fact>) {
         self.step(Input::Tick, facts);
     }
 
-    /// It crashes and starts again with what is durable.
+    /// Crashes the node and restarts it from its durable state.
     pub(super) fn crash(&mut self, facts: &mut Vec<Fact>) {
         facts.push(Fact::Crashed(
             self.journal.iter().map(|write| write.records.len()).sum(),
         ));
         let life = (self.disk.clone(), self.boot + 1);
-        *self = Node::start(self.seat, self.surroundings.clone(), life, facts);
+        *self = Node::start(self.host, self.surroundings.clone(), life, facts);
     }
 
     fn step(&mut self, input: Input, facts: &mut Vec<Fact>) {
         self.replica.step(NOW, input);
         if self.drain(facts) {
             self.ask_for_change(facts);
-            // Its clients have waited for a leader: one command for every slot that is left.
+            // Clients were waiting for a leader. Submit one command for every free slot.
             for _ in self.taken().0..self.surroundings.slots {
                 let id = self.next_id();
                 facts.push(Fact::Given(id));
@@ -256,7 +259,7 @@ impl Node {
         }
     }
 
-    /// Its operator has waited for a leader, too.
+    /// Requests the configuration change, as an administrator who was waiting for a leader would.
     fn ask_for_change(&mut self, facts: &mut Vec<Fact>) {
         let known = self.replica.status().configurations.newest().epoch();
         let next = self.surroundings.next.clone();
@@ -282,13 +285,13 @@ impl Node {
     fn next_id(&mut self) -> CommandId {
         self.commands += 1;
         CommandId {
-            origin: self.seat.node(),
+            origin: self.host.node(),
             boot: self.boot,
             sequence: self.commands,
         }
     }
 
-    /// The last slot that is chosen, or holds a proposal of this reign.
+    /// Returns the last slot that is chosen or holds a proposal of the current ballot.
     fn taken(&self) -> Slot {
         let ballot = self.replica.status().promised;
         let records = self.journal.iter().flat_map(|write| &write.records);
@@ -299,7 +302,7 @@ impl Node {
         proposed.fold(self.chosen(), Slot::max)
     }
 
-    /// Performs what the replica says; whether a reign began.
+    /// Performs all outputs of the replica. Returns whether the replica became the leader.
     fn drain(&mut self, facts: &mut Vec<Fact>) -> bool {
         let mut leads = false;
         while let Some(output) = self.replica.next_output() {
@@ -314,7 +317,7 @@ impl Node {
                     leads |= matches!(event, Event::Leading(_));
                     facts.push(Fact::Noted(event));
                 }
-                // Clients believe nothing, and nothing is evicted or trimmed, so no node needs a snapshot.
+                // Client replies are not checked, and nothing is evicted or trimmed, so no node needs a snapshot.
                 Output::Answer(..)
                 | Output::Question(_)
                 | Output::Load { .. }

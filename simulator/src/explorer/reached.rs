@@ -1,4 +1,4 @@
-//! What was seen on the way: an exploration in which nothing happens proves nothing.
+//! The coverage of an exploration. An exploration in which nothing happens proves nothing.
 
 use paxos::{Ballot, Event, Slot};
 
@@ -7,30 +7,30 @@ use crate::explorer::node::Fact;
 use crate::judge::coverage::{Counts, counted};
 
 counted! {
-    /// Events that must be reachable, if the bounds allow them.
-    Reach {
+    /// An event that an exploration must reach if its bounds allow it.
+    CoverageGoal {
         /// A phase-2 quorum has voted for a value.
         Chosen = "something is chosen",
-        /// A node knows it and applies it.
+        /// A node applies a chosen value.
         Applied = "a node applies a chosen value",
-        /// Two ballots have proposed something in one slot.
-        Duelled = "two ballots propose in one slot",
+        /// Two ballots have proposals in the same slot.
+        Contended = "two ballots propose in one slot",
         /// A ballot proposes what a lower ballot had proposed.
         Adopted = "a ballot proposes the value of a lower one",
         /// Two ballots propose different values in one slot.
         Differed = "two ballots propose different values in one slot",
-        /// A leader or candidate meets a higher ballot.
-        GaveWay = "a proposer gives way to a higher ballot",
-        /// A leader finds out only by learning another value.
+        /// A leader or candidate steps down for a higher ballot.
+        SteppedDown = "a proposer gives way to a higher ballot",
+        /// A leader discovers that it was deposed only by learning a different chosen value.
         Overtaken = "a leader learns that it was overtaken",
         /// A crash loses records that were written and not durable.
         LostWrites = "a crash loses writes",
-        /// Something is chosen, and a crash comes after.
+        /// A node crashes after a value is chosen.
         CrashedAfter = "a node crashes after something is chosen",
-        /// A change is chosen.
+        /// A configuration change is chosen.
         Changed = "a change of configuration is chosen",
-        /// The new configuration chooses something.
-        Moved = "the new configuration chooses",
+        /// The new configuration chooses a value.
+        NewConfigurationChose = "the new configuration chooses",
         /// The old configuration is retired.
         Retired = "the old configuration is retired",
         /// A value is learned from a peer.
@@ -38,33 +38,33 @@ counted! {
     }
 }
 
-/// Counts what a step shows that led from one past to another.
+/// Counts the goals that are reached by the step from history `before` to history `after`.
 pub(super) fn see(counts: &mut Counts, facts: &[Fact], asked: Asked<'_>, before: &Judge, after: &Judge) {
     if after.chosen().len() > before.chosen().len() {
-        counts.hit(Reach::Chosen);
+        counts.hit(CoverageGoal::Chosen);
     }
     if after.has_changed() && !before.has_changed() {
-        counts.hit(Reach::Changed);
+        counts.hit(CoverageGoal::Changed);
     }
     let moved = |judge: &Judge| judge.has_changed() && judge.chosen().contains_key(&asked.from());
     if moved(after) && !moved(before) {
-        counts.hit(Reach::Moved);
+        counts.hit(CoverageGoal::NewConfigurationChose);
     }
     for fact in facts {
         match fact {
-            Fact::Noted(Event::ConfigurationRetired { .. }) => counts.hit(Reach::Retired),
-            Fact::Handed(..) => counts.hit(Reach::Applied),
-            Fact::Noted(Event::SteppedDown { .. }) => counts.hit(Reach::GaveWay),
-            Fact::Noted(Event::Overtaken { .. }) => counts.hit(Reach::Overtaken),
+            Fact::Noted(Event::ConfigurationRetired { .. }) => counts.hit(CoverageGoal::Retired),
+            Fact::Handed(..) => counts.hit(CoverageGoal::Applied),
+            Fact::Noted(Event::SteppedDown { .. }) => counts.hit(CoverageGoal::SteppedDown),
+            Fact::Noted(Event::Overtaken { .. }) => counts.hit(CoverageGoal::Overtaken),
             Fact::Crashed(lost) => {
                 if *lost > 0 {
-                    counts.hit(Reach::LostWrites);
+                    counts.hit(CoverageGoal::LostWrites);
                 }
                 if !before.chosen().is_empty() {
-                    counts.hit(Reach::CrashedAfter);
+                    counts.hit(CoverageGoal::CrashedAfter);
                 }
             }
-            Fact::Durable(paxos::Record::Learned { .. }) => counts.hit(Reach::Learned),
+            Fact::Durable(paxos::Record::Learned { .. }) => counts.hit(CoverageGoal::Learned),
             _ => {}
         }
     }
@@ -77,11 +77,11 @@ pub(super) fn see(counts: &mut Counts, facts: &[Fact], asked: Asked<'_>, before:
             .proposed()
             .range((*slot, Ballot::ZERO)..(Slot(slot.0 + 1), Ballot::ZERO));
         for ((_, other), proposed) in others.filter(|((_, other), _)| other != ballot) {
-            counts.hit(Reach::Duelled);
+            counts.hit(CoverageGoal::Contended);
             if proposed != value {
-                counts.hit(Reach::Differed);
+                counts.hit(CoverageGoal::Differed);
             } else if other < ballot {
-                counts.hit(Reach::Adopted);
+                counts.hit(CoverageGoal::Adopted);
             }
         }
     }

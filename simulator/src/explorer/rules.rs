@@ -1,5 +1,5 @@
-//! What follows from what: nodes, messages and pasts are kept once each, and what a node does with an input is computed
-//! once. Most steps of an exploration are then a look into a table.
+//! The memoized transition function. Nodes, messages and histories are interned, and a node's response to an input is
+//! computed only once, so most steps of an exploration are table lookups.
 
 use std::collections::{BTreeSet, HashMap};
 use std::hash::Hash;
@@ -7,18 +7,18 @@ use std::hash::Hash;
 use paxos::{Ballot, Envelope, Message, Slot, message};
 use quorum::Configuration;
 
-use crate::explorer::bounds::Bounds;
+use crate::explorer::bounds::{Bounds, BoundsError};
 use crate::explorer::fingerprint::{ByPrint, Kept, Print, print};
 use crate::explorer::judge::{Asked, Judge};
 use crate::explorer::node::{Fact, Node};
-use crate::explorer::reached::{self, Reach};
+use crate::explorer::reached::{self, CoverageGoal};
 use crate::explorer::world::{Action, Budget, NODES, World};
 use crate::judge::checker::Violation;
 use crate::judge::coverage::Counts;
+use crate::node_index::NodeIndex;
 use crate::run::caught;
-use crate::seat::Seat;
 
-/// A node's reaction to an input.
+/// An input that the explorer gives to a node.
 #[derive(Copy, Clone, Eq, PartialEq, Hash)]
 enum Stimulus {
     Receive(u32),
@@ -28,15 +28,15 @@ enum Stimulus {
     Crash,
 }
 
-/// A node's next state, and the visible events.
+/// A node's next state, and the events that it produced on the way.
 struct Turn {
     node: u32,
     facts: Vec<Fact>,
-    /// Messages that are carried.
+    /// The sent messages that the network may deliver.
     sent: Vec<u32>,
 }
 
-/// Facts of a node that the exploration needs often.
+/// The properties of a node state that the exploration needs often.
 struct Standing {
     reign: Option<(Ballot, bool)>,
     promised: Ballot,
@@ -45,7 +45,7 @@ struct Standing {
     has_writes: bool,
 }
 
-/// Everything that was met.
+/// All nodes, messages, histories and transitions that the exploration has encountered.
 pub(super) struct Rules {
     pub(super) bounds: Bounds,
     pub(super) configuration: Configuration,
@@ -57,22 +57,22 @@ pub(super) struct Rules {
     turns: HashMap<Print, Result<u32, Violation>, ByPrint>,
     kept_turns: Vec<Turn>,
     judged: HashMap<Print, Result<u32, Violation>, ByPrint>,
-    /// How often each thing was seen, among the pairs of a past and what a node then did.
+    /// How often each coverage goal was reached, counted over distinct pairs of a history and a node transition.
     pub(super) reached: Counts,
 }
 
-/// The results of a step.
+/// The result of a step.
 pub(super) enum Next {
-    /// Nothing: the step was not possible.
+    /// The step is not possible.
     Nowhere,
-    /// Another state.
+    /// The step leads to this state.
     World(World),
-    /// A violated property.
+    /// The step violates a property.
     Violated(Violation),
 }
 
 impl Rules {
-    pub(super) fn new(bounds: &Bounds) -> Result<Rules, String> {
+    pub(super) fn new(bounds: &Bounds) -> Result<Rules, BoundsError> {
         Ok(Rules {
             configuration: bounds.configuration()?,
             next: bounds.next_configuration()?,
@@ -84,17 +84,17 @@ impl Rules {
             turns: HashMap::default(),
             kept_turns: Vec::new(),
             judged: HashMap::default(),
-            reached: Counts::new(Reach::ALL.len()),
+            reached: Counts::new(CoverageGoal::ALL.len()),
         })
     }
 
-    /// Nodes that have just started on empty disks.
+    /// Returns the initial state, in which all nodes have just started on empty disks.
     pub(super) fn start(&mut self) -> World {
         let mut nodes = [u32::MAX; NODES];
-        for seat in Seat::all(self.bounds.nodes) {
-            nodes[seat.index()] = {
+        for host in NodeIndex::all(self.bounds.nodes) {
+            nodes[host.index()] = {
                 let configurations = (&self.configuration, self.next.as_ref());
-                self.keep(Node::new(seat, configurations, &self.bounds))
+                self.keep(Node::new(host, configurations, &self.bounds))
             };
         }
         let Bounds {
@@ -119,7 +119,7 @@ impl Rules {
         }
     }
 
-    /// Everything that may happen in a state.
+    /// Returns all actions that are possible in a state.
     pub(super) fn actions(&self, world: &World) -> Vec<Action> {
         let mut actions = Vec::new();
         let budget = world.budget;
@@ -133,40 +133,40 @@ impl Rules {
                 actions.push(Action::Repeat(*message));
             }
         }
-        for seat in Seat::all(self.bounds.nodes) {
-            let standing = &self.standings[world.nodes[seat.index()] as usize];
+        for host in NodeIndex::all(self.bounds.nodes) {
+            let standing = &self.standings[world.nodes[host.index()] as usize];
             if standing.has_writes {
-                actions.push(Action::Sync(seat));
+                actions.push(Action::Sync(host));
             }
             let leads = matches!(standing.reign, Some((_, true)));
-            if budget.ballots > 0 && seat.index() < self.bounds.proposers && !leads {
+            if budget.ballots > 0 && host.index() < self.bounds.proposers && !leads {
                 let all = (1_u8 << self.bounds.nodes) - 1;
-                let peers = all & !(1 << seat.index());
+                let peers = all & !(1 << host.index());
                 actions.extend(
                     (1..=all)
                         .filter(|some| some & !peers == 0)
-                        .map(|some| Action::Stand(seat, some)),
+                        .map(|some| Action::Stand(host, some)),
                 );
             }
             if budget.reminders > 0 && leads {
-                actions.push(Action::Remind(seat));
+                actions.push(Action::Remind(host));
             }
             if budget.fetches > 0 && standing.is_behind && !leads {
-                actions.push(Action::Fetch(seat));
+                actions.push(Action::Fetch(host));
             }
             if budget.crashes > 0 {
-                actions.push(Action::Crash(seat));
+                actions.push(Action::Crash(host));
             }
         }
         actions
     }
 
-    /// The state after a step.
+    /// Returns the state after an action.
     pub(super) fn next(&mut self, world: &World, action: Action) -> Next {
         let mut after = world.clone();
         self.spend(&mut after, action);
-        let (seat, stimulus) = self.stimulus(world, action);
-        let turn = match self.turn(world.nodes[seat.index()], stimulus, self.is_safe(&after)) {
+        let (host, stimulus) = self.stimulus(world, action);
+        let turn = match self.turn(world.nodes[host.index()], stimulus, self.is_safe(&after)) {
             Ok(turn) => turn,
             Err(violation) => return self.violated(violation),
         };
@@ -177,18 +177,18 @@ impl Rules {
         {
             return Next::Nowhere;
         }
-        if let Err(violation) = self.move_to(&mut after, seat, turn) {
+        if let Err(violation) = self.move_to(&mut after, host, turn) {
             return self.violated(violation);
         }
         if matches!(action, Action::Crash(_)) && self.is_safe(&after) {
-            // From now on nothing can be lost from a journal: what its writes hold back, the network can as well.
-            for seat in Seat::all(self.bounds.nodes) {
-                if self.standings[after.nodes[seat.index()] as usize].has_writes {
-                    let flushed = match self.turn(after.nodes[seat.index()], Stimulus::Sync, true) {
+            // No further crash can lose a write, so sync everything now. The network can still delay the messages.
+            for host in NodeIndex::all(self.bounds.nodes) {
+                if self.standings[after.nodes[host.index()] as usize].has_writes {
+                    let flushed = match self.turn(after.nodes[host.index()], Stimulus::Sync, true) {
                         Ok(flushed) => flushed,
                         Err(violation) => return self.violated(violation),
                     };
-                    if let Err(violation) = self.move_to(&mut after, seat, flushed) {
+                    if let Err(violation) = self.move_to(&mut after, host, flushed) {
                         return self.violated(violation);
                     }
                 }
@@ -200,31 +200,35 @@ impl Rules {
         Next::World(after)
     }
 
-    /// The input of the moving node.
-    fn stimulus(&self, world: &World, action: Action) -> (Seat, Stimulus) {
+    /// Returns the node that an action affects, and that node's input.
+    fn stimulus(&self, world: &World, action: Action) -> (NodeIndex, Stimulus) {
         match action {
-            Action::Deliver(message) | Action::Repeat(message) => {
-                (Seat::of(self.messages[message].to.node), Stimulus::Receive(message))
-            }
-            Action::Sync(seat) => (seat, Stimulus::Sync),
-            Action::Stand(seat, peers) => {
+            Action::Deliver(message) | Action::Repeat(message) => (
+                NodeIndex::of(self.messages[message].to.node),
+                Stimulus::Receive(message),
+            ),
+            Action::Sync(host) => (host, Stimulus::Sync),
+            Action::Stand(host, peers) => {
                 let mut asked = [u32::MAX; NODES - 1];
-                let peers = Seat::all(self.bounds.nodes).filter(|peer| peers >> peer.0 & 1 == 1);
+                let peers = NodeIndex::all(self.bounds.nodes).filter(|peer| peers >> peer.0 & 1 == 1);
                 for (place, peer) in asked.iter_mut().zip(peers) {
                     *place = world.nodes[peer.index()];
                 }
-                (seat, Stimulus::Stand(asked))
+                (host, Stimulus::Stand(asked))
             }
-            Action::Remind(seat) | Action::Fetch(seat) => (seat, Stimulus::Tick),
-            Action::Crash(seat) => (seat, Stimulus::Crash),
+            Action::Remind(host) | Action::Fetch(host) => (host, Stimulus::Tick),
+            Action::Crash(host) => (host, Stimulus::Crash),
         }
     }
 
-    /// Takes from a state what a step uses up.
+    /// Removes from a state the message or the unit of budget that an action consumes.
     fn spend(&self, world: &mut World, action: Action) {
         match action {
             Action::Deliver(message) => {
-                let at = world.network.binary_search(&message).expect("it is on its way");
+                let at = world
+                    .network
+                    .binary_search(&message)
+                    .expect("the message is in the network");
                 world.network.remove(at);
             }
             Action::Repeat(_) => world.budget.duplicates -= 1,
@@ -232,50 +236,51 @@ impl Rules {
             Action::Stand(..) => world.budget.ballots -= 1,
             Action::Remind(_) => world.budget.reminders -= 1,
             Action::Fetch(_) => world.budget.fetches -= 1,
-            Action::Crash(seat) => {
+            Action::Crash(host) => {
                 world.budget.crashes -= 1;
-                // Messages of a process to itself die with it.
+                // A crash loses the messages that a process sent to itself.
                 world.network.retain(|message| {
                     let envelope = &self.messages[*message];
-                    envelope.to != envelope.from || envelope.to != seat.member()
+                    envelope.to != envelope.from || envelope.to != host.member()
                 });
             }
         }
     }
 
-    /// The visible result of a step; nothing if the node panics.
+    /// Returns the observable events of an action, or none if the node panics.
     pub(super) fn facts(&mut self, world: &World, action: Action) -> Vec<Fact> {
-        let (seat, stimulus) = self.stimulus(world, action);
+        let (host, stimulus) = self.stimulus(world, action);
         let mut spent = world.clone();
         self.spend(&mut spent, action);
-        let turn = self.turn(world.nodes[seat.index()], stimulus, self.is_safe(&spent));
+        let turn = self.turn(world.nodes[host.index()], stimulus, self.is_safe(&spent));
         turn.map(|turn| self.kept_turns[turn as usize].facts.clone())
             .unwrap_or_default()
     }
 
-    /// Whether no journal can lose anything any more.
+    /// Returns whether writes complete immediately, because no crash can lose them any more.
     fn is_safe(&self, world: &World) -> bool {
         world.budget.crashes == 0 && !self.bounds.plain
     }
 
     fn violated(&self, violation: Violation) -> Next {
-        // When only other properties are judged, a step that ends in a panic is left out.
+        // If only another property is checked, a step that panics is skipped.
         match self.bounds.only {
             Some(only) if only != violation.property => Next::Nowhere,
             _ => Next::Violated(violation),
         }
     }
 
-    fn move_to(&mut self, world: &mut World, seat: Seat, turn: u32) -> Result<(), Violation> {
-        world.judge = self.judge(world.judge, seat, turn)?;
+    fn move_to(&mut self, world: &mut World, host: NodeIndex, turn: u32) -> Result<(), Violation> {
+        world.judge = self.judge(world.judge, host, turn)?;
         let turn = &self.kept_turns[turn as usize];
-        world.nodes[seat.index()] = turn.node;
+        world.nodes[host.index()] = turn.node;
         world.network.extend_from_slice(&turn.sent);
         world.network.sort_unstable();
         Ok(())
     }
 
-    /// A node's reaction, computed once. `safe`: it crashes no more, so its writes complete at once.
+    /// Returns a node's transition for an input, computing it only once. `safe` means that the node cannot crash any
+    /// more, so its writes complete immediately.
     fn turn(&mut self, node: u32, stimulus: Stimulus, safe: bool) -> Result<u32, Violation> {
         let key = print(|into| (node, stimulus, safe).hash(into));
         if let Some(known) = self.turns.get(&key) {
@@ -321,7 +326,7 @@ impl Rules {
         });
         let sent = sent.collect();
         let node = self.keep(after);
-        let number = u32::try_from(self.kept_turns.len()).expect("an exploration stops long before");
+        let number = u32::try_from(self.kept_turns.len()).expect("the state limit keeps the count within u32");
         self.kept_turns.push(Turn { node, facts, sent });
         Ok(number)
     }
@@ -340,7 +345,7 @@ impl Rules {
         }
     }
 
-    /// Every way in which slots were chosen.
+    /// Returns every distinct assignment of chosen values and ballots to slots, as text.
     pub(super) fn outcomes(&self) -> BTreeSet<String> {
         self.judges.all().map(|judge| format!("{:?}", judge.chosen())).collect()
     }
@@ -361,8 +366,8 @@ impl Rules {
         number
     }
 
-    /// The past after a turn, judged once.
-    fn judge(&mut self, judge: u32, seat: Seat, turn: u32) -> Result<u32, Violation> {
+    /// Checks a transition against a history, only once for each pair, and returns the resulting history.
+    fn judge(&mut self, judge: u32, host: NodeIndex, turn: u32) -> Result<u32, Violation> {
         let facts = &self.kept_turns[turn as usize].facts;
         if facts.is_empty() {
             return Ok(judge);
@@ -376,17 +381,17 @@ impl Rules {
             first: &self.configuration,
             next: self.next.as_ref(),
         };
-        let verdict = after.see(seat, facts, asked, self.bounds.only);
+        let verdict = after.see(host, facts, asked, self.bounds.only);
         reached::see(&mut self.reached, facts, asked, &self.judges[judge], &after);
         let verdict = verdict.map(|()| self.judges.keep(after));
         self.judged.insert(key, verdict.clone());
         verdict
     }
 
-    /// Takes messages off the network that do nothing now and never will: replies to a ballot that their receiver has left
-    /// for a higher one or can never stand for again, and requests of a ballot below what is durably promised. What they do
-    /// now is tried, not assumed; that it stays so rests on used ballots not being begun again and promises growing, which are
-    /// judged.
+    /// Removes the messages that have no effect now and never will. These are replies for a ballot that the receiver
+    /// has abandoned or can never campaign in again, and requests with a ballot below the receiver's durable promise.
+    /// That a message has no effect now is verified by delivering it. That this stays true follows from two checked
+    /// properties: ballots are never reused, and promises never decrease.
     fn forget_dead(&mut self, world: &mut World) {
         let mut network = std::mem::take(&mut world.network);
         network.retain(|message| !self.is_ignored_for_good(world, *message));
@@ -395,16 +400,16 @@ impl Rules {
 
     fn is_ignored_for_good(&mut self, world: &World, message: u32) -> bool {
         let envelope = &self.messages[message];
-        let seat = Seat::of(envelope.to.node);
-        let node = world.nodes[seat.index()];
+        let host = NodeIndex::of(envelope.to.node);
+        let node = world.nodes[host.index()];
         let standing = &self.standings[node as usize];
-        let retired = world.budget.ballots == 0 || seat.index() >= self.bounds.proposers;
+        let retired = world.budget.ballots == 0 || host.index() >= self.bounds.proposers;
         let left = |ballot: Ballot, prepares: bool| match standing.reign {
             None => retired,
             Some((own, leads)) => ballot < own || (ballot == own && prepares && leads),
         };
         let dead = match &envelope.message {
-            // R3: a leader may have use for a promise later.
+            // R3: a leader may still need a promise later, for the next configuration.
             Message::Promise(message::Promise { ballot, .. }) => left(*ballot, !self.bounds.change),
             Message::Accepted(message::Accepted { ballot, slot }) => left(*ballot, false) || *slot <= standing.chosen,
             Message::Prepare(message::Prepare { ballot, .. }) | Message::Accept(message::Accept { ballot, .. }) => {

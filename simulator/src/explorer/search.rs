@@ -1,8 +1,8 @@
-//! Breadth first through all states, each once: so the first violation that is met has a shortest path.
+//! A breadth-first search that visits each state once, so the first violation that it finds has a shortest path.
 
 use std::collections::{BTreeSet, HashSet, VecDeque};
 
-use crate::explorer::bounds::Bounds;
+use crate::explorer::bounds::{Bounds, BoundsError};
 use crate::explorer::fingerprint::{ByPrint, Print};
 use crate::explorer::rules::{Next, Rules};
 use crate::explorer::story;
@@ -11,50 +11,51 @@ use crate::judge::checker::Violation;
 use crate::judge::coverage::Counts;
 use crate::mutant::Mutant;
 
-/// How an exploration ended.
+/// The reason why an exploration ended.
 #[derive(Clone, Debug)]
 pub enum Ending {
-    /// Every state within the bounds was seen, and none violates anything.
+    /// Every state within the bounds was visited, and none violates a property.
     Exhausted,
     /// A state violates a property.
     Violated(Violation, Vec<String>),
-    /// There is more within the bounds: the limit of steps from the start was met.
+    /// The search is incomplete because it reached the depth limit.
     TooDeep,
-    /// There is more within the bounds: the limit of states was met.
+    /// The search is incomplete because it reached the state limit.
     TooMany,
-    /// There is more within the bounds: it was told to stop.
+    /// The search is incomplete because the caller stopped it.
     Stopped,
 }
 
 /// The result of an exploration.
 #[derive(Clone, Debug)]
 pub struct Exploration {
-    /// Distinct states.
+    /// The number of distinct states.
     pub states: u64,
-    /// Steps taken between them, those that led to a known state too.
+    /// The number of steps taken, including those that led to a known state.
     pub steps: u64,
-    /// Steps from the start to the furthest state.
+    /// The number of steps from the initial state to the deepest one.
     pub depth: u32,
-    /// Distinct states of single nodes.
+    /// The number of distinct states of individual nodes.
     pub node_states: usize,
-    /// Distinct messages.
+    /// The number of distinct messages.
     pub messages: usize,
-    /// How often each [`Reach`](super::Reach) was seen, among the pairs of a past and what a node then did.
+    /// How often each [`CoverageGoal`](super::CoverageGoal) was reached, counted over distinct pairs of a history and a
+    /// node transition.
     pub reached: Counts,
-    /// Every way in which slots were chosen, in words.
+    /// Every distinct assignment of chosen values and ballots to slots, as text.
     pub outcomes: BTreeSet<String>,
-    /// How often a replica asked whether it is wrong, and was.
+    /// How often the mutated code ran.
     pub asked: u64,
-    /// How it ended.
+    /// The reason why the exploration ended.
     pub ending: Ending,
 }
 
-/// How each state was first reached: from which, by what.
+/// For each state, the parent state and the action by which the search first reached it.
 #[derive(Default)]
 struct Paths(Vec<(u32, Action)>);
 
 impl Paths {
-    /// The steps from the start to a state; the start is number 0.
+    /// Returns the actions that lead to `state` from the initial state, which has number 0.
     fn to(&self, mut state: u32) -> Vec<Action> {
         let mut actions = Vec::new();
         while let Some(before) = state.checked_sub(1) {
@@ -74,12 +75,12 @@ struct Waiting {
     depth: u32,
 }
 
-/// Explores everything within `bounds`, as long as `go_on` says so; it is asked now and then, with the numbers of distinct
-/// states and of the steps from the start.
+/// Explores all states within `bounds`. Calls `should_continue` periodically with the number of distinct states and the
+/// current depth, and stops if it returns false.
 ///
 /// # Errors
-/// If the bounds make no sense.
-pub fn explore(bounds: &Bounds, mut go_on: impl FnMut(u64, u32) -> bool) -> Result<Exploration, String> {
+/// [`BoundsError`] if the bounds are invalid.
+pub fn explore(bounds: &Bounds, mut go_on: impl FnMut(u64, u32) -> bool) -> Result<Exploration, BoundsError> {
     let mut rules = Rules::new(bounds)?;
     Mutant::set(bounds.mutant);
     let start = rules.start();

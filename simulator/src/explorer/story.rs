@@ -1,4 +1,4 @@
-//! A path as lines that a person can follow: one for each step.
+//! Formats an execution as readable text, one line per step.
 
 use paxos::{Envelope, Event, Message, Record};
 use stage::Words;
@@ -6,15 +6,15 @@ use stage::Words;
 use crate::explorer::node::Fact;
 use crate::explorer::rules::{Next, Rules};
 use crate::explorer::world::{Action, World};
-use crate::seat::Seat;
+use crate::node_index::NodeIndex;
 
-/// All commands have the same payload here, so their ids name them.
+/// All commands have the same payload, so they are printed by ID.
 const WORDS: Words = Words {
     command: |command| format!("[{}:{}]", command.id.origin, command.id.sequence),
     ..Words::NUMBERS
 };
 
-/// The steps of a path from `start`, one line each.
+/// Returns one line for each action of a path that begins at `start`.
 pub(super) fn tell(rules: &mut Rules, start: &World, actions: &[Action]) -> Vec<String> {
     let mut world = start.clone();
     let mut lines = Vec::new();
@@ -38,23 +38,23 @@ pub(super) fn tell(rules: &mut Rules, start: &World, actions: &[Action]) -> Vec<
 fn deed(rules: &Rules, action: Action) -> String {
     let arrives = |message: u32| {
         let Envelope { from, to, message, .. } = &rules.messages[message];
-        let (from, to) = (Seat::of(from.node), Seat::of(to.node));
+        let (from, to) = (NodeIndex::of(from.node), NodeIndex::of(to.node));
         format!("{to} receives from {from} {}", WORDS.message(message))
     };
     match action {
         Action::Deliver(message) => arrives(message),
-        Action::Repeat(message) => format!("{} (and will again)", arrives(message)),
-        Action::Sync(seat) => format!("{seat}'s oldest write becomes durable"),
-        Action::Stand(seat, peers) => {
-            let peers: Vec<_> = Seat::all(rules.bounds.nodes)
+        Action::Repeat(message) => format!("{} (a duplicate stays in the network)", arrives(message)),
+        Action::Sync(host) => format!("{host}'s oldest write becomes durable"),
+        Action::Stand(host, peers) => {
+            let peers: Vec<_> = NodeIndex::all(rules.bounds.nodes)
                 .filter(|peer| peers >> peer.0 & 1 == 1)
                 .map(|peer| peer.to_string())
                 .collect();
-            format!("{seat} hears no leader, and {} agree", peers.join(", "))
+            format!("{host} times out, and gets pre-votes from {}", peers.join(", "))
         }
-        Action::Remind(seat) => format!("{seat} repeats messages without an answer"),
-        Action::Fetch(seat) => format!("{seat} asks for missed slots"),
-        Action::Crash(seat) => format!("{seat} crashes and starts again"),
+        Action::Remind(host) => format!("{host} retransmits unanswered messages"),
+        Action::Fetch(host) => format!("{host} fetches missed slots"),
+        Action::Crash(host) => format!("{host} crashes and restarts"),
     }
 }
 
@@ -65,7 +65,13 @@ fn word(fact: &Fact) -> Option<String> {
                 envelope.message,
                 Message::Heartbeat(_) | Message::HeartbeatAck(_) | Message::Canvass(_) | Message::CanvassReply(_)
             );
-            told.then(|| format!("to {} {}", Seat::of(envelope.to.node), WORDS.message(&envelope.message)))
+            told.then(|| {
+                format!(
+                    "to {} {}",
+                    NodeIndex::of(envelope.to.node),
+                    WORDS.message(&envelope.message)
+                )
+            })
         }
         Fact::Durable(Record::Promised(ballot)) => Some(format!("its disk promises {ballot}")),
         Fact::Durable(Record::Voted { slot, ballot, value }) => {
@@ -82,12 +88,12 @@ fn word(fact: &Fact) -> Option<String> {
         Fact::Durable(Record::Heard(_)) => None,
         Fact::Handed(entry, _) => Some(format!("applies {} in slot {}", WORDS.value(&entry.value), entry.slot)),
         Fact::Given(id) => Some(format!(
-            "a client gives {}:{} of process {}",
+            "a client submits {}:{} of process {}",
             id.origin, id.sequence, id.boot
         )),
         Fact::Noted(Event::Preparing(ballot)) => Some(format!("begins ballot {ballot}")),
         Fact::Noted(Event::Leading(ballot)) => Some(format!("leads under {ballot}")),
-        Fact::Noted(Event::SteppedDown { to, .. }) => Some(format!("gives way to {to}")),
+        Fact::Noted(Event::SteppedDown { to, .. }) => Some(format!("steps down for {to}")),
         Fact::Noted(Event::Overtaken { slot, .. }) => Some(format!("was overtaken in slot {slot}")),
         Fact::Noted(_) => None,
         Fact::Crashed(0) => None,

@@ -1,14 +1,14 @@
-//! A state of the whole, in a few numbers that name what is kept once, and what may happen in it.
+//! The global state of the cluster, as a few numbers that refer to interned values, and the actions that change it.
 
 use std::hash::Hash;
 
 use crate::explorer::fingerprint::{Print, print};
-use crate::seat::Seat;
+use crate::node_index::NodeIndex;
 
-/// Most nodes of an exploration.
+/// The maximum number of nodes in an exploration.
 pub(super) const NODES: usize = 3;
 
-/// The remaining events.
+/// The number of events of each kind that may still occur.
 #[derive(Copy, Clone, Eq, PartialEq, Hash, Debug)]
 pub(super) struct Budget {
     pub(super) ballots: u8,
@@ -18,33 +18,33 @@ pub(super) struct Budget {
     pub(super) fetches: u8,
 }
 
-/// A state.
+/// The state of all nodes and the network, with the history and the remaining budget.
 #[derive(Clone, Hash)]
 pub(super) struct World {
     pub(super) nodes: [u32; NODES],
     pub(super) judge: u32,
-    /// Messages that were sent and have not arrived, sorted. Any of them may never arrive: a loss is nothing of its own.
+    /// The messages in flight, sorted. Loss needs no action of its own, because any message may never be delivered.
     pub(super) network: Vec<u32>,
     pub(super) budget: Budget,
 }
 
-/// One step.
+/// One step of an execution.
 #[derive(Copy, Clone, Eq, PartialEq, Debug)]
 pub(super) enum Action {
-    /// A message arrives.
+    /// A message is delivered.
     Deliver(u32),
-    /// A message arrives and will arrive again.
+    /// A message is delivered, and a duplicate stays in the network.
     Repeat(u32),
     /// A node's oldest write becomes durable.
-    Sync(Seat),
-    /// A node stands for election, with the consent of these peers.
-    Stand(Seat, u8),
-    /// A leader sends again what was not answered.
-    Remind(Seat),
-    /// A node fetches what it missed.
-    Fetch(Seat),
-    /// A node crashes and starts again.
-    Crash(Seat),
+    Sync(NodeIndex),
+    /// A node campaigns, with the pre-votes of the peers in this bit mask.
+    Stand(NodeIndex, u8),
+    /// A leader retransmits unanswered messages.
+    Remind(NodeIndex),
+    /// A node fetches the slots that it missed.
+    Fetch(NodeIndex),
+    /// A node crashes and restarts.
+    Crash(NodeIndex),
 }
 
 impl World {

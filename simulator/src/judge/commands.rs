@@ -1,71 +1,71 @@
-//! Every command that a client ever gave to a process, and its outcome.
+//! Every command that a client has submitted to a process, and its outcome.
 
 use paxos::{Ballot, CommandId, RequestId, Slot};
 use storage::machine::Applied;
 
-use crate::seat::Seat;
+use crate::node_index::NodeIndex;
 use crate::world::workload::OpId;
 
-/// A client's answer.
+/// The outcome of a command, as reported to its client.
 #[derive(Copy, Clone, Eq, PartialEq, Debug)]
 pub(crate) enum Fate {
-    /// Nothing yet.
+    /// The client has no reply yet.
     Open,
-    /// Certainly not done.
+    /// The command was definitely not applied.
     Refused,
-    /// May or may not be done.
+    /// The command may or may not be applied.
     Unknown,
-    /// Done.
+    /// The command was applied.
     Done,
 }
 
-/// One command.
+/// Everything that is known about one command.
 #[derive(Clone, Debug)]
 pub(crate) struct CommandFacts {
     pub(crate) op: OpId,
-    /// Digest of its bytes.
+    /// The digest of the command's payload.
     pub(crate) payload: u64,
-    /// Its time was over before its node looked at it.
+    /// Whether the deadline had passed before the node processed the command.
     pub(crate) late: bool,
     pub(crate) fate: Fate,
-    /// The lowest ballot in which it was proposed.
+    /// The lowest ballot in which the command was proposed.
     pub(crate) proposed: Option<Ballot>,
-    /// The ballots whose leader has refused it to the node that forwarded it.
+    /// The ballots whose leaders returned the command to the node that forwarded it.
     pub(crate) returned: Vec<Ballot>,
-    /// A slot in which it is chosen.
+    /// A slot in which the command is chosen.
     pub(crate) chosen: Option<Slot>,
-    /// The slot in which it takes effect, once every slot up to it is chosen (X1).
+    /// The slot in which the command takes effect, known once all slots up to that one are chosen (X1).
     pub(crate) effect: Option<Slot>,
-    /// The expected answer, once every slot up to it is chosen.
+    /// The expected reply, known once all slots up to the command's slot are chosen.
     pub(crate) reply: Option<Applied>,
 }
 
 struct Boot {
-    seat: Seat,
-    /// By sequence number.
+    host: NodeIndex,
+    /// The commands, indexed by sequence number.
     commands: Vec<CommandFacts>,
-    /// Requests that are no commands.
+    /// The number of requests that are not commands.
     apart: u64,
 }
 
-/// By process and sequence number. Processes are numbered in the order of their starts, from 1.
+/// All commands, by process and sequence number. Processes are numbered from 1 in the order in which they start.
 #[derive(Default)]
 pub(crate) struct Commands {
     boots: Vec<Boot>,
 }
 
 impl Commands {
-    /// A process starts; its number.
-    pub(crate) fn boot(&mut self, seat: Seat) -> u64 {
+    /// Registers a new process and returns its number.
+    pub(crate) fn boot(&mut self, host: NodeIndex) -> u64 {
         self.boots.push(Boot {
-            seat,
+            host,
             commands: Vec::new(),
             apart: 0,
         });
         self.boots.len() as u64
     }
 
-    /// The next request of a process: a command, or nothing for a read.
+    /// Registers the next request of a process and returns its ID. `command` is `None` for a read.
     pub(crate) fn request(&mut self, boot: u64, command: Option<CommandFacts>) -> RequestId {
         let boot = &mut self.boots[boot as usize - 1];
         match command {
@@ -83,7 +83,7 @@ impl Commands {
     fn place(&self, id: CommandId) -> Option<(usize, usize)> {
         let boot = usize::try_from(id.boot.checked_sub(1)?).ok()?;
         let sequence = usize::try_from(id.sequence.checked_sub(1)?).ok()?;
-        (self.boots.get(boot)?.seat.node() == id.origin).then_some((boot, sequence))
+        (self.boots.get(boot)?.host.node() == id.origin).then_some((boot, sequence))
     }
 
     pub(crate) fn of(&self, id: CommandId) -> Option<&CommandFacts> {

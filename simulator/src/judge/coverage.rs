@@ -1,7 +1,7 @@
-//! The events of a run: faults by kind, and the "sometimes" that every longer run must have seen. A run without
-//! events proves nothing.
+//! Counters for the events of a run: the injected faults by kind, and the coverage points that every long run must hit.
+//! A run in which nothing happens proves nothing.
 
-/// A closed set of things that are counted, each with the name that reports show.
+/// Defines an enum of counted events, each with the name under which reports show it.
 macro_rules! counted {
     ($(#[$doc:meta])* $name:ident { $($(#[$variant_doc:meta])* $variant:ident = $text:literal,)+ }) => {
         $(#[$doc])*
@@ -12,7 +12,7 @@ macro_rules! counted {
             /// Every kind, in the order of reports.
             pub const ALL: &[$name] = &[$($name::$variant,)+];
 
-            /// The name that reports show.
+            /// Returns the name under which reports show this kind.
             #[must_use]
             pub const fn name(self) -> &'static str {
                 match self { $($name::$variant => $text,)+ }
@@ -32,22 +32,22 @@ counted! {
         /// A message was lost.
         Lost = "messages lost",
         /// A message was delivered twice.
-        Repeated = "messages repeated",
-        /// A message was held back far longer than its successors.
-        Straggled = "messages straggled",
-        /// A message ran into a cut link.
+        Duplicated = "messages repeated",
+        /// A message was delayed far longer than later ones.
+        Delayed = "messages straggled",
+        /// A message was dropped on a cut link.
         Cut = "messages cut off",
         /// A message reached a node that was down.
-        Unheard = "messages to a node that is down",
-        /// A process died between two events.
+        ReceiverDown = "messages to a node that is down",
+        /// A process crashed between two events.
         Crash = "crashes",
-        /// A process died between two outputs of one step.
+        /// A process crashed between two outputs of one step.
         CrashInStep = "crashes in mid-step",
-        /// A process started again.
+        /// A process restarted.
         Restart = "restarts",
         /// A crash lost writes that were not synced.
         WritesLost = "unsynced writes lost",
-        /// A process was frozen and later went on.
+        /// A process was paused and later resumed.
         Pause = "pauses",
         /// One node was cut off in both directions.
         Isolation = "isolations",
@@ -57,31 +57,31 @@ counted! {
         Split = "splits",
         /// One region was cut off.
         RegionCut = "region cuts",
-        /// Every link was cut or not at random.
+        /// A random subset of the links was cut.
         Scramble = "scrambled links",
-        /// The cluster was split, but for one node that heard both sides.
+        /// The cluster was split, except for one node that could reach both sides.
         Bridge = "bridges",
-        /// Every node heard a majority, no two the same.
+        /// Every node could reach a majority, but no two nodes the same one.
         Ring = "majority rings",
         /// A link went down and up many times.
         Flap = "flapping links",
         /// Links were clogged and unclogged one by one.
         Swizzle = "swizzles",
-        /// Everything under way between two nodes was lost.
+        /// All messages in flight between two nodes were lost.
         Reset = "connections reset",
-        /// A message was damaged, noticed by its checksum, and its connection reset.
+        /// A message was corrupted, its checksum failed, and its connection was reset.
         Damaged = "messages damaged",
         /// A node's links became slow and lossy.
         Degraded = "degraded links",
         /// A disk became slow.
         SlowDisk = "slow disks",
-        /// A disk had no room.
+        /// A disk was full.
         FullDisk = "full disks",
-        /// A disk had little room, and its node was told.
+        /// A disk was low on space, and its node was notified.
         LowDisk = "disks with little room",
-        /// A sync failed, and its process ended (A5).
+        /// A sync failed, and the process exited (A5).
         SyncFailed = "failed syncs",
-        /// Something on a disk decayed.
+        /// Data on a disk was corrupted.
         BitRot = "rotten records",
         /// A disk was replaced by an empty one.
         Wiped = "wiped disks",
@@ -89,13 +89,13 @@ counted! {
         OldState = "states restored from backups",
         /// A state was lost, and its journal was not.
         LostState = "states lost",
-        /// A whole disk was put back to what it held earlier.
+        /// A whole disk was rolled back to earlier contents.
         OldDisk = "disks put back",
-        /// An operator asked for another configuration.
+        /// An administrator requested a configuration change.
         Change = "changes of configuration asked for",
-        /// A piece of a snapshot was damaged, as its checksum shows.
+        /// A snapshot piece was corrupted, so its checksum failed.
         PieceDamaged = "snapshot pieces damaged",
-        /// A process died soon after its start, several times.
+        /// A process crashed repeatedly soon after starting.
         CrashLoop = "crash loops",
         /// A clock jumped forward.
         ClockJump = "clock jumps",
@@ -107,15 +107,15 @@ counted! {
 }
 
 counted! {
-    /// Something that good runs have sometimes seen.
-    Sometimes {
-        /// A node began to lead.
+    /// A coverage point: a situation that a sufficiently long series of runs must encounter.
+    CoveragePoint {
+        /// A node became the leader.
         Elected = "a leader was elected",
-        /// A node began phase 1 while another was in it.
+        /// Two candidates were in phase 1 at the same time.
         Duel = "two candidates duelled",
-        /// A leader or candidate gave way to a higher ballot.
+        /// A leader or candidate stepped down for a higher ballot.
         SteppedDown = "a leader or candidate stepped down",
-        /// The leader's process died.
+        /// The leader's process crashed.
         LeaderCrashed = "a leader crashed",
         /// The leader's process was paused.
         LeaderPaused = "a leader was paused",
@@ -123,19 +123,19 @@ counted! {
         Recovered = "a value was recovered",
         /// A new leader proposed an old value again, where votes for different values existed.
         ConflictRecovered = "a conflicting value was recovered",
-        /// A value that an old leader proposed lost its slot to another.
+        /// A different value was chosen in a slot in which an old leader had proposed.
         Superseded = "a proposal lost its slot to another value",
         /// A hole was filled with a no-op.
         HoleFilled = "a hole was filled with a no-op",
         /// A vote was refused for a higher promise.
         Refused = "a vote or promise was refused",
-        /// A leader lost its quorum and said so.
+        /// A leader reported that it had lost its quorum.
         QuorumLost = "a leader missed its quorum",
-        /// A leader found its quorum again.
+        /// A leader regained its quorum.
         QuorumRegained = "a leader found its quorum again",
         /// A promise did not fit one page.
         PagedPromise = "a promise took several pages",
-        /// A promise held nothing but decided slots for a lagging candidate.
+        /// A promise reported chosen slots that its candidate did not have.
         AheadPromise = "a promise was ahead of its candidate",
         /// An acceptor answered that a slot was decided long ago.
         Decided = "an accept met a decided slot",
@@ -149,201 +149,201 @@ counted! {
         SyncTorn = "a crash cut a group of writes in two",
         /// A node recovered votes that it had not known to be chosen.
         OpenVotesRecovered = "a node restarted with open votes",
-        /// A state machine restarted behind what it had applied.
+        /// A restarted state machine had to replay entries from the journal.
         StateReplayed = "a state machine replayed entries",
-        /// A write sent to a follower was done.
+        /// A write that was sent to a follower succeeded.
         WriteForwarded = "a forwarded write was done",
         /// A read was served by the leader.
         LeaderRead = "a leader served a read",
-        /// A read was served by a node that does not lead.
+        /// A read was served by a follower.
         FollowerRead = "a follower served a read",
-        /// A client was told that its write may or may not be done.
+        /// A client was told that the outcome of its write is unknown.
         Unknown = "a write ended unknown",
         /// A write with unknown outcome was chosen after all.
         UnknownDone = "an unknown write was done",
-        /// A command was chosen in a second slot.
+        /// A command was chosen in a second slot and had no effect there.
         ChosenAgain = "a command was chosen again and did nothing",
-        /// A journal that could not show itself to be whole was not opened (A6).
+        /// A journal was not opened because its integrity could not be verified (A6).
         StartRefused = "a damaged journal was not opened",
-        /// A process was told that its disk had held more once, and ended (A10).
-        OldDiskNoticed = "an old copy of a disk was noticed",
-        /// A rotten entry was noticed when a peer asked for it.
-        RotNoticed = "a rotten entry was noticed when read",
+        /// A process learned that its disk was rolled back, and exited (A10).
+        RollbackDetected = "an old copy of a disk was noticed",
+        /// A corrupt entry was detected when a peer requested it.
+        CorruptionDetected = "a rotten entry was noticed when read",
         /// A process could not start because its disk was full.
-        NoRoom = "a start found no room",
+        StartOnFullDisk = "a start found no room",
         /// A node with an empty disk came back as a new incarnation, which no configuration has.
-        NewLife = "a wiped node came back as another incarnation",
-        /// A client asked again what was not done, or perhaps not.
+        NewIncarnation = "a wiped node came back as another incarnation",
+        /// A client retried a request that had failed or had an unknown outcome.
         Retried = "a request was retried",
-        /// The store refused a command that was chosen.
-        Faulty = "a chosen command was faulty",
-        /// A state machine took out some of what compaction had left over.
-        Swept = "compacted versions were swept",
-        /// A client that watched went on at another process.
+        /// The store returned an error for a chosen command.
+        CommandFailed = "a chosen command was faulty",
+        /// A state machine garbage-collected compacted versions.
+        GarbageCollected = "compacted versions were swept",
+        /// A watcher resumed at another process.
         WatchResumed = "a watch went on elsewhere",
-        /// A client that watched read slowly, and was served again when it had room.
+        /// A slow watcher's mailbox filled up, and delivery resumed when it had space.
         WatchSlow = "a slow watch caught up",
         /// The next events of a watch were compacted away.
         WatchCompacted = "a watch was outrun by a compaction",
-        /// The clients' histories were judged by themselves, key by key.
-        JudgedOutside = "a history was judged from the outside",
-        /// A client's history could not be judged within the limit of steps.
+        /// The clients' histories were checked for linearizability, key by key.
+        HistoryChecked = "a history was judged from the outside",
+        /// The linearizability check of a history exceeded its step limit.
         Undecided = "a history from the outside was undecided",
-        /// A client's lease had its full time again.
+        /// A client's lease was renewed.
         LeaseKeptAlive = "a client's lease was kept alive",
         /// A client's lease ended because nobody renewed it.
         LeaseExpired = "a client's lease expired",
-        /// A client was refused.
+        /// A client's request was rejected.
         RefusedRequest = "a request was refused",
-        /// A node needed slots that no peer it knows has.
+        /// A node needed slots that all its known peers had trimmed.
         OutOfReach = "a node fell out of reach",
-        /// A node ignored a message meant for another or another life of it.
+        /// A node ignored a message addressed to another node or incarnation.
         Misaddressed = "a misaddressed message was ignored",
         /// Several commands shared a slot.
         Batched = "commands shared a slot",
-        /// Nodes without a phase-2 quorum were left to themselves, and got nothing done.
-        Starved = "too few nodes went on, in vain",
-        /// A journal was trimmed past what some member had durably applied.
+        /// Only nodes without a phase-2 quorum ran for a while, and completed no request.
+        NoQuorumPhase = "too few nodes went on, in vain",
+        /// A journal was trimmed beyond the flushed state of some member.
         TrimmedPastMember = "a journal was trimmed past a member",
-        /// A node started with a peer's state.
+        /// A node started from an installed snapshot.
         SnapshotInstalled = "a snapshot was installed",
-        /// A candidate had to end for a snapshot.
+        /// A candidate had to restart during phase 1 to install a snapshot.
         InstalledInPhase1 = "a snapshot was installed in mid-phase-1",
-        /// Pieces were asked for again, and not from the first on.
+        /// A snapshot transfer was resumed from a piece other than the first.
         SnapshotResumed = "a snapshot was resumed after a cut",
-        /// A member passed on what a leader said.
-        PassedOn = "a member passed on what a leader said",
-        /// A node without a state got one.
+        /// A member relayed a message of the leader.
+        Relayed = "a member passed on what a leader said",
+        /// A node that had lost its state rebuilt it from a snapshot.
         StateRebuilt = "a lost state was rebuilt",
-        /// A leader gave way because its own disk stalled.
+        /// A leader stepped down because its own disk stalled.
         Stalled = "a leader's disk stalled",
-        /// The liveness phase ran with a core smaller than the cluster.
-        SmallCore = "a core smaller than the cluster went on",
-        /// An operator was told that his change is made.
+        /// The recovery phase ran with only a subset of the nodes.
+        PartialLiveSet = "a core smaller than the cluster went on",
+        /// An administrator was told that a configuration change succeeded.
         ChangeDone = "a change of configuration was made",
-        /// Or refused.
+        /// A configuration change was rejected.
         ChangeRefused = "a change of configuration was refused",
-        /// Or in doubt.
+        /// A configuration change had an unknown outcome.
         ChangeUnknown = "a change of configuration ended unknown",
-        /// A leader had the promises of a new configuration (R3).
+        /// A leader completed phase 1 with the members of a new configuration (R3).
         OpenedLater = "a leader opened a new configuration's slots",
         /// A configuration was retired.
         Retired = "a configuration was retired",
-        /// A node that was needed no more was switched off.
-        SwitchedOff = "a removed node was switched off",
+        /// A node that was no longer needed was shut down.
+        ShutDown = "a removed node was switched off",
         /// A node that had been removed was added again, with an empty disk.
         Rejoined = "a removed node came back as another member",
         /// A removed node was told that it may stop.
         MayStop = "a removed node was told that it may stop",
-        /// A leader was no voter any more.
+        /// A leader was no longer a voter in the new configuration.
         LeftOut = "a leader was left out of the new configuration",
         /// A leader served a read of its client while it held a lease.
         LeaseRead = "a read was served under a lease",
-        /// With leases on, a leader without one served a read by a round.
+        /// With leases enabled, a leader without a lease confirmed a read with a heartbeat round.
         ReadWithoutLease = "a leader without a lease asked around",
-        /// A node said how old its state is, and clocks could be trusted to judge it.
-        StalenessJudged = "a node said how old its state is",
-        /// A leader that held a lease was frozen until it had passed.
-        LeaseRanOut = "a lease ran out in a pause",
-        /// D14: a node served reads at once, without a word from the leader.
-        ReadAlone = "a read was served at once where all nodes read",
-        /// D14: a node with a read lease had not applied its slot.
-        ReadAloneLater = "a read with a read lease waited for a write",
-        /// D14: a node that reads everywhere had no read lease.
-        ReadUnlent = "a read found no read lease",
-        /// An acceptor did not answer a candidate for the sake of a lease.
+        /// A node's reported staleness was checked, because clock drift was within its bound.
+        StalenessChecked = "a node said how old its state is",
+        /// A leader was paused until its lease had expired.
+        LeaseExpiredInPause = "a lease ran out in a pause",
+        /// D14: a node served a local read immediately, without contacting the leader.
+        LocalRead = "a read was served at once where all nodes read",
+        /// D14: a local read waited until the node had applied the slot of its read lease.
+        LocalReadWaited = "a read with a read lease waited for a write",
+        /// D14: a node with local reads enabled had no read lease.
+        NoReadLease = "a read found no read lease",
+        /// An acceptor withheld its promise from a candidate because of a lease.
         PrepareWithheld = "a lease held back a candidate",
-        /// A leader handed over to the node it meant to.
-        HandedOver = "leadership was handed over",
-        /// A successor did not take over in time, or another was faster.
-        HandOverFailed = "a hand-over came to nothing",
-        /// A hand-over was not even begun.
-        HandOverRefused = "a hand-over was refused",
-        /// S1 to S3: a node began in a keyspace that it had never taken part in.
-        KeyspaceBegun = "a node began in a keyspace",
-        /// It did so as another member than before.
-        KeyspaceBegunAnew = "a node began in a keyspace as another member",
-        /// S1
+        /// A leader transferred leadership to the intended node.
+        LeadershipTransferred = "leadership was handed over",
+        /// A leadership transfer timed out, or another node was elected first.
+        TransferFailed = "a hand-over came to nothing",
+        /// A leadership transfer was rejected before it began.
+        TransferRejected = "a hand-over was refused",
+        /// S1 to S3: a node joined a keyspace for the first time.
+        KeyspaceJoined = "a node began in a keyspace",
+        /// A node joined a keyspace again, as a new incarnation.
+        KeyspaceRejoined = "a node began in a keyspace as another member",
+        /// S1: a node with a new disk stayed out of a keyspace.
         DiskReplaced = "a node with another disk stayed out of a keyspace",
-        /// S2
-        FolderLost = "a node whose folder was lost stayed out of a keyspace",
-        /// S3
+        /// S2: a node that had lost a keyspace's directory stayed out of that keyspace.
+        DirectoryLost = "a node whose folder was lost stayed out of a keyspace",
+        /// S3: a node stayed out of a keyspace until peers had confirmed that its disk was not rolled back.
         DiskUnproven = "a node stayed out until its disk was known to be whole",
-        /// S4
+        /// S4: a keyspace changed its members to follow those of `default`.
         MembersFollowed = "the members of a keyspace followed those of its cluster",
-        /// S4
+        /// S4: a keyspace refused to follow an older configuration of `default`.
         FollowRefused = "a keyspace refused to follow older members",
     }
 }
 
 counted! {
-    /// A step at which a process can die.
-    Step {
-        /// It has started on what its disk holds, and done nothing yet.
+    /// A point at which the simulator can crash a process.
+    CrashPoint {
+        /// The process has recovered from its disk, and has done nothing else yet.
         Started = "started, nothing done",
-        /// A write waits for the disk.
+        /// A write is queued for the disk.
         Queued = "a write queued",
-        /// A message that rests on nothing new has left.
+        /// A message that depends on no pending write was sent.
         Sent = "a message sent",
-        /// Writes are durable, and none of their messages has left.
+        /// Writes are durable, and none of their messages has been sent.
         Synced = "writes synced, nothing released",
-        /// Some messages of a sync have left.
+        /// Some of the messages that waited for a sync were sent.
         Released = "some messages released",
-        /// An entry was handed to the applier.
-        Handed = "an entry handed over",
-        /// Entries are applied, and no client was told.
+        /// An entry was passed to the applier.
+        ApplyQueued = "an entry handed over",
+        /// Entries are applied, and no client has a reply yet.
         Applied = "entries applied, nothing answered",
-        /// The first of several clients was told.
+        /// The first of several clients has its reply.
         Answered = "a client answered",
-        /// The state is durable, and the replica does not know.
+        /// The state is flushed, and the replica has not been notified.
         Flushed = "the state flushed, not reported",
-        /// The journal was told to forget.
+        /// A trim of the journal is queued.
         Trimmed = "a trim queued",
-        /// A piece of a snapshot is staged, and the replica does not know.
+        /// A snapshot piece is staged, and the replica has not been notified.
         Staged = "a piece staged, not reported",
-        /// A snapshot is whole and durable, and the replica does not know.
+        /// A snapshot is complete and durable, and the replica has not been notified.
         SnapshotComplete = "a snapshot staged, not installed",
-        /// The state is a peer's, and the journal has not forgotten what came with it.
+        /// A snapshot is installed, and the journal has not been trimmed up to its slot.
         Installed = "a snapshot installed, the journal not trimmed",
     }
 }
 
-impl Sometimes {
-    /// What only nodes with several keyspaces see.
-    pub const OF_KEYSPACES: &[Sometimes] = &[
-        Sometimes::KeyspaceBegun,
-        Sometimes::KeyspaceBegunAnew,
-        Sometimes::DiskReplaced,
-        Sometimes::FolderLost,
-        Sometimes::DiskUnproven,
-        Sometimes::MembersFollowed,
-        Sometimes::FollowRefused,
+impl CoveragePoint {
+    /// The coverage points that only runs with several keyspaces can hit.
+    pub const OF_KEYSPACES: &[CoveragePoint] = &[
+        CoveragePoint::KeyspaceJoined,
+        CoveragePoint::KeyspaceRejoined,
+        CoveragePoint::DiskReplaced,
+        CoveragePoint::DirectoryLost,
+        CoveragePoint::DiskUnproven,
+        CoveragePoint::MembersFollowed,
+        CoveragePoint::FollowRefused,
     ];
 }
 
-/// How often each kind was seen.
+/// A counter for each variant of a counted enum.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Counts {
     counts: Vec<u64>,
 }
 
 impl Counts {
-    /// All zero, for `kinds` kinds.
+    /// Creates `kinds` counters, all zero.
     pub(crate) fn new(kinds: usize) -> Counts {
         Counts { counts: vec![0; kinds] }
     }
 
-    /// Counts one.
+    /// Increments the counter of `kind`.
     pub(crate) fn hit(&mut self, kind: impl Into<usize>) {
         self.counts[kind.into()] += 1;
     }
 
-    /// Counts several at once.
+    /// Adds `times` to the counter of `kind`.
     pub(crate) fn add(&mut self, kind: impl Into<usize>, times: u64) {
         self.counts[kind.into()] += times;
     }
 
-    /// How often one kind was seen.
+    /// Returns the counter of `kind`.
     #[must_use]
     pub fn of(&self, kind: impl Into<usize>) -> u64 {
         self.counts[kind.into()]
@@ -357,32 +357,32 @@ impl Counts {
     }
 }
 
-/// Everything that is counted in a run.
+/// All counters of a run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Tally {
-    /// By [`Fault`].
+    /// The injected faults, by [`Fault`].
     pub faults: Counts,
-    /// Processes that died, by [`Step`].
+    /// The crashes, by [`CrashPoint`].
     pub steps: Counts,
-    /// By [`Sometimes`].
-    pub sometimes: Counts,
+    /// The hits of each [`CoveragePoint`].
+    pub coverage: Counts,
 }
 
 impl Default for Tally {
     fn default() -> Tally {
         Tally {
             faults: Counts::new(Fault::ALL.len()),
-            steps: Counts::new(Step::ALL.len()),
-            sometimes: Counts::new(Sometimes::ALL.len()),
+            steps: Counts::new(CrashPoint::ALL.len()),
+            coverage: Counts::new(CoveragePoint::ALL.len()),
         }
     }
 }
 
 impl Tally {
-    /// Adds what another run saw.
+    /// Adds the counters of another run.
     pub fn merge(&mut self, other: &Tally) {
         self.faults.merge(&other.faults);
         self.steps.merge(&other.steps);
-        self.sometimes.merge(&other.sometimes);
+        self.coverage.merge(&other.coverage);
     }
 }

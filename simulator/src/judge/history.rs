@@ -1,12 +1,12 @@
-//! The clients' histories for the linearizability checker: one key to an operation.
+//! Converts the clients' requests and replies to single-key operations for the linearizability checker.
 
 use bytes::Bytes;
-use storage::machine::{Applied, Command, CompareTarget, KeyValue, Op as Step, Reply as Told};
+use storage::machine::{Applied, Command, CompareTarget, KeyValue, Op as TxnOp, Reply as StoreReply};
 
 use crate::judge::linearizable::register::{Compare, Content, Held, Op, Reply};
 use crate::world::workload::{Found, OpId, Query, Request};
 
-/// The operation and its key, if the request has but one.
+/// Returns the key and the operation of a request, or `None` if it is not a single-key operation.
 pub(crate) fn operation(request: &Request) -> Option<(Bytes, Op)> {
     match request {
         Request::Query(query) => match &**query {
@@ -17,7 +17,7 @@ pub(crate) fn operation(request: &Request) -> Option<(Bytes, Op)> {
             Command::Put(put) => Some((put.key, Op::Put(OpId::of(&put.value).0))),
             Command::DeleteRange(delete) if delete.range_end.is_empty() => Some((delete.key, Op::Delete)),
             Command::Txn(txn) => {
-                let ([compare], [Step::Put(put)]) = (&txn.compare[..], &txn.success[..]) else {
+                let ([compare], [TxnOp::Put(put)]) = (&txn.compare[..], &txn.success[..]) else {
                     return None;
                 };
                 let wanted = match &compare.target {
@@ -43,28 +43,28 @@ pub(crate) fn operation(request: &Request) -> Option<(Bytes, Op)> {
     }
 }
 
-/// The answer to a write.
+/// Converts the reply to a write.
 pub(crate) fn applied(request: &Request, told: &Applied) -> Option<Reply> {
     let Request::Command(_) = request else { return None };
     Some(match told.result.as_ref().ok()? {
-        Told::Put(_) => Reply::Done,
-        Told::DeleteRange(reply) => Reply::Deleted(reply.deleted > 0),
-        Told::Txn(reply) => Reply::Compared(reply.succeeded),
-        Told::Compact
-        | Told::LeaseGrant { .. }
-        | Told::LeaseRevoke
-        | Told::LeaseExpire { .. }
-        | Told::LeaseTerm
-        | Told::Auth
-        | Told::Alarm { .. }
-        | Told::Leave { .. }
-        | Told::Keyspace(_)
-        | Told::Copy(_)
-        | Told::Objection(_) => return None,
+        StoreReply::Put(_) => Reply::Done,
+        StoreReply::DeleteRange(reply) => Reply::Deleted(reply.deleted > 0),
+        StoreReply::Txn(reply) => Reply::Compared(reply.succeeded),
+        StoreReply::Compact
+        | StoreReply::LeaseGrant { .. }
+        | StoreReply::LeaseRevoke
+        | StoreReply::LeaseExpire { .. }
+        | StoreReply::LeaseTerm
+        | StoreReply::Auth
+        | StoreReply::Alarm { .. }
+        | StoreReply::Leave { .. }
+        | StoreReply::Keyspace(_)
+        | StoreReply::Copy(_)
+        | StoreReply::Objection(_) => return None,
     })
 }
 
-/// The result of a read.
+/// Converts the result of a read.
 pub(crate) fn found(found: &Found) -> Option<Reply> {
     let Found::Range(Ok((reply, _))) = found else {
         return None;

@@ -1,4 +1,5 @@
-//! The facts of a run, which no node can know: durable votes, proposals, and so the chosen values.
+//! The global facts of a run, which no single node can know: all proposals and durable votes, and from them the chosen
+//! values.
 
 use std::collections::BTreeMap;
 
@@ -6,27 +7,28 @@ use paxos::{Ballot, Configurations, MemberId, Slot, Value};
 use quorum::{Configuration, Epoch, Incarnation, NodeSet, Phase, QuorumSystem};
 
 use crate::judge::slots::Slots;
-use crate::seat::Seat;
+use crate::node_index::NodeIndex;
 
-/// Which sets of nodes are quorums, as tables: a simulated cluster has at most a handful of nodes.
+/// Lookup tables of which node sets are quorums. A simulated cluster is small enough to enumerate all sets.
 pub(crate) struct Quorums {
     one: Vec<bool>,
     two: Vec<bool>,
-    /// Nodes that may lead.
+    /// The nodes that may lead.
     leaders: NodeSet,
 }
 
 impl Quorums {
-    /// By seats, of which there are so many; members are those seats in the life that the configuration names.
+    /// Tabulates the quorums of a configuration over `nodes` node indexes. An index stands for the incarnation that the
+    /// configuration names.
     fn new(configuration: &Configuration, nodes: usize) -> Quorums {
-        let members = |seats: NodeSet| -> NodeSet {
-            let member = |seat: u8| configuration.member(Seat(seat).node());
-            let index = |seat: u8| member(seat).and_then(|one| configuration.index_of(one.node, one.incarnation));
-            seats.iter().filter_map(index).collect()
+        let members = |hosts: NodeSet| -> NodeSet {
+            let member = |host: u8| configuration.member(NodeIndex(host).node());
+            let index = |host: u8| member(host).and_then(|one| configuration.index_of(one.node, one.incarnation));
+            hosts.iter().filter_map(index).collect()
         };
-        let leads = |seat: &Seat| members(seat.set()).iter().any(|index| configuration.may_lead(index));
+        let leads = |host: &NodeIndex| members(host.set()).iter().any(|index| configuration.may_lead(index));
         Quorums {
-            leaders: Seat::all(nodes).filter(leads).map(|seat| seat.0).collect(),
+            leaders: NodeIndex::all(nodes).filter(leads).map(|host| host.0).collect(),
             ..Quorums::tabulate(
                 nodes,
                 |set| configuration.is_quorum(Phase::One, members(set)),
@@ -44,7 +46,7 @@ impl Quorums {
         }
     }
 
-    /// Whether these nodes can elect one of them and choose.
+    /// Returns whether these nodes can elect one of themselves and choose values.
     fn serve(&self, nodes: NodeSet) -> bool {
         self.is_phase1(nodes) && self.is_phase2(nodes) && !(self.leaders & nodes).is_empty()
     }
@@ -63,20 +65,20 @@ pub(crate) struct Proposal {
     pub(crate) ballot: Ballot,
     pub(crate) value: Value,
     pub(crate) voters: NodeSet,
-    /// Those that voted in the life of their disk that the slot's configuration names.
+    /// The voters whose incarnation is the one that the slot's configuration names.
     counted: NodeSet,
 }
 
-/// All that is known of one slot.
+/// Everything that is known about one slot.
 #[derive(Default)]
 pub(crate) struct SlotFacts {
     pub(crate) proposals: Vec<Proposal>,
-    /// The proposal that was chosen first.
+    /// The index of the proposal that was chosen first.
     chosen: Option<usize>,
 }
 
 impl SlotFacts {
-    /// The value chosen here, and its first ballot.
+    /// Returns the first ballot in which a value was chosen, and that value.
     pub(crate) fn chosen(&self) -> Option<(Ballot, &Value)> {
         self.chosen
             .map(|at| (self.proposals[at].ballot, &self.proposals[at].value))
@@ -90,47 +92,47 @@ impl SlotFacts {
     }
 }
 
-/// The fate of a ballot.
+/// Everything that is known about one ballot.
 #[derive(Default)]
 pub(crate) struct BallotFacts {
     /// The nodes that have sent their complete promise, and the candidate if its own is durable.
     pub(crate) promised: NodeSet,
-    /// How far the pages of a promise reach that left their node, whole or not (L9).
+    /// For each node, the highest slot covered by the pages of its promise, even if the promise is incomplete (L9).
     pub(crate) pages: BTreeMap<u8, Slot>,
-    /// The process that first used it.
+    /// The process that first used the ballot.
     pub(crate) used_by: Option<u64>,
 }
 
 /// The effect of a durable vote.
 pub(crate) enum Vote {
-    /// Nothing that matters.
+    /// The vote did not choose a new value.
     Counted,
-    /// It completed a phase-2 quorum for the first value chosen in the slot.
+    /// The vote completed a phase-2 quorum for the first value chosen in the slot.
     Chosen,
-    /// It completed a phase-2 quorum for another value than the one chosen before.
+    /// The vote completed a phase-2 quorum for a value that differs from the one already chosen.
     Contradicted,
 }
 
 /// A configuration that took effect.
 struct Governing {
-    /// The slot that it was chosen in.
+    /// The slot in which the configuration was chosen.
     chosen: Slot,
-    /// The first slot that it governs.
+    /// The first slot that the configuration governs.
     from: Slot,
     configuration: Configuration,
     quorums: Quorums,
 }
 
-/// Everything that is known.
+/// The proposals, votes and configurations of a run.
 pub(crate) struct Ledger {
-    /// Every configuration that took effect, oldest first, found from the chosen values alone (R1, R2).
+    /// Every configuration that took effect, oldest first, derived from the chosen values alone (R1, R2).
     governing: Vec<Governing>,
-    /// Configurations that were asked for, and may still come.
+    /// The configurations that were requested, and may still be chosen.
     asked: Vec<(Configuration, Quorums)>,
     nodes: usize,
-    /// The present life of each node's disk, as long as some configuration knows it.
+    /// Each node's latest incarnation that some configuration names.
     lives: Vec<Incarnation>,
-    /// R6: everything before that configuration was rightly found retired.
+    /// R6: all configurations before this epoch are retired.
     retired: Epoch,
     slots: Slots<SlotFacts>,
     ballots: BTreeMap<Ballot, BallotFacts>,
@@ -156,59 +158,59 @@ impl Ledger {
         }
     }
 
-    /// The quorums of the configuration that governs a slot.
+    /// Returns the quorums of the configuration that governs `slot`.
     pub(crate) fn quorums(&self, slot: Slot) -> &Quorums {
         let governing = self.governing.iter().rev().find(|each| each.from <= slot);
         &governing.unwrap_or(&self.governing[0]).quorums
     }
 
-    /// The quorums of the first day.
+    /// Returns the quorums of the initial configuration.
     pub(crate) fn genesis(&self) -> &Quorums {
         &self.governing[0].quorums
     }
 
-    /// The newest configuration that is chosen.
+    /// Returns the newest chosen configuration.
     pub(crate) fn newest(&self) -> &Configuration {
         &self.governing[self.governing.len() - 1].configuration
     }
 
-    /// The configurations after that one, oldest first.
+    /// Returns the configurations after `epoch`, oldest first.
     pub(crate) fn since(&self, epoch: Epoch) -> impl Iterator<Item = &Configuration> {
         let all = self.governing.iter().map(|each| &each.configuration);
         all.filter(move |configuration| configuration.epoch() > epoch)
     }
 
-    /// The configurations as of a slot.
+    /// Returns the configurations as of `slot`.
     pub(crate) fn as_of(&self, slot: Slot) -> Configurations {
         let by_then = self.governing.iter().take_while(|each| each.chosen <= slot);
         let mut entries: Vec<_> = by_then.map(|each| (each.from, each.configuration.clone())).collect();
         entries.drain(..entries.len().saturating_sub(2));
-        Configurations::from_entries(entries).expect("they follow each other")
+        Configurations::from_entries(entries).expect("the epochs are consecutive")
     }
 
-    /// A node has another disk, and a configuration names its new life.
-    pub(crate) fn begin_life(&mut self, seat: Seat, life: Incarnation) {
-        self.lives[seat.index()] = life;
+    /// Records that a node has a new disk, whose incarnation a configuration names.
+    pub(crate) fn begin_life(&mut self, host: NodeIndex, life: Incarnation) {
+        self.lives[host.index()] = life;
     }
 
-    /// The last life of a node's disk that a configuration has named.
-    pub(crate) fn life(&self, seat: Seat) -> Incarnation {
-        self.lives[seat.index()]
+    /// Returns a node's latest incarnation that a configuration has named.
+    pub(crate) fn life(&self, host: NodeIndex) -> Incarnation {
+        self.lives[host.index()]
     }
 
-    /// The nodes that a configuration names as they are now.
+    /// Returns the nodes whose current incarnation is a member of the configuration.
     fn living(&self, configuration: &Configuration) -> NodeSet {
-        let lives = |seat: &Seat| configuration.index_of(seat.node(), self.life(*seat)).is_some();
-        Seat::all(self.nodes).filter(lives).map(|seat| seat.0).collect()
+        let lives = |host: &NodeIndex| configuration.index_of(host.node(), self.life(*host)).is_some();
+        NodeIndex::all(self.nodes).filter(lives).map(|host| host.0).collect()
     }
 
-    /// Whether a node, in this life of its disk, was ever made a member.
+    /// Returns whether this incarnation of a node was ever a member.
     pub(crate) fn knows(&self, who: MemberId) -> bool {
         let is_member = |each: &Governing| each.configuration.index_of(who.node, who.incarnation).is_some();
         self.governing.iter().any(is_member)
     }
 
-    /// Whether a node, in this life of its disk, is a member of a configuration that is not retired.
+    /// Returns whether this incarnation of a node is a member of a configuration that is not retired.
     pub(crate) fn is_member(&self, who: MemberId) -> bool {
         let mut last = self
             .governing
@@ -217,7 +219,7 @@ impl Ledger {
         last.any(|each| each.configuration.index_of(who.node, who.incarnation).is_some())
     }
 
-    /// A member of that configuration that an earlier one had, and the one just before it had not.
+    /// Returns a member of the configuration that was in an earlier configuration and had been removed since.
     pub(crate) fn returned(&self, configuration: &Configuration) -> Option<MemberId> {
         let all = self.governing.iter().rev().map(|each| &each.configuration);
         let earlier = all.filter(|each| each.epoch() < configuration.epoch());
@@ -227,52 +229,56 @@ impl Ledger {
         })
     }
 
-    /// Founding members.
+    /// Returns the nodes that are members of every configuration so far.
     pub(crate) fn always(&self) -> NodeSet {
-        let is_member = |seat: &Seat| {
+        let is_member = |host: &NodeIndex| {
             self.governing
                 .iter()
-                .all(|each| each.configuration.member(seat.node()).is_some())
+                .all(|each| each.configuration.member(host.node()).is_some())
         };
-        Seat::all(self.nodes).filter(is_member).map(|seat| seat.0).collect()
+        NodeIndex::all(self.nodes)
+            .filter(is_member)
+            .map(|host| host.0)
+            .collect()
     }
 
-    /// R6: a leader rightly finds all before that configuration retired.
+    /// R6: records that all configurations before `epoch` are retired.
     pub(crate) fn retire(&mut self, epoch: Epoch) {
         self.retired = self.retired.max(epoch);
     }
 
-    /// Whether that configuration governs the slots from `from` on.
+    /// Returns whether the configuration governs the slots starting at `from`.
     pub(crate) fn governs(&self, from: Slot, configuration: &Configuration) -> bool {
         let mut all = self.governing.iter();
         all.any(|each| each.from == from && each.configuration == *configuration)
     }
 
-    /// R6: whether the nodes that keep all slots before the first of that configuration are a phase-2 quorum of it.
+    /// R6: returns whether a phase-2 quorum of the configuration `epoch` holds all slots before that configuration's
+    /// first one.
     pub(crate) fn could_retire(&self, epoch: Epoch, keepers: impl Fn(Slot) -> NodeSet) -> Option<bool> {
         let each = self.governing.iter().find(|each| each.configuration.epoch() == epoch)?;
         Some(each.quorums.is_phase2(keepers(each.from)))
     }
 
-    /// Whether a node is a member of the newest configuration.
-    pub(crate) fn is_wanted(&self, seat: Seat) -> bool {
-        self.newest().member(seat.node()).is_some()
+    /// Returns whether a node is a member of the newest configuration.
+    pub(crate) fn is_wanted(&self, host: NodeIndex) -> bool {
+        self.newest().member(host.node()).is_some()
     }
 
-    /// A client asked for a configuration.
+    /// Records that a client requested a configuration.
     pub(crate) fn ask(&mut self, configuration: &Configuration) {
         let quorums = Quorums::new(configuration, self.nodes);
         self.asked.push((configuration.clone(), quorums));
     }
 
-    /// Whether that configuration was asked for.
+    /// Returns whether a client requested this configuration.
     pub(crate) fn was_asked(&self, configuration: &Configuration) -> bool {
         let made = self.governing.iter().any(|each| each.configuration == *configuration);
         made || self.asked.iter().any(|(asked, _)| asked == configuration)
     }
 
-    /// Whether these nodes hold quorums of all that governs open slots, or may come to.
-    pub(crate) fn serve(&self, seats: NodeSet) -> bool {
+    /// Returns whether these nodes contain quorums of every configuration that is active or may still be chosen.
+    pub(crate) fn serve(&self, hosts: NodeSet) -> bool {
         let newest = self.newest().epoch();
         let last = self
             .governing
@@ -282,15 +288,16 @@ impl Ledger {
         let mut all = last
             .map(|each| (&each.configuration, &each.quorums))
             .chain(pending.map(|(asked, quorums)| (asked, quorums)));
-        all.all(|(configuration, quorums)| quorums.serve(seats & self.living(configuration)))
+        all.all(|(configuration, quorums)| quorums.serve(hosts & self.living(configuration)))
     }
 
-    /// Whether these nodes would hold quorums of that configuration.
-    pub(crate) fn would_serve(&self, configuration: &Configuration, seats: NodeSet) -> bool {
-        Quorums::new(configuration, self.nodes).serve(seats & self.living(configuration))
+    /// Returns whether these nodes would contain quorums of the given configuration.
+    pub(crate) fn would_serve(&self, configuration: &Configuration, hosts: NodeSet) -> bool {
+        Quorums::new(configuration, self.nodes).serve(hosts & self.living(configuration))
     }
 
-    /// R2, told naively: whether what is chosen in `slot`, the next of the prefix, takes effect.
+    /// R2, implemented independently of the core: activates the configuration chosen in `slot` if it is a valid change.
+    /// `slot` is the new end of the chosen prefix.
     fn follow(&mut self, slot: Slot) {
         let Some(Value::Reconfigure(change)) = self.chosen(slot) else {
             return;
@@ -318,7 +325,7 @@ impl Ledger {
         });
     }
 
-    /// Every slot up to here is chosen.
+    /// Returns the slot up to which all slots are chosen.
     pub(crate) fn chosen_prefix(&self) -> Slot {
         self.chosen
     }
@@ -327,7 +334,7 @@ impl Ledger {
         self.slots.at(slot)
     }
 
-    /// The value chosen in a slot.
+    /// Returns the value chosen in `slot`.
     pub(crate) fn chosen(&self, slot: Slot) -> Option<&Value> {
         Some(self.slots.at(slot)?.chosen()?.1)
     }
@@ -340,16 +347,16 @@ impl Ledger {
         self.ballots.get(&ballot).map_or(NodeSet::EMPTY, |facts| facts.promised)
     }
 
-    /// The nodes whose promise of that ballot includes a slot. They may never have sent the rest of the promise.
+    /// Returns the nodes whose promise for `ballot` covers `slot`. They may never have sent the rest of the promise.
     pub(crate) fn promised_for(&self, ballot: Ballot, slot: Slot) -> NodeSet {
         let Some(facts) = self.ballots.get(&ballot) else {
             return NodeSet::EMPTY;
         };
-        let paged = facts.pages.iter().filter(|(_, to)| **to >= slot).map(|(seat, _)| *seat);
+        let paged = facts.pages.iter().filter(|(_, to)| **to >= slot).map(|(host, _)| *host);
         facts.promised | paged.collect()
     }
 
-    /// Notes a proposal; true if it was not known.
+    /// Records a proposal. Returns true if it is new.
     pub(crate) fn propose(&mut self, slot: Slot, ballot: Ballot, value: &Value) -> bool {
         let Some(place) = self.slots.place(slot) else {
             return false;
@@ -367,13 +374,13 @@ impl Ledger {
         true
     }
 
-    /// Notes that a vote is durable. The proposal is known: the process that votes had to ask for the write.
-    pub(crate) fn vote(&mut self, seat: Seat, slot: Slot, ballot: Ballot, value: &Value) -> Vote {
+    /// Records that a vote is durable. The proposal is already in the ledger, because the voter issued a write for it.
+    pub(crate) fn vote(&mut self, host: NodeIndex, slot: Slot, ballot: Ballot, value: &Value) -> Vote {
         let governing = self.governing.iter().rev().find(|each| each.from <= slot);
         let governing = governing.unwrap_or(&self.governing[0]);
         let quorums = &governing.quorums;
-        let life = self.lives[seat.index()];
-        let counts = governing.configuration.index_of(seat.node(), life).is_some();
+        let life = self.lives[host.index()];
+        let counts = governing.configuration.index_of(host.node(), life).is_some();
         let Some(facts) = self.slots.place(slot).and_then(Option::as_mut) else {
             return Vote::Counted;
         };
@@ -385,10 +392,10 @@ impl Ledger {
             return Vote::Counted;
         };
         let proposal = &mut facts.proposals[at];
-        proposal.voters.insert(seat.0);
+        proposal.voters.insert(host.0);
         let before = proposal.counted;
         if counts {
-            proposal.counted.insert(seat.0);
+            proposal.counted.insert(host.0);
         }
         if quorums.is_phase2(before) || !quorums.is_phase2(proposal.counted) {
             return Vote::Counted;
@@ -407,36 +414,36 @@ impl Ledger {
         }
     }
 
-    /// Whether a node has ever durably voted so.
-    pub(crate) fn has_voted(&self, seat: Seat, slot: Slot, ballot: Ballot, value: &Value) -> bool {
+    /// Returns whether a node has ever durably voted for this value in this slot and ballot.
+    pub(crate) fn has_voted(&self, host: NodeIndex, slot: Slot, ballot: Ballot, value: &Value) -> bool {
         self.slots
             .at(slot)
             .and_then(|facts| facts.find(ballot, value))
-            .is_some_and(|known| known.voters.contains(seat.0))
+            .is_some_and(|known| known.voters.contains(host.0))
     }
 
-    /// Whether a node has ever durably voted for that value, in whatever ballot.
-    pub(crate) fn ever_voted(&self, seat: Seat, slot: Slot, value: &Value) -> bool {
+    /// Returns whether a node has ever durably voted for this value in this slot, in any ballot.
+    pub(crate) fn ever_voted(&self, host: NodeIndex, slot: Slot, value: &Value) -> bool {
         self.slots.at(slot).is_some_and(|facts| {
             facts
                 .proposals
                 .iter()
-                .any(|known| known.voters.contains(seat.0) && same(&known.value, value))
+                .any(|known| known.voters.contains(host.0) && same(&known.value, value))
         })
     }
 
-    /// Whether a node has ever durably voted in that ballot, for whatever value.
-    pub(crate) fn has_voted_in(&self, seat: Seat, slot: Slot, ballot: Ballot) -> bool {
+    /// Returns whether a node has ever durably voted in this slot and ballot, for any value.
+    pub(crate) fn has_voted_in(&self, host: NodeIndex, slot: Slot, ballot: Ballot) -> bool {
         self.slots.at(slot).is_some_and(|facts| {
             facts
                 .proposals
                 .iter()
-                .any(|known| known.ballot == ballot && known.voters.contains(seat.0))
+                .any(|known| known.ballot == ballot && known.voters.contains(host.0))
         })
     }
 }
 
-/// Whether two values are equal; quick where they share memory.
+/// Returns whether two values are equal, with a fast path for values that share memory.
 pub(crate) fn same(one: &Value, other: &Value) -> bool {
     match (one, other) {
         (Value::Commands(one), Value::Commands(other)) => {

@@ -1,14 +1,14 @@
-//! The judgement of a run, from facts that no node can know.
+//! Verifies a run against global facts that no single node can know.
 //!
-//! | file | content |
+//! | module | content |
 //! |---|---|
-//! | [`oracle`] | sees every event, keeps the facts, and asks each checker about what changed |
-//! | [`checker`] | the properties, one to a file |
-//! | [`ledger`], [`commands`], [`slots`] | durable votes and chosen values; every command and its answer |
-//! | [`mod@reference`] | the expected answers: a second, naive store over the chosen log |
-//! | [`history`], [`linearizable`] | the clients' histories, judged by themselves |
-//! | [`coverage`] | events and faults of a run; a run without any proves nothing |
-//! | [`trace`], [`spec`] | the fingerprint of a run, its last events in words, and the run in the words of the TLA+ model |
+//! | [`oracle`] | observes every event, records the facts, and calls the checkers |
+//! | [`checker`] | the properties, one per file |
+//! | [`ledger`], [`commands`], [`slots`] | durable votes and chosen values; every command and its outcome |
+//! | [`mod@reference`] | a simple reference store that computes the expected replies from the chosen log |
+//! | [`history`], [`linearizable`] | the black-box check of the clients' histories |
+//! | [`coverage`] | counters of the faults and rare events of a run |
+//! | [`trace`], [`spec`] | the fingerprint of a run, its last events as text, and its trace for the TLA+ model |
 
 pub(crate) mod checker;
 pub(crate) mod commands;

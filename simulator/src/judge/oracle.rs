@@ -1,4 +1,5 @@
-//! The judge: sees every event of every node, keeps the facts, and asks each checker about what changed.
+//! The test oracle: observes every event of every node, records the facts, and calls the checkers that the event
+//! concerns.
 
 use paxos::{Ballot, CommandId, Entry, Envelope, MemberId, Message, Record, RequestId, Slot, Value, Write, message};
 use quorum::{Configuration, Epoch, Incarnation, NodeSet};
@@ -14,16 +15,16 @@ use crate::judge::checker::{
     one_effect, one_value, quorums_meet, same_bits, validity, window, witness,
 };
 use crate::judge::commands::{CommandFacts, Commands, Fate};
-use crate::judge::coverage::{Sometimes, Tally};
+use crate::judge::coverage::{CoveragePoint, Tally};
 use crate::judge::ledger::{Ledger, Vote, same};
 use crate::judge::reference::Reference;
+use crate::node_index::NodeIndex;
 use crate::plan::swarm::{Judged, Plan};
-use crate::seat::Seat;
 use crate::world::machine::Machine;
 use crate::world::store::Store;
 use crate::world::workload::{Found, OpId, Query};
 
-/// All facts and all checkers.
+/// The recorded facts of a run, and the state of all checkers.
 pub(crate) struct Oracle {
     judged: Judged,
     configuration: Configuration,
@@ -35,11 +36,11 @@ pub(crate) struct Oracle {
     real_time: RealTime,
     reference: Reference,
     pieces: Pieces,
-    /// The last slot that the reference has.
+    /// The last slot that the reference store has applied.
     told: Slot,
-    /// How far each state machine is durable.
+    /// The durable slot of each node's state machine.
     flushed: Vec<Slot>,
-    /// The window.
+    /// The size of the window.
     alpha: u64,
 }
 
@@ -63,7 +64,7 @@ impl Oracle {
         }
     }
 
-    /// A run begins.
+    /// Runs the checks at the start of a run.
     pub(crate) fn on_begin_run(&self) -> Verdict {
         self.judge(quorums_meet::check(
             self.ledger.genesis(),
@@ -71,7 +72,7 @@ impl Oracle {
         ))
     }
 
-    /// Lets a violation through if its property is judged in this run.
+    /// Discards a violation if its property is not checked in this run.
     pub(crate) fn judge(&self, verdict: Verdict) -> Verdict {
         match verdict {
             Err(violation) if !self.judged.contains(violation.property) => Ok(()),
@@ -83,77 +84,82 @@ impl Oracle {
         &self.ledger
     }
 
-    /// Where a command takes effect.
+    /// Returns the slot in which a command takes effect.
     pub(crate) fn effect(&self, id: CommandId) -> Option<Slot> {
         self.commands.of(id)?.effect
     }
 
-    /// The leases whose time has passed, as the log says since this was asked last.
+    /// Returns the leases that the log has expired since the last call.
     pub(crate) fn expired_leases(&mut self) -> Vec<i64> {
         self.reference.expired_leases()
     }
 
-    /// Whether there are leases.
+    /// Returns whether any client lease exists.
     pub(crate) fn has_leases(&self) -> bool {
         self.reference.has_leases()
     }
 
     // ---- processes ----
 
-    /// A node has another disk, and a configuration names its new life.
-    pub(crate) fn begin_life(&mut self, seat: Seat, life: Incarnation) {
-        self.ledger.begin_life(seat, life);
-        self.promises.begin_life(seat);
+    /// Records that a node has a new disk, whose incarnation a configuration names.
+    pub(crate) fn begin_life(&mut self, host: NodeIndex, life: Incarnation) {
+        self.ledger.begin_life(host, life);
+        self.promises.begin_life(host);
     }
 
-    /// A process starts in the life of a disk in which the node is a member, with the promise that it found.
-    pub(crate) fn on_found(&mut self, seat: Seat, promised: Ballot) -> Verdict {
-        self.judge(self.promises.on_found(seat, promised))
+    /// Checks the promise that a process recovered. Call this only if the node's incarnation is a member.
+    pub(crate) fn on_found(&mut self, host: NodeIndex, promised: Ballot) -> Verdict {
+        self.judge(self.promises.on_found(host, promised))
     }
 
-    /// A process starts with this state machine; its number.
-    pub(crate) fn on_start(&mut self, seat: Seat, machine: &Machine) -> Result<u64, crate::judge::checker::Violation> {
-        self.promises.on_start(seat);
-        self.applied.on_start(seat, machine.applied());
-        self.judge(self.applied.on_state(seat, machine))?;
-        let kept = configurations::on_state(&self.ledger, seat, machine.applied(), machine.configurations());
+    /// Checks the state machine with which a process starts, and returns the number of the process.
+    pub(crate) fn on_start(
+        &mut self,
+        host: NodeIndex,
+        machine: &Machine,
+    ) -> Result<u64, crate::judge::checker::Violation> {
+        self.promises.on_start(host);
+        self.applied.on_start(host, machine.applied());
+        self.judge(self.applied.on_state(host, machine))?;
+        let kept = configurations::on_state(&self.ledger, host, machine.applied(), machine.configurations());
         self.judge(kept)?;
-        Ok(self.commands.boot(seat))
+        Ok(self.commands.boot(host))
     }
 
-    /// A process asks for a write.
+    /// Checks a write that a process issues.
     pub(crate) fn on_write(&mut self, who: MemberId, write: &Write, tally: &mut Tally) -> Verdict {
-        let seat = Seat::of(who.node);
+        let host = NodeIndex::of(who.node);
         self.judge(membership::on_write(&self.ledger, who, write))?;
         for record in &write.records {
-            let verdict = self.promises.on_record(seat, record);
+            let verdict = self.promises.on_record(host, record);
             self.judge(verdict)?;
             if let Record::Configurations(known) = record {
-                self.judge(configurations::check(&self.ledger, seat, known))?;
+                self.judge(configurations::check(&self.ledger, host, known))?;
             }
-            self.judge(claims::on_record(&self.ledger, seat, record))?;
+            self.judge(claims::on_record(&self.ledger, host, record))?;
             if let Record::Voted { slot, ballot, value } = record {
                 let new = self.on_proposal(*slot, *ballot, value, tally)?;
-                let own = ballot.leader == seat.node();
-                self.judge(foreign_vote(seat, *slot, *ballot, value, new && !own))?;
+                let own = ballot.leader == host.node();
+                self.judge(foreign_vote(host, *slot, *ballot, value, new && !own))?;
             }
         }
         Ok(())
     }
 
-    /// A record is on the disk; `store` holds it already, and `chosen` is what the disk knew as chosen before.
+    /// Checks a record that has become durable. `store` already contains it, and `chosen` is the disk's previous chosen
+    /// prefix.
     pub(crate) fn on_durable(
         &mut self,
-        seat: Seat,
+        host: NodeIndex,
         record: &Record,
         store: &Store,
         chosen: Slot,
         tally: &mut Tally,
     ) -> Verdict {
-        self.promises.on_durable(seat, record);
+        self.promises.on_durable(host, record);
         match record {
             Record::Voted { slot, ballot, value } => {
-                let vote = self.ledger.vote(seat, *slot, *ballot, value);
+                let vote = self.ledger.vote(host, *slot, *ballot, value);
                 let contradicted = matches!(vote, Vote::Contradicted);
                 self.judge(agreement::check(&self.ledger, *slot, *ballot, value, contradicted))?;
                 if matches!(vote, Vote::Chosen) {
@@ -161,7 +167,7 @@ impl Oracle {
                 }
             }
             Record::Chosen(slot) => {
-                self.judge(claims::on_durable_prefix(&self.ledger, seat, store, chosen, *slot))?;
+                self.judge(claims::on_durable_prefix(&self.ledger, host, store, chosen, *slot))?;
             }
             Record::Promised(_) | Record::Learned { .. } | Record::Configurations(_) | Record::Heard(_) => {}
         }
@@ -174,7 +180,7 @@ impl Oracle {
             .slot(slot)
             .is_some_and(|facts| facts.proposals.iter().any(|known| !same(&known.value, value)));
         if others {
-            tally.sometimes.hit(Sometimes::Superseded);
+            tally.coverage.hit(CoveragePoint::Superseded);
         }
         self.judge(chosen_stays::check(&self.ledger, slot))?;
         let verdict = one_effect::on_chosen(&mut self.commands, slot, value);
@@ -184,7 +190,7 @@ impl Oracle {
             if let Some(Value::Commands(batch)) = self.ledger.chosen(self.told) {
                 for command in batch.iter() {
                     let Some(reply) = self.reference.apply(self.told, command.id, &command.payload) else {
-                        tally.sometimes.hit(Sometimes::ChosenAgain);
+                        tally.coverage.hit(CoveragePoint::ChosenAgain);
                         continue;
                     };
                     if let Some(facts) = self.commands.of_mut(command.id) {
@@ -198,7 +204,7 @@ impl Oracle {
         self.judge(one_effect::on_prefix(self.told, expected, found))
     }
 
-    /// A value is proposed or voted for; true if it was new in this ballot and slot.
+    /// Records and checks a value that is proposed or voted for. Returns true if it is new in this ballot and slot.
     fn on_proposal(
         &mut self,
         slot: Slot,
@@ -221,7 +227,7 @@ impl Oracle {
         Ok(true)
     }
 
-    /// Notes what kind of proposal this is; true if no earlier one in the slot has the value.
+    /// Counts the coverage points of a proposal. Returns true if no lower ballot has proposed the value in this slot.
     fn count_proposal(&self, slot: Slot, ballot: Ballot, value: &Value, tally: &mut Tally) -> bool {
         let Some(facts) = self.ledger.slot(slot) else {
             return true;
@@ -232,14 +238,14 @@ impl Oracle {
             .clone()
             .any(|known| !same(&known.value, value) && !known.voters.is_empty());
         if recovered {
-            tally.sometimes.hit(Sometimes::Recovered);
+            tally.coverage.hit(CoveragePoint::Recovered);
         }
         if recovered && conflict {
-            tally.sometimes.hit(Sometimes::ConflictRecovered);
+            tally.coverage.hit(CoveragePoint::ConflictRecovered);
         }
         match value {
-            Value::Noop if !recovered => tally.sometimes.hit(Sometimes::HoleFilled),
-            Value::Commands(batch) if batch.len() > 1 => tally.sometimes.hit(Sometimes::Batched),
+            Value::Noop if !recovered => tally.coverage.hit(CoveragePoint::HoleFilled),
+            Value::Commands(batch) if batch.len() > 1 => tally.coverage.hit(CoveragePoint::Batched),
             _ => {}
         }
         !recovered
@@ -247,10 +253,10 @@ impl Oracle {
 
     // ---- messages ----
 
-    /// A message leaves process `boot` of a node whose disk holds `store`.
+    /// Checks a message sent by process `boot` of a node whose disk holds `store`.
     pub(crate) fn on_send(
         &mut self,
-        seat: Seat,
+        host: NodeIndex,
         boot: u64,
         envelope: &Envelope,
         store: &Store,
@@ -258,10 +264,10 @@ impl Oracle {
     ) -> Verdict {
         let message = &envelope.message;
         self.judge(membership::on_send(&self.ledger, envelope.from, envelope.to, message))?;
-        let (durable, asked) = (self.promises.durable(seat), self.promises.asked(seat));
-        let verdict = ballots::check(&mut self.ledger, seat, boot, durable, message);
+        let (durable, asked) = (self.promises.durable(host), self.promises.asked(host));
+        let verdict = ballots::check(&mut self.ledger, host, boot, durable, message);
         self.judge(verdict)?;
-        let verdict = evidence::check(&mut self.ledger, seat, message, store, durable, asked);
+        let verdict = evidence::check(&mut self.ledger, host, message, store, durable, asked);
         self.judge(verdict)?;
         if let Message::Accept(message::Accept {
             ballot, slot, value, ..
@@ -285,73 +291,75 @@ impl Oracle {
             let verdict = one_effect::on_returned(&mut self.commands, *ballot, ids);
             self.judge(verdict)?;
         }
-        self.judge(claims::on_send(&self.ledger, seat, message))?;
-        self.judge(window::on_send(seat, message, self.alpha))?;
-        self.judge(floor::on_send(seat, message, &self.flushed, self.ledger.always()))
+        self.judge(claims::on_send(&self.ledger, host, message))?;
+        self.judge(window::on_send(host, message, self.alpha))?;
+        self.judge(floor::on_send(host, message, &self.flushed, self.ledger.always()))
     }
 
     // ---- state machines ----
 
-    /// A process is told to apply an entry.
-    pub(crate) fn on_apply(&mut self, seat: Seat, entry: &Entry) -> Verdict {
-        let verdict = self.applied.on_apply(&self.ledger, seat, entry);
+    /// Checks an entry that a process is told to apply.
+    pub(crate) fn on_apply(&mut self, host: NodeIndex, entry: &Entry) -> Verdict {
+        let verdict = self.applied.on_apply(&self.ledger, host, entry);
         self.judge(verdict)
     }
 
-    /// A state machine has applied some more.
-    pub(crate) fn on_state(&self, seat: Seat, machine: &Machine) -> Verdict {
-        self.judge(self.applied.on_state(seat, machine))
+    /// Checks a state machine after it has applied entries.
+    pub(crate) fn on_state(&self, host: NodeIndex, machine: &Machine) -> Verdict {
+        self.judge(self.applied.on_state(host, machine))
     }
 
-    /// A run ends with these state machines: equal ones are equal to the byte.
-    pub(crate) fn compare<'m>(&self, machines: impl Iterator<Item = (Seat, &'m Machine)>) -> Verdict {
+    /// Checks at the end of a run that state machines at the same slot are byte-identical.
+    pub(crate) fn compare<'m>(&self, machines: impl Iterator<Item = (NodeIndex, &'m Machine)>) -> Verdict {
         let expected = self.applied.bits();
-        for (seat, machine) in machines {
-            self.judge(same_bits::check(seat, machine.applied(), machine.bits(), expected))?;
+        for (host, machine) in machines {
+            self.judge(same_bits::check(host, machine.applied(), machine.bits(), expected))?;
         }
         Ok(())
     }
 
-    /// A state machine is durable up to `slot`. If its state is restored from a backup, its journal still has the rest.
-    pub(crate) fn on_flushed(&mut self, seat: Seat, slot: Slot) {
-        let flushed = &mut self.flushed[seat.index()];
+    /// Records that a state machine is durable up to `slot`. The recorded slot never decreases: if the state is
+    /// restored from a backup, the journal still has the later slots.
+    pub(crate) fn on_flushed(&mut self, host: NodeIndex, slot: Slot) {
+        let flushed = &mut self.flushed[host.index()];
         *flushed = slot.max(*flushed);
     }
 
-    /// A journal is told to forget.
-    pub(crate) fn on_trim(&self, seat: Seat, slot: Slot, flushed: Slot) -> Verdict {
-        self.judge(floor::on_trim(seat, slot, flushed))
+    /// Checks a request to trim a journal.
+    pub(crate) fn on_trim(&self, host: NodeIndex, slot: Slot, flushed: Slot) -> Verdict {
+        self.judge(floor::on_trim(host, slot, flushed))
     }
 
-    /// A piece of a snapshot is read for a peer: I21, equal slots give equal pieces.
-    pub(crate) fn on_piece(&mut self, seat: Seat, slot: Slot, number: u64, payload: &[u8]) -> Verdict {
-        let verdict = self.pieces.on_piece(seat, slot, number, payload);
+    /// I21: checks that a snapshot piece equals the same piece of other snapshots of that slot.
+    pub(crate) fn on_piece(&mut self, host: NodeIndex, slot: Slot, number: u64, payload: &[u8]) -> Verdict {
+        let verdict = self.pieces.on_piece(host, slot, number, payload);
         self.judge(verdict)
     }
 
     // ---- clients ----
 
-    /// A client begins an operation: what it must come after.
+    /// Returns the slot after which an operation that begins now must be ordered.
     pub(crate) fn on_begin(&self) -> Slot {
         self.real_time.begin()
     }
 
-    /// A process takes a request: a command, or nothing for a read. Its number.
+    /// Registers a request at a process and returns its ID. `command` is `None` for a read.
     pub(crate) fn on_request(&mut self, boot: u64, command: Option<CommandFacts>) -> RequestId {
         self.commands.request(boot, command)
     }
 
-    /// A leader finds all before that configuration retired, and is right.
+    /// Records that all configurations before `epoch` are retired.
     pub(crate) fn on_retired(&mut self, epoch: Epoch) {
         self.ledger.retire(epoch);
     }
 
-    /// An operator asks for a configuration.
+    /// Records that an administrator requested a configuration.
     pub(crate) fn on_asked(&mut self, configuration: &Configuration) {
         self.ledger.ask(configuration);
     }
 
-    /// A client is told that its write is done, and what it did; `held` says whose disks hold it, or held it and are lost.
+    /// Checks the reply `told` to a successful write. `held` are the nodes that have the write on disk, or had it on a
+    /// disk that was lost.
     pub(crate) fn on_done(&mut self, id: CommandId, told: &Reply, begun: Slot, held: NodeSet) -> Verdict {
         let Some(facts) = self.commands.of_mut(id) else {
             return Ok(());
@@ -367,47 +375,47 @@ impl Oracle {
         self.judge(verdict)
     }
 
-    /// A client is told that its command was certainly not done.
+    /// Checks a command whose client is told that it was definitely not applied.
     pub(crate) fn on_refused(&mut self, id: CommandId) -> Verdict {
         let verdict = one_effect::on_refused(&mut self.commands, id);
         self.judge(verdict)
     }
 
-    /// A client is told, or has to assume, that its command may or may not be done.
+    /// Records that a client does not know the outcome of its command.
     pub(crate) fn on_unknown(&mut self, id: CommandId, tally: &mut Tally) {
         if let Some(facts) = self.commands.of_mut(id) {
             facts.fate = Fate::Unknown;
-            tally.sometimes.hit(Sometimes::Unknown);
+            tally.coverage.hit(CoveragePoint::Unknown);
             if facts.chosen.is_some() {
-                tally.sometimes.hit(Sometimes::UnknownDone);
+                tally.coverage.hit(CoveragePoint::UnknownDone);
             }
         }
     }
 
-    /// A read is served.
+    /// Checks the result of a read.
     pub(crate) fn on_read(&mut self, op: OpId, query: &Query, slot: Slot, found: &Found, begun: Slot) -> Verdict {
         let verdict = self.real_time.on_read(op, slot, begun);
         self.judge(verdict)?;
         self.judge(witness::on_read(&self.reference, op, query, slot, found))
     }
 
-    /// The state after the chosen log.
+    /// Returns the reference store, which has applied the chosen log.
     pub(crate) fn reference(&self) -> &Reference {
         &self.reference
     }
 
-    /// A disk was struck, or the run is over: what was acknowledged is still there.
+    /// Checks that all acknowledged writes are still durable. Called after a disk fault and at the end of a run.
     pub(crate) fn audit(&self, holders: impl Fn(Slot) -> NodeSet) -> Verdict {
         self.judge(self.acknowledged.audit(&self.ledger, holders))
     }
 }
 
-/// I4 for votes: an acceptor votes for what the ballot's leader sent.
-fn foreign_vote(seat: Seat, slot: Slot, ballot: Ballot, value: &Value, unheard_of: bool) -> Verdict {
+/// I4 for votes: an acceptor votes only for a value that the ballot's leader has proposed.
+fn foreign_vote(host: NodeIndex, slot: Slot, ballot: Ballot, value: &Value, unheard_of: bool) -> Verdict {
     ensure!(
         !unheard_of,
         OneValue,
-        "{seat} votes for {value:?} in slot {slot}, which the leader of {ballot} never proposed there"
+        "{host} votes for {value:?} in slot {slot}, which the leader of {ballot} never proposed there"
     );
     Ok(())
 }

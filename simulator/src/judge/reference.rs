@@ -1,5 +1,6 @@
-//! The expected answers of the key-value store: a second, naive implementation over the chosen log, which keeps every version of
-//! every key in a list. It knows the clients' operations (`workload`) and shares only data types with the state machine.
+//! A simple reference implementation of the key-value store, which computes the expected replies from the chosen log.
+//! It keeps every version of every key in a list. It supports only the operations of `workload`, and shares only data
+//! types with the real state machine.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -16,43 +17,43 @@ use storage::machine::{
 use crate::world::users::Users;
 use crate::world::workload::{Found, Query};
 
-/// The effect of a change on a key.
+/// One version of a key.
 struct Version {
     revision: i64,
-    /// `None`: deleted.
+    /// `None` if the key was deleted.
     kv: Option<KeyValue>,
 }
 
-/// The change of a key in a revision.
+/// The change of one key in one revision.
 #[derive(Copy, Clone, Debug)]
 pub(crate) struct Happened<'r> {
     pub(crate) key: &'r Bytes,
     pub(crate) revision: i64,
-    /// `None`: deleted.
+    /// `None` if the key was deleted.
     pub(crate) kv: Option<&'r KeyValue>,
     pub(crate) previous: Option<&'r KeyValue>,
 }
 
-/// The whole history.
+/// The reference store, with the full history of every key.
 pub(crate) struct Reference {
     history: BTreeMap<Bytes, Vec<Version>>,
     now: Bounds,
-    /// The slots in which a bound changed, and what it was after them.
+    /// The slots in which the revision range changed, each with the new range.
     bounds: Vec<(Slot, Bounds)>,
-    /// Every command that took effect, and the newest process of each node.
+    /// Every command that took effect. `newest` has the newest process of each node.
     done: BTreeSet<CommandId>,
     newest: BTreeMap<NodeId, u64>,
-    /// The slots in which leases were granted, by name.
+    /// The slot in which each lease was granted, by lease ID.
     leases: BTreeMap<i64, Slot>,
-    /// The newest leader that keeps their time.
+    /// The ballot of the newest leader that tracks lease expiry.
     term: Ballot,
     expired: Vec<i64>,
     users: Users,
-    /// S4: the newest configuration of `default` that the members were changed by.
+    /// S4: the newest epoch of `default` that the members have followed.
     followed: u64,
 }
 
-/// The readable revisions. The reference keeps everything, and only refuses reads of compacted revisions.
+/// The readable revisions. The reference store keeps all versions, but rejects reads of compacted revisions.
 #[derive(Copy, Clone, PartialEq, Eq)]
 struct Bounds {
     revision: i64,
@@ -89,8 +90,8 @@ impl Reference {
         self.bounds[after - 1].1
     }
 
-    /// The next command of the log: what its client should be told; nothing if it takes no effect, because it is done already or
-    /// its node has used a later process (X1).
+    /// Applies the next command of the log and returns the expected reply. Returns `None` if the command has no effect,
+    /// because it is a duplicate or a later process of its node has already submitted a command (X1).
     pub(crate) fn apply(&mut self, slot: Slot, id: CommandId, payload: &Bytes) -> Option<Applied> {
         let newest = self.newest.entry(id.origin).or_default();
         *newest = id.boot.max(*newest);
@@ -113,7 +114,7 @@ impl Reference {
         })
     }
 
-    /// The expected result of a read in the state after `slot`.
+    /// Returns the expected result of a read of the state after `slot`.
     pub(crate) fn read(&self, slot: Slot, query: &Query) -> Found {
         let bounds = self.bounds_at(slot);
         let now = Revision(bounds.revision);
@@ -131,12 +132,12 @@ impl Reference {
         }
     }
 
-    /// At which revision the store is compacted.
+    /// Returns the revision at which the store is compacted.
     pub(crate) fn compacted(&self) -> i64 {
         self.now.compacted
     }
 
-    /// The changes of the keys of a range in the revisions from `from` to `through`.
+    /// Returns the changes to the keys of a range in the revisions `from` to `through`, inclusive.
     pub(crate) fn changes(&self, key: &[u8], end: &[u8], from: i64, through: i64) -> Vec<Happened<'_>> {
         let holds = |other: &[u8]| match end {
             b"" => other == key,
@@ -148,7 +149,7 @@ impl Reference {
             let begin = versions.partition_point(|version| version.revision < from);
             let previous = versions[..begin].last();
             let mut previous = previous.and_then(|version| version.kv.as_ref());
-            // The steps of a transaction between its first and its last are not visible.
+            // The intermediate versions within one transaction are not visible.
             for version in versions[begin..]
                 .chunk_by(|a, b| a.revision == b.revision)
                 .flat_map(<[_]>::last)
@@ -167,7 +168,7 @@ impl Reference {
         changes
     }
 
-    /// The leases that ended because their time had passed, since this was asked last.
+    /// Returns the leases that have expired since the last call.
     pub(crate) fn expired_leases(&mut self) -> Vec<i64> {
         std::mem::take(&mut self.expired)
     }
@@ -192,7 +193,7 @@ impl Reference {
             }
             Command::LeaseExpire(LeaseExpire { term, leases }) => {
                 let mut ended = 0;
-                // Asked of the core, so that a core that is wrong about it is judged by what becomes of leases (K1).
+                // Use the core's own decision, so that a bug in it shows up as a lease that expires early (K1).
                 let heeded = paxos::heeds_expiry(self.term, ballot(*term));
                 for (id, born) in leases.iter().filter(|_| heeded) {
                     if self.leases.get(id) == Some(&Slot(*born)) {
@@ -212,7 +213,8 @@ impl Reference {
         }
     }
 
-    /// There is no catalogue here: the keeper of keyspaces asks for what can be done.
+    /// Applies a keyspace change. The reference store has no catalogue, because the simulated supervisor requests only
+    /// valid changes.
     fn keyspace(&mut self, change: &KeyspaceChange) -> Result<Reply, KvError> {
         if let KeyspaceChange::Follow { cluster } = change {
             if cluster.0 < self.followed {
@@ -223,7 +225,7 @@ impl Reference {
         Ok(Reply::Keyspace(None))
     }
 
-    /// A lease ends: the keys that go with it are deleted in a revision of their own.
+    /// Deletes the keys attached to a lease, in a revision of their own.
     fn delete_keys_of(&mut self, id: i64) {
         let next = self.now.revision + 1;
         for versions in self.history.values_mut() {
@@ -283,7 +285,7 @@ impl Reference {
         Reference::at(self.history.get(key)?, revision)
     }
 
-    /// The keys of a span as they were at a revision.
+    /// Returns the keys of a range as of `revision`.
     fn within<'a>(&'a self, key: &'a [u8], end: &'a [u8], revision: i64) -> Vec<&'a KeyValue> {
         let upper = match end {
             b"" => return self.find(key, revision).into_iter().collect(),
@@ -379,7 +381,7 @@ impl Reference {
         found.into_iter().all(|kv| relates(compare, kv))
     }
 
-    /// The effects of a transaction, decided on the state before it.
+    /// Evaluates the comparisons of a transaction against the state before it, and returns the branches to execute.
     fn path<'t>(&self, txn: &'t Txn, now: i64) -> Path<'t> {
         let succeeded = txn.compare.iter().all(|compare| self.holds(compare, now));
         let branch = if succeeded { &txn.success } else { &txn.failure };
@@ -411,7 +413,7 @@ impl Reference {
         }
     }
 
-    /// A transaction that only reads.
+    /// Executes a read-only transaction.
     fn look(&self, path: &Path<'_>, bounds: Bounds) -> TxnReply {
         let responses = path.steps.iter().map(|step| OpReply {
             revision: Revision(bounds.revision),
@@ -429,7 +431,7 @@ impl Reference {
     fn looked(&self, op: &Op, bounds: Bounds) -> OpResult {
         match op {
             Op::Range(range) => OpResult::Range(self.range(range, bounds).expect("revisions were checked before")),
-            other => unreachable!("{other:?} is no read"),
+            other => unreachable!("{other:?} is not a read"),
         }
     }
 }
@@ -443,7 +445,7 @@ fn ballot(term: LeaseTerm) -> Ballot {
 
 /// The changes of a command so far.
 struct Change {
-    /// The revision of its changes.
+    /// The revision that the command's changes get.
     next: i64,
     changed: bool,
     compacted: i64,
@@ -468,7 +470,7 @@ enum Step<'t> {
     Nested(Path<'t>),
 }
 
-/// Whether every read on the path names a revision that is there to be read.
+/// Checks that every read on the path names a readable revision.
 fn check_ranges(path: &Path<'_>, bounds: Bounds) -> Result<(), KvError> {
     path.steps.iter().try_for_each(|step| match step {
         Step::Plain(Op::Range(range)) if range.revision > bounds.revision => Err(KvError::FutureRevision),

@@ -1,13 +1,13 @@
-//! A map from slots to things, dense and cheap, that forgets from below.
+//! A dense map keyed by slot, which can be trimmed from the front.
 
 use std::collections::VecDeque;
 
 use paxos::Slot;
 
-/// How far above its last entry a map may grow at once: a slot further out can only come from a broken replica.
+/// The maximum distance between the last entry and a new one. Only a broken replica produces a larger gap.
 const LONGEST_LEAP: u64 = 1 << 20;
 
-/// Things by slot, from just above the floor on.
+/// A map of the slots above `floor`.
 #[derive(Clone, Hash, Debug)]
 pub(crate) struct Slots<T> {
     floor: Slot,
@@ -24,7 +24,7 @@ impl<T> Default for Slots<T> {
 }
 
 impl<T> Slots<T> {
-    /// The highest slot that may hold something.
+    /// Returns the highest slot that may have an entry.
     pub(crate) fn last(&self) -> Slot {
         self.floor.plus(self.entries.len() as u64)
     }
@@ -37,7 +37,7 @@ impl<T> Slots<T> {
         self.entries.get(self.index(slot)?)?.as_ref()
     }
 
-    /// The place of a slot above the floor, empty or not; `None` at or below the floor.
+    /// Returns the possibly empty entry of `slot`, or `None` if the slot is at or below the floor.
     pub(crate) fn place(&mut self, slot: Slot) -> Option<&mut Option<T>> {
         let index = self.index(slot)?;
         assert!(
@@ -51,14 +51,14 @@ impl<T> Slots<T> {
         Some(&mut self.entries[index])
     }
 
-    /// Puts something into a slot; at or below the floor it is dropped.
+    /// Inserts a value. A value at or below the floor is dropped.
     pub(crate) fn put(&mut self, slot: Slot, thing: T) {
         if let Some(place) = self.place(slot) {
             *place = Some(thing);
         }
     }
 
-    /// Forgets every slot up to `floor`.
+    /// Removes all slots up to `floor`.
     pub(crate) fn forget(&mut self, floor: Slot) {
         while self.floor < floor {
             self.entries.pop_front();
@@ -66,7 +66,7 @@ impl<T> Slots<T> {
         }
     }
 
-    /// The occupied slots from `from` to `to`, both included, in order.
+    /// Returns the occupied slots from `from` to `to`, inclusive, in order.
     pub(crate) fn range(&self, from: Slot, to: Slot) -> impl Iterator<Item = (Slot, &T)> {
         let first = from.max(self.floor.next());
         let last = to.min(self.last());

@@ -1,21 +1,22 @@
-//! The trace of a run for the model, in the words of `paxos/spec/Trace.tla`, which explains it step by step.
+//! Records a run as a trace for `paxos/spec/Trace.tla`, which validates it against the model step by step.
 //!
-//! It has only events at the replica's border: requested writes, durable writes, messages sent and received. The
-//! chosen prefix has no message of its own. It is noted as soon as a message or write of the node shows it.
+//! The trace contains only events at the replica's interface: issued writes, durable writes, and messages sent and
+//! received. The chosen prefix has no event of its own. It is recorded as soon as a message or write of the node
+//! reveals it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
-use paxos::{Ballot, Event as Note, Message, Record, Release, Slot, Value, Vote, Write, WriteId, message};
+use paxos::{Ballot, Event as ReplicaEvent, Message, Record, Release, Slot, Value, Vote, Write, WriteId, message};
 use quorum::{Configuration, NodeSet, Phase, QuorumSystem};
 
 use crate::judge::ledger::same;
-use crate::seat::Seat;
+use crate::node_index::NodeIndex;
 
-/// Ballots are numbers in the model: round times this, plus the leader.
+/// The model represents a ballot as one number: its round times this constant, plus its leader.
 const ROUND: u64 = 16;
 
-/// The record of a run.
+/// The trace of a run for the TLA+ model.
 pub(crate) struct SpecTrace {
     lines: Vec<String>,
     limit: usize,
@@ -24,14 +25,14 @@ pub(crate) struct SpecTrace {
     last_slot: Slot,
     /// Each node's last known chosen prefix.
     chosen: Vec<Slot>,
-    /// The writes of each node that were noted and are not durable.
+    /// Each node's writes that are in the trace but not yet durable.
     queued: Vec<BTreeSet<WriteId>>,
-    /// While a node dies: how many of those its disk kept.
+    /// During a crash, the number of queued writes that reached the disk.
     dying: Option<usize>,
 }
 
 impl SpecTrace {
-    /// An empty trace of that many nodes, which takes `limit` steps.
+    /// Creates an empty trace for `nodes` nodes that records at most `limit` steps.
     pub(crate) fn new(nodes: usize, limit: usize) -> SpecTrace {
         SpecTrace {
             lines: Vec::new(),
@@ -49,19 +50,19 @@ impl SpecTrace {
         self.lines.len() >= self.limit
     }
 
-    fn note(&mut self, seat: Seat, kind: &str, fields: &str) {
-        let line = format!("[e |-> \"{kind}\", n |-> {}{fields}]", seat.node());
-        // Messages go to all nodes, and say nothing new the second time. A second write or sync is a second step.
+    fn note(&mut self, host: NodeIndex, kind: &str, fields: &str) {
+        let line = format!("[e |-> \"{kind}\", n |-> {}{fields}]", host.node());
+        // Record a broadcast only once. Identical writes or syncs are separate steps, however.
         let is_repeated = !matches!(kind, "write" | "persist") && self.lines.last() == Some(&line);
         if !self.is_full() && !is_repeated {
             self.lines.push(line);
         }
     }
 
-    // ---- what a replica says ----
+    // ---- outputs of a replica ----
 
-    /// A process asks for a write.
-    pub(crate) fn on_write(&mut self, seat: Seat, write: &Write) {
+    /// Records a write that a process issues.
+    pub(crate) fn on_write(&mut self, host: NodeIndex, write: &Write) {
         let (mut promised, mut prefix) = (0, Slot::ZERO);
         let mut log = BTreeMap::new();
         for record in &write.records {
@@ -76,40 +77,40 @@ impl SpecTrace {
                     log.insert(self.slot(*slot), entry);
                 }
                 Record::Chosen(chosen) => prefix = *chosen,
-                // The model has one configuration, and disks that keep what they hold.
+                // The model has a single configuration, and its disks never lose data.
                 Record::Configurations(_) | Record::Heard(_) => {}
             }
         }
         let mut then = BTreeSet::new();
         for envelope in &write.then {
-            self.see_prefix(seat, &envelope.message);
-            then.extend(self.message(seat, &envelope.message));
+            self.see_prefix(host, &envelope.message);
+            then.extend(self.message(host, &envelope.message));
         }
-        self.know(seat, prefix);
+        self.know(host, prefix);
         let asks_again = matches!(write.then.first(), Some(first) if matches!(first.message, Message::Prepare(_)));
         if write.records.is_empty() && (then.is_empty() || asks_again) {
             return;
         }
-        self.queued[seat.index()].insert(write.id);
+        self.queued[host.index()].insert(write.id);
         let then: Vec<_> = then.into_iter().collect();
         let fields = format!(
             ", promised |-> {promised}, log |-> {}, prefix |-> {prefix}, then |-> {{{}}}",
             function(&log),
             then.join(", ")
         );
-        self.note(seat, "write", &fields);
+        self.note(host, "write", &fields);
     }
 
-    /// A message leaves a node.
-    pub(crate) fn on_send(&mut self, seat: Seat, message: &Message) {
-        self.see_prefix(seat, message);
+    /// Records a message that a node sends.
+    pub(crate) fn on_send(&mut self, host: NodeIndex, message: &Message) {
+        self.see_prefix(host, message);
         if let Message::Accept(message::Accept {
             ballot, slot, value, ..
         }) = message
         {
             let (ballot, slot, value) = (self.ballot(*ballot), self.slot(*slot), self.value(value));
             self.note(
-                seat,
+                host,
                 "accept",
                 &format!(", b |-> {ballot}, s |-> {slot}, v |-> {value}"),
             );
@@ -123,90 +124,90 @@ impl SpecTrace {
                 chosen,
             }) => {
                 let ballot = self.ballot(*ballot);
-                self.note(seat, "announce", &format!(", b |-> {ballot}, p |-> {chosen}"));
+                self.note(host, "announce", &format!(", b |-> {ballot}, p |-> {chosen}"));
             }
             Message::Chosen(message::Chosen { from, values, .. }) => {
                 let mut slot = *from;
                 for value in values {
                     let (s, v) = (self.slot(slot), self.value(value));
-                    self.note(seat, "serve", &format!(", s |-> {s}, v |-> {v}"));
+                    self.note(host, "serve", &format!(", s |-> {s}, v |-> {v}"));
                     slot = slot.next();
                 }
             }
             _ => {}
         }
-        if let Some(message) = self.message(seat, message) {
-            self.note(seat, "send", &format!(", m |-> {message}"));
+        if let Some(message) = self.message(host, message) {
+            self.note(host, "send", &format!(", m |-> {message}"));
         }
     }
 
-    /// A process hears a message.
-    pub(crate) fn on_receive(&mut self, seat: Seat, from: Seat, message: &Message) {
+    /// Records a message that a process receives.
+    pub(crate) fn on_receive(&mut self, host: NodeIndex, from: NodeIndex, message: &Message) {
         if matches!(message, Message::Promise(_) | Message::Accepted(_))
             && let Some(message) = self.message(from, message)
         {
-            self.note(seat, "hear", &format!(", m |-> {message}"));
+            self.note(host, "hear", &format!(", m |-> {message}"));
         }
     }
 
-    /// A replica says what became of it; `chosen` is its chosen prefix by then.
-    pub(crate) fn on_note(&mut self, seat: Seat, note: &Note, chosen: Slot) {
+    /// Records an event that a replica reports. `chosen` is the replica's current chosen prefix.
+    pub(crate) fn on_note(&mut self, host: NodeIndex, note: &ReplicaEvent, chosen: Slot) {
         match note {
-            Note::Leading(_) => {
-                self.know(seat, chosen);
-                self.note(seat, "lead", "");
+            ReplicaEvent::Leading(_) => {
+                self.know(host, chosen);
+                self.note(host, "lead", "");
             }
-            Note::ChosenAt { slot, .. } => self.note(seat, "chosen", &format!(", s |-> {slot}")),
-            Note::SteppedDown { .. } | Note::Overtaken { .. } => self.note(seat, "yield", ""),
+            ReplicaEvent::ChosenAt { slot, .. } => self.note(host, "chosen", &format!(", s |-> {slot}")),
+            ReplicaEvent::SteppedDown { .. } | ReplicaEvent::Overtaken { .. } => self.note(host, "yield", ""),
             _ => {}
         }
     }
 
-    // ---- what happens to a node ----
+    // ---- events of a node's disk and process ----
 
-    /// A write is on the disk.
-    pub(crate) fn on_durable(&mut self, seat: Seat, write: WriteId) {
-        if self.queued[seat.index()].remove(&write) {
+    /// Records that a write is durable.
+    pub(crate) fn on_durable(&mut self, host: NodeIndex, write: WriteId) {
+        if self.queued[host.index()].remove(&write) {
             match &mut self.dying {
                 Some(kept) => *kept += 1,
-                None => self.note(seat, "persist", ""),
+                None => self.note(host, "persist", ""),
             }
         }
     }
 
-    /// A state machine is durable up to `slot`.
-    pub(crate) fn on_flushed(&mut self, seat: Seat, slot: Slot) {
-        self.know(seat, slot);
-        self.note(seat, "flush", &format!(", p |-> {slot}"));
+    /// Records that a state machine is durable up to `slot`.
+    pub(crate) fn on_flushed(&mut self, host: NodeIndex, slot: Slot) {
+        self.know(host, slot);
+        self.note(host, "flush", &format!(", p |-> {slot}"));
     }
 
-    /// A process dies; what its disk kept is told next.
+    /// Begins recording a crash. The writes that survive it are reported next.
     pub(crate) fn on_death(&mut self) {
         self.dying = Some(0);
     }
 
-    /// A process is dead.
-    pub(crate) fn on_dead(&mut self, seat: Seat) {
+    /// Finishes recording a crash.
+    pub(crate) fn on_dead(&mut self, host: NodeIndex) {
         let kept = self.dying.take().unwrap_or_default();
-        self.queued[seat.index()].clear();
-        self.note(seat, "crash", &format!(", kept |-> {kept}"));
+        self.queued[host.index()].clear();
+        self.note(host, "crash", &format!(", kept |-> {kept}"));
     }
 
-    /// A process starts, knowing that much to be chosen.
-    pub(crate) fn on_start(&mut self, seat: Seat, promised: Ballot, chosen: Slot) {
-        self.chosen[seat.index()] = chosen;
+    /// Records that a process starts with this promise and chosen prefix.
+    pub(crate) fn on_start(&mut self, host: NodeIndex, promised: Ballot, chosen: Slot) {
+        self.chosen[host.index()] = chosen;
         let promised = self.ballot(promised);
         self.note(
-            seat,
+            host,
             "start",
             &format!(", promised |-> {promised}, chosen |-> {chosen}"),
         );
     }
 
-    // ---- in the model's words ----
+    // ---- conversion to TLA+ ----
 
-    /// A node says or writes something that shows its chosen prefix.
-    fn see_prefix(&mut self, seat: Seat, message: &Message) {
+    /// Records the chosen prefix that a node's message reveals.
+    fn see_prefix(&mut self, host: NodeIndex, message: &Message) {
         match message {
             Message::Promise(message::Promise { chosen, .. })
             | Message::Accept(message::Accept { chosen, .. })
@@ -217,22 +218,22 @@ impl SpecTrace {
             | Message::Decided(message::Decided { chosen, .. })
             | Message::Canvass(message::Canvass { chosen, .. })
             | Message::CanvassReply(message::CanvassReply { chosen, .. })
-            | Message::Chosen(message::Chosen { chosen, .. }) => self.know(seat, *chosen),
+            | Message::Chosen(message::Chosen { chosen, .. }) => self.know(host, *chosen),
             _ => {}
         }
     }
 
-    fn know(&mut self, seat: Seat, chosen: Slot) {
-        while self.chosen[seat.index()] < chosen {
-            let next = self.chosen[seat.index()].next();
-            self.chosen[seat.index()] = next;
+    fn know(&mut self, host: NodeIndex, chosen: Slot) {
+        while self.chosen[host.index()] < chosen {
+            let next = self.chosen[host.index()].next();
+            self.chosen[host.index()] = next;
             let slot = self.slot(next);
-            self.note(seat, "know", &format!(", s |-> {slot}"));
+            self.note(host, "know", &format!(", s |-> {slot}"));
         }
     }
 
-    /// Those messages that wait for writes.
-    fn message(&mut self, from: Seat, message: &Message) -> Option<String> {
+    /// Formats a message as TLA+, if it is of a kind that waits for a write.
+    fn message(&mut self, from: NodeIndex, message: &Message) -> Option<String> {
         let from = from.node();
         Some(match message {
             Message::Prepare(message::Prepare {
@@ -290,7 +291,7 @@ impl SpecTrace {
         slot.0
     }
 
-    /// Values have numbers in the model; 0 is a no-op.
+    /// Returns the number of a value in the model. A no-op is 0.
     fn value(&mut self, value: &Value) -> usize {
         if *value == Value::Noop {
             return 0;
@@ -302,7 +303,7 @@ impl SpecTrace {
         }) + 1
     }
 
-    /// The module that `Trace.tla` is run with.
+    /// Returns the TLA+ module with which `Trace.tla` is run.
     pub(crate) fn module(&self, configuration: &Configuration, title: &str) -> String {
         let mut text = format!("---- MODULE Run ----\n\\* {title}\nEXTENDS Trace\n\n");
         let nodes = configuration.members().len();
@@ -323,7 +324,7 @@ impl SpecTrace {
     }
 }
 
-/// A function of TLA+ from slots.
+/// Formats a map from slots as a TLA+ function.
 fn function(entries: &BTreeMap<u64, String>) -> String {
     if entries.is_empty() {
         return "Nothing".to_owned();
@@ -335,7 +336,7 @@ fn function(entries: &BTreeMap<u64, String>) -> String {
     format!("({})", entries.join(" @@ "))
 }
 
-/// The quorums that no smaller one is part of, as sets of node numbers.
+/// Formats the minimal quorums as TLA+ sets of node numbers.
 fn quorums(configuration: &Configuration, phase: Phase) -> String {
     let nodes = configuration.members().len();
     let is_quorum = |bits: u64| configuration.is_quorum(phase, NodeSet::from_bits(bits));

@@ -1,14 +1,14 @@
-//! The fingerprint of a run (I22), and its last events as lines for people.
+//! The fingerprint of a run (I22), and its last events as readable lines.
 //!
-//! A run keeps no lines. When it fails it is run again, which repeats it bit for bit, and only the last events are put
-//! into words: so lines cost nothing where they are not wanted.
+//! A normal run formats no lines. A failed run is repeated, which is deterministic, and only its last events are
+//! formatted. So tracing costs nothing when it is not needed.
 
 use std::collections::VecDeque;
 
-/// Most lines that are kept.
+/// The maximum number of lines that a trace keeps.
 const LINES: usize = 400_000;
 
-/// The results of a run.
+/// The fingerprint, event count and lines of a run.
 pub(crate) struct Trace {
     hash: u64,
     events: u64,
@@ -17,7 +17,7 @@ pub(crate) struct Trace {
 }
 
 impl Trace {
-    /// A trace that keeps lines from event number `lines_from` on.
+    /// Creates a trace that keeps lines starting at event number `lines_from`.
     pub(crate) fn new(lines_from: u64) -> Trace {
         Trace {
             hash: 0xCBF2_9CE4_8422_2325,
@@ -44,7 +44,7 @@ impl Trace {
         self.hash = (self.hash ^ word).wrapping_mul(0x9E37_79B9_7F4A_7C15).rotate_left(29);
     }
 
-    /// Keeps a line, if lines are wanted by now.
+    /// Formats and keeps a line, if the run has reached event `lines_from`.
     #[inline]
     pub(crate) fn line(&mut self, words: impl FnOnce() -> String) {
         if self.events >= self.lines_from {
@@ -60,7 +60,7 @@ impl Trace {
     }
 }
 
-/// A 64-bit digest of bytes; fast, not cryptographic.
+/// Returns a fast, non-cryptographic 64-bit digest of `bytes`.
 pub(crate) fn digest(bytes: &[u8]) -> u64 {
     let mut hash = 0x2545_F491_4F6C_DD1D ^ (bytes.len() as u64);
     let mut chunks = bytes.chunks_exact(8);

@@ -1,28 +1,27 @@
-//! `docs/paxos-made-wrong.md`: the catalogue as a book, with each scene as it plays out.
+//! Generates `docs/paxos-made-wrong.md` from the catalogue, with a diagram of each scenario.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 use std::path::PathBuf;
 
-use super::Mutant;
 use super::catalogue::{CATALOGUE, Entry, Expected, MISSING};
 use super::matrix::recorded;
+use super::{CatalogueError, Mutant};
 use crate::judge::checker::{Property, Violation};
 use crate::scene::play;
 
 const INTRODUCTION: &str = "\
 # Paxos made wrong
 
-Every rule of [the protocol](protocol.md) prevents some harm. This page breaks the rules, one at a time, in the \
-real code, and shows the messages that lead to the harm. [All rules](#all-rules) has the stories of each rule.
+Every rule of [the protocol](protocol.md) prevents a failure. This page breaks the rules, one at a time, in the \
+real code, and shows the messages that lead to the failure. [All rules](#all-rules) lists the examples for each rule.
 
 ";
 
 const RIGHT: &str = "\
 ## The normal case
 
-Some nodes keep a log together. Each place in it is a *slot*, which gets one value and must keep it, although messages are lost, late or \
-doubled, and nodes crash. Why not simply take a value once a quorum has voted for it? Because two nodes may propose different values at the \
+Some nodes keep a log together. Each place in it is a *slot*, which gets one value and must keep it, although messages are lost, delayed or duplicated, and nodes crash. Why not simply take a value once a quorum has voted for it? Because two nodes may propose different values at the \
 same time, and a node that has voted cannot know whether its vote was part of a quorum. So every proposal has a *ballot*, a number that orders \
 proposals, and two phases:
 
@@ -42,15 +41,15 @@ C is in both quorums, and tells A of x. So A proposes x again in slot 1, and y i
 ## How to read this page
 
 Each *mutant* is one condition in the core, in the state machine, or in the simulator around them, that a test can switch off. Real replicas produced the diagram under it \
-with that condition off. With it on, the same messages do no harm, which is tested too. Diagrams under the word *sketch* are drawn by hand, \
-for mutants that have no such scene. `simulate explain NAME` prints each diagram step by step.
+with that condition off. With it on, the same messages violate nothing, which is tested too. Diagrams under the word *sketch* are drawn by hand, \
+for mutants that have no such scenario. `simulate explain NAME` prints each diagram step by step.
 
 - A, B, C are nodes. Ballot 2.B is round 2 of node B (elsewhere `2.2`, with the node's number), and 1.C < 2.A < 2.B. Clients write x, y, z in that order.
 - A node answers a `Prepare` with a promise, and an `Accept` with a vote, at once and with a record on its disk. A note marks every exception.
 - A node is its own acceptor, without an arrow. So among three nodes one `Promise`, or one vote of another node, makes a majority.
 - A message that is not drawn arrives too late or never. A note across all nodes states a chosen value; no node can see that fact.
 
-Words of the rules: Q1 and Q2 are quorums of phase 1 and of phase 2. `c`, the chosen prefix, is the slot up to which a node knows all chosen values; a \
+Terms used in the rules: Q1 and Q2 are quorums of phase 1 and of phase 2. `c`, the chosen prefix, is the slot up to which a node knows all chosen values; a \
 value learned *above a gap* lies beyond the first slot that it does not know. `α`, the window, is the number of slots above `c` on which a leader may work at once. The horizon is \
 the last slot in which phase 1 found a vote; a no-op is a value that does nothing. Chosen slots are applied to the state machine in order; when that is \
 durable everywhere the slots are trimmed, that is, removed from the journals. An incarnation is the number of a node's disk, an epoch the number of a configuration.
@@ -60,36 +59,36 @@ durable everywhere the slots are trimmed, that is, removed from the journals. An
 const HOW: &str = "\
 ## All mutants
 
-In its scene above, a mutant must do the named harm. In the simulated cluster, under random faults, a checker \
-must notice the mutant, usually long before there is harm: the last column names the checker and the recorded seed. The checkers are files in \
-`simulator/src/judge/checker/`. Mutants that must survive are run for millions of events, and their condition must have made a difference on the way. \
-`simulate mutants` judges all of them; `simulate explain --book` writes this page.
+In its scenario above, a mutant must violate the named property. In the simulated cluster, under random faults, a checker \
+must detect the mutant, usually long before a client could notice: the last column names the checker and the recorded seed. The checkers are files in \
+`simulator/src/verification/checker/`. Mutants that must survive are run for millions of events, and their mutated code must have run. \
+`simulate mutants` tests all of them; `simulate explain --book` writes this page.
 
 ";
 
-/// The subject of each letter of the rules, in the order of the protocol.
+/// The topic of each rule letter, in the order of the protocol's documentation.
 const FAMILIES: [(char, &str); 14] = [
     ('A', "acceptors"),
     ('L', "leaders"),
     ('C', "learning"),
     ('E', "leadership"),
-    ('N', "repetition and relays"),
+    ('N', "retransmission and relays"),
     ('D', "reads"),
-    ('K', "leases of clients"),
+    ('K', "client leases"),
     ('W', "watches"),
-    ('U', "users"),
-    ('R', "changes of members"),
+    ('U', "authentication"),
+    ('R', "membership changes"),
     ('S', "keyspaces"),
     ('B', "restores"),
-    ('V', "leave of absence"),
-    ('X', "answers to clients"),
+    ('V', "maintenance"),
+    ('X', "replies to clients"),
 ];
 
 fn file(name: &str) -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("..").join(name)
 }
 
-/// The text of a rule: the second cell of its row.
+/// Returns the text of a rule, which is the second cell of its table row.
 fn rule(protocol: &str, name: &str) -> Option<String> {
     let row = format!("| {name} | ");
     let line = protocol.lines().find(|line| line.starts_with(&row))?;
@@ -99,14 +98,15 @@ fn rule(protocol: &str, name: &str) -> Option<String> {
     Some(format!("{first}{}", letters.as_str()))
 }
 
-/// The page.
+/// Generates the page.
 ///
 /// # Errors
-/// A file that cannot be read, or a build without the mutants.
-pub fn book() -> Result<String, String> {
+/// [`CatalogueError`] if a file cannot be read or parsed, a scenario ends unexpectedly, or this build lacks the
+/// mutants.
+pub fn book() -> Result<String, CatalogueError> {
     let mut protocol = String::new();
     for name in ["docs/protocol.md", "docs/watches.md"] {
-        protocol += &std::fs::read_to_string(file(name)).map_err(|error| format!("{name}: {error}"))?;
+        protocol += &std::fs::read_to_string(file(name)).map_err(CatalogueError::io(name))?;
     }
     let mut page = format!("{INTRODUCTION}{}{RIGHT}{}{READING}", contents()?, right()?);
     let mut told = BTreeSet::new();
@@ -118,23 +118,22 @@ pub fn book() -> Result<String, String> {
             before = Some(entry.expected);
         }
     }
-    page += &rules()?;
+    page += &rule_index()?;
     page += HOW;
     page += &table()?;
     page += &missing();
     Ok(page)
 }
 
-/// The rule that a mutant breaks, without its parts, and the heading of the mutant's section.
-fn heading(entry: &Entry) -> Result<(&'static str, String), String> {
-    let mutant = entry
-        .mutant()
-        .ok_or_else(|| format!("{} is inside: build with `--features mutants`", entry.name))?;
+/// Returns the number of the rule that a mutant breaks, without any sub-clause, and the heading of the mutant's
+/// section.
+fn heading(entry: &Entry) -> Result<(&'static str, String), CatalogueError> {
+    let mutant = entry.mutant().ok_or(CatalogueError::NotBuilt(entry.name))?;
     let rule = mutant.rule().split(' ').next().unwrap_or_default();
     Ok((rule, format!("{}: {}", mutant.rule(), entry.title)))
 }
 
-/// How a page names the place of a heading.
+/// Returns the Markdown anchor of a heading.
 fn anchor(heading: &str) -> String {
     let kept = heading.to_lowercase().replace(' ', "-");
     kept.chars()
@@ -142,8 +141,8 @@ fn anchor(heading: &str) -> String {
         .collect()
 }
 
-/// The chapters with all stories, those of one rule together.
-fn contents() -> Result<String, String> {
+/// Returns the table of contents: each chapter with links to its mutants, grouped by rule.
+fn contents() -> Result<String, CatalogueError> {
     let mut text = "## Contents\n\n| chapter | rule: how it is broken |\n|---|---|\n".to_owned();
     for chapter in CATALOGUE {
         let mut stories: Vec<(&str, Vec<String>)> = Vec::new();
@@ -169,18 +168,18 @@ fn contents() -> Result<String, String> {
     Ok(text + "\n")
 }
 
-/// Each rule, with links to all of its stories.
-fn rules() -> Result<String, String> {
+/// Returns the index of rules, each with links to its mutants.
+fn rule_index() -> Result<String, CatalogueError> {
     let mut stories: BTreeMap<(Option<char>, u32), Vec<String>> = BTreeMap::new();
     for entry in super::catalogue::entries() {
         let (rule, heading) = heading(entry)?;
-        let number: u32 = rule[1..].parse().map_err(|_| format!("{rule} is no rule"))?;
+        let number: u32 = rule[1..].parse().map_err(|_| CatalogueError::UnknownRule(rule))?;
         stories
             .entry((rule.chars().next(), number))
             .or_default()
             .push(anchor(&heading));
     }
-    let mut text = "## All rules\n\n| rules of | stories |\n|---|---|\n".to_owned();
+    let mut text = "## All rules\n\n| topic | examples |\n|---|---|\n".to_owned();
     for (letter, about) in FAMILIES {
         let own = stories.iter().filter(|((family, _), _)| *family == Some(letter));
         let rules = own.map(|((_, number), places)| {
@@ -195,21 +194,21 @@ fn rules() -> Result<String, String> {
     Ok(text + "\n")
 }
 
-/// A scene that does harm with a rule broken, played with all of them kept.
-fn right() -> Result<String, String> {
-    let entry = Entry::named("votes-unreported").ok_or("the first scene is gone")?;
-    let scene = entry.scene()?.ok_or("the first scene is gone")?;
+/// Returns the diagram of the normal case: a mutant's scenario, played without the mutant.
+fn right() -> Result<String, CatalogueError> {
+    let name = "votes-unreported";
+    let entry = Entry::named(name).expect("the catalogue has this mutant");
+    let scene = entry.scene()?.ok_or(CatalogueError::NoScenario(name))?;
     let played = play(&scene, None, None);
     Ok(format!("```mermaid\n{}```\n\n", played.story.mermaid()))
 }
 
-/// A mutant's part of a chapter; with `again` it breaks the same as the one before.
-fn section(entry: &Entry, protocol: &str, told: &mut BTreeSet<String>, again: bool) -> Result<String, String> {
+/// Returns the section of one mutant. `again` means that it violates the same property as the previous one.
+fn section(entry: &Entry, protocol: &str, told: &mut BTreeSet<String>, again: bool) -> Result<String, CatalogueError> {
     let (name, heading) = heading(entry)?;
     let mut text = format!("### {heading}\n\n");
     if told.insert(name.to_owned()) {
-        let words = rule(protocol, name)
-            .ok_or_else(|| format!("neither docs/protocol.md nor docs/watches.md has a rule {name}"))?;
+        let words = rule(protocol, name).ok_or(CatalogueError::UnknownRule(name))?;
         text += &format!("> **{name}.** {words}.\n\n");
     }
     text += &format!("{} (`{}`)", entry.change, entry.name);
@@ -230,19 +229,20 @@ fn section(entry: &Entry, protocol: &str, told: &mut BTreeSet<String>, again: bo
     Ok(text)
 }
 
-/// What a scene ended with, and whether that is right.
-fn harm(entry: &Entry, violation: Option<Violation>) -> Result<String, String> {
+/// Describes the result of a mutant's scenario, and verifies that it is the expected one.
+fn harm(entry: &Entry, violation: Option<Violation>) -> Result<String, CatalogueError> {
     match (entry.harm(), violation) {
         (Some(_), Some(violation)) => {
             let (what, how) = (broken(violation.property), sentence(&violation.detail));
             Ok(format!("**{what}** {how}. "))
         }
         (None, None) => Ok("**Nothing breaks.** ".to_owned()),
-        _ => Err(format!("the scene of {} does not end as it must", entry.name)),
+        _ => Err(CatalogueError::UnexpectedResult(entry.name)),
     }
 }
 
-/// The expected harm of what has no scene; nothing if it was said `before`.
+/// Describes the expected violation of a mutant without a scenario. Returns an empty string if `before`, which means
+/// that the previous section states the same violation.
 fn expected(entry: &Entry, before: bool) -> String {
     match entry.expected {
         Expected::Stuck => "**Broken: progress.** A healed cluster makes no progress. ".to_owned(),
@@ -253,7 +253,7 @@ fn expected(entry: &Entry, before: bool) -> String {
     }
 }
 
-/// The crate whose rule a mutant breaks.
+/// Returns the crate whose rule a mutant breaks.
 fn home(entry: &Entry) -> &'static str {
     match entry.mutant() {
         Some(Mutant::Core(_)) => "paxos",
@@ -261,7 +261,7 @@ fn home(entry: &Entry) -> &'static str {
     }
 }
 
-/// Begins with a capital, unless with a value: those are single small letters.
+/// Capitalizes the first letter, unless the first word is a value. Values are single lowercase letters.
 fn sentence(words: &str) -> String {
     let first = words.split(' ').next().unwrap_or_default();
     if first.len() == 1 && first != "a" {
@@ -273,37 +273,37 @@ fn sentence(words: &str) -> String {
     })
 }
 
-/// The invariant in words.
+/// Describes the violation of a property in one sentence.
 fn broken(property: Property) -> &'static str {
     match property {
         Property::Agreement => "Broken: agreement, one value for each slot.",
-        Property::Claims => "Broken: a value is chosen if a node says so.",
+        Property::Claims => "Broken: a value that a node reports as chosen is chosen.",
         Property::Applied => "Broken: all nodes apply the same values in the same order.",
         Property::Acknowledged => "Broken: an acknowledged command stays done.",
-        Property::OneEffect => "Broken: a command has one effect, and none if it was refused.",
+        Property::ExactlyOnce => "Broken: a command has one effect, and none if it was refused.",
         Property::RealTime => "Broken: a read sees every write that ended before it began.",
-        Property::Floor => "Broken: a slot is trimmed only when its effects are durable.",
+        Property::Trimming => "Broken: a slot is trimmed only when its effects are durable.",
         Property::NoPanic => "Effect: the replica stops itself.",
         Property::Ballots => "Broken: a ballot is begun by one process only.",
         Property::Window => "Broken: the bound on the slots that a successor has to recover.",
-        Property::PromisesGrow => "Broken: a promise is never taken back.",
+        Property::PromisesGrow => "Broken: a promise is never withdrawn.",
         Property::Evidence => "Broken: a leader proposes only values that its phase-1 quorum allows.",
-        Property::SameBits => "Broken: two states of one slot are the same.",
+        Property::IdenticalState => "Broken: two states of one slot are the same.",
         Property::Configurations => {
             "Broken: the log alone decides which members vote in a slot, and old members stay as long as they are needed."
         }
         Property::Watches => "Broken: a watch receives every change, once and in order.",
         Property::ClientLease => "Broken: a client's lease lasts for the promised time.",
-        Property::Stale => "Broken: a state is not older than its node says.",
+        Property::Stale => "Broken: a state is no staler than its node reports.",
         Property::Followed => "Broken: a removed member stays removed.",
         Property::Liveness => "Broken: progress.",
         _ => "Broken.",
     }
 }
 
-fn table() -> Result<String, String> {
+fn table() -> Result<String, CatalogueError> {
     let seeds = recorded()?;
-    let mut text = "| mutant | rule | verdict | seen by, at seed |\n|---|---|---|---|\n".to_owned();
+    let mut text = "| mutant | rule | result | detected by, at seed |\n|---|---|---|---|\n".to_owned();
     for entry in super::catalogue::entries() {
         let Some(mutant) = entry.mutant() else { continue };
         let seen = match (seeds.get(entry.name), entry.expected) {
@@ -331,7 +331,7 @@ fn table() -> Result<String, String> {
 }
 
 fn missing() -> String {
-    let mut text = "Other tests cover these mistakes:\n\n| mistake | noticed by |\n|---|---|\n".to_owned();
+    let mut text = "Other tests cover these mistakes:\n\n| mistake | detected by |\n|---|---|\n".to_owned();
     for missing in MISSING {
         // Writing to a string cannot fail.
         let _ = writeln!(text, "| {} | {} |", missing.what, missing.why);
@@ -339,7 +339,7 @@ fn missing() -> String {
     text
 }
 
-/// Where the page is kept.
+/// Returns the path of the generated page.
 #[must_use]
 pub fn book_file() -> PathBuf {
     file("docs/paxos-made-wrong.md")

@@ -1,8 +1,9 @@
-//! Where each mutant is hunted on the stage: the smallest cluster, and the odds, under which it does its harm soon.
+//! The search settings for each mutant's scenario: the smallest cluster and the event weights that quickly lead to its
+//! violation.
 
 use crate::scene::{Hunt, Odds, Scene};
 
-/// The hunt for a mutant: rivals on three nodes, unless it takes more than that.
+/// Returns the search for a mutant. The default is competing candidates on three nodes.
 pub(super) fn hunt(name: &str) -> Hunt {
     let scene = scene(name);
     let odds = odds(name);
@@ -20,7 +21,7 @@ fn scene(name: &str) -> Scene {
     };
     format!("> cluster {text} alpha 4 untimed")
         .parse()
-        .expect("the text above is a scene")
+        .expect("the text above is a valid scenario")
 }
 
 fn odds(name: &str) -> Odds {
@@ -141,7 +142,7 @@ mod tests {
                 let harm = hunt.attempt(seed, None, None);
                 assert!(
                     harm.is_none(),
-                    "attempt {seed} of the hunt for {}:\n{}",
+                    "attempt {seed} of the search for {}:\n{}",
                     entry.name,
                     harm.map_or(String::new(), |scene| scene.to_string())
                 );

@@ -1,77 +1,77 @@
-//! What becomes of each mutant: on the stage, where its scene does the named harm, and in the simulated cluster, where a
-//! checker sees it under random faults.
+//! Tests each mutant twice: on the stage, where its scenario must violate the expected property, and in the simulated
+//! cluster, where a checker must detect it under random faults.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use super::Mutant;
 use super::catalogue::{Entry, Expected};
 use super::hunts::hunt;
+use super::{CatalogueError, Mutant};
 use crate::judge::checker::Property;
 use crate::plan::swarm::Plan;
 use crate::run::run;
 use crate::scene::{Played, Scene, play, shrink};
 
-/// How often a search on the stage tries before it gives up.
+/// The maximum number of random attempts in a search for a scenario.
 const ATTEMPTS: u64 = 20_000;
-/// A search on the stage takes the shortest of so many scenes.
+/// A search stops after finding this many scenarios, and keeps the shortest.
 const ENOUGH: usize = 20;
-/// A mutant whose wrong code has never run may go on this many times as long, because few runs may reach that code.
+/// A mutant whose mutated code has not run yet gets this many times as many events, because few runs may reach that
+/// code.
 const UNASKED: u64 = 20;
 
-/// A death in the simulated cluster.
+/// The run in which a checker killed a mutant.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
 pub struct Kill {
     /// The seed of the run.
     pub seed: u64,
     /// The violated property.
     pub property: Property,
-    /// After how many events.
+    /// The number of events before the violation.
     pub events: u64,
 }
 
-/// The verdict on one mutant.
+/// The result of testing one mutant.
 #[derive(Debug)]
 pub struct Row {
     /// The mutant.
     pub entry: &'static Entry,
-    /// Its scene: how many moves, and what did not hold.
+    /// The number of commands in the mutant's scenario, and the description of its violation.
     pub scene: Option<(usize, String)>,
-    /// Its death in the simulated cluster.
+    /// The run that killed the mutant in the simulated cluster.
     pub kill: Option<Kill>,
-    /// Events that it survived there.
+    /// The number of events that the mutant survived in the simulated cluster.
     pub survived: u64,
-    /// How often its rule was broken in those.
+    /// How often the mutated code ran.
     pub hits: u64,
-    /// The deviations.
+    /// How the result differs from the expected one, if it does.
     pub wrong: Option<String>,
-    /// How long that took.
+    /// The duration of the test.
     pub took: Duration,
 }
 
-/// Where the seeds and the scenes are kept.
+/// Returns the path of a data file of this crate, such as the recorded seeds or a scenario.
 fn kept(name: &str) -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join(name)
 }
 
-/// A death as it was written down.
+/// A kill as recorded in `mutants.csv`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Recorded {
     /// The seed.
     pub seed: u64,
-    /// The name of the property that did not hold.
+    /// The name of the violated property.
     pub by: String,
 }
 
-/// The recorded deaths by mutant.
+/// Reads the recorded kills, by mutant name.
 ///
 /// # Errors
-/// The fault of the file.
-pub fn recorded() -> Result<BTreeMap<String, Recorded>, String> {
-    let text =
-        std::fs::read_to_string(kept("mutants.csv")).map_err(|error| format!("simulator/mutants.csv: {error}"))?;
+/// [`CatalogueError::Io`] or [`CatalogueError::InvalidSeedLine`].
+pub fn recorded() -> Result<BTreeMap<String, Recorded>, CatalogueError> {
+    let text = std::fs::read_to_string(kept("mutants.csv")).map_err(CatalogueError::io("simulator/mutants.csv"))?;
     let lines = text.lines().skip(1).filter(|line| !line.is_empty());
     lines
         .map(|line| {
@@ -82,17 +82,17 @@ pub fn recorded() -> Result<BTreeMap<String, Recorded>, String> {
                     let by = by.to_owned();
                     Ok((name.to_owned(), Recorded { seed, by }))
                 }
-                _ => Err(format!("simulator/mutants.csv: {line:?} is not name,seed,…")),
+                _ => Err(CatalogueError::InvalidSeedLine(line.to_owned())),
             }
         })
         .collect()
 }
 
-/// Writes down seeds, with what is to be expected of them.
+/// Writes the seed and violated property of each kill to `mutants.csv`.
 ///
 /// # Errors
-/// That the file cannot be written.
-pub fn record(rows: &[Row]) -> Result<(), String> {
+/// [`CatalogueError::Io`] if the file cannot be written.
+pub fn record(rows: &[Row]) -> Result<(), CatalogueError> {
     let mut text = "mutant,seed,killed by,after events\n".to_owned();
     for row in rows {
         if let Some(kill) = row.kill {
@@ -101,36 +101,36 @@ pub fn record(rows: &[Row]) -> Result<(), String> {
             let _ = writeln!(text, "{name},{},{property},{}", kill.seed, kill.events);
         }
     }
-    std::fs::write(kept("mutants.csv"), text).map_err(|error| format!("simulator/mutants.csv: {error}"))
+    std::fs::write(kept("mutants.csv"), text).map_err(CatalogueError::io("simulator/mutants.csv"))
 }
 
 impl Entry {
-    /// The scene in which it does its harm, if one is kept.
+    /// Reads the mutant's scenario, if it has one.
     ///
     /// # Errors
-    /// The fault of the file.
-    pub fn scene(&self) -> Result<Option<Scene>, String> {
+    /// [`CatalogueError::InvalidScenario`] if the file is malformed.
+    pub fn scene(&self) -> Result<Option<Scene>, CatalogueError> {
         let name = format!("scenes/{}.scene", self.name);
         match std::fs::read_to_string(kept(&name)) {
-            Ok(text) => text
-                .parse()
-                .map(Some)
-                .map_err(|error| format!("simulator/{name}: {error}")),
+            Ok(text) => text.parse().map(Some).map_err(|error| CatalogueError::InvalidScenario {
+                mutant: self.name,
+                error,
+            }),
             Err(_) => Ok(None),
         }
     }
 
-    /// Keeps a scene.
-    fn keep(&self, scene: &Scene) -> Result<(), String> {
+    /// Writes the mutant's scenario file.
+    fn keep(&self, scene: &Scene) -> Result<(), CatalogueError> {
         let name = format!("scenes/{}.scene", self.name);
-        std::fs::write(kept(&name), scene.to_string()).map_err(|error| format!("simulator/{name}: {error}"))
+        std::fs::write(kept(&name), scene.to_string()).map_err(CatalogueError::io(format!("simulator/{name}")))
     }
 
-    /// Looks for a scene that is shorter than the one that is kept, and keeps it.
+    /// Searches for a scenario that is shorter than the saved one, and saves the shortest.
     ///
     /// # Errors
-    /// That it cannot be kept.
-    pub fn find_scene(&self) -> Result<(), String> {
+    /// [`CatalogueError::Io`] or [`CatalogueError::InvalidScenario`].
+    pub fn find_scene(&self) -> Result<(), CatalogueError> {
         let (Some(mutant), Expected::Killed(property)) = (self.mutant(), self.expected) else {
             return Ok(());
         };
@@ -141,22 +141,20 @@ impl Entry {
         best.map_or(Ok(()), |scene| self.keep(&scene))
     }
 
-    /// Plays its scene with the rule broken.
+    /// Plays the mutant's scenario with the mutant enabled.
     ///
     /// # Errors
-    /// That there is none, or what is wrong with it.
-    pub fn play(&self) -> Result<Played, String> {
-        let scene = self.scene()?.ok_or_else(|| format!("{} has no scene", self.name))?;
-        let mutant = self
-            .mutant()
-            .ok_or_else(|| format!("{} breaks the core: build with `--features mutants`", self.name))?;
+    /// [`CatalogueError::NoScenario`], [`CatalogueError::InvalidScenario`] or [`CatalogueError::NotBuilt`].
+    pub fn play(&self) -> Result<Played, CatalogueError> {
+        let scene = self.scene()?.ok_or(CatalogueError::NoScenario(self.name))?;
+        let mutant = self.mutant().ok_or(CatalogueError::NotBuilt(self.name))?;
         Ok(play(&scene, Some(mutant), self.harm()))
     }
 
     fn plan(&self, seed: u64, mutant: Mutant) -> Plan {
         let plan = Plan::new(seed).with(Some(mutant));
         match self.expected {
-            // A node whose clock is set back is also slow to answer, which says nothing about leases.
+            // A node whose clock is set back is also slow to answer, and that liveness failure is unrelated to leases.
             Expected::Killed(_) if mutant == Mutant::WallClock => plan.ignoring(Property::Liveness),
             Expected::Killed(_) | Expected::Elsewhere(_) => plan,
             Expected::Stuck => plan.judging_only(Property::Liveness),
@@ -164,29 +162,28 @@ impl Entry {
         }
     }
 
-    /// Whether this violation shows the expected harm. A panic, a standstill or a full queue does not show that a safety rule is needed.
+    /// Returns whether a violation of `property` counts as the expected kill. A panic, a stall or a full queue does not
+    /// show that a safety rule is needed.
     fn is_killed_by(&self, property: Property) -> bool {
         match self.expected {
             Expected::Killed(harm) => {
                 property == harm || !matches!(property, Property::Liveness | Property::Bounds | Property::NoPanic)
             }
             Expected::Stuck => property == Property::Liveness,
-            // Any violation refutes these.
+            // Any violation contradicts these expectations.
             Expected::Survives(_) | Expected::Elsewhere(_) => true,
         }
     }
 
-    /// What becomes of it: on the stage; then in the simulated cluster, first with the recorded seed, and with others for
-    /// so many events if it no longer dies there. One without a recorded seed is hunted there only if that is `thorough`
-    /// or it has no scene.
+    /// Tests the mutant, first with its scenario and then in the simulated cluster. There it tries the recorded `seed`
+    /// first, and then other seeds for up to `events` events. A mutant that has a scenario but no recorded seed runs in
+    /// the simulated cluster only if `thorough`.
     ///
     /// # Errors
-    /// That its scene cannot be read, or that this build does not have it.
-    pub fn judge(&'static self, seed: Option<u64>, events: u64, thorough: bool) -> Result<Row, String> {
+    /// [`CatalogueError::InvalidScenario`] or [`CatalogueError::NotBuilt`].
+    pub fn judge(&'static self, seed: Option<u64>, events: u64, thorough: bool) -> Result<Row, CatalogueError> {
         let begun = Instant::now();
-        let mutant = self
-            .mutant()
-            .ok_or_else(|| format!("{} breaks the core: build with `--features mutants`", self.name))?;
+        let mutant = self.mutant().ok_or(CatalogueError::NotBuilt(self.name))?;
         let mut row = Row {
             entry: self,
             scene: None,
@@ -205,14 +202,14 @@ impl Entry {
         let enough = row.scene.is_some() && seed.is_none() && self.harm().is_some() && !thorough;
         let events = if enough { 0 } else { events };
         for seed in seed.into_iter().chain(0..) {
-            // A mutant whose wrong code has never run has not survived anything.
+            // A mutant counts as surviving only if its mutated code has run.
             let enough = row.hits > 0 || !paxos::MUTABLE || row.survived >= events * UNASKED;
             if row.kill.is_some() || (row.survived >= events && enough) {
                 break;
             }
             match run(&self.plan(seed, mutant)) {
                 Ok(summary) => row.survived += summary.events,
-                // The harm of a mutant without a scene is shown only here.
+                // A mutant without a scenario must show its expected violation here, so other violations do not count.
                 Err(failure) if row.scene.is_none() && !self.is_killed_by(failure.violation.property) => {
                     row.survived += failure.events;
                 }
@@ -226,7 +223,7 @@ impl Entry {
             }
             row.hits += Mutant::asked();
             if self.harm().is_none() && !matches!(mutant, Mutant::Core(_) | Mutant::Store(_)) {
-                // The simulator's own mutants act in every run, and do not count their uses.
+                // The simulator's own mutants are active in every run, and have no hit counter.
                 row.hits += 1;
             }
         }
@@ -237,19 +234,21 @@ impl Entry {
 }
 
 impl Row {
-    /// With the rule broken the scene does the harm; with the rule kept it does none.
+    /// Checks that the scenario has the expected result with the mutant, and violates nothing without it.
     fn on_stage(&mut self, scene: &Scene, mutant: Mutant) {
         let (name, harm) = (self.entry.name, self.entry.harm());
         let violation = play(scene, Some(mutant), harm).violation;
         self.hits += Mutant::asked();
         match (harm, violation) {
             (Some(_), Some(violation)) => self.scene = Some((scene.len(), violation.detail)),
-            (Some(_), None) => self.wrong = Some(format!("the scene of {name} does no harm any more")),
-            (None, Some(violation)) => self.wrong = Some(format!("{name} must survive its scene, but: {violation}")),
+            (Some(_), None) => self.wrong = Some(format!("the scenario of {name} no longer violates its property")),
+            (None, Some(violation)) => self.wrong = Some(format!("{name} must survive its scenario, but: {violation}")),
             (None, None) => self.scene = Some((scene.len(), String::new())),
         }
         if let Some(violation) = play(scene, None, None).violation {
-            self.wrong = Some(format!("the scene of {name} does harm with the rule kept: {violation}"));
+            self.wrong = Some(format!(
+                "the scenario of {name} violates a property without the mutant: {violation}"
+            ));
         }
     }
 
@@ -257,16 +256,16 @@ impl Row {
         let name = self.entry.name;
         let wrong = match (self.entry.expected, self.kill) {
             (Expected::Survives(_), Some(kill)) => Some(format!(
-                "{name} must survive, but dies by {} at seed {}",
+                "{name} must survive, but is killed by {} at seed {}",
                 kill.property.name(),
                 kill.seed
             )),
             (Expected::Survives(_), None) if paxos::MUTABLE && self.hits == 0 => {
-                Some(format!("{name} was never asked in {} events", self.survived))
+                Some(format!("{name} was never triggered in {} events", self.survived))
             }
             (Expected::Survives(_), None) => None,
             (_, None) if self.scene.is_none() => Some(format!(
-                "{name} survives {} events and has no scene: `simulate mutants --search --only {name}`",
+                "{name} survives {} events and has no scenario; run `simulate mutants --search --only {name}`",
                 self.survived
             )),
             (..) => None,
@@ -274,7 +273,7 @@ impl Row {
         self.wrong = self.wrong.take().or(wrong);
     }
 
-    /// In a word: killed, stuck or survives.
+    /// Returns the result as one word: `killed`, `stuck`, `survives` or `elsewhere`.
     #[must_use]
     pub fn verdict(&self) -> &'static str {
         match (self.entry.expected, self.kill, &self.scene) {
@@ -285,7 +284,7 @@ impl Row {
         }
     }
 
-    /// In a word, what was expected.
+    /// Returns the expected result as one word.
     #[must_use]
     pub fn expected(&self) -> &'static str {
         match self.entry.expected {

@@ -1,70 +1,73 @@
-//! Nodes made wrong on purpose: at the border that the simulator owns (disk, recovery, state machine, answers), and, if
-//! it is built with the feature `mutants`, in the core itself.
+//! Mutants: deliberate bugs, each of which breaks one protocol rule. Some are in the parts that the simulator
+//! implements (disk, recovery, state machine, replies). With the feature `mutants`, others are in the core itself.
 //!
-//! Each breaks one rule. A checker must kill every one of them, which is tested: checkers that cannot fail prove nothing.
+//! Tests verify that a checker kills each of them, because a checker that cannot fail proves nothing.
 
 mod book;
 mod catalogue;
+mod error;
 mod hunts;
 mod matrix;
 mod sketches;
 
 pub use book::{book, book_file};
 pub use catalogue::{CATALOGUE, Chapter, Entry, Expected, MISSING, Missing, entries};
+pub use error::CatalogueError;
 pub use matrix::{Kill, Recorded, Row, record, recorded};
 
 use storage::machine::slip::Slip;
 
-/// One way in which every node of a run is wrong.
+/// A deliberate bug that is enabled on every node of a run.
 #[derive(Copy, Clone, Eq, PartialEq, Debug)]
 pub enum Mutant {
-    /// A3 broken: messages leave when their write is queued, not when it is durable.
+    /// Breaks A3: messages are sent when their write is queued, not when it is durable.
     AcknowledgeBeforeSync,
-    /// A3 broken: a sync releases the messages of one write more than it covers.
+    /// Breaks A3: a sync also releases the messages of the first write that it does not cover.
     SyncOffByOne,
-    /// A1 broken by recovery: the promise is forgotten, votes are kept.
+    /// Breaks A1: recovery forgets the promise, but keeps the votes.
     ForgetPromise,
-    /// A2 broken by recovery: some votes are forgotten (a damaged entry reported as none).
+    /// Breaks A2: recovery forgets some votes, as if it treated damaged entries as absent.
     ForgetVotes,
-    /// C4 broken: the state machine says that its effects are durable when they are not.
+    /// Breaks C4: the state machine reports its effects as durable when they are not.
     ClaimFlushed,
-    /// C2 broken: the applied slot is not written with its effects, so the last entry before a flush is applied again.
+    /// Breaks C2: the applied slot is not written together with its effects, so the last entry before a flush is
+    /// applied again.
     ApplyTwice,
-    /// C2 broken: a restarted state machine takes its first entry for applied.
+    /// Breaks C2: a restarted state machine skips its first entry.
     SkipEntry,
-    /// D1 broken: reads are served from local state at once.
+    /// Breaks D1: reads are served immediately from the local state.
     ReadLocally,
-    /// X2 broken: what is unknown is told to clients as refused.
+    /// Breaks X2: an unknown outcome is reported to the client as a refusal.
     UnknownIsRefused,
-    /// X1 broken: a command that is chosen again is done again.
+    /// Breaks X1: a command that is chosen again is applied again.
     RepeatApplied,
-    /// X1 broken: a command of an earlier process of its node begins a session anew.
+    /// Breaks X1: a command from an earlier process of its node starts a new session.
     EarlierProcessApplied,
-    /// A2, A3 broken: the disk loses synced writes in a crash.
+    /// Breaks A2 and A3: the disk loses synced writes in a crash.
     LoseSynced,
-    /// A6 broken: a node that lost its disk starts on an empty one as if it were the same.
+    /// Breaks A6: a node that lost its disk starts on an empty one with its old identity.
     Amnesia,
-    /// C3 broken: a snapshot says that it is newer than the rows in it.
+    /// Breaks C3: a snapshot claims a later slot than its rows reflect.
     SnapshotBehind,
-    /// C3 broken: what a piece's checksum says is not heeded.
+    /// Breaks C3: the checksums of snapshot pieces are ignored.
     PieceUnverified,
-    /// A7 broken: with a snapshot the promise is reset.
+    /// Breaks A7: installing a snapshot resets the promise.
     InstallResetsPromise,
-    /// A7 broken: with a snapshot all votes go, those above it as well.
+    /// Breaks A7: installing a snapshot drops all votes, including those in later slots.
     InstallDropsVotes,
-    /// D5 broken: a process that was frozen takes what arrived meanwhile by the clock that it had read before.
+    /// Breaks D5: a resumed process handles its queued inputs with the time that it read before the pause.
     ClockReadEarly,
-    /// D5 broken: the clock is the wall clock, which is set back now and then.
+    /// Breaks D5: the process uses the wall clock, which is sometimes set back.
     WallClock,
-    /// D5 not quite kept: a read is served a good while after the lease was looked at.
+    /// Bends D5, harmlessly: a read is served long after the lease was checked.
     ReadServedLate,
-    /// A rule of the core is broken.
+    /// A mutant of the core.
     Core(paxos::mutant::Mutant),
-    /// A rule of the state machine is broken.
+    /// A mutant of the state machine.
     Store(Slip),
 }
 
-/// The mutants at the border: name, mutant, and the rule that it breaks.
+/// The mutants that the simulator itself implements, each with its name and the rule that it breaks.
 pub const MUTANTS: &[(&str, Mutant, &str)] = &[
     ("acknowledge-before-sync", Mutant::AcknowledgeBeforeSync, "A3"),
     ("sync-off-by-one", Mutant::SyncOffByOne, "A3"),
@@ -89,13 +92,13 @@ pub const MUTANTS: &[(&str, Mutant, &str)] = &[
 ];
 
 impl Mutant {
-    /// The mutant of that name.
+    /// Returns the mutant with this name.
     #[must_use]
     pub fn named(name: &str) -> Option<Mutant> {
         Mutant::all().find(|mutant| mutant.name() == name)
     }
 
-    /// Every mutant of this build.
+    /// Returns every mutant in this build.
     pub fn all() -> impl Iterator<Item = Mutant> {
         let inner = paxos::MUTABLE.then(|| {
             let core = paxos::mutant::Mutant::ALL.iter().copied().map(Mutant::Core);
@@ -105,7 +108,7 @@ impl Mutant {
         border.chain(inner.into_iter().flatten())
     }
 
-    /// Makes core and state machine wrong in this way, or right, for everything on this thread.
+    /// Enables this mutant, or none, in the core and the state machine on the current thread.
     pub(crate) fn set(mutant: Option<Mutant>) {
         #[cfg(feature = "mutants")]
         {
@@ -121,11 +124,11 @@ impl Mutant {
         #[cfg(not(feature = "mutants"))]
         assert!(
             !matches!(mutant, Some(Mutant::Core(_) | Mutant::Store(_))),
-            "build the simulator with `--features mutants` to make its core wrong"
+            "build the simulator with `--features mutants` to use mutants of the core or the state machine"
         );
     }
 
-    /// How often something on this thread asked whether it is wrong, and was, since the last [`set`](Mutant::set).
+    /// Returns how often the mutated code has run on this thread since the last [`enable`](Mutant::enable).
     pub(crate) fn asked() -> u64 {
         #[cfg(feature = "mutants")]
         let asked = paxos::mutant::hits() + storage::machine::slip::hits();
@@ -134,7 +137,7 @@ impl Mutant {
         asked
     }
 
-    /// Its name.
+    /// Returns the mutant's name.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -144,14 +147,14 @@ impl Mutant {
         }
     }
 
-    /// Whether it does harm only where members and quorum system change.
+    /// Returns whether the mutant has an effect only in runs with configuration changes.
     pub(crate) fn needs_changes(self) -> bool {
         use paxos::mutant::Mutant::{CanvassUntold, LeaseOfOldConfiguration};
         let besides = [CanvassUntold, LeaseOfOldConfiguration];
         matches!(self, Mutant::Core(core) if core.rule().starts_with('R') || besides.contains(&core))
     }
 
-    /// The rule that it breaks.
+    /// Returns the number of the rule that the mutant breaks.
     #[must_use]
     pub fn rule(self) -> &'static str {
         match self {

@@ -1,11 +1,11 @@
-//! `simulator/sketches.txt`: diagrams for mutants without a scene.
+//! Reads `simulator/sketches.txt`, which has hand-written diagrams for the mutants without a scenario.
 
-use super::Entry;
+use super::{CatalogueError, Entry};
 use crate::scene::Story;
 
 const SKETCHES: &str = include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/sketches.txt"));
 
-/// Each sketch with the name of its mutant.
+/// Returns the text of each sketch with the name of its mutant.
 fn sketches() -> impl Iterator<Item = (&'static str, &'static str)> {
     SKETCHES
         .split("\n[")
@@ -14,15 +14,15 @@ fn sketches() -> impl Iterator<Item = (&'static str, &'static str)> {
 }
 
 impl Entry {
-    /// The sketch of its harm, if there is one.
+    /// Returns the mutant's sketch, if it has one.
     ///
     /// # Errors
-    /// The line that cannot be read.
-    pub fn sketch(&self) -> Result<Option<Story>, String> {
+    /// [`CatalogueError::InvalidSketch`] if a line is malformed.
+    pub fn sketch(&self) -> Result<Option<Story>, CatalogueError> {
         let sketch = sketches().find(|(name, _)| *name == self.name);
-        let story = sketch.map(|(name, text)| {
+        let story = sketch.map(|(mutant, text)| {
             let story = text.trim_end().parse();
-            story.map_err(|error| format!("simulator/sketches.txt, {name}: {error}"))
+            story.map_err(|error| CatalogueError::InvalidSketch { mutant, error })
         });
         story.transpose()
     }
@@ -35,11 +35,11 @@ mod tests {
     #[test]
     fn each_sketch_is_of_one_mutant_that_has_no_scene() {
         assert_eq!(sketches().count(), SKETCHES.matches("\n[").count());
-        // Mermaid ends a statement there.
+        // These characters would end a Mermaid statement.
         assert!(!sketches().any(|(_, text)| text.contains([';', '#'])));
         for (at, (name, _)) in sketches().enumerate() {
             let entry = Entry::named(name).unwrap_or_else(|| panic!("there is no mutant {name}"));
-            assert_eq!(entry.scene().map(|scene| scene.is_none()), Ok(true), "{name}");
+            assert!(entry.scene().is_ok_and(|scene| scene.is_none()), "{name}");
             assert!(entry.sketch().is_ok_and(|story| story.is_some()), "{name}");
             assert!(
                 sketches().skip(at + 1).all(|(other, _)| other != name),

@@ -1,7 +1,7 @@
-//! The adversary: the kinds of strikes, and their times.
+//! The kinds of faults, and their timing.
 //!
-//! Each kind has a stream of random numbers of its own, and each strike one that it takes from there. So a strike that is
-//! left out leaves all others as they were, which is how a failed run is shrunk.
+//! Each kind has its own random stream, from which each fault forks another. So omitting one fault leaves all others
+//! unchanged, which shrinking relies on.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -10,15 +10,15 @@ use crate::judge::coverage::counted;
 use crate::random::{Concern, Random};
 
 counted! {
-    /// A kind of strike: a fault that begins at some moment. The names are for plans and stories.
-    Strike {
-        /// A process dies between two events.
+    /// A kind of fault that begins at a scheduled time. The names appear in reductions and traces.
+    FaultKind {
+        /// A process crashes between two events.
         Crash = "crash",
-        /// A process dies at one of its steps.
+        /// A process crashes at a crash point.
         CrashAtStep = "crash at a step",
-        /// A process dies again and again, soon after each start.
+        /// A process crashes repeatedly, soon after each start.
         CrashLoop = "crash loop",
-        /// A process is frozen for a while.
+        /// A process is paused for a while.
         Pause = "pause",
         /// A clock jumps forward.
         ClockJump = "clock jump",
@@ -30,21 +30,21 @@ counted! {
         OneWay = "one way",
         /// The cluster is split in two.
         Split = "split",
-        /// The cluster is split in two, but for one node that hears both sides.
+        /// The cluster is split in two, except for one node that can reach both sides.
         Bridge = "bridge",
-        /// Every node hears a majority, no two the same.
+        /// Every node can reach a majority, but no two nodes the same one.
         Ring = "ring",
         /// One region is cut off, in one direction or both.
         Region = "region",
-        /// Every link is cut or not.
+        /// A random subset of the links is cut.
         Scramble = "scramble",
         /// A link goes down and up again, many times.
         Flap = "flap",
         /// Links are clogged one by one, and unclogged in another order.
         Swizzle = "swizzle",
-        /// Everything under way between two nodes is lost.
+        /// All messages in flight between two nodes are lost.
         Reset = "reset",
-        /// One node's links are slow and lose much.
+        /// One node's links become slow and lossy.
         Degrade = "degrade",
         /// A disk becomes slow.
         SlowDisk = "slow disk",
@@ -52,29 +52,29 @@ counted! {
         FullDisk = "full disk",
         /// The next sync of a disk fails.
         SyncError = "sync error",
-        /// Something on a disk decays.
+        /// Data on a disk is corrupted.
         BitRot = "bit rot",
         /// A disk is replaced by an empty one.
         Wipe = "wipe",
-        /// The state, not the journal, is restored from a backup.
+        /// The state is restored from a backup, while the journal stays as it is.
         OldState = "old state",
-        /// The state is lost, and the journal is not.
+        /// The state is lost, while the journal stays intact.
         LostState = "lost state",
-        /// An operator changes members or quorum system.
+        /// An administrator changes the members or the quorum system.
         Change = "change",
-        /// An operator wants another node to lead. No fault, but it may come at any time.
-        HandOver = "hand-over",
-        /// A whole disk, journal and state, is put back to what it held earlier.
+        /// An administrator requests a leadership transfer. This is not a fault, but it can also happen at any time.
+        LeadershipTransfer = "hand-over",
+        /// A whole disk, with journal and state, is rolled back to earlier contents.
         OldDisk = "old disk",
     }
 }
 
-/// When strikes fall, and what each draws from.
+/// Decides when faults occur, and gives each its own random stream.
 pub(crate) struct Adversary {
     streams: Vec<Random>,
-    /// How many fell so far, those left out included.
+    /// The number of faults so far, including omitted ones.
     fallen: u64,
-    /// The numbers of those that are left out.
+    /// The numbers of the faults to omit.
     omitted: BTreeSet<u64>,
 }
 
@@ -82,25 +82,25 @@ impl Adversary {
     pub(crate) fn new(seed: u64, omitted: BTreeSet<u64>) -> Adversary {
         let mut random = Random::new(seed, Concern::Faults);
         Adversary {
-            streams: Strike::ALL.iter().map(|_| random.fork()).collect(),
+            streams: FaultKind::ALL.iter().map(|_| random.fork()).collect(),
             fallen: 0,
             omitted,
         }
     }
 
-    /// How long it is until the next strike of a kind.
-    pub(crate) fn next(&mut self, strike: Strike, mean: Duration) -> Duration {
-        self.streams[strike as usize].exponential(mean)
+    /// Returns the time until the next fault of a kind.
+    pub(crate) fn next(&mut self, kind: FaultKind, mean: Duration) -> Duration {
+        self.streams[kind as usize].exponential(mean)
     }
 
-    /// A strike falls: its number, and its random numbers, unless it is left out.
-    pub(crate) fn fall(&mut self, strike: Strike) -> Option<(u64, Random)> {
-        let random = self.streams[strike as usize].fork();
+    /// Fires the next fault of a kind. Returns its number and its random stream, or `None` if it is omitted.
+    pub(crate) fn fall(&mut self, kind: FaultKind) -> Option<(u64, Random)> {
+        let random = self.streams[kind as usize].fork();
         self.fallen += 1;
         (!self.omitted.contains(&self.fallen)).then_some((self.fallen, random))
     }
 
-    /// How many strikes fell so far, those left out included.
+    /// Returns the number of faults so far, including omitted ones.
     pub(crate) fn fallen(&self) -> u64 {
         self.fallen
     }
@@ -114,19 +114,17 @@ mod tests {
     fn a_strike_that_is_left_out_leaves_the_others_as_they_were() {
         let draw = |omitted: &[u64]| {
             let mut adversary = Adversary::new(7, omitted.iter().copied().collect());
-            [Strike::Crash, Strike::Pause, Strike::Crash, Strike::Crash].map(|strike| {
-                let span = adversary.next(strike, Duration::from_millis(1));
+            [FaultKind::Crash, FaultKind::Pause, FaultKind::Crash, FaultKind::Crash].map(|kind| {
+                let span = adversary.next(kind, Duration::from_millis(1));
                 (
                     span,
-                    adversary
-                        .fall(strike)
-                        .map(|(number, mut random)| (number, random.word())),
+                    adversary.fall(kind).map(|(number, mut random)| (number, random.word())),
                 )
             })
         };
         let (all, some) = (draw(&[]), draw(&[1, 3]));
         for at in 0..4 {
-            assert_eq!(all[at].0, some[at].0, "strike {at} falls at another time");
+            assert_eq!(all[at].0, some[at].0, "fault {at} occurs at a different time");
         }
         assert_eq!((some[0].1, some[2].1), (None, None));
         assert_eq!((all[1].1, all[3].1), (some[1].1, some[3].1));

@@ -1,30 +1,30 @@
-//! The members of a simulated cluster and their quorums: members over regions and zones, and a quorum system drawn
-//! at random.
+//! Generates the configuration of a simulated cluster: members spread over regions and zones, and a random quorum
+//! system.
 
 use quorum::{Configuration, Epoch, Layout, Line, Member, Proposal, Role, SystemSpec, ZoneCount};
 
+use crate::node_index::NodeIndex;
 use crate::random::Random;
-use crate::seat::Seat;
 
-/// Members spread over the regions in turn, two zones to a region.
+/// Returns members assigned round-robin to regions, with two zones per region.
 pub(crate) fn members(nodes: usize, regions: usize) -> Vec<Member> {
-    let member = |seat: Seat| {
-        let region = seat.index() % regions;
+    let member = |host: NodeIndex| {
+        let region = host.index() % regions;
         Member {
-            node: seat.node(),
-            incarnation: seat.member().incarnation,
-            name: seat.to_string(),
+            node: host.node(),
+            incarnation: host.member().incarnation,
+            name: host.to_string(),
             region: format!("r{region}"),
-            zone: format!("z{}", seat.index() / regions % 2),
-            address: format!("127.0.0.1:{}", 7000 + seat.index()),
+            zone: format!("z{}", host.index() / regions % 2),
+            address: format!("127.0.0.1:{}", 7000 + host.index()),
             client_url: String::new(),
             role: Role::Voter,
         }
     };
-    Seat::all(nodes).map(member).collect()
+    NodeIndex::all(nodes).map(member).collect()
 }
 
-/// A configuration with a quorum system drawn at random; a system that does not fit the members gives way to another.
+/// Returns a configuration with a random quorum system. Draws again if the system does not fit the members.
 pub(crate) fn configuration(random: &mut Random, members: &[Member], alpha: u32) -> Configuration {
     for _ in 0..8 {
         let proposal = Proposal {

@@ -1,103 +1,106 @@
-//! Runs with few events besides those that lead to a certain harm. Some mutants break only when several events coincide,
-//! which is too rare in runs with all kinds of events.
+//! Focused runs, which contain few faults besides those that lead to one kind of violation. Some mutants fail only when
+//! several events coincide, which is too rare in runs with all kinds of faults.
 
-use paxos::mutant::Mutant as Core;
+use paxos::mutant::Mutant as CoreMutant;
 use storage::machine::slip::Slip;
 
 use crate::mutant::Mutant;
-use crate::plan::adversary::Strike;
+use crate::plan::adversary::FaultKind;
 use crate::plan::holding::Holding;
 use crate::plan::lending::readers;
 use crate::plan::swarm::Plan;
 use crate::plan::tenure::Tenure;
 use crate::world::workload::Kind;
 
-/// The main fault of a run.
+/// The combination of faults and workload on which a run focuses.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Favour {
-    /// Long leases on wrong clocks, leaders cut off and others restarted, and little else: what breaks only when several of
-    /// these meet within one lease is too rare in runs with a bit of everything.
+    /// Long leases on drifting clocks, isolated leaders and restarted followers. Some violations need several of these
+    /// within one lease.
     Leases,
-    /// One leader after the other is cut off: commands are tried again, and what an earlier leader proposed
-    /// comes back. In some runs this happens soon after the previous one has returned, and clients have little
-    /// to do, so that few slots are used meanwhile.
+    /// One leader after another is isolated, so commands are retried and the proposals of earlier leaders reappear. In
+    /// some runs each isolation closely follows the previous one, and the load is low, so that few slots are used in
+    /// between.
     Doubt,
-    /// Processes start again and again.
+    /// Processes restart repeatedly.
     Restarts,
-    /// One change follows on the other, while leaders are cut off and restart.
+    /// Configuration changes follow each other, while leaders are isolated and restarted.
     Changes,
-    /// Leaders hand over again and again, and the successor hears of it when the leader has gone on.
+    /// Leadership is transferred repeatedly, and the request reaches the successor after the leader has given up on it.
     LateCalls,
-    /// Disks are put back to what they held earlier.
+    /// Disks are rolled back to earlier contents.
     OldDisks,
-    /// Clients hold leases, and leaders are cut off and restarted.
+    /// Clients hold leases, while leaders are isolated and restarted.
     Holders,
-    /// Those clients change users, too.
+    /// The lease clients also change users and authentication.
     Users,
-    /// Leaders restart while what was sent to them before comes once more, late.
+    /// Leaders restart, and late duplicates of earlier messages reach them.
     Stragglers,
-    /// Reads are served at every node.
+    /// Local reads are enabled.
     Readers,
-    /// Their leases are long, and leaders give way, hand over, restart or are cut off meanwhile.
+    /// Read leases are long, and meanwhile leaders step down, transfer leadership, restart or are isolated.
     Lenders,
 }
 
 impl Favour {
-    /// The main faults of the runs in which this mutant is hunted. Later ones in the list override earlier ones.
+    /// Returns the focus of the runs that test this mutant. Later entries override earlier ones.
     pub(crate) fn of(mutant: Mutant) -> &'static [Favour] {
         use Favour::{
             Changes, Doubt, Holders, LateCalls, Leases, Lenders, OldDisks, Readers, Restarts, Stragglers, Users,
         };
         match mutant {
             Mutant::Core(
-                Core::DriftIgnored | Core::GrantForgotten | Core::LeaseFromReceipt | Core::LeaseOfOldConfiguration,
+                CoreMutant::DriftIgnored
+                | CoreMutant::GrantForgotten
+                | CoreMutant::LeaseFromReceipt
+                | CoreMutant::LeaseOfOldConfiguration,
             ) => &[Leases],
             Mutant::Core(
-                Core::LentShown
-                | Core::ReadLeaseFromArrival
-                | Core::ReadLeaseOfChosen
-                | Core::BorrowedUnapplied
-                | Core::ReadLeaseInherited
-                | Core::LateLeaseServes
-                | Core::LevelOutlived
-                | Core::WitnessWhileLending,
+                CoreMutant::LentShown
+                | CoreMutant::ReadLeaseFromArrival
+                | CoreMutant::ReadLeaseOfChosen
+                | CoreMutant::BorrowedUnapplied
+                | CoreMutant::ReadLeaseInherited
+                | CoreMutant::LateLeaseServes
+                | CoreMutant::LevelOutlived
+                | CoreMutant::WitnessWhileLending,
             ) => &[Readers],
             Mutant::Core(
-                Core::ReadDriftIgnored
-                | Core::ReadLeaseOutlasts
-                | Core::LenderUnbound
-                | Core::LendingForgotten
-                | Core::HandedOverLending
-                | Core::OwnVotesHeard,
+                CoreMutant::ReadDriftIgnored
+                | CoreMutant::ReadLeaseOutlasts
+                | CoreMutant::LenderUnbound
+                | CoreMutant::LendingForgotten
+                | CoreMutant::HandedOverLending
+                | CoreMutant::OwnVotesHeard,
             ) => &[Leases, Readers, Lenders],
-            Mutant::Core(Core::CanvassUntold) => &[Changes],
-            Mutant::Core(Core::MemoryIgnored | Core::UntoldVotes | Core::JudgedLate) => &[OldDisks],
-            Mutant::Core(Core::ReleaseForEver) => &[Leases, LateCalls],
-            Mutant::Core(Core::DoubtForgotten) | Mutant::RepeatApplied => &[Doubt],
-            // The node whose clients asked has restarted when their commands come back.
+            Mutant::Core(CoreMutant::CanvassUntold) => &[Changes],
+            Mutant::Core(CoreMutant::MemoryIgnored | CoreMutant::UntoldVotes | CoreMutant::JudgedLate) => &[OldDisks],
+            Mutant::Core(CoreMutant::ReleaseForEver) => &[Leases, LateCalls],
+            Mutant::Core(CoreMutant::DoubtForgotten) | Mutant::RepeatApplied => &[Doubt],
+            // The origin node must have restarted by the time that its commands reappear.
             Mutant::EarlierProcessApplied => &[Doubt, Restarts],
-            Mutant::Core(Core::EarlierProcessRefuses) => &[Stragglers],
+            Mutant::Core(CoreMutant::EarlierProcessRefuses) => &[Stragglers],
             Mutant::Core(
-                Core::AnswerUnconfirmed
-                | Core::TermUnlogged
-                | Core::RestArmed
-                | Core::OldTermHeeded
-                | Core::EndingRenewed,
+                CoreMutant::AnswerUnconfirmed
+                | CoreMutant::TermUnlogged
+                | CoreMutant::RestArmed
+                | CoreMutant::OldTermHeeded
+                | CoreMutant::EndingRenewed,
             ) => &[Holders],
-            Mutant::Core(Core::LateTaken) => &[Holders],
+            Mutant::Core(CoreMutant::LateTaken) => &[Holders],
             Mutant::Store(Slip::RightsOutlived | Slip::UnguardedHeeded) => &[Holders, Users],
             _ => &[],
         }
     }
 
-    /// Fills a run with it.
+    /// Applies this focus to a plan.
     pub(crate) fn shape(self, plan: &mut Plan) {
         match self {
             Favour::Leases => leases(plan),
             Favour::Doubt => doubt(plan),
             Favour::Restarts => {
                 let timeout = plan.tuning.election_timeout;
-                plan.faults.every.insert(Strike::Crash, timeout * 2);
+                plan.faults.every.insert(FaultKind::Crash, timeout * 2);
             }
             Favour::Changes => changes(plan),
             Favour::LateCalls => late_calls(plan),
@@ -116,11 +119,16 @@ impl Favour {
 
 fn leases(plan: &mut Plan) {
     let timeout = plan.tuning.election_timeout;
-    let changes = plan.faults.every.contains_key(&Strike::Change);
-    let strikes = [Strike::Crash, Strike::Isolate, Strike::OneWay, Strike::Split];
-    plan.faults.every = strikes.into_iter().map(|strike| (strike, timeout * 8)).collect();
+    let changes = plan.faults.every.contains_key(&FaultKind::Change);
+    let kinds = [
+        FaultKind::Crash,
+        FaultKind::Isolate,
+        FaultKind::OneWay,
+        FaultKind::Split,
+    ];
+    plan.faults.every = kinds.into_iter().map(|kind| (kind, timeout * 8)).collect();
     if changes {
-        plan.faults.every.insert(Strike::Change, timeout * 8);
+        plan.faults.every.insert(FaultKind::Change, timeout * 8);
     }
     (plan.faults.lasting, plan.faults.aim_at_leader) = (timeout * 4, 500);
     plan.drift = plan.drift.max(50_000);
@@ -132,16 +140,16 @@ fn doubt(plan: &mut Plan) {
     let timeout = plan.tuning.election_timeout;
     let sparse = plan.seed % 4 == 2;
     let (isolate, split, crash) = if sparse { (3, 9, 12) } else { (5, 5, 9) };
-    let strikes = [
-        (Strike::Isolate, isolate),
-        (Strike::Split, split),
-        (Strike::Crash, crash),
+    let kinds = [
+        (FaultKind::Isolate, isolate),
+        (FaultKind::Split, split),
+        (FaultKind::Crash, crash),
     ];
-    plan.faults.every = strikes.map(|(strike, every)| (strike, timeout * every)).into();
+    plan.faults.every = kinds.map(|(kind, every)| (kind, timeout * every)).into();
     (plan.faults.lasting, plan.faults.aim_at_leader) = (timeout * if sparse { 2 } else { 3 }, 900);
-    // What an earlier leader proposed comes late.
+    // Delay the proposals of earlier leaders.
     (plan.weather.straggle, plan.weather.straggle_mean) = (150, timeout * 3);
-    // Some wait for many leaders, some give up while they are in doubt.
+    // Some clients outwait many leaders; others give up while the outcome is unknown.
     plan.load.timeout = timeout * (2 + plan.seed as u32 % 11);
     (plan.load.abandons, plan.load.reads) = (0, 100);
     if sparse {
@@ -151,22 +159,22 @@ fn doubt(plan: &mut Plan) {
 
 fn changes(plan: &mut Plan) {
     let timeout = plan.tuning.election_timeout;
-    let strikes = [(Strike::Change, 3), (Strike::Isolate, 6), (Strike::Crash, 6)];
-    plan.faults.every = strikes.map(|(strike, every)| (strike, timeout * every)).into();
+    let kinds = [(FaultKind::Change, 3), (FaultKind::Isolate, 6), (FaultKind::Crash, 6)];
+    plan.faults.every = kinds.map(|(kind, every)| (kind, timeout * every)).into();
     (plan.faults.lasting, plan.faults.aim_at_leader) = (timeout * 4, 600);
 }
 
 fn late_calls(plan: &mut Plan) {
     let timeout = plan.tuning.election_timeout;
-    plan.faults.every.insert(Strike::HandOver, timeout * 2);
+    plan.faults.every.insert(FaultKind::LeadershipTransfer, timeout * 2);
     (plan.weather.straggle, plan.weather.straggle_mean) = (200, timeout * 2);
 }
 
 fn old_disks(plan: &mut Plan) {
     let timeout = plan.tuning.election_timeout;
-    let strikes = [(Strike::OldDisk, 4), (Strike::Isolate, 6), (Strike::Crash, 6)];
-    plan.faults.every = strikes.map(|(strike, every)| (strike, timeout * every)).into();
-    // An earlier leader's proposals come late, before the node has heard what its disk held.
+    let kinds = [(FaultKind::OldDisk, 4), (FaultKind::Isolate, 6), (FaultKind::Crash, 6)];
+    plan.faults.every = kinds.map(|(kind, every)| (kind, timeout * every)).into();
+    // Delay an earlier leader's proposals, so that they arrive before the node learns that its disk was rolled back.
     (plan.weather.loss, plan.weather.repeat) = (200, 200);
     (plan.weather.straggle, plan.weather.straggle_mean) = (300, timeout * 2);
     (plan.faults.lasting, plan.faults.aim_at_leader) = (timeout * 3, 500);
@@ -174,7 +182,7 @@ fn old_disks(plan: &mut Plan) {
 
 fn stragglers(plan: &mut Plan) {
     let timeout = plan.tuning.election_timeout;
-    plan.faults.every = [(Strike::Crash, timeout * 3)].into();
+    plan.faults.every = [(FaultKind::Crash, timeout * 3)].into();
     plan.faults.aim_at_leader = 900;
     (plan.weather.repeat, plan.weather.straggle) = (300, 300);
     plan.weather.straggle_mean = timeout;
@@ -183,18 +191,18 @@ fn stragglers(plan: &mut Plan) {
 
 fn lenders(plan: &mut Plan) {
     let timeout = plan.tuning.election_timeout;
-    let strikes = [
-        (Strike::FullDisk, 6),
-        (Strike::HandOver, 6),
-        (Strike::Isolate, 8),
-        (Strike::OneWay, 8),
-        (Strike::Bridge, 8),
-        (Strike::Crash, 8),
+    let kinds = [
+        (FaultKind::FullDisk, 6),
+        (FaultKind::LeadershipTransfer, 6),
+        (FaultKind::Isolate, 8),
+        (FaultKind::OneWay, 8),
+        (FaultKind::Bridge, 8),
+        (FaultKind::Crash, 8),
     ];
-    let changes = plan.faults.every.contains_key(&Strike::Change);
-    plan.faults.every = strikes.map(|(strike, every)| (strike, timeout * every)).into();
+    let changes = plan.faults.every.contains_key(&FaultKind::Change);
+    plan.faults.every = kinds.map(|(kind, every)| (kind, timeout * every)).into();
     if changes {
-        plan.faults.every.insert(Strike::Change, timeout * 3);
+        plan.faults.every.insert(FaultKind::Change, timeout * 3);
     }
     (plan.faults.lasting, plan.faults.aim_at_leader) = (timeout * (1 + plan.seed as u32 % 8) / 2, 700);
     if let Some(lending) = &mut plan.lending {
@@ -205,10 +213,10 @@ fn lenders(plan: &mut Plan) {
 
 fn holders(plan: &mut Plan) {
     let timeout = plan.tuning.election_timeout;
-    let strikes = [(Strike::Isolate, 4), (Strike::OneWay, 6), (Strike::Crash, 12)];
-    plan.faults.every = strikes.map(|(strike, every)| (strike, timeout * every)).into();
+    let kinds = [(FaultKind::Isolate, 4), (FaultKind::OneWay, 6), (FaultKind::Crash, 12)];
+    plan.faults.every = kinds.map(|(kind, every)| (kind, timeout * every)).into();
     (plan.faults.lasting, plan.faults.aim_at_leader) = (timeout * 3, 900);
-    // Commands of an earlier leader have time to come back.
+    // Leave time for the commands of an earlier leader to reappear.
     plan.load.timeout = timeout * 16;
     (plan.tenure, plan.holding) = (Tenure::default(), Some(Holding::favoured(timeout)));
 }

@@ -1,22 +1,22 @@
-//! A seed's decisions about the leases of clients. (`tenure` has those of leaders.)
+//! The part of a plan that concerns client leases. Leader leases are in `leader_leases`.
 
 use std::time::Duration;
 
 use crate::random::{Concern, Random};
 
-/// Clients that hold leases in a run.
+/// The settings of the clients that hold leases in a run.
 #[derive(Copy, Clone, Debug)]
 pub(crate) struct Holding {
-    /// How many clients do.
+    /// The number of clients that hold leases.
     pub(crate) holders: usize,
-    /// How long a second of a lease is: runs are short.
+    /// The simulated length of one second of a lease's TTL. It is scaled because runs are short.
     pub(crate) second: Duration,
-    /// Whether they also change users.
+    /// Whether these clients also change users and authentication.
     pub(crate) users: bool,
 }
 
 impl Holding {
-    /// The holders of a seed; none in most runs.
+    /// Draws the settings for a seed. Most seeds have no lease clients.
     pub(crate) fn new(seed: u64, election_timeout: Duration) -> Option<Holding> {
         let random = &mut stream(seed);
         random.chance(250).then(|| Holding {
@@ -26,7 +26,7 @@ impl Holding {
         })
     }
 
-    /// Many, whose leases end soon after a change of leader.
+    /// Returns settings with many clients, whose leases expire soon after a leader change.
     pub(crate) fn favoured(election_timeout: Duration) -> Holding {
         Holding {
             holders: 8,
@@ -36,7 +36,7 @@ impl Holding {
     }
 }
 
-/// The random numbers of holders: a stream of their own that no new concern shifts, so that recorded seeds last.
+/// Returns the random stream of the lease clients. Adding a concern does not shift it, so recorded seeds stay valid.
 pub(crate) fn stream(seed: u64) -> Random {
     Random::new(seed ^ 0x4565_5e35_489e_2a2a, Concern::Swarm)
 }

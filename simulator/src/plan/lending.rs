@@ -1,37 +1,39 @@
-//! A seed's decisions about reads at every node.
+//! The part of a plan that concerns local reads.
 
 use std::time::Duration;
 
 use paxos::LeaseOptions;
 use quorum::NodeSet;
 
-use crate::plan::adversary::Strike;
+use crate::plan::adversary::FaultKind;
 use crate::plan::favour::Favour;
 use crate::plan::swarm::Plan;
 use crate::random::{Concern, Random};
 
-/// Of sixteen seeds, those that read everywhere if they have leases. None of them once failed for another reason.
+/// The residues modulo 16 of the seeds that enable local reads if they have leases. The regression seeds have other
+/// residues, so their runs stay the same.
 const SEEDS: [u64; 8] = [0, 1, 2, 3, 9, 10, 13, 14];
 
-/// How the leaders of a run lend reads (D10 to D15).
+/// How the leaders of a run grant read leases (D10 to D15).
 #[derive(Copy, Clone, Debug)]
 pub(crate) struct Lending {
-    /// For how long a write may wait for others.
+    /// How long a write may wait to be batched with others.
     pub(crate) write_within: Duration,
-    /// By how much at least a read lease is longer than it must be.
+    /// The minimum margin that is added to the length of a read lease.
     pub(crate) margin: Duration,
-    /// The longest round trip that lengthens it.
+    /// The longest round trip for which a read lease is extended.
     pub(crate) farthest: Duration,
-    /// Whether nodes have leases only while they read everywhere.
+    /// Whether nodes use leader leases only while local reads are enabled.
     pub(crate) brings_leases: bool,
-    /// The mean time after which a node is told to stop, or to begin again; each is told by itself.
+    /// The mean time after which a node is told to disable or re-enable local reads. Each node is told independently.
     pub(crate) switch: Option<Duration>,
-    /// Nodes of an older build, which know nothing of it.
+    /// The nodes that run an older build without local reads.
     pub(crate) old: NodeSet,
 }
 
 impl Lending {
-    /// That of a plain seed. It changes nothing else of the plan, so that runs of mutants can do without it.
+    /// Draws the settings for an unfocused seed. Nothing else in the plan depends on them, so runs with mutants can
+    /// drop them.
     pub(crate) fn of(plan: &Plan) -> Option<Lending> {
         let lends = plan.tenure.lease.is_some() && SEEDS.contains(&(plan.seed % 16));
         lends.then(|| Lending::drawn(plan, &mut Random::new(plan.seed, Concern::Lending)))
@@ -54,19 +56,19 @@ impl Lending {
     }
 }
 
-/// Has a run read at every node, and often.
+/// Enables local reads in a plan, and makes reads frequent.
 pub(super) fn readers(plan: &mut Plan) {
     let timeout = plan.tuning.election_timeout;
     let random = &mut Random::new(plan.seed, Concern::Lending);
     let mut lending = Lending::drawn(plan, random);
     if plan.tenure.lease.is_none() {
-        plan.faults.every.remove(&Strike::ClockJump);
+        plan.faults.every.remove(&FaultKind::ClockJump);
         plan.tenure.lease = Some(LeaseOptions {
             duration: timeout * *random.pick(&[1, 2, 4]),
             drift_ppm: plan.drift as u32,
         });
     }
-    // Elections take longer than a usual read lease, so some are as long as the leader's lease allows.
+    // An election outlasts a normal read lease, so make some read leases as long as the leader's lease allows.
     if random.chance(400) {
         lending.margin = timeout * *random.pick(&[2, 4]);
         lending.write_within *= 8;
@@ -77,7 +79,8 @@ pub(super) fn readers(plan: &mut Plan) {
 }
 
 impl Plan {
-    /// This run with reads at every node, whatever its seed. One in three has little else than faults of leaders that lend.
+    /// Enables local reads, whatever the seed. One seed in three also focuses on faults of leaders that have granted
+    /// read leases.
     #[must_use]
     pub fn reading_everywhere(mut self) -> Plan {
         let favours: &[Favour] = match self.seed % 3 {

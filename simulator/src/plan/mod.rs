@@ -1,14 +1,14 @@
-//! The decisions of a seed: everything that is drawn before a run begins.
+//! The plan of a run: everything that is drawn from the seed before the run begins.
 //!
-//! | file | content |
+//! | module | content |
 //! |---|---|
-//! | [`swarm`] | the [`Plan`](swarm::Plan): options, load and faults of a seed |
-//! | [`electorate`] | members and their quorum system |
-//! | [`favour`] | runs with one kind of fault, for harm that needs several events at once |
-//! | [`adversary`] | kinds and times of strikes |
-//! | [`tenure`], [`holding`] | leases of leaders and hand-overs; leases of clients |
-//! | [`lending`] | reads at every node |
-//! | [`reduction`], [`shrink`] | a plan without some of its parts, and the search for the smallest that still fails |
+//! | [`swarm`] | the [`Plan`](swarm::Plan): options, workload and faults of a seed |
+//! | [`membership`] | the members and their quorum system |
+//! | [`focus`] | runs with few kinds of faults, for violations that need several events to coincide |
+//! | [`fault_scheduler`] | the kinds of faults, and their timing |
+//! | [`leader_leases`], [`client_leases`] | leader leases and leadership transfers; client leases |
+//! | [`local_reads`] | local reads |
+//! | [`reduction`], [`shrink`](mod@shrink) | removes parts of a plan, and searches for the smallest plan that still fails |
 
 pub(crate) mod adversary;
 pub(crate) mod electorate;

@@ -1,40 +1,42 @@
-//! A reduced plan: the parts left out of a seed's run.
+//! Reductions, which remove parts from the run of a seed.
 //!
-//! In words it is a list, for example `nodes=3 clients=1 without=flap+bit-rot omit=2+5 fair steady plain events=800`, so that a
-//! shrunk run can be repeated from a command line.
+//! A reduction has a text form, for example
+//! `nodes=3 clients=1 without=flap+bit-rot omit=2+5 fair steady plain events=800`, so that a shrunk run can be
+//! reproduced from the command line.
 
 use std::collections::BTreeSet;
 use std::fmt;
+use std::num::ParseIntError;
 use std::str::FromStr;
 
-use crate::plan::adversary::Strike;
+use crate::plan::adversary::FaultKind;
 use crate::plan::swarm::Plan;
 use crate::world::network::Weather;
 use crate::world::workload::Kind;
 
-/// The removed part.
+/// The parts to remove from a plan.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Reduction {
-    /// Nodes that are left.
+    /// The number of nodes to keep.
     pub(crate) nodes: Option<usize>,
-    /// Clients that are left.
+    /// The number of clients to keep.
     pub(crate) clients: Option<usize>,
-    /// Events that are left of the storm.
+    /// The number of events to keep in the fault phase.
     pub(crate) events: Option<u64>,
-    /// Kinds of strike that never fall.
-    pub(crate) without: BTreeSet<Strike>,
-    /// Strikes that do not fall, by their number among those that would.
+    /// The kinds of faults that are disabled.
+    pub(crate) without: BTreeSet<FaultKind>,
+    /// The individual faults to omit, by sequence number.
     pub(crate) omitted: BTreeSet<u64>,
-    /// No message is lost, repeated, held back or damaged by the weather.
+    /// Disables random loss, duplication, long delays and corruption of messages.
     pub(crate) fair: bool,
-    /// All clocks run at the same rate.
+    /// Makes all clocks run at the same rate.
     pub(crate) steady: bool,
-    /// Clients put and get, and neither retry nor abandon.
+    /// Limits clients to puts and gets, which they neither retry nor abandon.
     pub(crate) plain: bool,
 }
 
 impl Reduction {
-    /// The smaller plan.
+    /// Returns the reduced plan.
     pub(crate) fn apply(&self, plan: &Plan) -> Plan {
         let mut plan = plan.clone();
         if let Some(nodes) = self.nodes {
@@ -46,8 +48,8 @@ impl Reduction {
         if let Some(events) = self.events {
             plan.events = events;
         }
-        for strike in &self.without {
-            plan.faults.every.remove(strike);
+        for kind in &self.without {
+            plan.faults.every.remove(kind);
         }
         plan.omitted = self.omitted.clone();
         if self.fair {
@@ -67,8 +69,8 @@ impl Reduction {
     }
 }
 
-fn word(strike: Strike) -> String {
-    strike.name().replace(' ', "-")
+fn word(kind: FaultKind) -> String {
+    kind.name().replace(' ', "-")
 }
 
 impl fmt::Display for Reduction {
@@ -79,7 +81,7 @@ impl fmt::Display for Reduction {
         words.extend(number("clients", self.clients.map(|clients| clients as u64)));
         words.extend(number("events", self.events));
         if !self.without.is_empty() {
-            let names: Vec<_> = self.without.iter().map(|strike| word(*strike)).collect();
+            let names: Vec<_> = self.without.iter().map(|kind| word(*kind)).collect();
             words.push(format!("without={}", names.join("+")));
         }
         if !self.omitted.is_empty() {
@@ -92,7 +94,7 @@ impl fmt::Display for Reduction {
     }
 }
 
-/// Numbers as `1-4+7`.
+/// Formats numbers as ranges, for example `1-4+7`.
 fn ranges(numbers: &BTreeSet<u64>) -> String {
     let mut runs: Vec<(u64, u64)> = Vec::new();
     for number in numbers {
@@ -114,10 +116,24 @@ fn ranges(numbers: &BTreeSet<u64>) -> String {
     texts.join("+")
 }
 
-impl FromStr for Reduction {
-    type Err = String;
+/// An error from parsing a [`Reduction`].
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ParseReductionError {
+    /// A part of the list is not a known reduction.
+    #[error("unknown reduction {0:?}; use nodes=, clients=, events=, without=, omit=, fair, steady or plain")]
+    UnknownPart(String),
+    /// `without=` names a fault kind that does not exist.
+    #[error("unknown fault kind {0:?}")]
+    UnknownFaultKind(String),
+    /// A value is not a number.
+    #[error("{0:?} is not a number: {1}")]
+    InvalidNumber(String, ParseIntError),
+}
 
-    fn from_str(text: &str) -> Result<Reduction, String> {
+impl FromStr for Reduction {
+    type Err = ParseReductionError;
+
+    fn from_str(text: &str) -> Result<Reduction, ParseReductionError> {
         let mut reduction = Reduction::default();
         for part in text.split_whitespace() {
             let (name, value) = part.split_once('=').unwrap_or((part, ""));
@@ -127,10 +143,10 @@ impl FromStr for Reduction {
                 "events" => reduction.events = Some(number(value)?),
                 "without" => {
                     for name in value.split('+') {
-                        let known = Strike::ALL.iter().find(|strike| word(**strike) == name);
+                        let known = FaultKind::ALL.iter().find(|kind| word(**kind) == name);
                         reduction
                             .without
-                            .insert(*known.ok_or_else(|| format!("there is no kind of strike {name:?}"))?);
+                            .insert(*known.ok_or_else(|| ParseReductionError::UnknownFaultKind(name.to_owned()))?);
                     }
                 }
                 "omit" => {
@@ -142,15 +158,16 @@ impl FromStr for Reduction {
                 "fair" => reduction.fair = true,
                 "steady" => reduction.steady = true,
                 "plain" => reduction.plain = true,
-                _ => return Err(format!("{part:?} is nothing that can be taken away")),
+                _ => return Err(ParseReductionError::UnknownPart(part.to_owned())),
             }
         }
         Ok(reduction)
     }
 }
 
-fn number(text: &str) -> Result<u64, String> {
-    text.parse().map_err(|error| format!("{text:?}: {error}"))
+fn number(text: &str) -> Result<u64, ParseReductionError> {
+    text.parse()
+        .map_err(|error| ParseReductionError::InvalidNumber(text.to_owned(), error))
 }
 
 #[cfg(test)]
@@ -163,7 +180,7 @@ mod tests {
             nodes: Some(3),
             clients: Some(1),
             events: Some(800),
-            without: [Strike::Flap, Strike::BitRot].into(),
+            without: [FaultKind::Flap, FaultKind::BitRot].into(),
             omitted: [1, 2, 3, 7].into(),
             fair: true,
             steady: false,

@@ -1,23 +1,23 @@
-//! Making a failed run smaller while the same property keeps failing.
+//! Shrinks a failed run while the same property keeps failing.
 //!
-//! First the parts that change the run altogether (nodes, clients, requests, the weather), then whole kinds of strike, then
-//! single strikes (halves, quarters, … of those that are left, as in delta debugging), then the length of the storm. A reduction that
-//! does not help is undone. The seed stays the same throughout.
+//! The shrinker first tries the reductions that change the whole run (nodes, clients, requests, network profile), then
+//! whole kinds of faults, then individual faults (halves, quarters and so on, as in delta debugging), and finally the
+//! length of the fault phase. It undoes any reduction after which the failure disappears. The seed never changes.
 
 use crate::judge::checker::Property;
-use crate::plan::adversary::Strike;
+use crate::plan::adversary::FaultKind;
 use crate::plan::reduction::Reduction;
 use crate::plan::swarm::Plan;
 use crate::run::{Failure, fails, run};
 
-/// A failed run made smaller.
+/// The result of shrinking a failed run.
 #[derive(Clone, Debug)]
 pub struct Shrunk {
     /// The removed parts.
     pub reduction: Reduction,
-    /// How the rest fails.
+    /// The failure of the reduced run.
     pub failure: Box<Failure>,
-    /// How many runs that took.
+    /// The number of runs that shrinking took.
     pub runs: u64,
 }
 
@@ -31,7 +31,7 @@ struct Shrinker<'p, More> {
     runs: u64,
 }
 
-/// Shrinks a run that fails, while `more` allows another try; `None` if nothing could be taken away.
+/// Shrinks a failed run for as long as `more` returns true. Returns `None` if nothing could be removed.
 pub fn shrink(plan: &Plan, failure: &Failure, more: impl FnMut() -> bool) -> Option<Shrunk> {
     let mut shrinker = Shrinker {
         plan,
@@ -50,7 +50,7 @@ pub fn shrink(plan: &Plan, failure: &Failure, more: impl FnMut() -> bool) -> Opt
         mut best, runs, events, ..
     } = shrinker;
     if plan.events > events && best.events.is_some_and(|left| left > events) {
-        // It fails before the storm ends.
+        // The run fails before the fault phase ends, so the limit is redundant.
         best.events = None;
     }
     if best == Reduction::default() {
@@ -65,7 +65,7 @@ pub fn shrink(plan: &Plan, failure: &Failure, more: impl FnMut() -> bool) -> Opt
 }
 
 impl<More: FnMut() -> bool> Shrinker<'_, More> {
-    /// Takes a step if the same property fails after it, and the run did not become much longer.
+    /// Keeps a reduction if the same property still fails within twice as many events. Returns whether it was kept.
     fn step(&mut self, change: impl FnOnce(&mut Reduction)) -> bool {
         let mut reduction = self.best.clone();
         change(&mut reduction);
@@ -91,7 +91,7 @@ impl<More: FnMut() -> bool> Shrinker<'_, More> {
                 break;
             }
         }
-        let all: Vec<Strike> = self.plan.faults.every.keys().copied().collect();
+        let all: Vec<FaultKind> = self.plan.faults.every.keys().copied().collect();
         self.step(|reduction| reduction.without.extend(all));
         self.step(|reduction| reduction.fair = true);
         self.step(|reduction| reduction.steady = true);
@@ -104,9 +104,9 @@ impl<More: FnMut() -> bool> Shrinker<'_, More> {
     }
 
     fn drop_kinds(&mut self) {
-        for strike in self.plan.faults.every.keys() {
+        for kind in self.plan.faults.every.keys() {
             self.step(|reduction| {
-                reduction.without.insert(*strike);
+                reduction.without.insert(*kind);
             });
         }
     }
@@ -122,7 +122,7 @@ impl<More: FnMut() -> bool> Shrinker<'_, More> {
             }
             size /= 2;
         }
-        // Events after the end do not matter.
+        // Faults after the failure do not matter.
         let strikes = self.strikes;
         self.best.omitted.retain(|number| *number <= strikes);
     }

@@ -1,7 +1,7 @@
-//! The decisions of a seed: the cluster, its options, its load and its faults.
+//! The plan of a seed: the cluster, its options, its workload and its faults.
 //!
-//! Swarm testing: each run has some kinds of fault and not others, some often and some seldom, because a run with
-//! all kinds never gets far into any one corner.
+//! This is swarm testing: each run enables only some kinds of faults, at different rates. A run with all kinds at once
+//! would rarely get deep into any one corner case.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -11,7 +11,7 @@ use quorum::{Configuration, Epoch, Member, Proposal, SystemSpec};
 
 use crate::judge::checker::Property;
 use crate::mutant::Mutant;
-use crate::plan::adversary::Strike;
+use crate::plan::adversary::FaultKind;
 use crate::plan::electorate::{configuration, members};
 use crate::plan::favour::Favour;
 use crate::plan::holding::Holding;
@@ -23,18 +23,18 @@ use crate::world::disk::DiskSpeed;
 use crate::world::network::Weather;
 use crate::world::workload::{Kind, Mix};
 
-/// The cluster that every simulated node belongs to.
+/// The ID of the cluster that every simulated node belongs to.
 pub(crate) const CLUSTER: ClusterId = ClusterId(0x0053_594E_4F44);
 
-/// The run that one seed stands for.
+/// Everything that is drawn from a seed before its run begins.
 #[derive(Clone, Debug)]
 pub struct Plan {
     /// The seed.
     pub seed: u64,
-    /// How the nodes are wrong, if they are.
+    /// The mutant that is enabled on all nodes, if any.
     pub mutant: Option<Mutant>,
     judged: Judged,
-    /// Strikes that are left out, by number.
+    /// The numbers of the faults to omit.
     pub(crate) omitted: BTreeSet<u64>,
     pub(crate) configuration: Configuration,
     /// One-way delays by sender and receiver.
@@ -44,23 +44,24 @@ pub struct Plan {
     pub(crate) faults: Faults,
     pub(crate) load: Load,
     pub(crate) tuning: Tuning,
-    /// Events of the safety phase.
+    /// The number of events in the fault phase.
     pub(crate) events: u64,
-    /// Largest error of a node's clock, in parts per million.
+    /// The maximum drift of a node's clock, in parts per million.
     pub(crate) drift: u64,
-    /// Leases and hand-overs.
+    /// The settings of leader leases and leadership transfers.
     pub(crate) tenure: Tenure,
-    /// Reads at every node.
+    /// The settings of local reads, if they are enabled.
     pub(crate) lending: Option<Lending>,
-    /// Clients that hold leases.
+    /// The settings of the clients that hold leases, if there are any.
     pub(crate) holding: Option<Holding>,
-    /// How many keyspaces there are besides `default`, each with a log of its own.
+    /// The number of keyspaces besides `default`, each with its own log.
     pub(crate) keyspaces: usize,
-    /// Whether a disk is put back even while a message as old as its copy is in flight, which is outside the assumptions of A10.
+    /// Whether a disk may be rolled back while a message as old as the restored contents is in flight. That is outside
+    /// the assumptions of A10.
     pub(crate) restores_despite_old_messages: bool,
 }
 
-/// Which properties are judged.
+/// A set of properties, as a bit mask.
 #[derive(Copy, Clone, Debug)]
 pub(crate) struct Judged(u32);
 
@@ -72,62 +73,62 @@ impl Judged {
     }
 }
 
-/// The strikes besides the weather: the mean time between two strikes of a kind; never, if it is not there.
+/// The scheduled faults of a run. `every` holds the mean time between two faults of each enabled kind.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Faults {
-    pub(crate) every: BTreeMap<Strike, Duration>,
-    /// How long a fault lasts, on average.
+    pub(crate) every: BTreeMap<FaultKind, Duration>,
+    /// The mean duration of a fault.
     pub(crate) lasting: Duration,
-    /// How long a process is frozen, on average.
+    /// The mean duration of a process pause.
     pub(crate) pause: Duration,
-    /// How often, in a thousand, a fault aims at the node that leads.
+    /// The probability that a fault targets the leader, per mille.
     pub(crate) aim_at_leader: u32,
 }
 
 impl Faults {
-    /// In some runs members and quorum system change as well, and in some disks are put back to what they held. It is drawn
-    /// apart from all else.
+    /// Adds configuration changes and disk rollbacks to some runs. These use their own random stream, so they do not
+    /// shift other draws.
     fn with_operators(mut self, seed: u64, election_timeout: Duration) -> Faults {
         let random = &mut Random::new(seed, Concern::Operator);
-        for strike in [Strike::Change, Strike::OldDisk] {
-            if random.chance(how_often(strike)) {
+        for kind in [FaultKind::Change, FaultKind::OldDisk] {
+            if random.chance(how_often(kind)) {
                 let mean = election_timeout * random.magnitude(2, 32) as u32;
-                self.every.insert(strike, mean);
+                self.every.insert(kind, mean);
             }
         }
         self
     }
 }
 
-/// The clients' operations.
+/// The behaviour of the clients.
 #[derive(Clone, Debug)]
 pub(crate) struct Load {
     pub(crate) clients: usize,
-    /// Pause between two operations of a client, on average.
+    /// The mean pause between two operations of a client.
     pub(crate) think: Duration,
-    /// Reads in a thousand operations.
+    /// The share of reads among all operations, per mille.
     pub(crate) reads: u32,
-    /// How often, in a thousand, a client goes to another node.
+    /// The probability that a client switches to another node, per mille.
     pub(crate) wander: u32,
-    /// The question.
+    /// The mix of operations.
     pub(crate) mix: Mix,
-    /// How often, in a thousand, what was not done is asked again.
+    /// The probability that a client retries an unsuccessful request, per mille.
     pub(crate) retries: u32,
-    /// How often, in a thousand, a client does not wait for its answer.
+    /// The probability that a client abandons a request, per mille.
     pub(crate) abandons: u32,
-    /// How long a request may take.
+    /// The timeout of a request.
     pub(crate) timeout: Duration,
 }
 
 impl Load {
-    /// How long a client waits for an answer: longer than any request may take, by the slowest clock and the longest
-    /// interval at which a replica looks for what has expired.
+    /// Returns how long a client waits for a reply. This exceeds any request's timeout, allowing for the slowest clock
+    /// and for the longest interval at which a replica checks deadlines.
     pub(crate) fn patience(&self) -> Duration {
         self.timeout * 2 + Duration::from_millis(500)
     }
 }
 
-/// The core's options, and how the node around it is tuned.
+/// The core's options, and the settings of the simulated node around it.
 #[derive(Clone, Debug)]
 pub(crate) struct Tuning {
     pub(crate) heartbeat_interval: Duration,
@@ -144,22 +145,22 @@ pub(crate) struct Tuning {
     pub(crate) trim_step: u64,
     pub(crate) max_log_slots: u64,
     pub(crate) max_log_bytes: u64,
-    /// About how long a piece of a snapshot is.
+    /// The approximate size of a snapshot piece.
     pub(crate) piece_bytes: usize,
     pub(crate) page_bytes: usize,
-    /// How long applying what waits takes, on average.
+    /// The mean time to apply the queued entries.
     pub(crate) apply: Duration,
-    /// Mean time between two flushes of the state machine.
+    /// The mean time between two flushes of the state machine.
     pub(crate) flush: Duration,
     /// Whether the transport measures round trips.
     pub(crate) measures: bool,
 }
 
-/// A bound for unwritten data that no run reaches.
+/// A limit for unwritten bytes that no run reaches.
 const PLENTY: usize = 1 << 30;
 
 impl Plan {
-    /// The plan of a seed.
+    /// Draws the plan of a seed.
     #[must_use]
     pub fn new(seed: u64) -> Plan {
         let random = &mut Random::new(seed, Concern::Swarm);
@@ -168,10 +169,10 @@ impl Plan {
         let alpha = random.magnitude(1, 256) as u32;
         let members = members(nodes, regions);
         let configuration = configuration(random, &members, alpha);
-        // One-way delay between regions; within a region it is a small part of that.
+        // The one-way delay between regions. Within a region the delay is a small fraction of this.
         let far = Duration::from_micros(random.magnitude(100, 60_000));
         let delays = delays(random, &members, far);
-        // No more often than a round trip usually takes, as an operator would set it.
+        // Send at most one heartbeat per typical round trip, as an administrator would configure it.
         let jitter = far * random.below(3) as u32 + Duration::from_micros(10);
         let longest = (delays.iter().flatten().max().copied().unwrap_or(far) + jitter) * 2;
         let heartbeat_interval = longest.max(Duration::from_millis(*random.pick(&[2, 5, 20, 50])));
@@ -209,7 +210,7 @@ impl Plan {
         let backlog = &mut Random::new(seed, Concern::Backlog);
         plan.tuning.max_backlog_bytes = *backlog.pick(&[PLENTY, PLENTY, 64 << 10, 2 << 10]);
         plan.tenure = Tenure::new(seed, &mut plan.drift, election_timeout, &mut plan.faults);
-        // Where clocks are wrong by more than is allowed for, leases end early, and may (K1).
+        // If clocks drift beyond their bound, client leases may legitimately expire early (K1).
         plan.holding = Holding::new(seed, election_timeout).filter(|_| !plan.tenure.beyond);
         plan.lending = Lending::of(&plan);
         if [8, 14].contains(&(seed % 16)) {
@@ -218,17 +219,17 @@ impl Plan {
         plan
     }
 
-    /// This run with nodes that are wrong.
+    /// Enables a mutant, and focuses the plan on the faults that expose it.
     #[must_use]
     pub fn with(mut self, mutant: Option<Mutant>) -> Plan {
         if mutant.is_some_and(|mutant| !mutant.needs_changes()) {
-            // Its killing seed was found without changes of members.
-            self.faults.every.remove(&Strike::Change);
+            // The mutant's recorded seed was found without configuration changes.
+            self.faults.every.remove(&FaultKind::Change);
         }
         if mutant.is_some() {
-            // Also without disks that are put back to earlier contents.
-            self.faults.every.remove(&Strike::OldDisk);
-            // Also without leases of clients, and without reads at every node.
+            // The recorded seeds were also found without disk rollbacks.
+            self.faults.every.remove(&FaultKind::OldDisk);
+            // They were also found without client leases and local reads.
             (self.holding, self.lending) = (None, None);
         }
         if mutant.is_some_and(|mutant| mutant.rule() != "E6") {
@@ -244,7 +245,7 @@ impl Plan {
         self
     }
 
-    /// These nodes with several keyspaces, each with a log of its own.
+    /// Adds keyspaces to the plan, each with its own log.
     #[must_use]
     pub fn with_keyspaces(mut self) -> Plan {
         self.keyspaces = 1 + self.seed as usize % 2;
@@ -254,56 +255,56 @@ impl Plan {
             ..self.configuration.proposal().clone()
         })
         .expect("a majority is valid for any members");
-        // Disks and members are the business of all logs together.
+        // Disk faults and membership changes affect all logs together, so they are injected for the whole machine.
         self.sparing_disks()
     }
 
-    /// The plan of one of its logs: the same nodes, with clients and faults of its own.
+    /// Returns the plan of one keyspace's log: the same nodes, with independent clients and faults.
     pub(crate) fn of_log(&self, log: usize) -> Plan {
         let seed = self.seed.wrapping_add((log as u64) << 40);
         Plan { seed, ..self.clone() }
     }
 
-    /// This run with this property alone judged, to learn what it sees when others would speak first.
+    /// Checks only this property, to see what it detects when no other checker fails first.
     #[must_use]
     pub fn judging_only(mut self, property: Property) -> Plan {
         self.judged = Judged(1 << property as u32);
         self
     }
 
-    /// This run with this property not judged.
+    /// Disables the check of this property.
     #[must_use]
     pub fn ignoring(mut self, property: Property) -> Plan {
         self.judged = Judged(self.judged.0 & !(1 << property as u32));
         self
     }
 
-    /// This run on disks that keep what was synced. The model knows no others.
+    /// Disables the faults that lose synced data, because the TLA+ model has no such disks.
     #[must_use]
     pub(crate) fn sparing_disks(mut self) -> Plan {
-        for strike in [
-            Strike::BitRot,
-            Strike::Wipe,
-            Strike::OldState,
-            Strike::LostState,
-            Strike::OldDisk,
+        for kind in [
+            FaultKind::BitRot,
+            FaultKind::Wipe,
+            FaultKind::OldState,
+            FaultKind::LostState,
+            FaultKind::OldDisk,
         ] {
-            self.faults.every.remove(&strike);
+            self.faults.every.remove(&kind);
         }
-        self.faults.every.remove(&Strike::Change);
+        self.faults.every.remove(&FaultKind::Change);
         self.holding = None;
-        // Nor does it know snapshots: nothing is trimmed that a member may need.
+        // The model has no snapshots either, so never trim a slot that a member may need.
         (self.tuning.max_log_slots, self.tuning.max_log_bytes) = (u64::MAX, u64::MAX);
         self
     }
 
-    /// This run without what this names.
+    /// Applies a reduction to the plan.
     #[must_use]
     pub fn reduced(self, reduction: &Reduction) -> Plan {
         reduction.apply(&self)
     }
 
-    /// Leaves that many of the nodes, with the same kind of quorums if they fit so few and majorities if not.
+    /// Keeps only the first `nodes` nodes. The quorum system stays if it fits them, and otherwise becomes a majority.
     pub(crate) fn keep_nodes(&mut self, nodes: usize) {
         let members = &self.configuration.members()[..nodes];
         let proposal = |system| Proposal {
@@ -325,7 +326,7 @@ impl Plan {
         Judged(excused.fold(self.judged.0, |judged, property| judged & !(1 << *property as u32)))
     }
 
-    /// The most that a clock which is struck may be wrong by, if leases rest on it: those of leaders, or those of clients.
+    /// Returns the maximum drift that a clock fault may cause, if leader or client leases depend on clocks.
     pub(crate) fn bound(&self) -> Option<u64> {
         self.tenure.bound().or(self.holding.map(|_| self.drift))
     }
@@ -334,7 +335,7 @@ impl Plan {
         self.configuration.members().len()
     }
 
-    /// A word for the kind of quorum system, for reports.
+    /// Returns a short description of the quorum system, for reports.
     #[must_use]
     pub fn system(&self) -> String {
         format!("{} of {}", self.configuration.spec(), self.nodes())
@@ -344,7 +345,7 @@ impl Plan {
         self.mutant == Some(mutant)
     }
 
-    /// Above every ballot that a run can reach: more means that ballots run away.
+    /// A round that no correct run reaches. Reaching it means that rounds grow without bound.
     pub(crate) const HIGHEST_ROUND: u64 = 1_000_000 + Ballot::ZERO.round;
 }
 
@@ -381,15 +382,15 @@ fn weather(random: &mut Random, jitter: Duration, election_timeout: Duration) ->
 
 fn faults(random: &mut Random, regions: usize, election_timeout: Duration) -> Faults {
     let none = random.chance(50);
-    // A run with a bit of everything gets nowhere, so half of them are quieter.
+    // A run with too many kinds of faults makes no progress, so half of the runs have fewer.
     let quieter = if random.chance(500) { 3 } else { 1 };
     let mut every = BTreeMap::new();
-    let asked_for = [Strike::Change, Strike::HandOver, Strike::OldDisk];
-    for strike in Strike::ALL.iter().filter(|strike| !asked_for.contains(strike)) {
-        let falls = random.chance(how_often(*strike) / quieter);
+    let asked_for = [FaultKind::Change, FaultKind::LeadershipTransfer, FaultKind::OldDisk];
+    for kind in FaultKind::ALL.iter().filter(|kind| !asked_for.contains(kind)) {
+        let falls = random.chance(how_often(*kind) / quieter);
         let mean = election_timeout * random.magnitude(2, 64) as u32;
-        if falls && !none && (regions > 1 || *strike != Strike::Region) {
-            every.insert(*strike, mean);
+        if falls && !none && (regions > 1 || *kind != FaultKind::Region) {
+            every.insert(*kind, mean);
         }
     }
     let lasting = election_timeout * random.magnitude(1, 16) as u32;
@@ -402,19 +403,23 @@ fn faults(random: &mut Random, regions: usize, election_timeout: Duration) -> Fa
     }
 }
 
-/// In how many of a thousand runs a kind of strike falls.
-fn how_often(strike: Strike) -> u32 {
-    match strike {
-        Strike::Crash | Strike::CrashAtStep => 600,
-        Strike::Isolate | Strike::OneWay | Strike::Split | Strike::Pause | Strike::Region => 300,
-        Strike::SlowDisk | Strike::Flap | Strike::Swizzle | Strike::SyncError => 200,
-        Strike::Bridge | Strike::Ring | Strike::Scramble | Strike::Reset | Strike::Degrade => 150,
-        Strike::CrashLoop | Strike::FullDisk | Strike::BitRot | Strike::ClockJump | Strike::ClockRate => 150,
-        Strike::Wipe | Strike::OldState | Strike::LostState => 100,
-        Strike::Change => 400,
-        Strike::OldDisk => 200,
-        // As the tenure has it.
-        Strike::HandOver => 0,
+/// Returns the share of runs that enable a kind of fault, per mille.
+fn how_often(kind: FaultKind) -> u32 {
+    match kind {
+        FaultKind::Crash | FaultKind::CrashAtStep => 600,
+        FaultKind::Isolate | FaultKind::OneWay | FaultKind::Split | FaultKind::Pause | FaultKind::Region => 300,
+        FaultKind::SlowDisk | FaultKind::Flap | FaultKind::Swizzle | FaultKind::SyncError => 200,
+        FaultKind::Bridge | FaultKind::Ring | FaultKind::Scramble | FaultKind::Reset | FaultKind::Degrade => 150,
+        FaultKind::CrashLoop
+        | FaultKind::FullDisk
+        | FaultKind::BitRot
+        | FaultKind::ClockJump
+        | FaultKind::ClockRate => 150,
+        FaultKind::Wipe | FaultKind::OldState | FaultKind::LostState => 100,
+        FaultKind::Change => 400,
+        FaultKind::OldDisk => 200,
+        // `LeaderLeasePlan::new` enables leadership transfers.
+        FaultKind::LeadershipTransfer => 0,
     }
 }
 

@@ -1,33 +1,33 @@
-//! A seed's decisions about leases and hand-overs.
+//! The part of a plan that concerns leader leases and leadership transfers.
 
 use std::time::Duration;
 
 use paxos::LeaseOptions;
 
 use crate::judge::checker::Property;
-use crate::plan::adversary::Strike;
+use crate::plan::adversary::FaultKind;
 use crate::plan::swarm::Faults;
 use crate::random::{Concern, Random};
 
-/// Leases and hand-overs of a run.
+/// The settings of leader leases and leadership transfers in a run.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Tenure {
-    /// The leases that nodes ask for and grant.
+    /// The leases that nodes request and grant.
     pub(crate) lease: Option<LeaseOptions>,
-    /// Clocks are wrong by more than leases allow for: reads may be stale (D7).
+    /// Whether clocks may drift more than leases allow for, so that reads may be stale (D7).
     pub(crate) beyond: bool,
-    /// After how long a leader hands over to a less reluctant node.
+    /// The time after which a leader transfers leadership to a less reluctant node.
     pub(crate) hand_back: Option<Duration>,
 }
 
 impl Tenure {
-    /// The tenure of a seed, whose clocks are wrong by `drift` parts in a million at most unless they are struck. With leases
-    /// they may be wrong by more, so that the allowance for it matters.
+    /// Draws the settings for a seed. `drift` is the maximum clock drift without clock faults, in parts per million.
+    /// With leases it may be raised, so that the allowance for drift matters.
     pub(crate) fn new(seed: u64, drift: &mut u64, election_timeout: Duration, faults: &mut Faults) -> Tenure {
         let random = &mut Random::new(seed, Concern::Leases);
         if random.chance(400) {
             let mean = election_timeout * random.magnitude(1, 64) as u32;
-            faults.every.insert(Strike::HandOver, mean);
+            faults.every.insert(FaultKind::LeadershipTransfer, mean);
         }
         let hand_back = random
             .chance(500)
@@ -35,15 +35,16 @@ impl Tenure {
         let lease = random.chance(500).then(|| {
             *drift = *random.pick(&[*drift, 10_000, 50_000, 150_000]);
             LeaseOptions {
-                // Longer than patience now and then: then grants outlast suspicion.
+                // Some leases are longer than the election timeout, so that a grant outlasts the detection of a
+                // failure.
                 duration: election_timeout * *random.pick(&[2, 4, 4, 8, 16, 16]) / 4,
                 drift_ppm: *drift as u32,
             }
         });
         let beyond = lease.is_some() && random.chance(150);
         if lease.is_some() && !beyond {
-            // A clock that jumps has run beyond every bound for a moment.
-            faults.every.remove(&Strike::ClockJump);
+            // A clock jump would exceed any drift bound.
+            faults.every.remove(&FaultKind::ClockJump);
         }
         Tenure {
             lease,
@@ -52,7 +53,7 @@ impl Tenure {
         }
     }
 
-    /// Leases that outlast suspicion.
+    /// Returns settings with leases that outlast the election timeout.
     pub(crate) fn favoured(election_timeout: Duration, drift: u64) -> Tenure {
         Tenure {
             lease: Some(LeaseOptions {
@@ -63,14 +64,14 @@ impl Tenure {
         }
     }
 
-    /// The most that a clock which is struck may be wrong by, if leases rest on it.
+    /// Returns the maximum drift that a clock fault may cause, if leases depend on clocks.
     pub(crate) fn bound(&self) -> Option<u64> {
         self.lease
             .filter(|_| !self.beyond)
             .map(|lease| u64::from(lease.drift_ppm))
     }
 
-    /// Properties that need not hold in this run: D7.
+    /// Returns the properties that need not hold in this run (D7).
     pub(crate) fn excused(&self) -> &'static [Property] {
         if self.beyond {
             &[

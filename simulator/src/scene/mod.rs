@@ -1,8 +1,9 @@
-//! Scenes: the fewest commands with which a broken rule does its harm on the `stage`. They are kept in `simulator/scenes/`.
+//! Scenarios: the shortest scripts with which a mutant violates a property on the `stage`. They are stored in
+//! `simulator/scenes/`.
 //!
-//! - `search`: random scenes, and the shortest that still does the harm.
-//! - `narration`: the steps of a scene in words.
-//! - `story`: those words as text and as a diagram.
+//! - `search` finds scenarios at random, and shrinks them.
+//! - `narration` describes the steps of a scenario.
+//! - `transcript` formats that description as text and as a diagram.
 
 mod narration;
 mod search;
@@ -13,28 +14,29 @@ use std::str::FromStr;
 
 pub(crate) use search::{Hunt, Odds, shrink};
 use stage::{Cluster, Fault, Flaw, Harm, Setup};
-pub use story::Story;
+pub use story::{ParseSketchError, Story};
 
 use crate::judge::checker::{Property, Violation};
 use crate::mutant::Mutant;
 use crate::run::caught;
 
-/// A script without expected lines: it is played with and without its mutant, and commands that are impossible are left out.
+/// A stage script without expected output. It runs both with and without its mutant, so commands that are impossible in
+/// a run are skipped.
 #[derive(Clone, Debug)]
 pub struct Scene {
-    /// The words after `cluster`, and their meaning.
+    /// The arguments of the `cluster` command, as text and parsed.
     setup: (String, Setup),
     commands: Vec<String>,
 }
 
 impl Scene {
-    /// How many commands follow its `cluster`.
+    /// Returns the number of commands after the `cluster` command.
     #[must_use]
     pub fn len(&self) -> usize {
         self.commands.len()
     }
 
-    /// Whether nothing happens in it.
+    /// Returns whether the scenario has no commands after the `cluster` command.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.commands.is_empty()
@@ -53,38 +55,65 @@ impl fmt::Display for Scene {
     }
 }
 
-impl FromStr for Scene {
-    type Err = String;
+/// An error from parsing a [`Scenario`].
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ParseScenarioError {
+    /// A line is neither a comment nor a command.
+    #[error("{0:?} does not begin with `> `")]
+    MissingPrompt(String),
+    /// The scenario is empty, or its first command is not `cluster`.
+    #[error("a scenario must begin with a `cluster` command")]
+    MissingCluster,
+    /// The stage rejects the arguments of the `cluster` command, for this reason.
+    #[error("invalid `cluster` command: {0}")]
+    InvalidCluster(String),
+    /// The stage cannot parse a command.
+    #[error("{command:?}: {reason}")]
+    InvalidCommand {
+        /// The command.
+        command: String,
+        /// The reason that the stage gives.
+        reason: String,
+    },
+}
 
-    fn from_str(text: &str) -> Result<Scene, String> {
+impl FromStr for Scene {
+    type Err = ParseScenarioError;
+
+    fn from_str(text: &str) -> Result<Scene, ParseScenarioError> {
         let lines = text.lines().filter(|line| !line.is_empty() && !line.starts_with('#'));
         let command = |line: &str| {
             line.strip_prefix("> ")
                 .map(str::to_owned)
-                .ok_or(format!("{line:?} does not begin with `> `"))
+                .ok_or_else(|| ParseScenarioError::MissingPrompt(line.to_owned()))
         };
         let mut commands = lines.map(command);
-        let first = commands.next().ok_or("the scene is empty")??;
-        let setup = first.strip_prefix("cluster ").ok_or("a scene begins with `cluster`")?;
+        let first = commands.next().ok_or(ParseScenarioError::MissingCluster)??;
+        let setup = first
+            .strip_prefix("cluster ")
+            .ok_or(ParseScenarioError::MissingCluster)?;
+        let parsed = setup
+            .parse::<Setup>()
+            .map_err(|error| ParseScenarioError::InvalidCluster(error.to_string()))?;
         let scene = Scene {
-            setup: (setup.to_owned(), setup.parse()?),
+            setup: (setup.to_owned(), parsed),
             commands: commands.collect::<Result<_, _>>()?,
         };
-        // Only the cluster knows its language.
+        // Only the stage can parse the commands, so validate them by running the scenario.
         Performance::of(&scene, None, None).malformed.map_or(Ok(scene), Err)
     }
 }
 
-/// A scene as it was played.
+/// The result of playing a scenario.
 #[derive(Debug)]
 pub struct Played {
     /// The violated property.
     pub violation: Option<Violation>,
-    /// Its steps in words.
+    /// The description of the steps.
     pub story: Story,
 }
 
-/// Plays a scene up to the first violation: of one property if `judged` names it, or of any.
+/// Plays a scenario up to the first violation of the property `checked`, or of any property if that is `None`.
 #[must_use]
 pub fn play(scene: &Scene, mutant: Option<Mutant>, judged: Option<Property>) -> Played {
     let Performance { cluster, violation, .. } = Performance::of(scene, mutant, judged);
@@ -92,16 +121,16 @@ pub fn play(scene: &Scene, mutant: Option<Mutant>, judged: Option<Property>) -> 
     Played { violation, story }
 }
 
-/// A scene while it is played.
+/// A scenario in progress.
 struct Performance {
     cluster: Cluster,
     judged: Option<Property>,
-    /// The commands that were possible, spelled out.
+    /// The commands that were possible, in their explicit form.
     played: Vec<String>,
     violation: Option<Violation>,
-    /// A command that is not of the language.
-    malformed: Option<String>,
-    /// After a violation or a panic nothing more is played.
+    /// The error of a command that the stage could not parse.
+    malformed: Option<ParseScenarioError>,
+    /// Whether a violation or a panic has ended the run.
     is_over: bool,
 }
 
@@ -128,7 +157,12 @@ impl Performance {
         let mut panic = None;
         match caught(|| self.cluster.play(command)) {
             Ok(Err(Fault::Impossible(_))) => return,
-            Ok(Err(Fault::Malformed(why))) => self.malformed = Some(format!("{command:?}: {why}")),
+            Ok(Err(Fault::Malformed(why))) => {
+                self.malformed = Some(ParseScenarioError::InvalidCommand {
+                    command: command.to_owned(),
+                    reason: why,
+                });
+            }
             Ok(Ok(())) => {}
             Err(violation) => panic = Some((Property::NoPanic, without_line(&violation.detail))),
         }
@@ -143,13 +177,14 @@ impl Performance {
     }
 }
 
-/// The words of a panic with its file, but not its line: a story stays the same when something is written above an assertion.
+/// Removes the line number from a panic message, so that a transcript does not change when code above the assertion
+/// does.
 fn without_line(panic: &str) -> String {
     let (place, words) = panic.split_once(": ").unwrap_or((panic, ""));
     format!("{}: {words}", place.rsplitn(3, ':').last().unwrap_or(place))
 }
 
-/// The stage's form of a mutant outside the core.
+/// Returns the stage's equivalent of a mutant outside the core.
 fn flaw(mutant: Mutant) -> Option<Flaw> {
     Some(match mutant {
         Mutant::AcknowledgeBeforeSync => Flaw::AcknowledgeBeforeSync,
@@ -179,9 +214,9 @@ fn property(harm: Harm) -> Property {
         Harm::Membership => Property::Membership,
         Harm::Applied => Property::Applied,
         Harm::Acknowledged => Property::Acknowledged,
-        Harm::OneEffect => Property::OneEffect,
+        Harm::OneEffect => Property::ExactlyOnce,
         Harm::RealTime => Property::RealTime,
-        Harm::Floor => Property::Floor,
+        Harm::Floor => Property::Trimming,
     }
 }
 

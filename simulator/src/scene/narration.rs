@@ -1,4 +1,5 @@
-//! The steps of a scene in words. A diagram shows less than a script does: messages when they arrive, and records when they are durable.
+//! Describes the steps of a scenario. A diagram shows less than a script: messages only when they arrive, and records
+//! only when they are durable.
 
 use paxos::{Ballot, Event, Logged, Outcome, Record, Slot};
 use quorum::NodeId;
@@ -6,21 +7,21 @@ use stage::{Cluster, Step, Words, list};
 
 use super::story::{Line, Story};
 use crate::judge::checker::Violation;
-use crate::seat::Seat;
+use crate::node_index::NodeIndex;
 
 const WORDS: Words = Words::LETTERS;
 
-/// The steps of a cluster, and the violation that they end with.
+/// Returns the transcript of a cluster's steps, ending with the violation, if any.
 pub(super) fn story(cluster: &Cluster, violation: Option<&Violation>) -> Story {
     let mut story = Story {
         nodes: cluster.nodes.len() as u8,
         lines: Vec::new(),
     };
     for (name, step) in &cluster.steps {
-        let at = Seat::of(NodeId(*name));
+        let at = NodeIndex::of(NodeId(*name));
         match step {
             Step::Received(envelope) => story.lines.push(Line::Arrow {
-                from: Seat::of(envelope.from.node),
+                from: NodeIndex::of(envelope.from.node),
                 to: at,
                 text: WORDS.message(&envelope.message),
             }),
@@ -44,8 +45,8 @@ pub(super) fn story(cluster: &Cluster, violation: Option<&Violation>) -> Story {
     story
 }
 
-/// A record has reached a disk that had promised `promised`.
-fn kept(story: &mut Story, at: Seat, record: &Record, promised: Ballot) {
+/// Describes a record that has become durable on a disk whose promise was `promised`.
+fn kept(story: &mut Story, at: NodeIndex, record: &Record, promised: Ballot) {
     match record {
         Record::Promised(ballot) if ballot.leader != at.node() => {
             let text = format!("promises {}", WORDS.ballot(*ballot));
@@ -80,12 +81,12 @@ fn note(step: &Step) -> Option<String> {
         Step::Abstained(true) => "has no vote for that on its disk".to_owned(),
         Step::Abstained(false) => "does not vote for that".to_owned(),
         Step::Applied(slot, value) => format!("applies {} from slot {slot}", WORDS.value(value)),
-        Step::Flushed(slot) => format!("says that its state is durable up to slot {slot}"),
-        Step::Trimmed(slot) => format!("forgets slots up to {slot} in its journal"),
-        Step::Reported(Event::Preparing(ballot)) => format!("stands under {}", WORDS.ballot(*ballot)),
-        Step::Reported(Event::Leading(ballot)) => format!("leads under {}", WORDS.ballot(*ballot)),
-        Step::Reported(Event::SteppedDown { to, .. }) => format!("gives way to {}", WORDS.ballot(*to)),
-        Step::Reported(Event::Overtaken { slot, .. }) => format!("gives way: another value is chosen in slot {slot}"),
+        Step::Flushed(slot) => format!("reports that its state is durable up to slot {slot}"),
+        Step::Trimmed(slot) => format!("trims its journal up to slot {slot}"),
+        Step::Reported(Event::Preparing(ballot)) => format!("campaigns with {}", WORDS.ballot(*ballot)),
+        Step::Reported(Event::Leading(ballot)) => format!("leads with {}", WORDS.ballot(*ballot)),
+        Step::Reported(Event::SteppedDown { to, .. }) => format!("steps down for {}", WORDS.ballot(*to)),
+        Step::Reported(Event::Overtaken { slot, .. }) => format!("steps down: another value is chosen in slot {slot}"),
         Step::Asked(Some(text)) => format!("is asked by a client to write {text}"),
         Step::Asked(None) => "is asked by a client to read".to_owned(),
         Step::Done(text) => format!("tells its client that {text} is done"),
@@ -101,9 +102,9 @@ fn note(step: &Step) -> Option<String> {
         Step::Asleep(false) => "applies the waiting entries".to_owned(),
         Step::Crashed(lost) => crashed(lost),
         Step::Restarted(promised, log) => restarted(*promised, log),
-        Step::Wiped(true) => "loses its disk, and starts on an empty one in a second life".to_owned(),
-        Step::Wiped(false) => "loses its disk, and starts on an empty one as if it were the same".to_owned(),
-        Step::Condemned(..) => "is told that its disk held more once, and ends".to_owned(),
+        Step::Wiped(true) => "loses its disk, and starts on an empty one as a new incarnation".to_owned(),
+        Step::Wiped(false) => "loses its disk, and starts on an empty one with its old identity".to_owned(),
+        Step::Condemned(..) => "learns that its disk was rolled back, and exits".to_owned(),
         _ => return None,
     })
 }
@@ -127,5 +128,5 @@ fn restarted(promised: Ballot, log: &[(Slot, Logged)]) -> String {
         Logged::Learned(value) => format!("learned {} in slot {slot}", WORDS.value(value)),
     });
     let found: Vec<String> = promise.into_iter().chain(entries).collect();
-    format!("starts again and finds on its disk: {}", list(&found))
+    format!("restarts and finds on its disk: {}", list(&found))
 }

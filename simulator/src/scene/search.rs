@@ -1,5 +1,5 @@
-//! Finding scenes: random commands on a tiny cluster until something does not hold, then taking away every command without which
-//! it still does not.
+//! Finds scenarios: runs random commands on a tiny cluster until a property is violated, then removes every command
+//! that the violation does not need.
 
 use paxos::{Message, Standing};
 use stage::{Cluster, Words};
@@ -9,30 +9,30 @@ use crate::judge::checker::Property;
 use crate::mutant::Mutant;
 use crate::random::{Concern, Random};
 
-/// The shares of events in a search, beside the delivery of messages, which has a hundred shares.
+/// The relative weights of the events in a search. Message delivery has the weight 100.
 #[derive(Copy, Clone, Debug)]
 pub(crate) struct Odds {
     pub(crate) stand: u32,
     pub(crate) write: u32,
     pub(crate) read: u32,
-    /// Crashes and restarts.
+    /// The weight of crashes and restarts.
     pub(crate) crash: u32,
     pub(crate) wipe: u32,
-    /// Disks that hold back and catch up.
+    /// The weight of stalling and resuming a disk.
     pub(crate) hold: u32,
-    /// State machines that fall behind and catch up.
+    /// The weight of stalling and resuming a state machine.
     pub(crate) stall: u32,
     pub(crate) flush: u32,
     pub(crate) wake: u32,
-    /// How many deliveries in a hundred leave a copy under way.
+    /// The percentage of deliveries that leave a duplicate in the network.
     pub(crate) again: u32,
-    /// How many heartbeats, acknowledgements of them and commits in a hundred are delivered when they are drawn.
+    /// The percentage of drawn heartbeats, heartbeat acknowledgements, commits and pre-votes that are delivered.
     pub(crate) chatter: u32,
     pub(crate) moves: usize,
 }
 
 impl Odds {
-    /// Rival candidates, few writes, nothing else.
+    /// Competing candidates and a few writes, with no other events.
     pub(crate) const DUEL: Odds = Odds {
         stand: 16,
         write: 12,
@@ -49,7 +49,7 @@ impl Odds {
     };
 }
 
-/// Where to look, and how.
+/// The settings of a search for a scenario.
 #[derive(Clone, Debug)]
 pub(crate) struct Hunt {
     /// The cluster, and the commands that every attempt begins with.
@@ -58,7 +58,8 @@ pub(crate) struct Hunt {
 }
 
 impl Hunt {
-    /// Tries attempts `0..attempts`; the shortest of the first `enough` scenes that break the property.
+    /// Makes up to `attempts` attempts, and returns the shortest of the first `enough` scenarios that violate the
+    /// property.
     pub(crate) fn search(&self, mutant: Mutant, property: Property, attempts: u64, enough: usize) -> Option<Scene> {
         let mut best: Option<(usize, Scene)> = None;
         let mut found = 0;
@@ -79,7 +80,7 @@ impl Hunt {
         best.map(|(_, scene)| scene)
     }
 
-    /// Plays at random; the scene up to the violation, if there was one.
+    /// Plays random commands. Returns the scenario up to the violation, if one occurs.
     pub(crate) fn attempt(&self, seed: u64, mutant: Option<Mutant>, property: Option<Property>) -> Option<Scene> {
         let mut random = Random::new(seed, Concern::Process);
         let mut performance = Performance::of(&self.scene, mutant, property);
@@ -91,14 +92,11 @@ impl Hunt {
                 performance.play(&command);
             }
         }
-        assert_eq!(
-            performance.malformed, None,
-            "a search draws only commands of the language"
-        );
+        assert_eq!(performance.malformed, None, "a search draws only valid commands");
         performance.violation.map(|_| self.scene.with(performance.played))
     }
 
-    /// A command by the odds.
+    /// Draws a command according to the weights.
     fn draw(&self, cluster: &Cluster, random: &mut Random) -> Option<String> {
         let odds = &self.odds;
         let shares = [
@@ -166,7 +164,7 @@ impl Hunt {
     }
 }
 
-/// Takes away every command that the violation does not need.
+/// Removes every command that the violation does not need.
 pub(crate) fn shrink(scene: Scene, mutant: Mutant, property: Property) -> Scene {
     let dies = |commands: &[String]| {
         let performance = Performance::of(&scene.with(commands.to_vec()), Some(mutant), Some(property));
@@ -175,7 +173,7 @@ pub(crate) fn shrink(scene: Scene, mutant: Mutant, property: Property) -> Scene 
     let mut best = scene.commands.clone();
     loop {
         let before = best.clone();
-        // Removes the impossible commands; the others get the words under which they were played.
+        // Drop the impossible commands, and replace the others by their explicit form.
         best = dies(&best).unwrap_or(best);
         let mut span = best.len() / 2;
         while span > 0 {
@@ -205,7 +203,7 @@ pub(crate) fn shrink(scene: Scene, mutant: Mutant, property: Property) -> Scene 
     }
 }
 
-/// Commands that do less: a canvass of one peer fewer, a delivery without a copy.
+/// Returns simpler variants of a command: a pre-vote with one peer fewer, or a delivery without a duplicate.
 fn simpler(command: &str) -> Vec<String> {
     let words: Vec<&str> = command.split(' ').collect();
     match words[0] {
@@ -225,11 +223,11 @@ mod tests {
     fn a_search_finds_a_scene_that_needs_each_of_its_commands() {
         let (mutant, property) = (Mutant::ReadLocally, Property::RealTime);
         let hunt = Hunt {
-            scene: "> cluster 3 majority untimed".parse().expect("a scene"),
+            scene: "> cluster 3 majority untimed".parse().expect("a valid scenario"),
             odds: Odds { read: 15, ..Odds::DUEL },
         };
         let found = hunt.search(mutant, property, 20_000, 1).expect("a stale read");
-        let found: Scene = found.to_string().parse().expect("a scene that can be kept");
+        let found: Scene = found.to_string().parse().expect("a scenario that round-trips");
         let harms = |scene: &Scene, mutant| play(scene, mutant, Some(property)).violation.is_some();
         assert!(harms(&found, Some(mutant)) && !harms(&found, None), "{found}");
         for at in 0..found.len() {

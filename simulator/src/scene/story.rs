@@ -1,37 +1,41 @@
-//! What happened on the stage, as lines for a reader and as a Mermaid sequence diagram.
+//! The transcript of a scenario, as text and as a Mermaid sequence diagram.
 
 use std::fmt::Write;
 use std::str::FromStr;
 
 use stage::Words;
 
-use crate::seat::Seat;
+use crate::node_index::NodeIndex;
 
-/// A sketch shows so many nodes at least.
+/// The minimum number of nodes in a sketch.
 const LEAST: u8 = 3;
-/// A sketch shows so many nodes at most.
+/// The maximum number of nodes in a sketch.
 const MOST: usize = 7;
 
-fn name(seat: Seat) -> String {
-    (Words::LETTERS.node)(seat.node())
+fn name(host: NodeIndex) -> String {
+    (Words::LETTERS.node)(host.node())
 }
 
-/// One thing that happened.
+/// One step of a transcript.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Line {
     /// A message arrived.
-    Arrow { from: Seat, to: Seat, text: String },
+    Arrow {
+        from: NodeIndex,
+        to: NodeIndex,
+        text: String,
+    },
     /// Something happened at a node.
-    Note { at: Seat, text: String },
-    /// A node did what the last message asked for, as the rules require. The diagram leaves it out.
-    AsAsked { at: Seat, text: String },
-    /// Something became true that no node can see.
+    Note { at: NodeIndex, text: String },
+    /// A node responded normally to the previous message. The diagram omits this step.
+    AsAsked { at: NodeIndex, text: String },
+    /// A global fact, which no single node can observe.
     Fact(String),
-    /// The forbidden state.
+    /// The violation that ends the scenario.
     Violation(String),
 }
 
-/// A scene that was played.
+/// The steps of a scenario or a sketch, in readable form.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub struct Story {
     pub(super) nodes: u8,
@@ -39,24 +43,24 @@ pub struct Story {
 }
 
 impl Story {
-    /// How much there is to read.
+    /// Returns the number of steps.
     #[must_use]
     pub fn len(&self) -> usize {
         self.lines.len()
     }
 
-    /// Whether nothing happened.
+    /// Returns whether there are no steps.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.lines.is_empty()
     }
 
-    pub(super) fn note(&mut self, at: Seat, text: String) {
+    pub(super) fn note(&mut self, at: NodeIndex, text: String) {
         self.lines.push(Line::Note { at, text });
     }
 
-    /// Notes something that was asked for by the last message, if it was.
-    pub(super) fn answer(&mut self, at: Seat, asked: &str, text: String) {
+    /// Adds a node's promise or vote. It is marked as implied if it responds to the previous message.
+    pub(super) fn answer(&mut self, at: NodeIndex, asked: &str, text: String) {
         let mut before = self.lines.iter().rev();
         let last = before.find(|line| !matches!(line, Line::AsAsked { at: other, .. } if *other == at));
         let asks = |text: &str| {
@@ -71,7 +75,7 @@ impl Story {
         });
     }
 
-    /// One line for each message, and below it what followed from it.
+    /// Formats the transcript as text: one line per message, with its consequences indented below it.
     #[must_use]
     pub fn text(&self) -> String {
         let mut out = String::new();
@@ -87,7 +91,8 @@ impl Story {
         out
     }
 
-    /// A Mermaid sequence diagram, without promises and votes that were asked for, and without the violation, which is told below it.
+    /// Formats the transcript as a Mermaid sequence diagram. It omits implied promises and votes, and the violation,
+    /// which the page states below the diagram.
     #[must_use]
     pub fn mermaid(&self) -> String {
         let mut out = "sequenceDiagram\n".to_owned();
@@ -95,8 +100,8 @@ impl Story {
             // Writing to a string cannot fail.
             let _ = writeln!(out, "    {line}");
         };
-        (0..self.nodes).for_each(|seat| put(format!("participant {}", name(Seat(seat)))));
-        let all = format!("A,{}", name(Seat(self.nodes.saturating_sub(1))));
+        (0..self.nodes).for_each(|host| put(format!("participant {}", name(NodeIndex(host)))));
+        let all = format!("A,{}", name(NodeIndex(self.nodes.saturating_sub(1))));
         let drawn = |line: &&Line| !matches!(line, Line::AsAsked { .. } | Line::Violation(_));
         let mut lines = self.lines.iter().filter(drawn).peekable();
         while let Some(line) = lines.next() {
@@ -120,33 +125,47 @@ impl Story {
     }
 }
 
-/// A story that was not played: `A>B text` is a message, `A text` happens at a node, `* text` is a fact that no node can see.
+/// Parses a hand-written sketch: `A>B text` is a message, `A text` is an event at a node, and `* text` is a global
+/// fact.
 impl FromStr for Story {
-    type Err = String;
+    type Err = ParseSketchError;
 
-    fn from_str(text: &str) -> Result<Story, String> {
+    fn from_str(text: &str) -> Result<Story, ParseSketchError> {
         let (mut nodes, mut lines) = (LEAST, Vec::new());
-        let mut seat = |letter: &str| -> Result<Seat, String> {
-            let seat = Seat::all(MOST).find(|seat| name(*seat) == letter);
-            let seat = seat.ok_or_else(|| format!("{letter:?} is no node"))?;
-            nodes = nodes.max(seat.0 + 1);
-            Ok(seat)
+        let mut host = |letter: &str| -> Result<NodeIndex, ParseSketchError> {
+            let host = NodeIndex::all(MOST).find(|host| name(*host) == letter);
+            let host = host.ok_or_else(|| ParseSketchError::UnknownNode(letter.to_owned()))?;
+            nodes = nodes.max(host.0 + 1);
+            Ok(host)
         };
         for line in text.lines() {
-            let (first, text) = line.split_once(' ').ok_or_else(|| format!("{line:?} has no text"))?;
+            let (first, text) = line
+                .split_once(' ')
+                .ok_or_else(|| ParseSketchError::MissingText(line.to_owned()))?;
             let text = text.to_owned();
             lines.push(match first.split_once('>') {
                 Some((from, to)) => Line::Arrow {
-                    from: seat(from)?,
-                    to: seat(to)?,
+                    from: host(from)?,
+                    to: host(to)?,
                     text,
                 },
                 None if first == "*" => Line::Fact(text),
-                None => Line::Note { at: seat(first)?, text },
+                None => Line::Note { at: host(first)?, text },
             });
         }
         Ok(Story { nodes, lines })
     }
+}
+
+/// An error from parsing a sketch, which is a hand-written [`Transcript`].
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ParseSketchError {
+    /// A line names a node that does not exist.
+    #[error("unknown node {0:?}; use the letters A to G")]
+    UnknownNode(String),
+    /// A line has nothing after its first word.
+    #[error("{0:?} has no text")]
+    MissingText(String),
 }
 
 #[cfg(test)]

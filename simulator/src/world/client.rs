@@ -1,27 +1,27 @@
-//! Clients: each does one operation after another through nodes at random, and believes only what it is told.
+//! Simulated clients. Each runs one operation at a time through a random node, and knows only what the replies tell it.
 
 use paxos::Slot;
 
 use crate::judge::linearizable::Call;
-use crate::seat::Seat;
+use crate::node_index::NodeIndex;
 use crate::world::workload::{OpId, Request};
 
-/// The effect of an operation.
+/// Whether an operation writes or reads.
 #[derive(Copy, Clone, Eq, PartialEq, Debug)]
 pub(crate) enum Kind {
     Write,
     Read,
 }
 
-/// An operation that has begun and not ended.
+/// An operation in progress.
 #[derive(Clone, Debug)]
 pub(crate) struct Op {
     pub(crate) id: OpId,
     pub(crate) request: Request,
-    pub(crate) seat: Seat,
-    /// The state seen before it began: it must come after that (I16).
+    pub(crate) host: NodeIndex,
+    /// The last slot that any client had seen when the operation began. The operation must be ordered after it (I16).
     pub(crate) begun: Slot,
-    /// Its place in the history that is judged from the outside, if this run has one.
+    /// The operation's entry in the linearizability history, if this run records one.
     pub(crate) call: Option<Call>,
 }
 
@@ -34,7 +34,7 @@ impl Op {
     }
 }
 
-/// How an operation ended.
+/// The outcome of an operation, as its client sees it.
 #[derive(Copy, Clone, Eq, PartialEq, Debug)]
 pub(crate) enum End {
     Done,
@@ -45,36 +45,37 @@ pub(crate) enum End {
 /// One client.
 #[derive(Clone, Debug)]
 pub(crate) struct Client {
-    /// The node it talks to.
-    pub(crate) seat: Seat,
+    /// The node that the client sends its requests to.
+    pub(crate) host: NodeIndex,
     pub(crate) open: Option<Op>,
-    /// A failed request that is repeated, as a new operation.
+    /// A failed request that the client will retry as a new operation.
     pub(crate) retry: Option<Request>,
-    /// The rest of a fixed programme, last first; a client without one goes on at random until the calm.
+    /// The remaining operations of a fixed script, last first. A client without a script runs random operations until
+    /// the recovery phase.
     pub(crate) programme: Option<Vec<Kind>>,
 }
 
 impl Client {
-    pub(crate) fn wanderer(seat: Seat) -> Client {
+    pub(crate) fn wanderer(host: NodeIndex) -> Client {
         Client {
-            seat,
+            host,
             open: None,
             retry: None,
             programme: None,
         }
     }
 
-    /// Writes once and reads once through one node, however often it has to try.
-    pub(crate) fn prober(seat: Seat) -> Client {
+    /// Creates a client that writes once and reads once through one node, retrying until both succeed.
+    pub(crate) fn prober(host: NodeIndex) -> Client {
         Client {
-            seat,
+            host,
             open: None,
             retry: None,
             programme: Some(vec![Kind::Read, Kind::Write]),
         }
     }
 
-    /// Whether its programme is done.
+    /// Returns whether the client has no open operation and no script left.
     pub(crate) fn is_done(&self) -> bool {
         self.open.is_none() && self.programme.as_ref().is_none_or(Vec::is_empty)
     }

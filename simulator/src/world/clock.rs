@@ -1,4 +1,4 @@
-//! True time, which only the simulator knows, and the clocks that nodes read instead.
+//! True time, which only the simulator knows, and the imperfect clocks that nodes read.
 
 use std::fmt;
 use std::ops::Add;
@@ -8,7 +8,7 @@ use paxos::Time;
 
 use crate::random::nanos;
 
-/// A moment of true time: nanoseconds since the run began. Nodes never see it.
+/// An instant of true time, in nanoseconds since the run began. Nodes never see it.
 #[derive(Copy, Clone, Eq, PartialEq, Ord, PartialOrd, Default)]
 pub(crate) struct Moment(pub(crate) u64);
 
@@ -33,33 +33,33 @@ impl fmt::Debug for Moment {
     }
 }
 
-/// The monotonic clock of one process: an origin of its own, and a rate that is a little wrong.
+/// The monotonic clock of one process, with its own origin and a slightly wrong rate.
 #[derive(Copy, Clone, Debug)]
 pub(crate) struct Clock {
-    /// True time at which the clock showed `origin`.
+    /// The true time at which the clock read `origin`.
     pub(crate) started: Moment,
-    /// Its reading then.
+    /// The clock's reading at `started`.
     pub(crate) origin: Time,
-    /// Parts per million by which it runs fast (positive) or slow (negative).
+    /// The parts per million by which the clock runs fast (positive) or slow (negative).
     pub(crate) drift: i64,
 }
 
 impl Clock {
-    /// The clock's reading at a moment of true time.
+    /// Returns the clock's reading at the true time `now`.
     pub(crate) fn read(&self, now: Moment) -> Time {
         let passed = i128::from(now.0.saturating_sub(self.started.0));
         let shown = passed + passed * i128::from(self.drift) / 1_000_000;
         Time(self.origin.0.saturating_add(u64::try_from(shown).unwrap_or(u64::MAX)))
     }
 
-    /// The clock shows `by` more than it did, and runs on at that rate.
+    /// Moves the clock forward by `by`, and sets its drift from now on.
     pub(crate) fn jump(&mut self, now: Moment, by: Duration, drift: i64) {
         self.origin = Time(self.read(now).0.saturating_add(nanos(by)));
         self.started = now;
         self.drift = drift;
     }
 
-    /// The first moment at which the clock shows at least `time`.
+    /// Returns the first true time at which the clock reads at least `time`.
     pub(crate) fn when(&self, time: Time) -> Moment {
         if time == Time::NEVER {
             return Moment(u64::MAX);

@@ -1,9 +1,9 @@
-//! A node's journal: writes queue up, are synced in groups first in first out (A4), and those that were not synced may be
-//! lost in a crash.
+//! A node's simulated journal. Writes are queued and synced in groups, in FIFO order (A4), and a crash may lose the
+//! unsynced ones.
 //!
-//! The crash falls between two writes: from any content of the disk, with a torn last write, the journal's recovery keeps
-//! a prefix of whole writes, because each is one checksummed batch. Damage is noticed by its checksum when the data is
-//! read, and a journal that is not provably whole is not opened (A6), as in `storage::journal`.
+//! A crash always falls between two writes. Each write is one checksummed batch, so the real recovery keeps a prefix of
+//! whole writes even if the last one is torn. As in `storage::journal`, corruption is detected by checksum when the
+//! data is read, and a journal whose integrity cannot be verified is not opened (A6).
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -13,11 +13,24 @@ use paxos::{Ballot, Envelope, Recovered, Slot, Value, Write};
 use crate::random::Random;
 use crate::world::store::Store;
 
-/// Something that waits for the disk.
+/// An operation that is queued for the disk.
 #[derive(Clone, Debug)]
 pub(crate) enum Job {
     Write(Write),
     Trim(Slot),
+}
+
+/// The reason why a journal cannot be opened (A6).
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum RecoveryError {
+    #[error("the journal is missing")]
+    MissingJournal,
+    #[error("a record is corrupt, and it is not a torn tail")]
+    CorruptRecord,
+    #[error("slot {0} cannot be read")]
+    UnreadableSlot(Slot),
+    #[error("slot {0} is missing")]
+    MissingSlot(Slot),
 }
 
 impl Job {
@@ -29,31 +42,31 @@ impl Job {
     }
 }
 
-/// How fast a disk is.
+/// The latency of a disk's syncs.
 #[derive(Copy, Clone, Debug)]
 pub(crate) struct DiskSpeed {
-    /// Shortest sync.
+    /// The minimum duration of a sync.
     pub(crate) least: Duration,
-    /// The average addition.
+    /// The mean of the random time that is added to the minimum.
     pub(crate) mean: Duration,
 }
 
-/// The journal's disk of one node. It outlives the node's processes.
+/// The disk that holds one node's journal. It outlives the node's processes.
 pub(crate) struct Disk {
     store: Store,
     queue: VecDeque<Job>,
-    /// The memory of the queue.
+    /// The total size of the queued writes.
     unwritten: usize,
-    /// How many jobs at the head of the queue the running sync covers; 0: no sync is running.
+    /// The number of jobs at the head of the queue that the running sync covers, or 0 if no sync is running.
     syncing: usize,
     speed: DiskSpeed,
-    /// While positive, syncs take this many times as long.
+    /// If positive, the factor by which syncs are slowed down.
     pub(crate) slowness: u32,
-    /// There is no room: every sync fails, and no journal is opened.
+    /// Whether the disk is full, so that every sync fails and the journal cannot be opened.
     pub(crate) full: bool,
-    /// There is little room: the node is told to write no records.
+    /// Whether the disk is low on space, so that the node is told to write no records.
     pub(crate) low: bool,
-    /// The next sync fails.
+    /// Whether the next sync fails.
     pub(crate) failing: bool,
 }
 
@@ -72,17 +85,17 @@ impl Disk {
         }
     }
 
-    /// The durable content.
+    /// Returns the durable contents.
     pub(crate) fn store(&self) -> &Store {
         &self.store
     }
 
-    /// How many jobs wait.
+    /// Returns the number of queued jobs.
     pub(crate) fn backlog(&self) -> usize {
         self.queue.len()
     }
 
-    /// Bytes of writes that wait.
+    /// Returns the total size of the queued writes.
     pub(crate) fn unwritten(&self) -> usize {
         self.unwritten
     }
@@ -92,7 +105,7 @@ impl Disk {
         self.queue.push_back(job);
     }
 
-    /// Starts to sync all that waits, if no sync is running; says how long it takes.
+    /// Starts a sync of all queued jobs, unless one is running. Returns its duration.
     pub(crate) fn start_sync(&mut self, random: &mut Random) -> Option<Duration> {
         if self.syncing > 0 || self.queue.is_empty() {
             return None;
@@ -102,12 +115,12 @@ impl Disk {
         Some(span * self.slowness.max(1))
     }
 
-    /// Whether the running sync fails (A5): for lack of room, or for an error that comes once.
+    /// Returns whether the running sync fails (A5), because the disk is full or has a one-time error.
     pub(crate) fn sync_fails(&mut self) -> bool {
         std::mem::take(&mut self.failing) || self.full
     }
 
-    /// The running sync is done: takes the jobs that it covers out of the queue. [`Disk::settle`] makes them durable.
+    /// Completes the running sync and returns the jobs that it covers. [`Disk::make_durable`] then stores them.
     pub(crate) fn finish_sync(&mut self) -> Vec<Job> {
         let covered = std::mem::take(&mut self.syncing);
         let done: Vec<Job> = self.queue.drain(..covered).collect();
@@ -115,8 +128,8 @@ impl Disk {
         done
     }
 
-    /// The process dies: takes what the disk has of the queue by chance, a prefix of whole jobs, and forgets the rest.
-    /// Says how many writes are forgotten.
+    /// Empties the queue in a crash. Returns a random prefix of the jobs, which reached the disk, and the number of
+    /// lost writes.
     pub(crate) fn crash(&mut self, random: &mut Random) -> (Vec<Job>, usize) {
         self.syncing = 0;
         let kept = random.index(self.queue.len() + 1);
@@ -135,7 +148,7 @@ impl Disk {
         }
     }
 
-    /// A mutant's sync: the messages of the first write that it does not cover.
+    /// Only with a mutant: takes the messages of the first write that the sync does not cover.
     pub(crate) fn take_next_messages(&mut self) -> Option<Vec<Envelope>> {
         self.queue.iter_mut().find_map(|job| match job {
             Job::Write(write) => Some(std::mem::take(&mut write.then)),
@@ -143,23 +156,23 @@ impl Disk {
         })
     }
 
-    /// A mutant's disk: goes back to an older content.
+    /// Rolls the disk back to older contents.
     pub(crate) fn restore(&mut self, old: Store) {
         self.store = old;
     }
 
-    /// A mutant's installation: the promise is reset.
+    /// Only with a mutant: resets the promise.
     pub(crate) fn forget_promise(&mut self) {
         self.store.promised = Ballot::ZERO;
     }
 
-    /// A mutant's installation: all votes are gone.
+    /// Only with a mutant: drops all votes.
     pub(crate) fn forget_votes(&mut self) {
         let last = self.store.log.last();
         self.store.log.forget(last);
     }
 
-    /// How far the journal will be trimmed once all that waits is done.
+    /// Returns the slot up to which the journal will be trimmed once all queued jobs are done.
     pub(crate) fn trim_ahead(&self) -> Slot {
         let trims = self.queue.iter().filter_map(|job| match job {
             Job::Trim(slot) => Some(*slot),
@@ -168,21 +181,21 @@ impl Disk {
         trims.fold(self.store.trimmed, Slot::max)
     }
 
-    /// An entry decays, or data that every start reads.
+    /// Corrupts a log entry, or the metadata that every start reads.
     pub(crate) fn rot(&mut self, random: &mut Random) {
         let (first, last) = (self.store.trimmed.0 + 1, self.store.log.last().0);
         if last < first || random.chance(100) {
             self.store.broken = true;
             return;
         }
-        // Recent entries are more likely, because old ones will soon be trimmed.
+        // Prefer recent entries, because old ones will soon be trimmed.
         let slot = Slot(last.saturating_sub(random.magnitude(1, 64) - 1).max(first));
         if self.store.log.at(slot).is_some() {
             self.store.rotten.insert(slot);
         }
     }
 
-    /// The disk is replaced by an empty one.
+    /// Replaces the disk by an empty one without a journal.
     pub(crate) fn wipe(&mut self) {
         self.store = Store {
             gone: true,
@@ -190,35 +203,35 @@ impl Disk {
         };
     }
 
-    /// An empty journal is made on an empty disk, for a new life.
+    /// Creates an empty journal for a new incarnation.
     pub(crate) fn create(&mut self) {
         self.store = Store::default();
     }
 
-    /// Whether something on it is not what was written.
+    /// Returns whether any data on the disk is lost or corrupt.
     pub(crate) fn is_spoilt(&self) -> bool {
         self.store.gone || self.store.broken || !self.store.rotten.is_empty()
     }
 
-    /// The data for a process that starts on this disk beside a state machine that is durable up to `applied`, and came from a
-    /// peer at `installed`; or why the journal is not opened (A6).
-    pub(crate) fn recover(&self, applied: Slot, installed: Slot) -> Result<Recovered, String> {
+    /// Recovers the journal for a starting process. The state machine is durable up to `applied`, and its last
+    /// installed snapshot is of slot `installed`. Fails if the journal cannot be opened (A6).
+    pub(crate) fn recover(&self, applied: Slot, installed: Slot) -> Result<Recovered, RecoveryError> {
         let store = &self.store;
         if store.gone {
-            return Err("there is no journal".to_owned());
+            return Err(RecoveryError::MissingJournal);
         }
         if store.broken {
-            return Err("a bad record, which is not a torn end".to_owned());
+            return Err(RecoveryError::CorruptRecord);
         }
-        // Slots that came with the state were never here as chosen (C3).
+        // The slots that a snapshot covers were never recorded as chosen in this journal (C3).
         let trimmed = store.trimmed.max(installed);
         let chosen = store.chosen.max(applied);
         let mut log = Vec::new();
         let mut log_bytes = 0;
         for slot in (trimmed.0 + 1..=store.log.last().0.max(chosen.0)).map(Slot) {
             match store.read(slot) {
-                Err(slot) if slot > applied => return Err(format!("slot {slot} cannot be read")),
-                Ok(None) if slot <= chosen => return Err(format!("slot {slot} is missing")),
+                Err(slot) if slot > applied => return Err(RecoveryError::UnreadableSlot(slot)),
+                Ok(None) if slot <= chosen => return Err(RecoveryError::MissingSlot(slot)),
                 Ok(Some(logged)) if slot > applied => log.push((slot, logged.clone())),
                 Ok(Some(logged)) => log_bytes += logged.value().size() as u64,
                 _ => {}
@@ -237,7 +250,7 @@ impl Disk {
         })
     }
 
-    /// Reads consecutive values back; nothing if one is missing or does not read.
+    /// Reads consecutive values. Fails with the first slot that is missing or corrupt.
     pub(crate) fn load(&self, from: Slot, to: Slot, max_bytes: usize) -> Result<Vec<Value>, Slot> {
         let mut values = Vec::new();
         let mut bytes = 0;
@@ -301,7 +314,7 @@ mod tests {
             Err(Slot(2)),
             "what is queued is not read"
         );
-        let recovered = disk.recover(Slot::ZERO, Slot::ZERO).expect("it is whole");
+        let recovered = disk.recover(Slot::ZERO, Slot::ZERO).expect("the journal is intact");
         assert_eq!(recovered.log.len(), 1, "what is queued is not durable");
     }
 
@@ -317,7 +330,7 @@ mod tests {
         );
         assert_eq!(disk.load(Slot(1), Slot(3), 1000), Err(Slot(2)));
         disk.settle(&vote(2));
-        assert!(disk.recover(Slot::ZERO, Slot::ZERO).is_ok(), "it was written anew");
+        assert!(disk.recover(Slot::ZERO, Slot::ZERO).is_ok(), "the entry was rewritten");
         disk.store.rotten.insert(Slot(1));
         disk.settle(&Job::Trim(Slot(1)));
         assert!(!disk.is_spoilt() && disk.recover(Slot(1), Slot::ZERO).is_ok());
@@ -327,7 +340,7 @@ mod tests {
         assert_eq!((behind.applied, behind.trimmed), (Slot::ZERO, Slot(1)));
         let beside = disk
             .recover(Slot(3), Slot(2))
-            .expect("what came with the state need not be here");
+            .expect("slots covered by a snapshot need not be in the journal");
         assert_eq!((beside.trimmed, beside.chosen), (Slot(2), Slot(3)));
         disk.wipe();
         assert!(disk.recover(Slot(1), Slot::ZERO).is_err());
@@ -343,7 +356,7 @@ mod tests {
             let (kept, lost) = disk.crash(&mut random);
             kept.iter().for_each(|job| disk.settle(job));
             assert_eq!(kept.len() + lost, 3);
-            let log = disk.recover(Slot::ZERO, Slot::ZERO).expect("it is whole").log;
+            let log = disk.recover(Slot::ZERO, Slot::ZERO).expect("the journal is intact").log;
             assert!(log.iter().map(|(slot, _)| slot.0).eq(1..=kept.len() as u64));
             seen[kept.len()] = true;
         }

@@ -16,7 +16,7 @@ use crate::world::users;
 use crate::world::watcher::BOUNDS;
 use crate::world::workload::{Found, Query};
 
-/// Memory for the numbers of recently used keys: small, so that some must be read.
+/// The size of the cache of recently used keys. It is small, so that some lookups miss.
 const HEAD_CACHE_BYTES: usize = 2 << 10;
 
 /// The state machine of one process, or of a checker.
@@ -24,28 +24,28 @@ pub(crate) struct Machine {
     store: Store<DiskTables>,
     reader: Reader<DiskTables>,
     sweeper: Sweeper<DiskTables>,
-    /// Tells clients what is applied.
+    /// Delivers events to watchers.
     pub(crate) hub: Hub<DiskTables>,
     slip: Option<Slip>,
 }
 
-/// A mutant's state machine: it takes commands for new ones that should do nothing any more (X1).
+/// A mutant that makes the state machine treat duplicate or outdated commands as new (X1).
 struct Slip {
     mutant: Mutant,
-    /// Its finished commands, and the newest process of each node.
+    /// The commands that were applied. `newest` has the newest process of each node.
     done: BTreeSet<CommandId>,
     newest: BTreeMap<NodeId, u64>,
     renamed: u64,
 }
 
-/// Few rows: a sweep takes many strides, and much happens between them.
+/// The size of one garbage collection step. It is small, so that many other events occur during a collection.
 const STRIDE: Stride = Stride {
     rows: 7,
     bytes: u64::MAX,
 };
 
 impl Machine {
-    /// The state machine that these tables hold, of a cluster that began with the configuration `genesis`.
+    /// Opens the state machine in these tables, for a cluster whose initial configuration is `genesis`.
     pub(crate) fn open(tables: DiskTables, genesis: &Configuration) -> Machine {
         let mut store = Store::open(tables, HEAD_CACHE_BYTES).expect("tables in memory can be read");
         store.found(genesis.clone());
@@ -61,7 +61,7 @@ impl Machine {
         }
     }
 
-    /// This machine, as the mutant has it.
+    /// Enables the mutant if it concerns the deduplication of commands.
     pub(crate) fn wrong(mut self, mutant: Option<Mutant>) -> Machine {
         self.slip = mutant
             .filter(|mutant| matches!(mutant, Mutant::RepeatApplied | Mutant::EarlierProcessApplied))
@@ -74,12 +74,12 @@ impl Machine {
         self
     }
 
-    /// The last slot whose effects are in the state.
+    /// Returns the last applied slot.
     pub(crate) fn applied(&self) -> Slot {
         self.store.progress().applied
     }
 
-    /// A digest that two machines share only if they have applied the same entries in the same order.
+    /// Returns a digest that two machines share only if they have applied the same entries in the same order.
     pub(crate) fn digest(&self) -> u64 {
         self.store.progress().digest
     }
@@ -89,17 +89,18 @@ impl Machine {
         self.store.progress().revision
     }
 
-    /// The proposal for a client: while users are switched on, with the revision of users under which it was allowed (U1).
+    /// Returns the payload to propose for a client. If authentication is enabled, it carries the auth revision at which
+    /// it was authorized (U1).
     pub(crate) fn guarded(&self, payload: Bytes) -> Bytes {
         users::guarded(&self.reader.auth(), payload)
     }
 
-    /// The configurations as of the applied slot; nothing as long as there was no change.
+    /// Returns the configurations as of the applied slot, or `None` if there was no change yet.
     pub(crate) fn configurations(&self) -> Option<Configurations> {
         self.store.configurations().cloned()
     }
 
-    /// Applies entries; returns what the commands among them answered that `wanted` asks for.
+    /// Applies entries, and returns the replies to the commands that `wanted` selects.
     pub(crate) fn apply(&mut self, entries: &[Entry], wanted: impl Fn(CommandId) -> bool) -> Vec<(CommandId, Applied)> {
         let mut answers = Vec::new();
         let renamed: Vec<Entry>;
@@ -116,39 +117,39 @@ impl Machine {
         answers
     }
 
-    /// A mutant's state machine: takes the slot for granted without its effects.
+    /// Only with a mutant: marks a slot as applied without applying its entry.
     pub(crate) fn skip(&mut self, slot: Slot) {
         let value = Value::Noop;
         self.apply(&[Entry { slot, value }], |_| false);
     }
 
-    /// The leases that there are.
+    /// Returns all client leases.
     pub(crate) fn leases(&self) -> impl Iterator<Item = Lease> {
         self.store.leases()
     }
 
-    /// The changes of leases since the last call.
+    /// Returns the lease changes since the last call.
     pub(crate) fn lease_news(&mut self) -> Vec<LeaseNews> {
         self.store.lease_news()
     }
 
-    /// What it says about keyspaces.
+    /// Returns the keyspace catalogue.
     pub(crate) fn keyspaces(&self) -> Arc<Keyspaces> {
         self.reader.keyspaces()
     }
 
-    /// Its tables.
+    /// Returns the underlying tables.
     pub(crate) fn tables(&self) -> &DiskTables {
         self.store.tables()
     }
 
-    /// Takes out some of what compaction has left over; whether there was anything to look at.
+    /// Runs one garbage collection step on compacted versions. Returns whether there was any work.
     pub(crate) fn sweep(&mut self) -> bool {
         let swept = self.sweeper.step(STRIDE).expect("tables in memory do not fail");
         swept.is_some()
     }
 
-    /// A digest of all that the tables hold, but for what compaction has left over.
+    /// Returns a digest of the tables' contents, excluding compacted versions.
     pub(crate) fn bits(&self) -> u64 {
         self.store.tables().digest(self.store.progress().compacted)
     }
@@ -158,7 +159,7 @@ impl Machine {
         self.store.tables().flush().expect("tables in memory do not fail");
     }
 
-    /// Reads what is applied.
+    /// Reads from the applied state.
     pub(crate) fn read(&self, query: &Query) -> Found {
         match query {
             Query::Range(range) => Found::Range(self.reader.range(range).map_err(|error| error.to_string())),
@@ -168,7 +169,7 @@ impl Machine {
 }
 
 impl Slip {
-    /// The entry, with a fresh name for each command that is to be done though it should do nothing.
+    /// Returns the entry with a new ID for each command that the mutant wrongly applies.
     fn rename(&mut self, entry: &Entry) -> Entry {
         let Value::Commands(batch) = &entry.value else {
             return entry.clone();

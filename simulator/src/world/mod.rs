@@ -1,19 +1,21 @@
-//! The simulated cluster, and the surroundings of the real code in it.
+//! The simulated cluster: the environment in which the real code runs.
 //!
-//! In runs with small logs, members need snapshots, which the code of `storage` reads, checks and rebuilds on tables in memory. A node whose
-//! state is lost, or older than its journal's beginning, counts as whole only after a snapshot.
+//! In runs with short logs, members need snapshots, which the code of `storage` reads, verifies and rebuilds on
+//! in-memory tables. A node whose state is lost, or older than the start of its journal, counts as intact again only
+//! after it installs a snapshot.
 //!
-//! In the calm every chosen change must finish. Runs for the model and for mutants of other rules keep their members.
+//! Every chosen configuration change must finish in the recovery phase. Runs for the TLA+ model, and for mutants of
+//! other rules, have fixed members.
 //!
-//! | file | content |
+//! | module | content |
 //! |---|---|
-//! | [`cluster`] | the event loop; the driver's contract; clients' requests; faults; the calm at the end |
-//! | [`keyspaces`] | nodes with several logs: a cluster for each |
-//! | [`schedule`], [`clock`] | the queue of events, true time, and the clocks that nodes read |
-//! | [`node`], [`disk`], [`store`] | a machine, its journal, and what is durable there |
+//! | [`cluster`] | the event loop, the driver, client requests, faults, and the recovery phase |
+//! | [`keyspaces`] | nodes with several logs, with one cluster per log |
+//! | [`schedule`], [`clock`] | the event queue, true time, and the clocks that nodes read |
+//! | [`node`], [`disk`], [`store`] | a node, its journal, and the journal's durable contents |
 //! | [`machine`], [`tables`] | the real state machine, and its tables |
-//! | [`network`] | links that lose, repeat, delay and damage |
-//! | [`client`], [`workload`], [`watcher`], [`users`] | clients that read and write, that watch, and an administrator of users |
+//! | [`network`] | links that lose, duplicate, delay and corrupt messages |
+//! | [`client`], [`workload`], [`watcher`], [`users`] | clients that read and write, watchers, and changes of users |
 
 pub(crate) mod client;
 pub(crate) mod clock;

@@ -1,62 +1,62 @@
-//! The network between nodes: each direction of each link loses, repeats, delays and so reorders, damages, and can be cut,
-//! clogged, degraded, or reset.
+//! The network between nodes. Each direction of each link loses, duplicates, delays, reorders and corrupts messages,
+//! and can be cut, clogged, degraded or reset.
 //!
-//! It is worse than the real transport, whose streams keep their order: the core must not depend on that. As with the real one, both ends hear
-//! of a loss, some time later (N1).
+//! This is worse than the real transport, whose streams preserve order; the core must not depend on that order. As with
+//! the real transport, both ends are notified of a loss some time later (N1).
 
 use std::time::Duration;
 
 use crate::judge::coverage::{Fault, Tally};
+use crate::node_index::NodeIndex;
 use crate::random::Random;
-use crate::seat::Seat;
 use crate::world::clock::Moment;
 
-/// How badly the links of one run behave, the same for all of them.
+/// The background fault rates of a run, which apply to all links.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Weather {
-    /// Messages lost, in a thousand.
+    /// The share of messages that are lost, per mille.
     pub(crate) loss: u32,
-    /// Messages repeated, in a thousand.
+    /// The share of messages that are duplicated, per mille.
     pub(crate) repeat: u32,
-    /// Messages held back, in a thousand.
+    /// The share of messages that get a long extra delay, per mille.
     pub(crate) straggle: u32,
-    /// How long a held back message takes, on average.
+    /// The mean of that extra delay.
     pub(crate) straggle_mean: Duration,
-    /// Random part of every delay, on average.
+    /// The mean of the random part of every delay.
     pub(crate) jitter: Duration,
-    /// Messages damaged, in ten thousand.
+    /// The share of messages that are corrupted, per 10,000.
     pub(crate) damage: u32,
 }
 
-/// One direction between two nodes.
+/// One direction of the link between two nodes.
 #[derive(Copy, Clone, Debug, Default)]
 struct Link {
     delay: Duration,
-    /// How many cuts lie on it.
+    /// The number of active faults that cut the link.
     cuts: u32,
-    /// How many times it is degraded.
+    /// The number of active faults that degrade the link.
     degraded: u32,
-    /// Earlier messages wait until then.
+    /// Messages are held until this time.
     clogged: Moment,
-    /// Counts its connections: what was sent on an earlier one is lost.
+    /// The number of the current connection. Messages sent on an earlier one are lost.
     connection: u32,
 }
 
-/// Messages lost on a degraded link, in a thousand.
+/// The share of messages that a degraded link loses, per mille.
 const DEGRADED_LOSS: u32 = 300;
-/// How many times as long a degraded link takes.
+/// The factor by which a degraded link is slower.
 const DEGRADED_DELAY: u32 = 8;
 
-/// Words of a loss that come late, in a thousand, and how many times as long they take.
+/// The share of loss notifications that are late, per mille. They take `LATE_LOSS_REPORT_FACTOR` times as long.
 const LATE_WORDS: u32 = 100;
 const LATE: u32 = 16;
 
 /// All links of the cluster.
 pub(crate) struct Network {
     nodes: usize,
-    /// By `from * nodes + to`.
+    /// The links, indexed by `from * nodes + to`.
     links: Vec<Link>,
-    /// In the same order: the first hears soon that something between it and the second was lost.
+    /// For each link, whether its first node has a pending notification of a loss.
     words: Vec<bool>,
     weather: Weather,
     random: Random,
@@ -78,34 +78,40 @@ impl Network {
         }
     }
 
-    fn link(&self, from: Seat, to: Seat) -> usize {
+    fn link(&self, from: NodeIndex, to: NodeIndex) -> usize {
         from.index() * self.nodes + to.index()
     }
 
-    /// The mean round trip between two nodes, as a transport would smooth it.
-    pub(crate) fn round_trip(&self, one: Seat, other: Seat) -> Duration {
+    /// Returns the mean round trip between two nodes, as a transport would estimate it.
+    pub(crate) fn round_trip(&self, one: NodeIndex, other: NodeIndex) -> Duration {
         let (there, back) = (self.links[self.link(one, other)], self.links[self.link(other, one)]);
         there.delay + back.delay + self.weather.jitter * 2
     }
 
-    /// Which connection carries what is sent from one node to the other now.
-    pub(crate) fn connection(&self, from: Seat, to: Seat) -> u32 {
+    /// Returns the number of the current connection from one node to another.
+    pub(crate) fn connection(&self, from: NodeIndex, to: NodeIndex) -> u32 {
         self.links[self.link(from, to)].connection
     }
 
-    /// Whether a message is damaged under way, and if so by which bit.
+    /// Decides whether a message is corrupted in transit, and returns the bit to flip.
     pub(crate) fn damages(&mut self, bytes: usize) -> Option<usize> {
         let damaged = self.weather.damage > 0 && self.random.below(10_000) < u64::from(self.weather.damage);
         damaged.then(|| self.random.index(bytes * 8))
     }
 
-    /// Whether messages get from one node to the other.
-    pub(crate) fn is_open(&self, from: Seat, to: Seat) -> bool {
+    /// Returns whether the link from one node to another is not cut.
+    pub(crate) fn is_open(&self, from: NodeIndex, to: NodeIndex) -> bool {
         self.links[self.link(from, to)].cuts == 0
     }
 
-    /// When a message sent now arrives: not at all, once, or twice.
-    pub(crate) fn carry(&mut self, now: Moment, from: Seat, to: Seat, tally: &mut Tally) -> [Option<Moment>; 2] {
+    /// Returns the arrival times of a message that is sent now: none, one or two.
+    pub(crate) fn carry(
+        &mut self,
+        now: Moment,
+        from: NodeIndex,
+        to: NodeIndex,
+        tally: &mut Tally,
+    ) -> [Option<Moment>; 2] {
         if from == to {
             return [Some(now), None];
         }
@@ -125,25 +131,26 @@ impl Network {
         if !self.random.chance(self.weather.repeat) {
             return [Some(first), None];
         }
-        tally.faults.hit(Fault::Repeated);
+        tally.faults.hit(Fault::Duplicated);
         [Some(first), Some(self.arrival(now, from, to, tally))]
     }
 
-    fn arrival(&mut self, now: Moment, from: Seat, to: Seat, tally: &mut Tally) -> Moment {
+    fn arrival(&mut self, now: Moment, from: NodeIndex, to: NodeIndex, tally: &mut Tally) -> Moment {
         let link = self.links[self.link(from, to)];
         let mut delay = link.delay + self.random.exponential(self.weather.jitter);
         if link.degraded > 0 {
             delay *= DEGRADED_DELAY;
         }
         if self.random.chance(self.weather.straggle) {
-            tally.faults.hit(Fault::Straggled);
+            tally.faults.hit(Fault::Delayed);
             delay += self.random.exponential(self.weather.straggle_mean);
         }
         now.max(link.clogged) + delay
     }
 
-    /// Something between two nodes is lost now: when one of them hears of that. Not at all, if it is to hear of an earlier loss still.
-    pub(crate) fn word_of_loss(&mut self, now: Moment, to: Seat, about: Seat) -> Option<Moment> {
+    /// Returns when node `to` is notified of a loss on its link with `about`, or `None` if a notification is already
+    /// pending.
+    pub(crate) fn word_of_loss(&mut self, now: Moment, to: NodeIndex, about: NodeIndex) -> Option<Moment> {
         let link = self.link(to, about);
         if std::mem::replace(&mut self.words[link], true) {
             return None;
@@ -155,36 +162,36 @@ impl Network {
         Some(now + self.random.exponential(mean))
     }
 
-    /// The word has come.
-    pub(crate) fn word_arrives(&mut self, to: Seat, about: Seat) {
+    /// Clears the pending loss notification.
+    pub(crate) fn word_arrives(&mut self, to: NodeIndex, about: NodeIndex) {
         let link = self.link(to, about);
         self.words[link] = false;
     }
 
-    fn link_mut(&mut self, from: Seat, to: Seat) -> &mut Link {
+    fn link_mut(&mut self, from: NodeIndex, to: NodeIndex) -> &mut Link {
         let link = self.link(from, to);
         &mut self.links[link]
     }
 
-    /// Cuts a directed link once more.
-    pub(crate) fn cut(&mut self, from: Seat, to: Seat) {
+    /// Adds a cut to a directed link.
+    pub(crate) fn cut(&mut self, from: NodeIndex, to: NodeIndex) {
         self.link_mut(from, to).cuts += 1;
     }
 
-    /// Takes back one cut of a directed link.
-    pub(crate) fn heal(&mut self, from: Seat, to: Seat) {
+    /// Removes one cut from a directed link.
+    pub(crate) fn heal(&mut self, from: NodeIndex, to: NodeIndex) {
         let cuts = &mut self.link_mut(from, to).cuts;
         *cuts = cuts.saturating_sub(1);
     }
 
-    /// Holds everything that is sent on a directed link until then.
-    pub(crate) fn clog(&mut self, from: Seat, to: Seat, until: Moment) {
+    /// Holds all messages on a directed link until the given time.
+    pub(crate) fn clog(&mut self, from: NodeIndex, to: NodeIndex, until: Moment) {
         let clogged = &mut self.link_mut(from, to).clogged;
         *clogged = until.max(*clogged);
     }
 
-    /// Makes a directed link slow and lossy, or takes that back.
-    pub(crate) fn degrade(&mut self, from: Seat, to: Seat, worse: bool) {
+    /// Makes a directed link slow and lossy, or undoes that.
+    pub(crate) fn degrade(&mut self, from: NodeIndex, to: NodeIndex, worse: bool) {
         let degraded = &mut self.link_mut(from, to).degraded;
         *degraded = if worse {
             *degraded + 1
@@ -193,12 +200,12 @@ impl Network {
         };
     }
 
-    /// Loses everything that is under way on a directed link.
-    pub(crate) fn reset(&mut self, from: Seat, to: Seat) {
+    /// Loses all messages in flight on a directed link.
+    pub(crate) fn reset(&mut self, from: NodeIndex, to: NodeIndex) {
         self.link_mut(from, to).connection += 1;
     }
 
-    /// From now on nothing is lost, repeated or held back, and nothing is cut.
+    /// Heals all links, and stops losing, duplicating, delaying and corrupting messages.
     pub(crate) fn calm(&mut self) {
         self.weather.loss = 0;
         self.weather.repeat = 0;
@@ -231,12 +238,12 @@ mod tests {
         let mut arrived = 0;
         for _ in 0..20_000 {
             arrived += network
-                .carry(Moment::START, Seat(0), Seat(1), &mut tally)
+                .carry(Moment::START, NodeIndex(0), NodeIndex(1), &mut tally)
                 .iter()
                 .flatten()
                 .count();
         }
-        let (lost, repeated) = (tally.faults.of(Fault::Lost), tally.faults.of(Fault::Repeated));
+        let (lost, repeated) = (tally.faults.of(Fault::Lost), tally.faults.of(Fault::Duplicated));
         assert_eq!(arrived as u64, 20_000 - lost + repeated);
         assert!(
             (4_700..5_300).contains(&lost) && (1_300..1_700).contains(&repeated),
@@ -249,9 +256,9 @@ mod tests {
         let mut tally = Tally::default();
         let mut network = network(Weather::default());
         let until = Moment::START + Duration::from_secs(3);
-        network.clog(Seat(0), Seat(1), until);
+        network.clog(NodeIndex(0), NodeIndex(1), until);
         let arrives = |network: &mut Network, tally: &mut Tally, from, to| {
-            std::iter::repeat_with(|| network.carry(Moment::START, Seat(from), Seat(to), tally)[0])
+            std::iter::repeat_with(|| network.carry(Moment::START, NodeIndex(from), NodeIndex(to), tally)[0])
                 .take(200)
                 .flatten()
                 .collect::<Vec<_>>()
@@ -260,27 +267,30 @@ mod tests {
         assert!(late.iter().all(|at| *at > until) && late.len() == 200);
         assert!(
             arrives(&mut network, &mut tally, 1, 0)[0] < until,
-            "the other way is free"
+            "the other direction is not clogged"
         );
-        network.degrade(Seat(1), Seat(0), true);
+        network.degrade(NodeIndex(1), NodeIndex(0), true);
         let slow = arrives(&mut network, &mut tally, 1, 0);
         assert!(slow.len() < 180 && slow[0] >= Moment::START + Duration::from_millis(8));
-        let before = network.connection(Seat(0), Seat(1));
-        network.reset(Seat(0), Seat(1));
-        assert_ne!(network.connection(Seat(0), Seat(1)), before);
+        let before = network.connection(NodeIndex(0), NodeIndex(1));
+        network.reset(NodeIndex(0), NodeIndex(1));
+        assert_ne!(network.connection(NodeIndex(0), NodeIndex(1)), before);
     }
 
     #[test]
     fn a_cut_is_one_way_and_counts() {
         let mut tally = Tally::default();
         let mut network = network(Weather::default());
-        network.cut(Seat(0), Seat(1));
-        network.cut(Seat(0), Seat(1));
-        assert_eq!(network.carry(Moment::START, Seat(0), Seat(1), &mut tally), [None, None]);
-        assert!(network.carry(Moment::START, Seat(1), Seat(0), &mut tally)[0].is_some());
-        network.heal(Seat(0), Seat(1));
-        assert!(!network.is_open(Seat(0), Seat(1)));
-        network.heal(Seat(0), Seat(1));
-        assert!(network.is_open(Seat(0), Seat(1)));
+        network.cut(NodeIndex(0), NodeIndex(1));
+        network.cut(NodeIndex(0), NodeIndex(1));
+        assert_eq!(
+            network.carry(Moment::START, NodeIndex(0), NodeIndex(1), &mut tally),
+            [None, None]
+        );
+        assert!(network.carry(Moment::START, NodeIndex(1), NodeIndex(0), &mut tally)[0].is_some());
+        network.heal(NodeIndex(0), NodeIndex(1));
+        assert!(!network.is_open(NodeIndex(0), NodeIndex(1)));
+        network.heal(NodeIndex(0), NodeIndex(1));
+        assert!(network.is_open(NodeIndex(0), NodeIndex(1)));
     }
 }

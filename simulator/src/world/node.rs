@@ -1,11 +1,11 @@
-//! A simulated machine: its disk, its state on disk, and the process that runs on it, if one does.
+//! A simulated machine: its disk, its state, and the process that runs on it, if any.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use paxos::{Ballot, Entry, Lessor, Replica, Slot, Time, Wake};
 use quorum::{Configuration, Incarnation};
 
-use crate::judge::coverage::Step;
+use crate::judge::coverage::CrashPoint;
 use crate::world::client::Op;
 use crate::world::clock::{Clock, Moment};
 use crate::world::cluster::event::Happening;
@@ -16,126 +16,128 @@ use crate::world::machine::Machine;
 use crate::world::store::Store;
 use crate::world::tables::DiskTables;
 
-/// The parts that outlive a process.
+/// The parts of a node that outlive its processes.
 pub(crate) struct Node {
     pub(crate) disk: Disk,
     /// The state machine's tables.
     pub(crate) tables: DiskTables,
-    /// How far the state machine is durable.
+    /// The slot up to which the state machine is durable.
     pub(crate) flushed: Slot,
-    /// The chosen prefix that its disk held as such before it was last struck (R6).
+    /// The durable chosen prefix before the last disk fault (R6).
     pub(crate) once_kept: Slot,
     pub(crate) process: Option<Process>,
-    /// Frozen: what happens to it waits.
+    /// Whether the process is paused, so that its events are queued.
     pub(crate) paused: bool,
-    /// Since when, or when it was last.
+    /// The time at which the current or last pause began.
     pub(crate) frozen: Moment,
-    /// Events that wait for a frozen process, with that process.
+    /// The events queued during a pause, each with the process that it is for.
     pub(crate) waiting: VecDeque<(Option<u64>, Happening)>,
-    /// The life of its disk.
+    /// The incarnation of the node's disk.
     pub(crate) incarnation: Incarnation,
-    /// The configuration that it was told of when it became a member.
+    /// The configuration that the node was given when it became a member.
     pub(crate) introduced: Option<Configuration>,
-    /// It will not take part any more: its disk could not show itself to be whole, and it is not admitted again.
+    /// Whether the node is out of the cluster because its disk failed the integrity checks, and it has not been added
+    /// again.
     pub(crate) lost: bool,
-    /// It was said to be needed no more, and is switched off until it is a member again (R6).
+    /// Whether the node was reported as no longer needed, and is shut down until it is a member again (R6).
     pub(crate) off: bool,
-    /// A peer's whole state, which the next start installs (C3).
+    /// A complete snapshot, which the next start installs (C3).
     pub(crate) incoming: Option<DiskTables>,
-    /// Soon after how many more starts it dies.
+    /// The number of further starts soon after which the process crashes.
     pub(crate) crash_loop: u32,
-    /// A backup of the state, and how far it had come.
+    /// A backup of the state, and its applied slot.
     pub(crate) backup: Option<(DiskTables, Slot)>,
     /// A copy of the whole disk.
     pub(crate) copy: Option<DiskCopy>,
-    /// Its disk is that copy, and it has not been told yet.
+    /// Whether the disk was rolled back to a copy, and the node has not been told yet.
     pub(crate) put_back: bool,
-    /// A process here was told that it reads everywhere (D12).
+    /// Whether any process of this node has had local reads enabled (D12).
     pub(crate) has_lent: bool,
-    /// Only for a mutant whose disk forgets: an older content of it.
+    /// Only with a mutant that loses synced writes: older contents of the disk.
     pub(crate) old_store: Option<Store>,
 }
 
-/// The content of a whole disk, journal and state.
+/// The contents of a whole disk: journal and state.
 pub(crate) struct DiskCopy {
     pub(crate) store: Store,
     pub(crate) tables: DiskTables,
-    /// How far the state had come.
+    /// The applied slot of the state.
     pub(crate) flushed: Slot,
 }
 
-/// A request that a process has taken and not answered.
+/// A request that a process has accepted and not yet answered.
 #[derive(Clone, Debug)]
 pub(crate) struct Pending {
     pub(crate) client: usize,
     pub(crate) op: Op,
 }
 
-/// Everything that dies in a crash.
+/// The parts of a node that a crash loses.
 pub(crate) struct Process {
-    /// Its number, counted over all nodes.
+    /// The number of the process, unique over all nodes.
     pub(crate) boot: u64,
     pub(crate) replica: Replica,
     pub(crate) clock: Clock,
     pub(crate) machine: Machine,
     pub(crate) to_apply: VecDeque<Entry>,
     pub(crate) pending: BTreeMap<u64, Pending>,
-    /// The time of clients' leases, and what is under way for their sake.
+    /// Tracks the expiry of client leases. `tasks` holds the pending requests outside the normal workload.
     pub(crate) lessor: Lessor,
     pub(crate) errands: BTreeMap<u64, Errand>,
     pub(crate) transfers: Transfers,
-    /// It was not told that its disk has no room.
+    /// Whether the process believes that its disk has free space.
     pub(crate) may_write: bool,
-    /// Requests of its operator that are not answered.
+    /// The IDs of the unanswered configuration changes.
     pub(crate) changes: BTreeSet<u64>,
-    /// The wake-up that is scheduled, and the deadline it is for.
+    /// The time of the scheduled wake-up. `deadline` is the replica's deadline that it is for.
     pub(crate) wake: Moment,
     pub(crate) deadline: (Time, Wake),
-    /// Wake-ups in a row that let no time pass.
+    /// The number of consecutive wake-ups during which no time passed.
     pub(crate) idle_wakes: u32,
-    /// The step at which it dies, and how often it passes that before.
-    pub(crate) doom: Option<(Step, u32)>,
-    /// The last time that it was resumed from a pause.
+    /// The crash point at which the process will crash, and how often it passes that point first.
+    pub(crate) doom: Option<(CrashPoint, u32)>,
+    /// The last time that the process resumed from a pause.
     pub(crate) resumed: Moment,
-    /// The ballot under which it leads, as far as it has said.
+    /// The ballot in which the process leads, according to its events.
     pub(crate) leads: Option<Ballot>,
-    /// Whether it is in phase 1.
+    /// Whether the process is in phase 1.
     pub(crate) prepares: bool,
-    /// Whether it has applied anything yet.
+    /// Whether the process has applied any entry yet.
     pub(crate) has_applied: bool,
-    /// Only for a mutant: its clock was set back.
+    /// Only with a mutant: whether the process's clock was set back.
     pub(crate) set_back: bool,
 }
 
 impl Node {
-    /// The number of the process that runs here.
+    /// Returns the number of the running process.
     pub(crate) fn boot(&self) -> Option<u64> {
         self.process.as_ref().map(|process| process.boot)
     }
 
-    /// The longest chosen prefix that its disk has ever held as such. The node that said so may lose its disk before the leader hears
-    /// of it, which is within what the cluster is built to survive: no quorum of phase 1 has that node in it any more (R6).
+    /// Returns the longest chosen prefix that was ever durable on this node. A node may report a prefix and lose its
+    /// disk before the leader receives the report. The cluster is designed to survive that, because the node is then in
+    /// no phase-1 quorum any more (R6).
     pub(crate) fn ever_kept(&self) -> Slot {
         self.disk.store().chosen.max(self.flushed).max(self.once_kept)
     }
 
-    /// Whether something on its disk is not what was written last, or it is lost altogether.
+    /// Returns whether any of the node's data is lost, corrupt or outdated.
     pub(crate) fn is_spoilt(&self) -> bool {
         self.cannot_run() || self.lacks_state()
     }
 
-    /// Whether it does not start, or may not one day.
+    /// Returns whether the node cannot start, or may fail to start later.
     pub(crate) fn cannot_run(&self) -> bool {
         self.lost || self.put_back || self.disk.is_spoilt()
     }
 
-    /// Whether its state is older than its journal's beginning: it needs a snapshot. What a crash leaves in the queue may be a
-    /// trim.
+    /// Returns whether the state is older than the start of the journal, so that the node needs a snapshot. Queued
+    /// trims count, because they may survive a crash.
     pub(crate) fn lacks_state(&self) -> bool {
         self.flushed < self.disk.trim_ahead()
     }
 
-    /// Whether a process runs here and leads.
+    /// Returns whether the node's process is the leader.
     pub(crate) fn leads(&self) -> bool {
         self.process.as_ref().is_some_and(|process| process.leads.is_some())
     }

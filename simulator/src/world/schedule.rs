@@ -1,4 +1,4 @@
-//! The queue of events, ordered by (moment, sequence), so that equal moments keep the order of their making.
+//! The event queue, ordered by (time, sequence number), so that simultaneous events keep their insertion order.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -12,7 +12,7 @@ struct Key {
     place: u32,
 }
 
-/// The queue of everything that is still to happen.
+/// A priority queue of future events.
 pub(crate) struct Schedule<E> {
     heap: BinaryHeap<Reverse<Key>>,
     places: Vec<Option<E>>,
@@ -44,12 +44,12 @@ impl<E> Schedule<E> {
         }));
     }
 
-    /// When the next event happens; never, if there is none.
+    /// Returns the time of the next event, or the maximum time if there is none.
     pub(crate) fn next_at(&self) -> Moment {
         self.heap.peek().map_or(Moment(u64::MAX), |Reverse(key)| key.at)
     }
 
-    /// All events, in no order.
+    /// Returns all pending events, in no particular order.
     pub(crate) fn pending(&self) -> impl Iterator<Item = &E> {
         self.places.iter().flatten()
     }

@@ -6,7 +6,7 @@ use paxos::{Ballot, Configurations, Extent, Logged, MemberId, Record, Recovered,
 
 use crate::judge::slots::Slots;
 
-/// The durable content.
+/// The durable contents of a journal.
 #[derive(Clone, Hash, Debug, Default)]
 pub(crate) struct Store {
     pub(crate) promised: Ballot,
@@ -14,13 +14,13 @@ pub(crate) struct Store {
     pub(crate) trimmed: Slot,
     pub(crate) log: Slots<Logged>,
     pub(crate) configurations: Option<Configurations>,
-    /// The extents of the other nodes' disks (A10).
+    /// The disk watermarks of the other nodes (A10).
     pub(crate) heard: Vec<(MemberId, Extent)>,
-    /// Entries whose bytes are no longer what was written.
+    /// The slots whose entries are corrupt.
     pub(crate) rotten: BTreeSet<Slot>,
-    /// Something that every start reads is no longer what was written.
+    /// Whether the metadata that every start reads is corrupt.
     pub(crate) broken: bool,
-    /// There is no journal any more.
+    /// Whether the journal is missing.
     pub(crate) gone: bool,
 }
 
@@ -41,14 +41,14 @@ impl Store {
         self.log.put(slot, logged);
     }
 
-    /// Forgets the slots up to `slot`.
+    /// Removes the slots up to `slot`.
     pub(crate) fn trim(&mut self, slot: Slot) {
         self.trimmed = self.trimmed.max(slot);
         self.log.forget(slot);
         self.rotten = self.rotten.split_off(&slot.next());
     }
 
-    /// The entry of a slot, if its checksum is right.
+    /// Returns the entry of a slot. Fails if the entry is corrupt.
     pub(crate) fn read(&self, slot: Slot) -> Result<Option<&Logged>, Slot> {
         if self.rotten.contains(&slot) {
             return Err(slot);
@@ -56,7 +56,7 @@ impl Store {
         Ok(self.log.at(slot))
     }
 
-    /// The data for a process that starts beside a state that is durable up to `applied`, as long as nothing decays.
+    /// Returns the recovered data for a process whose state is durable up to `applied`. Ignores corruption.
     pub(crate) fn recovered(&self, applied: Slot) -> Recovered {
         let above = self.log.range(applied.next(), self.log.last());
         Recovered {

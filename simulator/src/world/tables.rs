@@ -1,5 +1,5 @@
-//! The tables of a node's state machine: they are in memory, outlive its processes, and lose in a crash all rows that were not
-//! flushed.
+//! The tables of a node's state machine. They are in memory and outlive the node's processes, but a crash loses all
+//! unflushed rows.
 
 use std::sync::{Arc, Mutex};
 
@@ -9,26 +9,26 @@ use storage::tables::{FrozenMemory, LOCAL, MemoryTables, Step, TableBatch, Table
 
 use crate::judge::trace::digest;
 
-/// Where the state machine keeps how far it has come.
+/// The key under which the state machine stores its applied slot.
 const PROGRESS: &[u8] = b"m";
 
-/// Only for a mutant: its state machine does under the name of this node what it should not do again.
+/// Only with a mutant: the fake node under whose ID the state machine applies commands that it should ignore.
 pub(crate) const SLIP: NodeId = NodeId(u64::MAX);
 
 fn is_slip(key: &[u8]) -> bool {
     is_session(key) && key.ends_with(&SLIP.0.to_be_bytes())
 }
 
-/// The tables of one node; clones are the same tables.
+/// The tables of one node. Clones share the same tables.
 #[derive(Clone, Default)]
 pub(crate) struct DiskTables {
     memory: Arc<MemoryTables>,
-    /// Only for a mutant: the progress that its next batch will write.
+    /// Only with a mutant: the progress record that the next batch will write.
     late: Option<Arc<Mutex<Option<Vec<u8>>>>>,
 }
 
 impl DiskTables {
-    /// A mutant's tables: a batch brings the progress of the batch before it.
+    /// Creates a mutant's tables, in which each batch writes the progress record of the previous batch.
     pub(crate) fn with_late_progress() -> DiskTables {
         DiskTables {
             memory: Arc::default(),
@@ -36,15 +36,15 @@ impl DiskTables {
         }
     }
 
-    /// A crash: what was not flushed is gone.
+    /// Discards the unflushed rows, as a crash does.
     pub(crate) fn lose_unflushed(&self) {
         self.memory.lose_unflushed();
         if let Some(late) = &self.late {
-            *late.lock().expect("one thread") = None;
+            *late.lock().expect("the simulator is single-threaded") = None;
         }
     }
 
-    /// Tables of the same kind that hold this.
+    /// Returns tables with the same mutant setting and these contents.
     pub(crate) fn beside(&self, memory: MemoryTables) -> DiskTables {
         DiskTables {
             memory: Arc::new(memory),
@@ -52,7 +52,7 @@ impl DiskTables {
         }
     }
 
-    /// Only for a mutant: these rows, and the progress of other tables.
+    /// Only with a mutant: returns a copy of these rows with the progress record of `other`.
     pub(crate) fn with_progress_of(&self, other: &DiskTables) -> DiskTables {
         let copy = self.copy();
         let mut batch = copy.memory.batch(64);
@@ -63,7 +63,7 @@ impl DiskTables {
         copy
     }
 
-    /// Only for a mutant: one bit of the last row is not what it was.
+    /// Only with a mutant: flips one bit in the last row.
     pub(crate) fn taint(tables: &MemoryTables) {
         let mut last = None;
         tables
@@ -85,7 +85,8 @@ impl DiskTables {
         }
     }
 
-    /// A digest of everything in them that nodes share, but for what compaction at `compacted` leaves over.
+    /// Returns a digest of all replicated rows, excluding the versions that compaction at `compacted` has made
+    /// obsolete.
     pub(crate) fn digest(&self, compacted: i64) -> u64 {
         let mut whole = 0u64;
         let mut leftovers = Leftovers::new(compacted);
@@ -103,7 +104,7 @@ impl DiskTables {
         whole
     }
 
-    /// Bytes of all keys and values.
+    /// Returns the total size of all keys and values.
     pub(crate) fn bytes(&self) -> usize {
         let mut bytes = 0;
         let counted = self.memory.scan(b"", None, &mut |key, value| {
@@ -114,7 +115,7 @@ impl DiskTables {
         bytes
     }
 
-    /// Other tables with the same content, all of it durable.
+    /// Returns an independent copy of the tables, fully flushed.
     pub(crate) fn copy(&self) -> DiskTables {
         let copy = MemoryTables::new();
         let mut batch = copy.batch(0);
@@ -192,7 +193,10 @@ impl TableBatch for DiskBatch {
     fn put(&mut self, key: &[u8], value: &[u8]) {
         match &self.late {
             Some(late) if key == PROGRESS => {
-                let before = late.lock().expect("one thread").replace(value.to_vec());
+                let before = late
+                    .lock()
+                    .expect("the simulator is single-threaded")
+                    .replace(value.to_vec());
                 if let Some(before) = before {
                     self.changes.put(key, &before);
                 }

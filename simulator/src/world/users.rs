@@ -1,5 +1,5 @@
-//! Users that are added, removed, switched on and off while clients write (U1, U2): an administrator's requests, a node's entries in the
-//! log for its clients, and their effect according to a naive store.
+//! Changes of users and authentication while clients write (U1, U2): the administrator's requests, the guard that a
+//! node adds to its clients' commands, and the reference model of both.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +9,7 @@ use storage::machine::{Command, Guarded, KvError};
 
 use crate::random::Random;
 
-/// Something that an administrator does. Often it is too early for it, or done already.
+/// Draws an administrator's request. It often fails, because it is premature or already done.
 pub(crate) fn change(random: &mut Random) -> AuthChange {
     let add = |name: &str| AuthChange::AddUser {
         name: name.to_owned(),
@@ -30,7 +30,7 @@ pub(crate) fn change(random: &mut Random) -> AuthChange {
     }
 }
 
-/// The proposal of a node with these users for a client that may do everything.
+/// Returns the payload that a node with this auth state proposes for a client that has all permissions.
 pub(crate) fn guarded(auth: &Auth, payload: Bytes) -> Bytes {
     if !auth.enabled {
         return payload;
@@ -39,18 +39,18 @@ pub(crate) fn guarded(auth: &Auth, payload: Bytes) -> Bytes {
     Command::Guarded(Guarded { auth, payload }).encode()
 }
 
-/// The users according to the log.
+/// The reference model of the users, according to the log.
 #[derive(Debug, Default)]
 pub(crate) struct Users {
     enabled: bool,
-    /// Counts the changes after the first.
+    /// The number of changes to users and roles. The auth revision is one higher.
     changes: u64,
     names: BTreeSet<String>,
     root_rules: bool,
 }
 
 impl Users {
-    /// The command that a client gave, if the users are those that it was allowed under.
+    /// Returns the client's command, unless the auth state has changed since the command was authorized.
     pub(crate) fn allow(&self, command: Command) -> Result<Command, KvError> {
         let needs = match &command {
             Command::Put(_) | Command::DeleteRange(_) | Command::LeaseRevoke(_) | Command::Auth(_) => true,
@@ -69,7 +69,7 @@ impl Users {
         Ok(command)
     }
 
-    /// Does a change, of those that [`change`] draws.
+    /// Applies one of the changes that [`change`] draws.
     pub(crate) fn change(&mut self, change: &AuthChange) -> Result<(), KvError> {
         let changed = match change {
             AuthChange::Enable { .. } => {
@@ -80,7 +80,7 @@ impl Users {
                     return Err(KvError::NoRootRole);
                 }
                 self.enabled = true;
-                // No right has changed.
+                // No permission has changed.
                 false
             }
             AuthChange::Disable => std::mem::take(&mut self.enabled),

@@ -1,8 +1,8 @@
-//! Clients that watch: each watches some keys through any node, and continues at another with its next revision when the
-//! node fails.
+//! Simulated watchers. Each watches some keys through a random node. If that node fails, the watcher resumes at another
+//! one from its next revision.
 //!
-//! They put nothing into the schedule and draw from a stream of their own, so a run is the same with and without them: they act
-//! only when a node has applied an entry.
+//! Watchers schedule no events and have their own random stream, so they do not change a run. They act only when a node
+//! has applied an entry.
 
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
@@ -11,13 +11,13 @@ use bytes::Bytes;
 use storage::machine::watch::{Bounds, Closed, Delivery, Hub, Letter, Mailbox, Request, Told, Wants};
 
 use crate::judge::checker::{Verdict, watches};
-use crate::judge::coverage::{Sometimes, Tally};
+use crate::judge::coverage::{CoveragePoint, Tally};
 use crate::judge::reference::Reference;
+use crate::node_index::NodeIndex;
 use crate::random::{Concern, Random};
-use crate::seat::Seat;
 use crate::world::tables::DiskTables;
 
-/// So little that watches fall behind all the time.
+/// Limits that are so low that watches constantly fall behind.
 pub(crate) const BOUNDS: Bounds = Bounds {
     stream_watches: 8,
     watches: 64,
@@ -28,13 +28,13 @@ pub(crate) const BOUNDS: Bounds = Bounds {
     passes: 2,
 };
 
-/// Versions that a pass looks at in one step.
+/// The number of versions that a pass over the tables reads in one step.
 const STRIDE: usize = 9;
 
-/// The watched keys.
+/// The watched key ranges.
 const TOPICS: [(&str, &str); 5] = [("\0", "\0"), ("k00", "k02"), ("k00", ""), ("k01", ""), ("k03", "\0")];
 
-/// All of them.
+/// All watchers of a run.
 pub(crate) struct Watchers {
     random: Random,
     all: Vec<Watcher>,
@@ -47,15 +47,15 @@ struct Watcher {
 
 /// A watch at one process.
 struct Connection {
-    seat: Seat,
+    host: NodeIndex,
     boot: u64,
     stream: u64,
     mailbox: Arc<Mailbox>,
 }
 
-/// The teller, and the event.
+/// The process that serves watches, with the data needed to check its events.
 pub(crate) struct Teller<'t> {
-    pub(crate) seat: Seat,
+    pub(crate) host: NodeIndex,
     pub(crate) boot: u64,
     pub(crate) hub: &'t mut Hub<DiskTables>,
     pub(crate) reference: &'t Reference,
@@ -85,11 +85,11 @@ impl Watchers {
         }
     }
 
-    /// A process has applied something; `lives` says which processes run.
-    pub(crate) fn on_applied(&mut self, mut teller: Teller<'_>, lives: impl Fn(Seat, u64) -> bool) -> Verdict {
+    /// Lets the watchers act after a process has applied entries. `lives` returns whether a process is still running.
+    pub(crate) fn on_applied(&mut self, mut teller: Teller<'_>, lives: impl Fn(NodeIndex, u64) -> bool) -> Verdict {
         for watcher in &mut self.all {
-            if watcher.at.as_ref().is_some_and(|at| !lives(at.seat, at.boot)) {
-                teller.tally.sometimes.hit(Sometimes::WatchResumed);
+            if watcher.at.as_ref().is_some_and(|at| !lives(at.host, at.boot)) {
+                teller.tally.coverage.hit(CoveragePoint::WatchResumed);
                 watcher.at = None;
             }
             if watcher.at.is_none() && self.random.chance(300) {
@@ -117,7 +117,7 @@ impl Watchers {
             let here = watcher
                 .at
                 .as_ref()
-                .is_some_and(|at| (at.seat, at.boot) == (teller.seat, teller.boot));
+                .is_some_and(|at| (at.host, at.boot) == (teller.host, teller.boot));
             if here && self.random.chance(15) {
                 watcher.leave(&mut teller);
             }
@@ -128,7 +128,7 @@ impl Watchers {
         Ok(())
     }
 
-    /// Nothing happens any more: every watcher is told everything by this process.
+    /// Makes this process deliver all remaining events to every watcher, at the end of a run.
     pub(crate) fn finish(&mut self, mut teller: Teller<'_>) -> Verdict {
         teller.hub.dismiss(Closed::Stopping);
         self.all.iter_mut().for_each(|watcher| watcher.at = None);
@@ -149,7 +149,7 @@ impl Watchers {
             busy |= teller.hub.counts().behind > 0;
         }
         for watcher in &mut self.all {
-            watches::on_end(teller.seat, &watcher.request, teller.reference)?;
+            watches::on_end(teller.host, &watcher.request, teller.reference)?;
             watcher.leave(&mut teller);
         }
         Ok(())
@@ -157,7 +157,7 @@ impl Watchers {
 }
 
 impl Teller<'_> {
-    /// Does a step of a pass through the tables.
+    /// Runs one step of a pass over the tables.
     fn read(&mut self) {
         if let Some(mut pass) = self.hub.next_pass() {
             pass.step(STRIDE).expect("tables in memory do not fail");
@@ -171,7 +171,7 @@ impl Watcher {
         let (stream, mailbox) = teller.hub.open(false);
         teller.hub.watch(stream, self.request.clone());
         self.at = Some(Connection {
-            seat: teller.seat,
+            host: teller.host,
             boot: teller.boot,
             stream,
             mailbox,
@@ -184,9 +184,9 @@ impl Watcher {
         }
     }
 
-    /// Takes a letter, if this process has one for it.
+    /// Receives one response from this process. Returns whether there was one.
     fn take(&mut self, teller: &mut Teller<'_>) -> Result<bool, crate::judge::checker::Violation> {
-        let here = |at: &&Connection| (at.seat, at.boot) == (teller.seat, teller.boot);
+        let here = |at: &&Connection| (at.host, at.boot) == (teller.host, teller.boot);
         let Some(at) = self.at.as_ref().filter(here) else {
             return Ok(false);
         };
@@ -195,7 +195,7 @@ impl Watcher {
             return Ok(false);
         };
         if room {
-            teller.tally.sometimes.hit(Sometimes::WatchSlow);
+            teller.tally.coverage.hit(CoveragePoint::WatchSlow);
             teller.hub.on_room(at.stream);
         }
         self.judge(&letter, teller)?;
@@ -205,17 +205,17 @@ impl Watcher {
     fn judge(&mut self, letter: &Letter, teller: &mut Teller<'_>) -> Verdict {
         match &letter.told {
             Told::Events { events, .. } => {
-                watches::on_events(teller.seat, &self.request, events, teller.reference)?;
+                watches::on_events(teller.host, &self.request, events, teller.reference)?;
                 self.request.start = events.list.last().map_or(0, |event| event.revision()) + 1;
             }
             Told::Progress(_) => {
-                watches::on_progress(teller.seat, &self.request, letter.revision, teller.reference)?;
+                watches::on_progress(teller.host, &self.request, letter.revision, teller.reference)?;
                 self.request.start = self.request.start.max(letter.revision + 1);
             }
-            // The client reads what there is, and watches from there on.
+            // A real client would read the current state here, and watch from that revision.
             Told::Compacted { revision, .. } => {
-                watches::on_compacted(teller.seat, &self.request, *revision, teller.reference)?;
-                teller.tally.sometimes.hit(Sometimes::WatchCompacted);
+                watches::on_compacted(teller.host, &self.request, *revision, teller.reference)?;
+                teller.tally.coverage.hit(CoveragePoint::WatchCompacted);
                 self.request.start = *revision;
                 self.leave(teller);
             }

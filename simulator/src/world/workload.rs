@@ -1,4 +1,4 @@
-//! The requests of clients: real commands and reads of the key-value store, drawn at random over a few keys, so that they meet.
+//! The clients' requests: random commands and reads of the key-value store, over so few keys that they conflict.
 
 use std::rc::Rc;
 
@@ -10,25 +10,25 @@ use storage::machine::{
 
 use crate::random::Random;
 
-/// Names one operation of one client, never used twice in a run. 0 is no operation.
+/// The ID of a client operation, unique within a run. 0 means no operation.
 #[derive(Copy, Clone, Eq, PartialEq, Ord, PartialOrd, Debug, Default)]
 pub(crate) struct OpId(pub(crate) u64);
 
 impl OpId {
-    /// The put that wrote this value.
+    /// Returns the ID of the put that wrote this value.
     pub(crate) fn of(value: &[u8]) -> OpId {
         OpId(value.first_chunk::<8>().copied().map_or(0, u64::from_le_bytes))
     }
 }
 
-/// The kinds of operations.
+/// The kinds of operations that a run uses.
 #[derive(Copy, Clone, Eq, PartialEq, Debug)]
 pub(crate) enum Kind {
-    /// Each has one key, so that what clients see can be judged key by key: puts, gets, deletions, compare and put.
+    /// Single-key puts, gets, deletes and compare-and-puts, so that histories can be checked key by key.
     ByKey,
-    /// Everything: ranges, transactions over several keys, reads of the past.
+    /// All operations, including ranges, multi-key transactions and reads of old revisions.
     Wide,
-    /// Puts and gets.
+    /// Only puts and gets.
     Puts,
 }
 
@@ -36,28 +36,28 @@ pub(crate) enum Kind {
 #[derive(Clone, Debug)]
 pub(crate) struct Mix {
     pub(crate) kind: Kind,
-    /// How many keys there are.
+    /// The number of keys.
     pub(crate) keys: u64,
-    /// Transactions in a thousand writes.
+    /// The share of transactions among writes, per mille.
     pub(crate) txns: u32,
-    /// Deletions in a thousand writes.
+    /// The share of deletions among writes, per mille.
     pub(crate) deletes: u32,
-    /// Reads of many keys, of the past, or by a transaction, in a thousand reads.
+    /// The share of range reads, old-revision reads and transactions among reads, per mille.
     pub(crate) wide: u32,
-    /// Largest value in bytes.
+    /// The maximum size of a value in bytes.
     pub(crate) largest: u64,
-    /// Values larger than a slot may be, in a thousand writes.
+    /// The share of writes whose value is too large for a slot, per mille.
     pub(crate) oversized: u32,
 }
 
-/// A read.
+/// A read-only request.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) enum Query {
     Range(Range),
     Txn(Txn),
 }
 
-/// The result of a read, and its revision; or why it was refused.
+/// The result of a read with its revision, or the error's text.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) enum Found {
     Range(Result<(RangeReply, Revision), String>),
@@ -72,12 +72,12 @@ pub(crate) enum Request {
     Query(Rc<Query>),
 }
 
-/// The key of that number.
+/// Returns the key with this number.
 pub(crate) fn key(number: u64) -> Bytes {
     format!("k{number:02}").into()
 }
 
-/// The value of a put: the operation's number, so that no two writes have equal values, and as many bytes as wanted.
+/// Returns a value of `len` bytes that starts with the operation's ID, so that no two writes have the same value.
 fn value(op: OpId, len: u64) -> Bytes {
     let len = len.max(8) as usize;
     let mut bytes = BytesMut::with_capacity(len);
@@ -87,12 +87,12 @@ fn value(op: OpId, len: u64) -> Bytes {
 }
 
 impl Mix {
-    /// Whether each operation has one key.
+    /// Returns whether every operation uses a single key.
     pub(crate) fn by_key(&self) -> bool {
         self.kind != Kind::Wide
     }
 
-    /// A write; with `too_large`, one that no slot takes.
+    /// Draws a write. `too_large` is a value size that does not fit into a slot.
     pub(crate) fn write(&self, random: &mut Random, op: OpId, too_large: u64) -> Request {
         let len = if random.chance(self.oversized) {
             too_large
@@ -115,7 +115,8 @@ impl Mix {
         Request::Command(command.encode())
     }
 
-    /// Now and then a compaction, at a revision that may be too old or too new; only where reads of the past meet it.
+    /// Occasionally returns a compaction, whose revision may be too old or too new. Only workloads that read old
+    /// revisions compact.
     fn compact(&self, op: OpId) -> Option<Compact> {
         let due = self.kind == Kind::Wide && op.0 % 23 == 22;
         due.then(|| Compact {
@@ -123,7 +124,7 @@ impl Mix {
         })
     }
 
-    /// A read.
+    /// Draws a read.
     pub(crate) fn read(&self, random: &mut Random) -> Request {
         let query = if self.kind != Kind::Wide || !random.chance(self.wide) {
             Query::Range(self.get(random))
@@ -141,7 +142,8 @@ impl Mix {
         Request::Query(Rc::new(query))
     }
 
-    /// How long the value of an operation is, so that others can guess it.
+    /// Returns the length of an operation's value. It depends only on the ID, so that other operations can compare with
+    /// the value.
     fn len(&self, op: OpId) -> u64 {
         8 + (op.0.wrapping_mul(0x9E37_79B9_7F4A_7C15) >> 32) % (self.largest - 7)
     }
@@ -169,7 +171,7 @@ impl Mix {
         }
     }
 
-    /// A read of one key, now.
+    /// Draws a read of one key at the current revision.
     fn get(&self, random: &mut Random) -> Range {
         Range {
             key: self.key(random),
@@ -177,7 +179,7 @@ impl Mix {
         }
     }
 
-    /// A read of several keys, or of the past.
+    /// Draws a range read, sometimes at an old revision.
     fn range(&self, random: &mut Random) -> Range {
         let range_end = match random.below(3) {
             0 => Bytes::from_static(b"\0"),
@@ -228,7 +230,7 @@ impl Mix {
         }
     }
 
-    /// Puts a key if it has a version, or holds a value that was written shortly before.
+    /// Draws a transaction that puts a key if it has a certain version, or a recently written value.
     fn compare_and_put(&self, random: &mut Random, op: OpId, len: u64) -> Txn {
         let put = self.put(random, op, len);
         let target = if random.chance(500) {
@@ -249,7 +251,7 @@ impl Mix {
         }
     }
 
-    /// Compares one or two keys, then writes two others or reads and deletes.
+    /// Draws a transaction that compares one or two keys, and then either writes two keys, or deletes and reads.
     fn txn(&self, random: &mut Random, op: OpId, len: u64) -> Txn {
         let compare = (0..random.between(1, 2)).map(|_| self.compare(random)).collect();
         let first = self.put(random, op, len);

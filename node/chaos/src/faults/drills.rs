@@ -1,6 +1,8 @@
-//! Automatic actions at the worst moments: self-join by a process that dies at each step, and leave requests while a member fetches a snapshot.
+//! Drills that trigger automatic actions at the worst moments: a self-join whose process is killed at each step, and
+//! maintenance requests while a member fetches a snapshot.
 //!
-//! Drills run before the other faults, with the clients at work. So if writes stop, the automatic action is the only possible cause.
+//! Drills run before the other faults, while the clients are active. So if writes stop, the automatic action is the
+//! only possible cause.
 
 use std::time::{Duration, Instant};
 
@@ -13,8 +15,8 @@ use tokio::time::sleep;
 use super::Scene;
 use crate::cluster::leader;
 use crate::key_history::Violation;
+use crate::node_process::State;
 use crate::sabotage::Sabotage;
-use crate::seat::State;
 use crate::wire::Link;
 
 const KEEPS_COMMITTING: &str = "no automatic action stops a cluster that commits";
@@ -22,24 +24,25 @@ const RECOVERS: &str = "a node recovers by itself";
 
 /// A cluster that commits nothing for this long has stopped.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(20);
-/// Timeout for a node to vote again, and for a command.
+/// The timeout for a node to vote again, and for a command.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(120);
-/// How long an applicant may take for its next step. The cluster may rightly refuse it.
+/// The timeout for a joining node to reach its next step. Exceeding it is no violation, because the cluster may
+/// correctly reject the node.
 const STEP_TIMEOUT: Duration = Duration::from_secs(6);
-/// Time for the consequences of an action to show: the window of a change fills, and keyspaces follow.
+/// The time for the consequences of an action to appear: the window of a change fills, and the keyspaces follow.
 const SETTLING_TIME: Duration = Duration::from_millis(1500);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// How many identities a node gets by self-join within a day.
+/// The number of identities that self-join gives a node within a day.
 const IDENTITIES_A_DAY: u64 = 3;
 
-/// Heartbeats pass at this rate, and a snapshot takes long.
+/// A bandwidth at which heartbeats get through, but a snapshot takes a long time.
 const THROTTLED: Bandwidth = Bandwidth {
     bytes_per_second: 24_000,
     queue: 6_000,
 };
 
-/// The moments at which an applicant is killed.
+/// The steps of a self-join at which the joining node is killed.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 enum JoinStep {
     Asking,
@@ -59,69 +62,69 @@ impl JoinStep {
     }
 }
 
-/// Why the drills end early.
+/// The reason why the drills end early.
 enum Abort {
     Violated(Violation),
-    /// The test itself cannot go on.
-    Failed(String),
+    /// The test itself cannot continue.
+    Failed(anyhow::Error),
 }
 
-impl From<String> for Abort {
-    fn from(reason: String) -> Abort {
-        Abort::Failed(reason)
+impl From<anyhow::Error> for Abort {
+    fn from(error: anyhow::Error) -> Abort {
+        Abort::Failed(error)
     }
 }
 
 /// Runs the drills on a cluster whose initial members are all up.
 pub(crate) struct Drills {
-    pub(crate) scene: Scene,
+    pub(crate) context: Scene,
     pub(crate) random: Random,
     pub(crate) sabotage: Option<Sabotage>,
 }
 
 impl Drills {
-    /// The error is a failure of the test itself; violations go into the history.
-    pub(crate) async fn run(mut self) -> Result<(), String> {
-        let mut nodes = self.scene.cluster.nodes_in(&[State::Up]);
+    /// Runs the drills. Violations go into the history; an error is a failure of the test itself.
+    pub(crate) async fn run(mut self) -> anyhow::Result<()> {
+        let mut nodes = self.context.cluster.nodes_in(&[State::Up]);
         self.random.shuffle(&mut nodes);
         let drills = async {
             if self.sabotage.is_none() {
                 self.self_join(&nodes).await?;
             }
-            // Another node loses its disk now, because each gets only three identities a day.
+            // Use another node, because each node gets only three identities per day.
             nodes.reverse();
             self.leave_during_snapshot(&nodes).await
         };
         match drills.await {
             Ok(()) => {}
-            Err(Abort::Violated(violation)) => self.scene.history.accuse(violation),
-            Err(Abort::Failed(reason)) => return Err(reason),
+            Err(Abort::Violated(violation)) => self.context.history.accuse(violation),
+            Err(Abort::Failed(error)) => return Err(error),
         }
         Ok(())
     }
 
-    /// The first of the nodes loses its disk.
+    /// Wipes the disk of `nodes[0]`, and kills its self-join at each step.
     async fn self_join(&mut self, nodes: &[NodeId]) -> Result<(), Abort> {
-        let cluster = self.scene.cluster.clone();
+        let cluster = self.context.cluster.clone();
         let (applicant, dead) = (nodes[0], nodes[1]);
         self.await_votes().await?;
 
         let first_epoch = self.epoch().await;
 
-        // First beside a dead node, under a leader that has no promise of it.
+        // First join while another node is down, under a leader that has no promise from that node.
         self.move_leader(nodes[2]).await;
         let spares_two = nodes.len() > 3 && !cluster.plan.system.ends_with("/4");
         if spares_two {
-            cluster.seat(dead).kill();
+            cluster.process(dead).kill();
             self.move_leader(nodes[3]).await;
         }
         {
-            let mut seat = cluster.seat(applicant);
-            seat.kill();
-            seat.wipe();
+            let mut process = cluster.process(applicant);
+            process.kill();
+            process.wipe();
         }
         let mut is_admitted = false;
-        // A keyspace may have lost its leader with them.
+        // A keyspace may have lost its leader with the two nodes.
         if spares_two && self.commits().await {
             is_admitted = self.kill_applicant_at(applicant, JoinStep::Admitted).await?;
         }
@@ -129,7 +132,7 @@ impl Drills {
         self.check_commits("the return of a node").await?;
 
         for step in [JoinStep::Asking, JoinStep::Admitted, JoinStep::CreatingDirectory] {
-            // Each step may cost an identity, and the last one of the day is needed for the start that succeeds.
+            // Each step may use up an identity, and the final, successful start needs the last one of the day.
             let has_spare_identity = self.epoch().await + 1 < first_epoch + IDENTITIES_A_DAY;
             if has_spare_identity && (step != JoinStep::Admitted || !is_admitted) {
                 self.kill_applicant_at(applicant, step).await?;
@@ -140,9 +143,9 @@ impl Drills {
         self.await_votes().await
     }
 
-    /// Starts a node that has lost its disk, and kills it at this step. Returns whether it got that far.
+    /// Starts a node that has lost its disk, and kills it at this step. Returns whether it reached the step.
     async fn kill_applicant_at(&mut self, node: NodeId, step: JoinStep) -> Result<bool, Abort> {
-        let cluster = self.scene.cluster.clone();
+        let cluster = self.context.cluster.clone();
         let incarnation = async || {
             let statuses = cluster.statuses().await;
             let known = statuses.iter().filter_map(|status| status.member(node.0));
@@ -151,10 +154,10 @@ impl Drills {
         let before = incarnation().await;
         let asking = self.random.span(Duration::ZERO, Duration::from_millis(60));
         {
-            let mut seat = cluster.seat(node);
-            seat.start(cluster.starter(), &cluster.synod, false, None)?;
-            // It has no ports yet.
-            seat.state = State::Taken;
+            let mut process = cluster.process(node);
+            process.start(cluster.spawner(), &cluster.synod, false, None)?;
+            // The node does not listen on its ports yet.
+            process.state = State::Taken;
         }
         let timeout = if step == JoinStep::Serving {
             RECOVERY_TIMEOUT
@@ -166,7 +169,7 @@ impl Drills {
             let is_reached = match step {
                 JoinStep::Asking => begun.elapsed() > asking,
                 JoinStep::Admitted => incarnation().await > before,
-                JoinStep::CreatingDirectory => cluster.seat(node).has_data_directory(),
+                JoinStep::CreatingDirectory => cluster.process(node).has_data_directory(),
                 JoinStep::Serving => cluster.keyspaces_at(node).await.is_some(),
             };
             if is_reached || begun.elapsed() > timeout {
@@ -174,31 +177,33 @@ impl Drills {
             }
             sleep(POLL_INTERVAL).await;
         };
-        cluster.seat(node).kill();
+        cluster.process(node).kill();
         let kind = if is_reached {
             step.name()
         } else {
             "self-join killed while it waits"
         };
-        self.scene.strike(kind, &format!("node {node}"));
+        self.context.strike(kind, &format!("node {node}"));
         self.check_commits(kind).await?;
         Ok(is_reached)
     }
 
-    /// The first of the nodes loses its disk, and fetches a snapshot.
+    /// Wipes the disk of `nodes[0]`, and requests maintenance permits for the others while it fetches a snapshot.
     async fn leave_during_snapshot(&self, nodes: &[NodeId]) -> Result<(), Abort> {
-        let (cluster, behind) = (&self.scene.cluster, nodes[0]);
+        let (cluster, behind) = (&self.context.cluster, nodes[0]);
         self.await_votes().await?;
         self.move_leader(nodes[1]).await;
         let are_trimmed = |statuses: &[NodeStatus]| statuses.iter().all(|status| status.trimmed > 0);
         if !self.await_statuses(are_trimmed).await {
-            self.scene.history.note("no leave drill: the journals are not trimmed");
+            self.context
+                .history
+                .note("skipping the maintenance drill: the journals are not trimmed");
             return Ok(());
         }
         {
-            let mut seat = cluster.seat(behind);
-            seat.kill();
-            seat.wipe();
+            let mut process = cluster.process(behind);
+            process.kill();
+            process.wipe();
         }
         self.throttle(behind, Some(THROTTLED));
         cluster.restart(behind, None)?;
@@ -207,25 +212,27 @@ impl Drills {
             let text = format!("node {behind} fetches no snapshot within {RECOVERY_TIMEOUT:?}");
             return Err(Abort::Violated(Violation::new(RECOVERS, text)));
         }
-        self.scene.strike("a throttled snapshot", &format!("node {behind}"));
+        self.context.strike("a throttled snapshot", &format!("node {behind}"));
 
-        // Nodes stop for as long as they get leave.
+        // Stop every node that gets a permit.
         let mut stopped = Vec::new();
         for node in nodes[1..].iter().rev().copied() {
             let mut ask = ["absence", "ask", &format!("n{node}")].map(str::to_owned).to_vec();
             ask.extend((self.sabotage == Some(Sabotage::ForcedLeave)).then(|| "--anyway".to_owned()));
             if self
-                .scene
+                .context
                 .command("leave during a snapshot", &ask, RECOVERY_TIMEOUT)
                 .await
             {
-                // Once the snapshot is installed the log may rightly depend on that node, and its link must carry the clients' writes.
+                // Once the snapshot is installed, the log may correctly depend on that node, so its link must carry the
+                // clients' writes.
                 if !cluster.client_statuses().await.iter().any(is_fetching) {
                     self.throttle(behind, None);
                 }
-                cluster.seat(node).kill();
+                cluster.process(node).kill();
                 stopped.push(node);
-                self.check_commits(&format!("the leave of node {node}")).await?;
+                self.check_commits(&format!("stopping node {node} for maintenance"))
+                    .await?;
             }
         }
         self.throttle(behind, None);
@@ -235,10 +242,10 @@ impl Drills {
         self.await_votes().await
     }
 
-    /// Waits until the statuses in the clients' log meet a condition; false after the timeout.
+    /// Waits until the statuses of the clients' keyspace meet a condition. Returns false on timeout.
     async fn await_statuses(&self, hold: impl Fn(&[NodeStatus]) -> bool) -> bool {
         let begun = Instant::now();
-        while !hold(&self.scene.cluster.client_statuses().await) {
+        while !hold(&self.context.cluster.client_statuses().await) {
             if begun.elapsed() > RECOVERY_TIMEOUT {
                 return false;
             }
@@ -247,14 +254,14 @@ impl Drills {
         true
     }
 
-    /// The newest epoch of `default` that any node knows. Each admission takes one.
+    /// Returns the newest epoch of `default` that any node knows. Each admission increments it.
     async fn epoch(&self) -> u64 {
-        let statuses = self.scene.cluster.statuses().await;
+        let statuses = self.context.cluster.statuses().await;
         statuses.iter().map(|status| status.epoch).max().unwrap_or_default()
     }
 
     fn throttle(&self, node: NodeId, bandwidth: Option<Bandwidth>) {
-        let cluster = &self.scene.cluster;
+        let cluster = &self.context.cluster;
         for (from, to) in cluster.pairs().into_iter().filter(|(_, to)| *to == node) {
             cluster.relay.set_bandwidth(from, to, bandwidth);
         }
@@ -263,7 +270,7 @@ impl Drills {
     async fn move_leader(&self, to: NodeId) {
         let arguments = ["move-leader", "--to", &to.to_string()].map(str::to_owned);
         (self
-            .scene
+            .context
             .command("leadership handed over", &arguments, RECOVERY_TIMEOUT))
         .await;
     }
@@ -277,18 +284,19 @@ impl Drills {
         Err(Abort::Violated(Violation::new(KEEPS_COMMITTING, text)))
     }
 
-    /// Whether the clients' log commits, and that of `default`.
+    /// Returns whether both the clients' keyspace and `default` commit within the timeout.
     async fn commits(&self) -> bool {
-        let cluster = &self.scene.cluster;
+        let cluster = &self.context.cluster;
         let revision = async || leader(&cluster.client_statuses().await).map(|leader| leader.revision);
         let (begun, mut first) = (Instant::now(), None);
-        // The clients' checks allow no foreign key in their keyspace, and `default` has no other writer if it is not theirs.
+        // The clients' checks allow no foreign key in their keyspace. If that is not `default`, nothing else writes to
+        // `default`, so write a key there.
         let mut has_written_default = !cluster.plan.in_keyspace;
         while begun.elapsed() < COMMIT_TIMEOUT {
             let now = revision().await;
             first = first.or(now);
             if !has_written_default && let Some(leader) = leader(&cluster.statuses().await) {
-                let port = cluster.seat(NodeId(leader.node)).ports.clients;
+                let port = cluster.process(NodeId(leader.node)).ports.clients;
                 if let Some(mut link) = Link::open(leader.node, port).await {
                     has_written_default = link.add_key("drill").await.is_some();
                 }
@@ -301,9 +309,9 @@ impl Drills {
         false
     }
 
-    /// Waits until all nodes vote in all logs, and none is on leave.
+    /// Waits until all nodes vote in all logs, and none is in maintenance.
     async fn await_votes(&self) -> Result<(), Abort> {
-        let (cluster, begun) = (&self.scene.cluster, Instant::now());
+        let (cluster, begun) = (&self.context.cluster, Instant::now());
         let all_vote = |statuses: &[NodeStatus]| {
             let votes = |status: &NodeStatus| status.votes(status.node) && status.is_current();
             let is_whole = leader(statuses).is_some_and(|leader| {
@@ -317,7 +325,7 @@ impl Drills {
             if all_vote(&statuses)
                 && all_vote(&cluster.client_statuses().await)
                 && let Some(newest) = statuses[0].newest()
-                && self.scene.have_keyspaces_followed(&newest.configuration).await
+                && self.context.have_keyspaces_followed(&newest.configuration).await
             {
                 return Ok(());
             }

@@ -1,4 +1,4 @@
-//! Faults of the folders of keyspaces (S2): lost for good on one node, or not mounted for a while on most.
+//! Faults of keyspace directories (S2): permanently lost on one node, or temporarily not mounted on most nodes.
 
 use std::time::Duration;
 
@@ -7,10 +7,11 @@ use simulator::random::Random;
 
 use super::Scene;
 use crate::cluster::leader;
-use crate::seat::State;
+use crate::node_process::State;
 
 impl Scene {
-    /// Whether all keyspaces have the members of the cluster's `newest` configuration, and so survive the loss of one.
+    /// Returns whether all keyspaces have the members of the cluster's `newest` configuration, and so survive the loss
+    /// of one.
     pub(super) async fn have_keyspaces_followed(&self, newest: &Proposal) -> bool {
         if !self.cluster.plan.in_keyspace {
             return true;
@@ -29,17 +30,18 @@ impl Scene {
         default.epoch == newest.epoch.0
     }
 
-    /// A node loses the folder of one keyspace, or all of `keyspaces/`.
-    pub(super) async fn lose_folders(&self, node: NodeId, random: &mut Random) -> Result<(), String> {
+    /// Deletes the directory of one keyspace on a node, or all of `keyspaces/`.
+    pub(super) async fn lose_folders(&self, node: NodeId, random: &mut Random) -> anyhow::Result<()> {
         let list = self.cluster.keyspaces().await;
         let one = (list.len() > 1 && random.chance(500)).then(|| random.pick(&list[1..]));
         let which = one.map_or("all keyspaces", |shown| &shown.name);
         self.strike("folders lost", &format!("node {node}, {which}"));
-        self.cluster.seat(node).lose_keyspaces(one.map(|shown| shown.number));
+        self.cluster.process(node).lose_keyspaces(one.map(|shown| shown.number));
         self.cluster.restart(node, None)
     }
 
-    /// The keyspaces whose folder a node misses; `None` if it does not answer, or may find more.
+    /// Returns the keyspaces whose directory a node reports as missing. Returns `None` if the node does not respond, or
+    /// may still report more.
     pub(super) async fn missing_folders(&self, node: NodeId) -> Option<Vec<String>> {
         let list = self.cluster.keyspaces_at(node).await?;
         let living = list.into_iter().filter(|shown| shown.deleted.is_none());
@@ -49,18 +51,18 @@ impl Scene {
         is_sure.then(|| unserved.into_iter().filter(is_missing).map(|(name, _)| name).collect())
     }
 
-    /// Most nodes start without the volume of their keyspaces, and get it some seconds later.
-    pub(super) async fn unmount(&self, random: &mut Random) -> Result<(), String> {
+    /// Restarts most nodes without the volume of their keyspaces, and mounts it a few seconds later.
+    pub(super) async fn unmount(&self, random: &mut Random) -> anyhow::Result<()> {
         let mut victims = self.cluster.nodes_in(&[State::Up]);
         random.shuffle(&mut victims);
         victims.truncate(victims.len() / 2 + 1);
         self.strike("volumes not mounted", &format!("{victims:?}"));
         for node in &victims {
-            self.cluster.seat(*node).unmount();
+            self.cluster.process(*node).unmount();
             self.cluster.restart(*node, None)?;
         }
         let span = random.span(Duration::from_secs(1), Duration::from_secs(4));
         self.rest(span).await;
-        victims.iter().try_for_each(|node| self.cluster.seat(*node).mount())
+        victims.iter().try_for_each(|node| self.cluster.process(*node).mount())
     }
 }

@@ -1,7 +1,9 @@
-//! An etcd with authentication that is migrated into a keyspace and back, again and again, during all other faults.
+//! Repeatedly migrates an etcd with authentication into a keyspace and rolls the migration back, during all other
+//! faults.
 //!
-//! One client writes new keys to both stores. The administrator follows `docs/from-etcd.md`, repeats each command until it succeeds, and
-//! kills some switches midway. Whichever store serves must have every acknowledged write, and must refuse clients without a password.
+//! One client writes new keys to both stores. The administrator follows `docs/from-etcd.md`, retries each command until
+//! it succeeds, and kills some switches midway. Whichever store is serving must have every acknowledged write, and must
+//! reject clients without a password.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -9,6 +11,7 @@ use std::process::{Child, Stdio};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use anyhow::{Context, bail};
 use proto::etcdserverpb::auth_client::AuthClient;
 use proto::etcdserverpb::kv_client::KvClient;
 use proto::etcdserverpb::{AuthenticateRequest, PutRequest, RangeRequest};
@@ -21,10 +24,10 @@ use tonic::transport::Channel;
 
 use super::Scene;
 use crate::key_history::Violation;
+use crate::node_process::{Ports, State, free_ports};
 use crate::plan::MIGRATED;
 use crate::process::Starter;
 use crate::sabotage::Sabotage;
-use crate::seat::{Ports, State, free_ports};
 use crate::wire::PATIENCE;
 
 const NO_LOST_WRITE: &str = "a migration loses no acknowledged write";
@@ -34,16 +37,16 @@ const USER: &str = "root";
 const PASSWORD: &str = "secret";
 
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(40);
-/// Pause between two writes, and before a command is repeated.
+/// The delay between two writes, and before a command is retried.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// The client and the administrator.
+/// The migration test, with its client and its administrator.
 pub(crate) struct Migration {
-    scene: Scene,
+    context: Scene,
     sabotage: Option<Sabotage>,
-    /// Of etcd: `clients` for clients, and `http` for peers.
+    /// The ports of etcd: `clients` for clients, and `http` for peers.
     ports: Ports,
-    starter: Starter,
+    spawner: Starter,
     /// The acknowledged writes, each with its revision.
     acknowledged: Mutex<BTreeMap<String, i64>>,
 }
@@ -53,7 +56,7 @@ struct EtcdProcess(Child);
 
 impl Drop for EtcdProcess {
     fn drop(&mut self) {
-        // Both fail only if it has ended.
+        // Both calls fail only if the process has already exited.
         let _ = self.0.kill();
         let _ = self.0.wait();
     }
@@ -74,19 +77,19 @@ fn find_binary(name: &str) -> Option<PathBuf> {
 }
 
 impl Migration {
-    /// Runs whole cycles until the faults end, and at least one. Does nothing if etcd is not installed.
-    pub(crate) async fn run(scene: Scene, mut random: Random, sabotage: Option<Sabotage>) -> Result<(), String> {
+    /// Runs complete cycles until the fault phase ends, and at least one. Does nothing if etcd is not installed.
+    pub(crate) async fn run(context: Scene, mut random: Random, sabotage: Option<Sabotage>) -> anyhow::Result<()> {
         if find_binary("etcd").and(find_binary("etcdctl")).is_none() {
             eprintln!("etcd or etcdctl is not installed, so this round has no migration");
             return Ok(());
         }
-        let nodes = scene.cluster.plan.nodes();
-        let mut last_port = nodes.last().map_or(0, |node| scene.cluster.seat(node).ports.http);
+        let nodes = context.cluster.plan.nodes();
+        let mut last_port = nodes.last().map_or(0, |node| context.cluster.process(node).ports.http);
         let migration = Migration {
             ports: free_ports(&mut last_port)?,
-            starter: Starter::new().map_err(|error| error.to_string())?,
+            spawner: Starter::new().context("cannot start the spawner thread")?,
             acknowledged: Mutex::default(),
-            scene,
+            context,
             sabotage,
         };
         let etcd = migration.start_etcd(0)?;
@@ -104,7 +107,7 @@ impl Migration {
         }
     }
 
-    async fn administer(&self, mut etcd: EtcdProcess, mut random: Random) -> Result<(), String> {
+    async fn administer(&self, mut etcd: EtcdProcess, mut random: Random) -> anyhow::Result<()> {
         for cycle in 1.. {
             self.migrate_in(&mut random).await;
             self.check(Store::Keyspace, &mut random).await;
@@ -118,7 +121,7 @@ impl Migration {
                 .await;
             self.repeat("a migrated keyspace purged", &format!("keyspace purge {MIGRATED}"))
                 .await;
-            if self.scene.is_over() || self.is_spoilt() {
+            if self.context.is_over() || self.is_spoilt() {
                 break;
             }
         }
@@ -131,19 +134,19 @@ impl Migration {
     }
 
     async fn migrate_in(&self, random: &mut Random) {
-        // Without --home, because any region may lose its last possible leader.
+        // Pass no `--home`, because any region may lose its last node that can lead.
         let switch = self.take_over("--system majority --accept-risk one-zone --switch --yes");
         if random.chance(500) {
             let life = random.span(Duration::from_millis(300), Duration::from_secs(3));
-            self.scene
+            self.context
                 .command("a switch with little time", &words(&switch), life)
                 .await;
         }
         self.repeat("an etcd migrated in", &switch).await;
     }
 
-    /// Leaves the data directory of this cycle's etcd.
-    async fn migrate_back(&self, cycle: u64, random: &mut Random) -> Result<(), String> {
+    /// Rolls the migration back, and creates the data directory for this cycle's etcd from a backup.
+    async fn migrate_back(&self, cycle: u64, random: &mut Random) -> anyhow::Result<()> {
         let file = format!("back-{cycle}.db");
         let is_early = self.sabotage == Some(Sabotage::EarlyBackup);
         if is_early {
@@ -160,21 +163,21 @@ impl Migration {
         // etcdctl 3.6 has no `restore`.
         let tool = find_binary("etcdutl").map_or("etcdctl", |_| "etcdutl");
         let restore = format!("snapshot restore {file} {}", self.member_flags(cycle));
-        match self.tool(tool, &restore).await {
+        match self.run_tool(tool, &restore).await {
             Err(reason) if !self.is_spoilt() => Err(reason),
             _ => Ok(()),
         }
     }
 
-    /// Takes the first backup that any node gives, as a client of the keyspace's address would.
+    /// Saves a backup from whichever node provides one first, as a client of the keyspace's address would.
     async fn save(&self, file: &str, random: &mut Random) {
         while !self.is_spoilt() {
             if let Some(port) = self.port(Store::Keyspace, random) {
                 let save = format!(
                     "--endpoints 127.0.0.1:{port} --user {USER}:{PASSWORD} --command-timeout 10s snapshot save {file}"
                 );
-                let saved = self.tool("etcdctl", &save).await;
-                self.scene.score.change("a backup for etcd saved", saved.is_ok());
+                let saved = self.run_tool("etcdctl", &save).await;
+                self.context.score.change("a backup for etcd saved", saved.is_ok());
                 if saved.is_ok() {
                     return;
                 }
@@ -184,23 +187,23 @@ impl Migration {
     }
 
     async fn repeat(&self, kind: &'static str, line: &str) {
-        while !self.is_spoilt() && !self.scene.command(kind, &words(line), COMMAND_TIMEOUT).await {
+        while !self.is_spoilt() && !self.context.command(kind, &words(line), COMMAND_TIMEOUT).await {
             sleep(PAUSE).await;
         }
     }
 
-    async fn set_up(&self, line: &str) -> Result<String, String> {
+    async fn set_up(&self, line: &str) -> anyhow::Result<String> {
         let endpoint = format!(
             "--endpoints 127.0.0.1:{} --dial-timeout 30s --command-timeout 30s",
             self.ports.clients
         );
-        self.tool("etcdctl", &format!("{endpoint} {line}")).await
+        self.run_tool("etcdctl", &format!("{endpoint} {line}")).await
     }
 
-    /// Runs a tool of etcd in the round's directory.
-    async fn tool(&self, binary: &str, line: &str) -> Result<String, String> {
+    /// Runs one of etcd's tools in the round's directory.
+    async fn run_tool(&self, binary: &str, line: &str) -> anyhow::Result<String> {
         let mut command = tokio::process::Command::new(binary);
-        command.args(words(line)).current_dir(&self.scene.cluster.folder);
+        command.args(words(line)).current_dir(&self.context.cluster.folder);
         let output = timeout(
             COMMAND_TIMEOUT,
             command.stdin(Stdio::null()).kill_on_drop(true).output(),
@@ -208,11 +211,11 @@ impl Migration {
         .await;
         match output {
             Ok(Ok(output)) if output.status.success() => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
-            other => Err(format!("{binary} {line}: {other:?}")),
+            other => bail!("{binary} {line}: {other:?}"),
         }
     }
 
-    /// Each cycle's etcd has a cluster id of its own.
+    /// Returns etcd's membership flags. Each cycle's etcd gets its own cluster ID.
     fn member_flags(&self, cycle: u64) -> String {
         let peer = format!("http://127.0.0.1:{}", self.ports.http);
         format!(
@@ -220,32 +223,32 @@ impl Migration {
         )
     }
 
-    fn start_etcd(&self, cycle: u64) -> Result<EtcdProcess, String> {
-        let failed = |error: std::io::Error| format!("cannot start etcd: {error}");
-        let (directory, Ports { clients, http, .. }) = (&self.scene.cluster.folder, self.ports);
+    fn start_etcd(&self, cycle: u64) -> anyhow::Result<EtcdProcess> {
+        let failed = "cannot start etcd";
+        let (directory, Ports { clients, http, .. }) = (&self.context.cluster.folder, self.ports);
         let line = format!(
             "{} --listen-peer-urls http://127.0.0.1:{http} --listen-client-urls http://127.0.0.1:{clients} \
              --advertise-client-urls http://127.0.0.1:{clients} --bcrypt-cost 4",
             self.member_flags(cycle)
         );
-        let log = std::fs::File::create(directory.join(format!("etcd-{cycle}.log"))).map_err(failed)?;
-        let mut command = self.starter.command(Path::new("etcd"));
+        let log = std::fs::File::create(directory.join(format!("etcd-{cycle}.log"))).context(failed)?;
+        let mut command = self.spawner.command(Path::new("etcd"));
         command.args(words(&line)).current_dir(directory);
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log);
-        self.starter.start(command).map(EtcdProcess).map_err(failed)
+        self.spawner.start(command).map(EtcdProcess).context(failed)
     }
 
-    /// The port of etcd, or that of the keyspace at any node that is up.
+    /// Returns the port of etcd, or of the keyspace at a random node that is up.
     fn port(&self, store: Store, random: &mut Random) -> Option<u16> {
-        let up: Vec<NodeId> = self.scene.cluster.nodes_in(&[State::Up]);
+        let up: Vec<NodeId> = self.context.cluster.nodes_in(&[State::Up]);
         match store {
             Store::Etcd => Some(self.ports.clients),
             Store::Keyspace if up.is_empty() => None,
-            Store::Keyspace => Some(self.scene.cluster.seat(*random.pick(&up)).ports.migrated),
+            Store::Keyspace => Some(self.context.cluster.process(*random.pick(&up)).ports.migrated),
         }
     }
 
-    /// Writes to both stores in turn, whichever is meant to serve. Never ends.
+    /// Writes to both stores in turn, regardless of which one should be serving. Never returns.
     async fn write(&self, mut random: Random) {
         for (number, store) in (0_u64..).zip([Store::Etcd, Store::Keyspace].into_iter().cycle()) {
             let (key, port) = (format!("key/{number}"), self.port(store, &mut random));
@@ -264,7 +267,7 @@ impl Migration {
         }
     }
 
-    /// Repeats a read of all keys until this store answers, and judges it.
+    /// Reads all keys from a store, retrying until it responds, and checks the result.
     async fn check(&self, store: Store, random: &mut Random) {
         while !self.is_spoilt() {
             let (expected, port) = (self.acknowledged().clone(), self.port(store, random));
@@ -285,13 +288,13 @@ impl Migration {
                     .find(|(key, revision)| found.get(key.as_bytes()) != Some(revision));
                 if let Some((key, revision)) = lost {
                     let text = format!("{store:?} lacks {key}, which was acknowledged at revision {revision}");
-                    self.scene.history.accuse(Violation::new(NO_LOST_WRITE, text));
+                    self.context.history.accuse(Violation::new(NO_LOST_WRITE, text));
                 }
                 if is_public {
                     let text = format!("{store:?} shows its keys to a client without a password");
-                    self.scene.history.accuse(Violation::new(AUTHENTICATED, text));
+                    self.context.history.accuse(Violation::new(AUTHENTICATED, text));
                 }
-                self.scene
+                self.context
                     .history
                     .note(&format!("{store:?} was checked for {} writes", expected.len()));
                 return;
@@ -305,7 +308,7 @@ impl Migration {
     }
 
     fn is_spoilt(&self) -> bool {
-        self.scene.history.is_spoilt()
+        self.context.history.is_spoilt()
     }
 }
 
@@ -313,7 +316,7 @@ fn words(line: &str) -> Vec<String> {
     line.split_whitespace().map(str::to_owned).collect()
 }
 
-/// A client with its token, which a store without authentication does not issue.
+/// Connects and authenticates. Returns the client and its token, or no token if authentication is disabled.
 async fn log_in(port: u16) -> Option<(KvClient<Channel>, Option<AsciiMetadataValue>)> {
     let endpoint = Channel::from_shared(format!("http://127.0.0.1:{port}")).ok()?;
     let channel = endpoint.connect().await.ok()?;

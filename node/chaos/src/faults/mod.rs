@@ -1,7 +1,7 @@
-//! Tasks that inject faults side by side: into the network, into the processes, as an operator that changes the cluster, and as tenants
-//! whose keyspaces die.
+//! The tasks that inject faults concurrently: network faults, process faults, an administrator who changes the cluster,
+//! and tenants whose keyspaces are lost.
 //!
-//! Each task has its own random numbers: a seed repeats the actions of each task in the same order, but not their times.
+//! Each task has its own random stream. A seed reproduces the order of each task's actions, but not their timing.
 
 mod drills;
 mod folders;
@@ -27,24 +27,24 @@ pub(crate) use network::Network;
 pub(crate) use operator::Operator;
 pub(crate) use tenant::Tenant;
 
-/// The parts that every task of faults needs.
+/// The state that all fault injection tasks share.
 #[derive(Clone)]
 pub(crate) struct Scene {
     pub(crate) cluster: Arc<Cluster>,
     pub(crate) history: Arc<KeyHistory>,
     pub(crate) score: Arc<Score>,
-    /// True when the storm is over.
+    /// Becomes true when the fault phase ends.
     pub(crate) over: watch::Receiver<bool>,
 }
 
-/// The events, by kind.
+/// The numbers of faults and of administrative changes, by kind.
 #[derive(Default)]
 pub(crate) struct Score {
     faults: Mutex<BTreeMap<&'static str, u64>>,
     changes: Mutex<BTreeMap<&'static str, Tries>>,
 }
 
-/// Numbers of successes, and of failures or unknown outcomes.
+/// The numbers of attempts that succeeded, and that failed or had an unknown outcome.
 #[derive(Copy, Clone, Debug, Default, PartialEq, Eq, serde::Serialize)]
 pub(crate) struct Tries {
     pub(crate) done: u64,
@@ -78,23 +78,27 @@ impl Scene {
         *self.over.borrow()
     }
 
-    /// Waits for this time, or until the storm is over.
+    /// Sleeps for this duration, or until the fault phase ends.
     pub(crate) async fn rest(&self, span: Duration) {
         let mut over = self.over.clone();
-        // An error means that the sender is gone; then the storm is over too.
+        // An error means that the sender was dropped, which also ends the fault phase.
         let _ = tokio::time::timeout(span, over.wait_for(|over| *over)).await;
     }
 
-    /// Runs `synod` for at most `limit`, and notes its end in counts and history; returns whether it succeeded.
+    /// Runs `synod` with the timeout `limit`, and records the result in the counters and the history. Returns whether
+    /// it succeeded.
     async fn command(&self, kind: &'static str, arguments: &[String], limit: Duration) -> bool {
         let done = self.cluster.synod(arguments, limit).await;
         self.score.change(kind, done.is_ok());
-        let end = done.as_ref().err().map_or("done", String::as_str);
+        let end = done
+            .as_ref()
+            .err()
+            .map_or_else(|| "done".to_owned(), |error| format!("{error:#}"));
         self.history.note(&format!("synod {}: {end}", arguments.join(" ")));
         done.is_ok()
     }
 
-    /// Notes a fault in counts and history.
+    /// Records a fault in the counters and the history.
     pub(crate) fn strike(&self, kind: &'static str, whom: &str) {
         self.score.fault(kind);
         self.history.note(&format!("{kind}: {whom}"));

@@ -7,35 +7,35 @@ use simulator::random::Random;
 
 use super::Scene;
 use crate::cluster::leader;
+use crate::node_process::State;
 use crate::plan::{Plan, REGIONS};
-use crate::seat::State;
 
-/// Cuts, slows and damages links.
+/// Cuts links, delays them and makes them lossy.
 pub(crate) struct Network {
-    pub(crate) scene: Scene,
+    pub(crate) context: Scene,
     pub(crate) random: Random,
 }
 
 impl Network {
-    /// Injects faults until the storm is over, and then restores all links.
+    /// Injects faults until the fault phase ends, and then heals all links.
     pub(crate) async fn run(mut self) {
         let millis = Duration::from_millis;
-        while !self.scene.is_over() {
+        while !self.context.is_over() {
             let pause = self.random.span(millis(300), millis(4000));
-            self.scene.rest(pause).await;
-            if self.scene.is_over() {
+            self.context.rest(pause).await;
+            if self.context.is_over() {
                 break;
             }
             self.strike().await;
             if self.random.chance(250) {
-                // Two at a time.
+                // Sometimes combine two faults.
                 self.strike().await;
             }
             let length = self.random.span(millis(200), millis(5000));
-            self.scene.rest(length).await;
-            self.scene.cluster.heal();
+            self.context.rest(length).await;
+            self.context.cluster.heal();
         }
-        self.scene.cluster.heal();
+        self.context.cluster.heal();
     }
 
     async fn strike(&mut self) {
@@ -71,20 +71,21 @@ impl Network {
             }
             7 => {
                 let probability = self.random.between(2, 30) as f64 / 100.0;
-                self.scene
+                self.context
                     .strike("loss", &format!("{probability} of {}", REGIONS[region]));
-                for (from, to) in self.scene.cluster.pairs() {
+                for (from, to) in self.context.cluster.pairs() {
                     if is_in(from, region) || is_in(to, region) {
-                        self.scene.cluster.relay.set_loss(from, to, probability);
+                        self.context.cluster.relay.set_loss(from, to, probability);
                     }
                 }
             }
             8 => {
                 let delay = self.random.span(Duration::from_millis(30), Duration::from_millis(400));
-                self.scene.strike("delay", &format!("{delay:?} to {}", REGIONS[region]));
-                for (from, to) in self.scene.cluster.pairs() {
+                self.context
+                    .strike("delay", &format!("{delay:?} to {}", REGIONS[region]));
+                for (from, to) in self.context.cluster.pairs() {
                     if is_in(to, region) && !is_in(from, region) {
-                        self.scene.cluster.relay.set_delay(from, to, delay);
+                        self.context.cluster.relay.set_delay(from, to, delay);
                     }
                 }
             }
@@ -92,44 +93,44 @@ impl Network {
         }
     }
 
-    /// A node comes and goes.
+    /// Repeatedly isolates and reconnects a node.
     async fn flap(&mut self, victim: NodeId) {
-        self.scene.strike("flapping", &format!("node {victim}"));
+        self.context.strike("flapping", &format!("node {victim}"));
         let (shortest, longest) = (Duration::from_millis(80), Duration::from_millis(900));
         for _ in 0..self.random.between(3, 8) {
             for cut in [true, false] {
-                for (from, to) in self.scene.cluster.pairs() {
+                for (from, to) in self.context.cluster.pairs() {
                     if from == victim || to == victim {
                         if cut {
-                            self.scene.cluster.relay.cut(from, to);
+                            self.context.cluster.relay.cut(from, to);
                         } else {
-                            self.scene.cluster.relay.heal(from, to);
+                            self.context.cluster.relay.heal(from, to);
                         }
                     }
                 }
                 let pause = self.random.span(shortest, longest);
-                self.scene.rest(pause).await;
+                self.context.rest(pause).await;
             }
         }
     }
 
     fn cut(&self, kind: &'static str, whom: &str, which: impl Fn(NodeId, NodeId) -> bool) {
-        self.scene.strike(kind, whom);
-        for (from, to) in self.scene.cluster.pairs() {
+        self.context.strike(kind, whom);
+        for (from, to) in self.context.cluster.pairs() {
             if which(from, to) {
-                self.scene.cluster.relay.cut(from, to);
+                self.context.cluster.relay.cut(from, to);
             }
         }
     }
 
     fn nodes(&self) -> Vec<NodeId> {
-        self.scene.cluster.nodes_in(&State::MEMBERS)
+        self.context.cluster.nodes_in(&State::MEMBERS)
     }
 
-    /// The leader, or a random node, with equal chance.
+    /// Returns the leader in 40 % of the calls, and otherwise a random node.
     async fn victim(&mut self) -> NodeId {
         if self.random.chance(400)
-            && let Some(leader) = leader(&self.scene.cluster.client_statuses().await)
+            && let Some(leader) = leader(&self.context.cluster.client_statuses().await)
         {
             return NodeId(leader.node);
         }

@@ -1,8 +1,9 @@
-//! An operator that changes quorum system, members and leader with Synod's own commands, during all other faults.
+//! An administrator who changes the quorum system, members and leader with Synod's own commands, during all other
+//! faults.
 //!
-//! Most changes may fail: if a command gives up, the next turn continues from the nodes' present configuration. The exception is a
-//! lost disk or folder: until its node is back under a new identity, there is no other change and no other loss, because the
-//! quorum systems here survive only one.
+//! Most changes may fail: if a command gives up, the next change starts from the nodes' current configuration. The
+//! exception is a lost disk or directory. Until that node is back with a new identity there is no other change and no
+//! other loss, because the quorum systems used here survive only one.
 
 use std::time::Duration;
 
@@ -12,31 +13,31 @@ use status::NodeStatus;
 
 use super::Scene;
 use crate::cluster::leader;
+use crate::node_process::State;
 use crate::plan::{KEYSPACE, Plan, REGIONS, systems};
-use crate::seat::State;
 
-/// Timeout of a command for its change.
+/// The time that a command waits for its change to complete.
 const PATIENCE: &str = "20s";
-/// Timeout of its process: somewhat longer, so that the command can give up before.
+/// The timeout of a command's process. It is longer than `CHANGE_TIMEOUT`, so that the command can give up first.
 const LIMIT: Duration = Duration::from_secs(40);
 const SETTLING: Duration = Duration::from_millis(300);
 
-/// Changes the cluster with the commands of operators.
+/// Changes the cluster with administrative commands.
 pub(crate) struct Operator {
-    pub(crate) scene: Scene,
+    pub(crate) context: Scene,
     pub(crate) random: Random,
-    /// The node whose disk is lost, until it is a member again.
+    /// The node that has lost its disk, until it is a member again.
     owed: Option<NodeId>,
-    /// The node that has lost folders of keyspaces, until it serves all again.
+    /// The node that has lost keyspace directories, until it serves all keyspaces again.
     bereft: Option<NodeId>,
     /// A node that is being removed, and the last epoch in which it was a member.
     leaving: Option<(NodeId, u64)>,
 }
 
 impl Operator {
-    pub(crate) fn new(scene: Scene, random: Random) -> Operator {
+    pub(crate) fn new(context: Scene, random: Random) -> Operator {
         Operator {
-            scene,
+            context,
             random,
             owed: None,
             bereft: None,
@@ -44,17 +45,17 @@ impl Operator {
         }
     }
 
-    /// Makes changes until the storm is over, and then completes unfinished ones.
-    pub(crate) async fn run(mut self) -> Result<(), String> {
+    /// Makes changes until the fault phase ends, and then completes the unfinished ones.
+    pub(crate) async fn run(mut self) -> anyhow::Result<()> {
         let millis = Duration::from_millis;
-        while !self.scene.is_over() {
+        while !self.context.is_over() {
             let pause = self.random.span(millis(300), millis(4000));
-            self.scene.rest(pause).await;
-            if !self.scene.is_over() {
+            self.context.rest(pause).await;
+            if !self.context.is_over() {
                 self.turn().await?;
             }
         }
-        // All other faults have ended, so this succeeds; the round has a time limit for it.
+        // All other faults have ended, so this must succeed. The round enforces the timeout.
         loop {
             let settled = self.settled().await;
             if let Some(newest) = &settled {
@@ -62,7 +63,7 @@ impl Operator {
             }
             if !self.repair().await?
                 && let Some(newest) = &settled
-                && self.scene.have_keyspaces_followed(newest).await
+                && self.context.have_keyspaces_followed(newest).await
                 && self
                     .leaving
                     .is_none_or(|(node, _)| newest.members.iter().any(|member| member.node == node))
@@ -73,15 +74,16 @@ impl Operator {
         }
     }
 
-    /// Brings back the node that has lost its disk or folders; returns whether there was one.
-    async fn repair(&mut self) -> Result<bool, String> {
+    /// Repairs the node that has lost its disk or directories. Returns whether such a node remains or was just
+    /// repaired.
+    async fn repair(&mut self) -> anyhow::Result<bool> {
         if let Some(node) = self.owed {
             return self.take_back(node).await.map(|()| true);
         }
         let Some(node) = self.bereft else {
             return Ok(false);
         };
-        let missing = self.scene.missing_folders(node).await;
+        let missing = self.context.missing_folders(node).await;
         if missing.as_ref().is_some_and(Vec::is_empty) {
             self.bereft = None;
         }
@@ -92,15 +94,15 @@ impl Operator {
         Ok(self.bereft.is_some())
     }
 
-    async fn turn(&mut self) -> Result<(), String> {
+    async fn turn(&mut self) -> anyhow::Result<()> {
         if self.repair().await? {
             return Ok(());
         }
-        if self.scene.cluster.plan.read_everywhere && self.random.chance(100) {
+        if self.context.cluster.plan.read_everywhere && self.random.chance(100) {
             self.move_reads().await;
         }
         let Some(newest) = self.settled().await else {
-            // There may be a leader, with a change under way: also a good moment.
+            // There may be a leader with a change in progress, which is a good moment for a leadership transfer.
             if self.random.chance(300) {
                 self.move_leader().await;
             }
@@ -111,9 +113,9 @@ impl Operator {
         }
         let voters = newest.members.iter().filter(|member| member.role.votes()).count() as u64;
         let learner = newest.members.iter().find(|member| member.role == Role::Learner);
-        // Counts and grids seldom fit one more voter: a learner waits until the cluster has another system.
+        // Count and grid systems rarely fit one more voter, so a learner is promoted only under a majority system.
         let is_majority = newest.system.to_string() == "majority";
-        if self.scene.cluster.plan.in_keyspace && self.random.chance(400) {
+        if self.context.cluster.plan.in_keyspace && self.random.chance(400) {
             return self.trouble_keyspaces(&newest).await;
         }
         match self.random.below(100) {
@@ -142,12 +144,12 @@ impl Operator {
                 if !self.may_lose(&newest, node).await {
                     return Ok(());
                 }
-                self.scene.strike("a disk lost", &format!("node {node}"));
+                self.context.strike("a disk lost", &format!("node {node}"));
                 {
-                    let mut seat = self.scene.cluster.seat(node);
-                    seat.kill();
-                    seat.state = State::Taken;
-                    seat.wipe();
+                    let mut process = self.context.cluster.process(node);
+                    process.kill();
+                    process.state = State::Taken;
+                    process.wipe();
                 }
                 self.owed = Some(node);
                 self.take_back(node).await?;
@@ -160,32 +162,32 @@ impl Operator {
         Ok(())
     }
 
-    async fn trouble_keyspaces(&mut self, newest: &Proposal) -> Result<(), String> {
+    async fn trouble_keyspaces(&mut self, newest: &Proposal) -> anyhow::Result<()> {
         let node = self.random.pick(&newest.members).node;
         match self.random.below(100) {
-            0..20 => self.scene.unmount(&mut self.random).await?,
+            0..20 => self.context.unmount(&mut self.random).await?,
             20..70 if self.may_lose(newest, node).await => {
                 self.bereft = Some(node);
-                self.scene.lose_folders(node, &mut self.random).await?;
+                self.context.lose_folders(node, &mut self.random).await?;
             }
             _ => self.move_home().await,
         }
         Ok(())
     }
 
-    /// Whether all logs survive the loss of what this node has.
+    /// Returns whether all logs survive the loss of this node's data.
     async fn may_lose(&self, newest: &Proposal, node: NodeId) -> bool {
         leaders_without(newest, node) > 0
-            && self.scene.have_keyspaces_followed(newest).await
-            && self.scene.cluster.seat(node).state == State::Up
+            && self.context.have_keyspaces_followed(newest).await
+            && self.context.cluster.process(node).state == State::Up
     }
 
-    /// One more voter becomes an acceptor, or an acceptor a voter.
+    /// Turns a random voter into an acceptor, or an acceptor into a voter.
     async fn cast(&mut self, newest: &Proposal) {
         let voters: Vec<&Member> = newest.members.iter().filter(|member| member.role.votes()).collect();
         let leaders = voters.iter().filter(|member| member.role.leads()).count();
         let member = *self.random.pick(&voters);
-        // Two nodes that may lead must remain, because one of them can be down.
+        // Keep two nodes that may lead, because one of them can be down.
         let role = match member.role {
             Role::Voter if leaders > 2 => "acceptor",
             Role::Voter => return,
@@ -195,9 +197,9 @@ impl Operator {
         self.go("another role", arguments.to_vec()).await;
     }
 
-    /// The newest configuration, if a leader says that no change is under way.
+    /// Returns the newest configuration, if the leader reports no change in progress.
     async fn settled(&self) -> Option<Proposal> {
-        let statuses = self.scene.cluster.statuses().await;
+        let statuses = self.context.cluster.statuses().await;
         let leader = leader(&statuses).filter(|status| !status.is_changing())?;
         let newest = leader.newest()?;
         let epoch = |status: &NodeStatus| status.newest().map(|newest| newest.configuration.epoch);
@@ -205,13 +207,13 @@ impl Operator {
         (known == newest.configuration.epoch).then(|| newest.configuration.clone())
     }
 
-    /// Starts and stops processes to match the members, if a command has given up but its change was made. Returns whether
-    /// there was anything to do.
-    async fn reconcile(&mut self, newest: &Proposal) -> Result<bool, String> {
+    /// Starts and stops processes to match the members, in case a command gave up but its change took effect. Returns
+    /// whether there was anything to do.
+    async fn reconcile(&mut self, newest: &Proposal) -> anyhow::Result<bool> {
         let is_member = |node: NodeId| newest.members.iter().any(|member| member.node == node);
         if let Some((node, epoch)) = self.leaving {
             if newest.epoch.0 > epoch && !is_member(node) {
-                if self.scene.have_keyspaces_followed(newest).await {
+                if self.context.have_keyspaces_followed(newest).await {
                     self.vacate(node);
                 }
                 return Ok(true);
@@ -220,29 +222,29 @@ impl Operator {
                 self.leaving = None;
             }
         }
-        let vacant = self.scene.cluster.nodes_in(&[State::Vacant]);
+        let vacant = self.context.cluster.nodes_in(&[State::Vacant]);
         let Some(node) = vacant.into_iter().find(|node| is_member(*node)) else {
             return Ok(false);
         };
         let document = format!("n{node}.join.toml");
         let arguments = ["member", "join", &format!("n{node}"), "--out", &document].map(str::to_owned);
-        match self.scene.cluster.synod(&arguments, LIMIT).await {
+        match self.context.cluster.synod(&arguments, LIMIT).await {
             Ok(_) => self.join(node, &document)?,
-            Err(reason) => self
-                .scene
+            Err(error) => self
+                .context
                 .history
-                .note(&format!("no document for node {node}: {reason}")),
+                .note(&format!("no join document for node {node}: {error:#}")),
         }
         Ok(true)
     }
 
-    async fn add(&mut self) -> Result<(), String> {
-        let vacant = self.scene.cluster.nodes_in(&[State::Vacant]);
+    async fn add(&mut self) -> anyhow::Result<()> {
+        let vacant = self.context.cluster.nodes_in(&[State::Vacant]);
         if vacant.is_empty() {
             return Ok(());
         }
         let node = *self.random.pick(&vacant);
-        let ports = self.scene.cluster.seat(node).ports;
+        let ports = self.context.cluster.process(node).ports;
         let document = format!("n{node}.join.toml");
         let arguments = [
             "member",
@@ -267,14 +269,14 @@ impl Operator {
     }
 
     /// Starts a node on an empty disk.
-    fn join(&self, node: NodeId, document: &str) -> Result<(), String> {
-        let document = self.scene.cluster.folder.join(document);
+    fn join(&self, node: NodeId, document: &str) -> anyhow::Result<()> {
+        let document = self.context.cluster.folder.join(document);
         {
-            let mut seat = self.scene.cluster.seat(node);
-            seat.wipe();
-            seat.join = Some(document);
+            let mut process = self.context.cluster.process(node);
+            process.wipe();
+            process.join = Some(document);
         }
-        self.scene.cluster.boot(node, false, None)
+        self.context.cluster.boot(node, false, None)
     }
 
     async fn remove(&mut self, node: NodeId, epoch: u64) {
@@ -285,17 +287,17 @@ impl Operator {
         }
     }
 
-    /// Switches off a node that is no member any more.
+    /// Stops and wipes a node that is no longer a member.
     fn vacate(&mut self, node: NodeId) {
         self.leaving = None;
-        let mut seat = self.scene.cluster.seat(node);
-        seat.kill();
-        seat.wipe();
-        seat.state = State::Vacant;
+        let mut process = self.context.cluster.process(node);
+        process.kill();
+        process.wipe();
+        process.state = State::Vacant;
     }
 
-    /// Brings a node with a lost disk back under a new identity.
-    async fn take_back(&mut self, node: NodeId) -> Result<(), String> {
+    /// Replaces a node that has lost its disk with a new identity.
+    async fn take_back(&mut self, node: NodeId) -> anyhow::Result<()> {
         let document = format!("n{node}.join.toml");
         let arguments = ["member", "replace", &format!("n{node}"), "--out", &document].map(str::to_owned);
         if self.go("a lost disk replaced", arguments.to_vec()).await {
@@ -305,32 +307,36 @@ impl Operator {
         Ok(())
     }
 
-    /// The clients' keyspace gets another home.
+    /// Moves the clients' keyspace to a random home region.
     async fn move_home(&mut self) {
         let home = *self.random.pick(&REGIONS);
         let arguments = ["keyspace", "move", KEYSPACE, "--home", home].map(str::to_owned);
-        self.scene.command("another home", &arguments, LIMIT).await;
+        self.context.command("another home", &arguments, LIMIT).await;
     }
 
-    /// Reads are served at the leader for a moment, and then everywhere again.
+    /// Disables local reads, and then enables them again.
     async fn move_reads(&mut self) {
         let within = *self.random.pick(&["0", "0", "300ms"]);
         for how in [&["--at-leader"][..], &["--everywhere", "--write-within", within]] {
-            let arguments = self.scene.cluster.plan.reads(&[how, &["--timeout", "700ms"]].concat());
-            self.scene.command("reads moved", &arguments, LIMIT).await;
+            let arguments = self
+                .context
+                .cluster
+                .plan
+                .reads(&[how, &["--timeout", "700ms"]].concat());
+            self.context.command("reads moved", &arguments, LIMIT).await;
         }
     }
 
     async fn move_leader(&mut self) {
-        let nodes = self.scene.cluster.nodes_in(&[State::Up]);
+        let nodes = self.context.cluster.nodes_in(&[State::Up]);
         let mut arguments = vec!["move-leader".to_owned(), "--timeout".to_owned(), "3s".to_owned()];
         if !nodes.is_empty() && self.random.chance(700) {
             arguments.extend(["--to".to_owned(), self.random.pick(&nodes).to_string()]);
         }
-        self.scene.command("leadership handed over", &arguments, LIMIT).await;
+        self.context.command("leadership handed over", &arguments, LIMIT).await;
     }
 
-    /// Runs a command that changes the configuration; returns whether it reports the change as complete.
+    /// Runs a command that changes the configuration. Returns whether it reports the change as complete.
     async fn go(&self, kind: &'static str, mut arguments: Vec<String>) -> bool {
         let how = [
             "--patience",
@@ -341,11 +347,11 @@ impl Operator {
             "one-zone",
         ];
         arguments.extend(how.map(str::to_owned));
-        self.scene.command(kind, &arguments, LIMIT).await
+        self.context.command(kind, &arguments, LIMIT).await
     }
 }
 
-/// Number of other members that may lead.
+/// Returns the number of members other than `node` that may lead.
 fn leaders_without(newest: &Proposal, node: NodeId) -> usize {
     let others = newest.members.iter().filter(|member| member.node != node);
     others.filter(|member| member.role.leads()).count()

@@ -1,7 +1,8 @@
-//! A tenant with a keyspace of its own, which loses its home now and then, and is buried and restored from a backup.
+//! A tenant with its own keyspace, which occasionally loses its quorum for good, and is then deleted and restored from
+//! a backup.
 //!
-//! The tenant writes one new key after the other and reads them all. Its commands run during all other faults, changes of members among
-//! them, and are repeated until they succeed.
+//! The tenant keeps writing new keys and reading all of them. Its commands run during all other faults, including
+//! membership changes, and are retried until they succeed.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -10,22 +11,22 @@ use quorum::NodeId;
 use simulator::random::Random;
 
 use super::Scene;
+use crate::node_process::State;
 use crate::plan::{Plan, REGIONS, TENANTS};
 use crate::sabotage::Sabotage;
-use crate::seat::State;
 use crate::tenant_history::{Keys, TenantHistory};
 use crate::wire::{Ask, Link};
 
-/// Timeout of a command.
+/// The timeout of a command.
 const LIMIT: Duration = Duration::from_secs(40);
-/// Pause between two requests, and before a command is repeated.
+/// The delay between two requests, and before a command is retried.
 const PAUSE: Duration = Duration::from_millis(150);
 
-/// A client and the operator of one keyspace.
+/// The client and the administrator of one keyspace.
 pub(crate) struct Tenant {
-    scene: Scene,
+    context: Scene,
     random: Random,
-    /// Its place in [`TENANTS`].
+    /// The tenant's index in [`TENANTS`].
     index: usize,
     sabotage: Option<Sabotage>,
     history: TenantHistory,
@@ -34,9 +35,9 @@ pub(crate) struct Tenant {
 }
 
 impl Tenant {
-    pub(crate) fn new(scene: Scene, random: Random, index: usize, sabotage: Option<Sabotage>) -> Tenant {
+    pub(crate) fn new(context: Scene, random: Random, index: usize, sabotage: Option<Sabotage>) -> Tenant {
         Tenant {
-            scene,
+            context,
             random,
             index,
             sabotage,
@@ -45,19 +46,19 @@ impl Tenant {
         }
     }
 
-    /// Runs until the storm is over, and then until the keyspace takes a write and shows all.
-    pub(crate) async fn run(mut self) -> Result<(), String> {
-        while !self.scene.is_over() {
-            self.scene.rest(PAUSE).await;
+    /// Runs until the fault phase ends, and then until a write and a read of all keys succeed.
+    pub(crate) async fn run(mut self) -> anyhow::Result<()> {
+        while !self.context.is_over() {
+            self.context.rest(PAUSE).await;
             self.write().await;
             let Some(node) = self.read().await else { continue };
             match self.random.below(100) {
                 0..8 => self.save(node).await,
-                8..10 if !self.scene.is_over() => self.lose_home().await?,
+                8..10 if !self.context.is_over() => self.lose_home().await?,
                 _ => {}
             }
         }
-        while !(self.scene.history.is_spoilt() || self.write().await && self.read().await.is_some()) {
+        while !(self.context.history.is_spoilt() || self.write().await && self.read().await.is_some()) {
             tokio::time::sleep(PAUSE).await;
         }
         Ok(())
@@ -68,17 +69,17 @@ impl Tenant {
     }
 
     fn port(&self, node: NodeId) -> u16 {
-        self.scene.cluster.seat(node).ports.tenants[self.index]
+        self.context.cluster.process(node).ports.tenants[self.index]
     }
 
-    /// A connection to any node.
+    /// Connects to a random node that is up.
     async fn link(&mut self) -> Option<Link> {
-        let up = self.scene.cluster.nodes_in(&[State::Up]);
+        let up = self.context.cluster.nodes_in(&[State::Up]);
         let node = (!up.is_empty()).then(|| *self.random.pick(&up))?;
         Link::open(node.0, self.port(node)).await
     }
 
-    /// Whether it was acknowledged.
+    /// Writes a new key. Returns whether the current log acknowledged it.
     async fn write(&mut self) -> bool {
         let Some(mut link) = self.link().await else {
             return false;
@@ -93,32 +94,33 @@ impl Tenant {
         self.history.acknowledged(log, key)
     }
 
-    /// Reads all keys and has them judged; returns the node that answered.
+    /// Reads all keys and checks them. Returns the node that responded.
     async fn read(&mut self) -> Option<NodeId> {
         let mut link = self.link().await?;
         let (log, keys) = link.all_keys().await?;
         let judged = self.history.read(log, keys);
         let is_present = judged.unwrap_or_else(|violation| {
-            self.scene.history.accuse(violation);
+            self.context.history.accuse(violation);
             true
         });
         is_present.then_some(NodeId(link.node))
     }
 
-    /// Saves a backup at a node that has just shown all keys.
+    /// Saves a backup from a node that has just returned all keys.
     async fn save(&mut self, node: NodeId) {
         let keys = self.history.keys();
         let file = format!("{}-{}.snap", self.name(), self.random.word());
         let endpoint = format!("127.0.0.1:{}", self.port(node));
         let save = ["snapshot", "save", &file, "--endpoints", &endpoint];
         if self.command("a keyspace saved", &save).await {
-            self.backup = Some((self.scene.cluster.folder.join(file), keys));
+            self.backup = Some((self.context.cluster.folder.join(file), keys));
         }
     }
 
-    /// The keyspace loses its folders in one region, and on so many other nodes that no quorum is left.
-    async fn lose_home(&mut self) -> Result<(), String> {
-        let (cluster, name) = (self.scene.cluster.clone(), self.name());
+    /// Deletes the keyspace's directories in its home region, and on enough other nodes that no quorum is left. Then
+    /// restores it.
+    async fn lose_home(&mut self) -> anyhow::Result<()> {
+        let (cluster, name) = (self.context.cluster.clone(), self.name());
         let Some((file, keys)) = self.backup.clone() else {
             return Ok(());
         };
@@ -129,9 +131,9 @@ impl Tenant {
         let mut victims = cluster.nodes_in(&State::MEMBERS);
         victims.sort_by_key(|node| Plan::region(*node) != shown.home);
         victims.truncate(victims.len() / 2 + 1);
-        self.scene.strike("a home lost", &format!("{name} on {victims:?}"));
+        self.context.strike("a home lost", &format!("{name} on {victims:?}"));
         for node in victims {
-            cluster.seat(node).lose_keyspaces(Some(shown.number));
+            cluster.process(node).lose_keyspaces(Some(shown.number));
             cluster.restart(node, None)?;
         }
         self.history.bury(keys);
@@ -139,8 +141,8 @@ impl Tenant {
         self.insist("a keyspace buried", &delete).await;
         self.insist("a keyspace purged", &["keyspace", "purge", name]).await;
         let file = file.display().to_string();
-        // A restore whose last answer was lost is done all the same. One that is half done must show nothing.
-        while self.read().await.is_none() && !self.scene.history.is_spoilt() {
+        // A restore may have completed even if its last response was lost. An incomplete one must serve no reads.
+        while self.read().await.is_none() && !self.context.history.is_spoilt() {
             let home = *self.random.pick(&REGIONS);
             let restore = ["snapshot", "restore", &file, "--keyspace", name, "--home", home];
             let restore = [&restore[..], &["--system", "majority", "--accept-risk", "one-zone"]].concat();
@@ -153,13 +155,13 @@ impl Tenant {
     }
 
     async fn insist(&self, kind: &'static str, arguments: &[&str]) {
-        while !self.command(kind, arguments).await && !self.scene.history.is_spoilt() {
+        while !self.command(kind, arguments).await && !self.context.history.is_spoilt() {
             tokio::time::sleep(PAUSE).await;
         }
     }
 
     async fn command(&self, kind: &'static str, arguments: &[&str]) -> bool {
         let arguments: Vec<String> = arguments.iter().map(|word| (*word).to_owned()).collect();
-        self.scene.command(kind, &arguments, LIMIT).await
+        self.context.command(kind, &arguments, LIMIT).await
     }
 }

@@ -1,6 +1,7 @@
-//! One key: its requests and answers, until it is closed and judged.
+//! The requests and responses of one key, until it is closed and checked.
 //!
-//! A key is used for a few hundred operations. So the search for an order stays short, and memory stays bounded in a long run.
+//! A key is used for only a few hundred operations. This keeps the linearizability search short, and memory bounded in
+//! a long run.
 
 use std::collections::HashMap;
 
@@ -15,18 +16,19 @@ use super::order::Order;
 use super::violation::Violation;
 use crate::wire::{Ask, Entry, If};
 
-/// Operations after which a key is closed …
+/// The number of operations after which a key is closed.
 const OPERATIONS: u32 = 200;
-/// … or appends, because each append writes the whole list …
+/// The number of appends after which a key is closed. It is lower, because each append writes the whole list.
 const APPENDS: usize = 60;
-/// … or writes of unknown outcome: each may take effect at any later moment, which makes the search long.
+/// The number of writes with an unknown outcome after which a key is closed. Each may take effect at any later time,
+/// which makes the search long.
 const UNKNOWN: u32 = 5;
-/// Steps of the search for an order, for one key.
+/// The step limit of the linearizability search, per key.
 const STEPS: u64 = 3_000_000;
 
 const LINEARIZABLE: &str = "linearizable";
 
-/// The uses of a key.
+/// The data type that a key holds.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
     Register,
@@ -37,7 +39,7 @@ pub(crate) enum Kind {
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Deed {
     Read,
-    /// Read at one node, which may lag.
+    /// A serializable read, from one node that may lag.
     StaleRead,
     Write(u64),
     WriteIf(u64, If),
@@ -58,7 +60,7 @@ impl Deed {
     }
 }
 
-/// The key's part of an answer.
+/// The part of a response that concerns one key.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Seen {
     Found(Option<Entry>),
@@ -72,30 +74,31 @@ enum Track {
     List(History<List>, HashMap<u64, once::Fate>),
 }
 
-/// A key in use.
+/// A key in use, with its history.
 pub(crate) struct Key {
     pub(super) name: String,
     track: Track,
     order: Order,
     begun: u32,
     unknown: u32,
-    /// Operations under way.
+    /// The number of operations in progress.
     pub(super) open: u32,
     /// The last known value, for comparisons.
     seen: Option<Entry>,
 }
 
-/// An operation on a key that is under way.
+/// An operation on a key that is in progress.
 pub(super) struct Pending {
     pub(super) deed: Deed,
-    /// Its place in the history, unless only the witness needs it.
+    /// The operation's entry in the linearizability history. Serializable reads have none, and are checked only by
+    /// revision.
     call: Option<Call>,
 }
 
-/// A key that is judged.
+/// The result of checking a key.
 pub(crate) struct Judged {
     pub(crate) violations: Vec<Violation>,
-    /// The search reached its limit without a result.
+    /// Whether the search reached its step limit without a result.
     pub(crate) undecided: bool,
     pub(crate) last: Last,
 }
@@ -104,7 +107,7 @@ pub(crate) struct Judged {
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Last {
     pub(crate) entry: Option<Entry>,
-    /// Writes of unknown outcome, which may still take effect.
+    /// The values of the writes with an unknown outcome, which may still take effect.
     pub(crate) open: Vec<u64>,
     /// Whether a deletion may still take effect.
     pub(crate) perhaps_deleted: bool,
@@ -141,7 +144,7 @@ impl Key {
         self.begun >= OPERATIONS || self.unknown >= UNKNOWN || appends >= APPENDS
     }
 
-    /// The possible next operations of a client on it; `value` is a number that was not written before.
+    /// Draws the next operation on this key. `value` is a number that has not been written before.
     pub(super) fn draw(&self, value: u64, random: &mut Random) -> (Deed, Ask) {
         let key = self.name.clone();
         let values = vec![value];
@@ -169,7 +172,7 @@ impl Key {
         }
     }
 
-    /// A client sends a request now.
+    /// Records that a client sends a request.
     pub(super) fn begin(&mut self, client: u64, deed: Deed, at: u64) -> Pending {
         self.begun += 1;
         self.open += 1;
@@ -207,7 +210,7 @@ impl Key {
         Pending { deed, call }
     }
 
-    /// The request is answered.
+    /// Records the response to a request.
     pub(super) fn done(&mut self, pending: &Pending, seen: &Seen, revision: i64, at: u64) {
         self.open -= 1;
         match (&pending.deed, seen) {
@@ -252,7 +255,7 @@ impl Key {
         }
     }
 
-    /// It is certainly not done.
+    /// Records that a request definitely had no effect.
     pub(super) fn refused(&mut self, pending: &Pending) {
         self.open -= 1;
         if let Some(value) = pending.deed.value() {
@@ -268,7 +271,7 @@ impl Key {
         }
     }
 
-    /// It is not known whether it is done.
+    /// Records that the outcome of a request is unknown.
     pub(super) fn unknown(&mut self, pending: &Pending) {
         self.open -= 1;
         self.unknown += u32::from(pending.deed.is_write());
@@ -277,7 +280,7 @@ impl Key {
         }
     }
 
-    /// Checks the whole history; `entry` is the result of the last read.
+    /// Checks the key's whole history. `entry` is the result of the last read.
     pub(crate) fn judge(self, entry: Option<Entry>) -> Judged {
         let Key { name, track, order, .. } = self;
         let (mut violations, undecided) = match &track {
@@ -318,8 +321,7 @@ fn reply_of_register(deed: &Deed, seen: &Seen) -> register::Reply {
     }
 }
 
-/// Whether some order explains the clients' answers, without revisions. Returns whether a violation was found, and whether
-/// the search was undecided.
+/// Checks linearizability without using revisions. Returns the violations, and whether the search was undecided.
 fn black_box<M: Model>(history: &History<M>) -> (Vec<Violation>, bool) {
     match check(history, STEPS).verdict {
         Verdict::Linearizable => (Vec::new(), false),
@@ -335,7 +337,7 @@ fn black_box<M: Model>(history: &History<M>) -> (Vec<Violation>, bool) {
 }
 
 impl Last {
-    /// Whether this is a possible value of the key now.
+    /// Returns whether `found` is a possible current value of the key.
     pub(crate) fn allows(&self, found: Option<&Entry>) -> bool {
         match (found, &self.entry) {
             (None, None) => true,
@@ -359,7 +361,7 @@ mod tests {
         }
     }
 
-    /// Plays operations one after the other, each with its answer.
+    /// Runs operations sequentially, each with its response, and checks the history.
     fn play(kind: Kind, deeds: &[(Deed, Seen, i64)]) -> Judged {
         let mut key = Key::new("k".to_owned(), kind);
         let (mut at, mut last) = (0, None);
@@ -409,7 +411,7 @@ mod tests {
         assert_eq!(properties(&judged), ["linearizable", "revisions agree with one order"]);
         let told = judged.violations[0].to_string();
         assert!(told.contains("client 1: get -> 1 (version 1)"), "{told}");
-        // The same for a write that is missing completely, which the order of revisions cannot show.
+        // Both checks also detect a write that is missing completely.
         let deleted = [(Deed::Write(1), Seen::Written, 10), (Deed::Read, Seen::Found(None), 12)];
         assert_eq!(properties(&play(Kind::Register, &deleted)).len(), 2);
     }
@@ -448,7 +450,7 @@ mod tests {
         let stale = [
             (Deed::Write(1), Seen::Written, 10),
             (Deed::Write(2), Seen::Written, 20),
-            // A correct answer of a node that is behind revision 20; only its time shows that it is stale.
+            // This response is correct for a node that is behind revision 20. Only its time shows that it is stale.
             (Deed::Read, Seen::Found(Some(entry(&[1], 1, 10))), 15),
         ];
         assert_eq!(properties(&play(Kind::Register, &stale)), ["linearizable"]);

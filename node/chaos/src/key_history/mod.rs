@@ -1,9 +1,10 @@
-//! The history of keys: the clients' requests and answers, and the checks.
+//! The history of the key-value clients, and its checks.
 //!
-//! One lock protects the history, so all operations have one clock and one order of "ended before that began". Each answer is
-//! compared immediately with the newest revision that had been seen when its request was sent (an older one is stale); each key is
-//! checked when it is closed: by [`order`] (the witness: revisions), by search (the black box: [`simulator::linearizable`]) and by
-//! [`once`] (exactly once). At the end the store is compared with the final state of each key.
+//! One lock protects the history, so all operations share one clock and one real-time order. Each response is compared
+//! immediately with the newest revision that any client had seen when the request was sent; an older revision is stale.
+//! When a key is closed, it is checked by revision order ([`order`]), by a black-box search
+//! ([`simulator::linearizable`]) and for exactly-once appends ([`once`]). At the end, the store is compared with the
+//! final state of each key.
 
 mod key;
 mod once;
@@ -20,6 +21,7 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
+use anyhow::Context;
 use serde_json::json;
 use simulator::random::Random;
 
@@ -28,22 +30,22 @@ use key::{Deed, Key, Kind, Last, Pending, Seen};
 pub(crate) use tally::Tally;
 pub(crate) use violation::Violation;
 
-/// Keys in use at a time.
+/// The number of register keys in use at a time.
 const REGISTERS: u64 = 6;
 const LISTS: u64 = 3;
-/// Revisions of acknowledged writes that are remembered: far more than can be written while one operation is under way.
+/// The number of acknowledged revisions to remember. It is far more than can be written during one operation.
 const REVISIONS: usize = 100_000;
-/// Violations that are kept; the first one matters.
+/// The maximum number of violations to keep. The first one matters most.
 const VIOLATIONS: usize = 50;
 
-/// Printed length of a request or an answer.
+/// The maximum number of characters printed of a request or a response.
 const LINE: usize = 120;
 
 const REAL_TIME: &str = "answers are not older than what was seen before";
 const UNIQUE: &str = "a revision has one write";
 const KEPT: &str = "what was acknowledged stays";
 
-/// See the module.
+/// The recorded operations of all key-value clients, and the violations of a round.
 pub(crate) struct KeyHistory {
     start: Instant,
     inner: Mutex<Inner>,
@@ -52,17 +54,17 @@ pub(crate) struct KeyHistory {
 struct Inner {
     next_value: u64,
     next_key: u64,
-    /// Keys by number: those in use, and those that wait for their last read and check.
+    /// The keys by number: those in use, and those that await their last read and check.
     keys: BTreeMap<u64, Key>,
     active: Vec<u64>,
     closing: VecDeque<u64>,
     retired: BTreeMap<String, Last>,
-    /// The highest revision in any answer, and that answer.
+    /// The highest revision in any response. `floor_by` describes that response.
     floor: i64,
     floor_by: Arc<str>,
-    /// Which write has a revision.
+    /// The key and value that each revision wrote.
     revisions: BTreeMap<i64, (String, u64)>,
-    /// No new operations: open ones are finished and checked.
+    /// Whether new operations have stopped, so that only the open keys are finished and checked.
     finishing: bool,
     measuring: bool,
     last_done: Instant,
@@ -71,7 +73,7 @@ struct Inner {
     file: Option<BufWriter<File>>,
 }
 
-/// An operation under way.
+/// An operation in progress.
 pub(crate) struct Job {
     pub(crate) ask: Ask,
     pub(crate) client: u64,
@@ -80,25 +82,25 @@ pub(crate) struct Job {
     floor: i64,
     floor_by: Arc<str>,
     parts: Vec<(u64, Pending)>,
-    /// The last read of a key.
+    /// Whether this is the last read of a key.
     last: bool,
 }
 
-/// A request, its effect and key, and whether it is the key's last read.
+/// A drawn request, with its effect on each key, and whether it is a key's last read.
 struct Draft {
     ask: Ask,
     deeds: Vec<(u64, Deed)>,
     last: bool,
 }
 
-/// The client's next operation.
+/// What a client should do next.
 pub(crate) enum Next {
     Do(Job),
     Wait,
     Finished,
 }
 
-/// A key whose last read is done.
+/// A key whose last read has completed.
 pub(crate) struct Closed {
     key: Key,
     entry: Option<Entry>,
@@ -111,7 +113,7 @@ pub(crate) struct Verdict {
 }
 
 impl Closed {
-    /// Checks it; this takes a while.
+    /// Checks the key's history. This is CPU-intensive.
     pub(crate) fn judge(self) -> Verdict {
         Verdict {
             name: self.key.name.clone(),
@@ -121,9 +123,9 @@ impl Closed {
 }
 
 impl KeyHistory {
-    /// An empty history, whose operations are written to a file as well.
-    pub(crate) fn open(path: &Path) -> Result<KeyHistory, String> {
-        let file = File::create(path).map_err(|error| format!("cannot write {}: {error}", path.display()))?;
+    /// Creates an empty history that also logs its operations to a file.
+    pub(crate) fn open(path: &Path) -> anyhow::Result<KeyHistory> {
+        let file = File::create(path).with_context(|| format!("cannot write {}", path.display()))?;
         let history = KeyHistory::empty();
         history.lock().file = Some(BufWriter::new(file));
         Ok(history)
@@ -165,7 +167,7 @@ impl KeyHistory {
         u64::try_from(self.start.elapsed().as_micros()).unwrap_or(u64::MAX)
     }
 
-    /// The client's next request to this node.
+    /// Draws a client's next request to this node, and records its start.
     pub(crate) fn begin(&self, client: u64, node: u64, random: &mut Random) -> Next {
         let mut inner = self.lock();
         let Some(Draft { ask, deeds, last }) = inner.draw(random) else {
@@ -193,7 +195,8 @@ impl KeyHistory {
         })
     }
 
-    /// An operation has ended. Returns a key whose last read this was, to be checked outside of the lock.
+    /// Records the outcome of an operation. If it was a key's last read, returns the key, which the caller checks
+    /// outside the lock.
     pub(crate) fn end(&self, job: &Job, outcome: &Outcome) -> Option<Closed> {
         let mut inner = self.lock();
         let at = self.now();
@@ -233,14 +236,14 @@ impl KeyHistory {
         self.lock().accuse(violation);
     }
 
-    /// Writes another event than an operation to the history file.
+    /// Writes an event other than an operation to the history file.
     pub(crate) fn note(&self, what: &str) {
         let at = self.now();
         let mut inner = self.lock();
         inner.line(&json!({ "at_us": at, "event": what }));
     }
 
-    /// Starts or stops counting the time without any answer as an outage.
+    /// Starts or stops measuring the time without any response as an outage.
     pub(crate) fn measure(&self, on: bool) {
         let mut inner = self.lock();
         inner.pause_ends();
@@ -248,7 +251,7 @@ impl KeyHistory {
         inner.last_done = Instant::now();
     }
 
-    /// No new operations.
+    /// Stops issuing new operations, and closes all keys.
     pub(crate) fn finish(&self) {
         let mut inner = self.lock();
         inner.finishing = true;
@@ -259,12 +262,12 @@ impl KeyHistory {
         }
     }
 
-    /// Successful operations so far.
+    /// Returns the number of successful operations so far.
     pub(crate) fn done(&self) -> u64 {
         self.lock().tally.done()
     }
 
-    /// The acknowledged writes, by revision: the key, and the number written, or 0 for a deletion.
+    /// Returns the acknowledged writes by revision: the key, and the number written, or 0 for a deletion.
     pub(crate) fn acknowledged(&self) -> BTreeMap<i64, (String, u64)> {
         self.lock().revisions.clone()
     }
@@ -294,11 +297,11 @@ impl KeyHistory {
         wrong.into_iter().for_each(|violation| inner.accuse(violation));
     }
 
-    /// Ends the history file; returns the counts and violations.
+    /// Flushes the history file, and returns the counters and violations.
     pub(crate) fn close(&self) -> (Tally, Vec<Violation>) {
         let mut inner = self.lock();
         if let Some(file) = &mut inner.file {
-            // With a full disk the file ends early.
+            // If the disk is full, the file is simply truncated.
             let _ = file.flush();
         }
         (inner.tally.clone(), inner.violations.clone())
@@ -317,7 +320,7 @@ impl Inner {
         self.active.push(id);
     }
 
-    /// The next request, if there is anything to do.
+    /// Draws the next request, or returns `None` if there is nothing to do.
     fn draw(&mut self, random: &mut Random) -> Option<Draft> {
         if let Some(id) = self.closing.pop_front() {
             let key = self.keys[&id].name.clone();
@@ -362,7 +365,7 @@ impl Inner {
         let least = job.floor + i64::from(wrote.is_some());
         if told.revision < least && !stale {
             let text = format!(
-                "an answer at revision {}, although {} had been seen before it was asked for",
+                "a response has revision {}, although revision {} had been seen before its request was sent",
                 told.revision, job.floor
             );
             let mut violation = Violation::new(REAL_TIME, text);
@@ -379,7 +382,7 @@ impl Inner {
             let other = self.revisions.insert(told.revision, (name.clone(), value));
             if let Some(other) = other {
                 let text = format!(
-                    "revision {} is that of {value} in {name} and of {} in {}",
+                    "revision {} wrote both {value} to {name} and {} to {}",
                     told.revision, other.1, other.0
                 );
                 self.accuse(Violation::new(UNIQUE, text));
@@ -400,7 +403,7 @@ impl Inner {
         }
     }
 
-    /// After the last read of a key: the key, or another try later.
+    /// Removes and returns a key after its last read. If that read failed, queues it again.
     fn retire(&mut self, job: &Job, outcome: &Outcome) -> Option<Closed> {
         if !job.last {
             return None;
@@ -481,13 +484,13 @@ impl Inner {
 
     fn line(&mut self, line: &serde_json::Value) {
         if let Some(file) = &mut self.file {
-            // As above.
+            // If the disk is full, the file is simply truncated.
             let _ = writeln!(file, "{line}");
         }
     }
 }
 
-/// An answered operation as a line.
+/// Formats a completed operation as one line.
 fn line(job: &Job, told: &Told, at: u64) -> String {
     let (asked, said) = (format!("{:?}", job.ask), format!("{:?}", told.said));
     let short = |text: &str| text.chars().take(LINE).collect::<String>();

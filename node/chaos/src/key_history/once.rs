@@ -1,4 +1,4 @@
-//! Exactly once: the effect of every append, counted in the list that is read last.
+//! The exactly-once check: counts each appended element in the final list.
 
 use std::collections::HashMap;
 
@@ -6,7 +6,7 @@ use super::violation::Violation;
 
 const ONCE: &str = "appends happen once";
 
-/// How an append ended.
+/// The outcome of an append.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Fate {
     Done,
@@ -14,7 +14,8 @@ pub(crate) enum Fate {
     Unknown,
 }
 
-/// An acknowledged append is there once, a refused one never, an unknown one at most once, and nothing else is there.
+/// Checks that the list has each acknowledged append once, no refused one, each unknown one at most once, and nothing
+/// else.
 pub(crate) fn judge(key: &str, appends: &HashMap<u64, Fate>, list: &[u64]) -> Vec<Violation> {
     let mut counts: HashMap<u64, usize> = HashMap::new();
     for element in list {

@@ -1,7 +1,8 @@
-//! The witness: revisions order all writes, and every answer about a key must agree with that order.
+//! The revision check: revisions order all writes, and every response about a key must agree with that order.
 //!
-//! Each answer has the revision of its write or read. So this check needs no search: the writes of a key are in the order of their revisions,
-//! and a read at revision 40 shows the last one up to 40. The effect of a write of unknown outcome is known as soon as a client reads its value.
+//! Each response carries the revision of its write or read, so this check needs no search. A key's writes are ordered
+//! by revision, and a read at revision 40 must return the last write up to 40. A write with an unknown outcome gets its
+//! revision as soon as a client reads its value.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -13,21 +14,21 @@ const ORDER: &str = "revisions agree with one order";
 /// The state of a write.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Fate {
-    /// Under way, or of unknown outcome.
+    /// The write is in progress, or its outcome is unknown.
     Open,
     Done(i64),
     Refused,
 }
 
-/// The state of one key.
+/// The writes and reads of one key, by revision.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Order {
     fates: HashMap<u64, Fate>,
-    /// The value from a revision on: the number of the write, or none.
+    /// The value that each revision wrote, or `None` for a deletion.
     changes: BTreeMap<i64, Option<u64>>,
-    /// Each read once: its revision, the write it showed and that write's revision.
+    /// The distinct reads: each has its revision, and the value that it returned with that value's revision.
     reads: BTreeSet<(i64, Option<(u64, i64)>)>,
-    /// Whether there is a deletion of unknown outcome, whose effect no value can show.
+    /// Whether a deletion has an unknown outcome. No value that is read later can reveal its revision.
     perhaps_deleted: bool,
 }
 
@@ -58,7 +59,7 @@ impl Order {
         self.reads.insert((revision, shown));
     }
 
-    /// Writes with an unknown outcome.
+    /// Returns the values of the writes with an unknown outcome.
     pub(crate) fn open(&self) -> Vec<u64> {
         let open = self.fates.iter().filter(|(_, fate)| **fate == Fate::Open);
         open.map(|(value, _)| *value).collect()
@@ -68,7 +69,7 @@ impl Order {
         self.perhaps_deleted
     }
 
-    /// Whether one order explains all.
+    /// Checks that the order of revisions explains all reads.
     pub(crate) fn judge(mut self, key: &str) -> Result<(), Violation> {
         let wrong = |text: String| Err(Violation::new(ORDER, format!("{key}: {text}")));
         for (at, shown) in &self.reads {
@@ -166,7 +167,7 @@ mod tests {
             Ok(())
         );
         assert_eq!(with(&[(25, Some(shows(2, 20))), (40, Some(shows(4, 30)))]), Ok(()));
-        // A deletion without an answer may have happened, and only that explains this.
+        // Only a deletion with an unknown outcome can explain this read.
         let mut order = order();
         order.read(30, None);
         assert!(order.clone().judge("k").is_err());
@@ -184,7 +185,7 @@ mod tests {
             (vec![(25, Some(shows(2, 22)))], "was done at revision 20"),
             (vec![(15, Some(shows(2, 20)))], "shows a write of revision 20"),
             (vec![(40, Some(shows(4, 20)))], "revision 20 wrote 2, and a read"),
-            // After one read has seen it, every later read must.
+            // Once a read has returned the unknown write, every later read must reflect it.
             (
                 vec![(30, Some(shows(4, 25))), (40, Some(shows(2, 20)))],
                 "although revision 25 wrote 4",

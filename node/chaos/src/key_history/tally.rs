@@ -1,4 +1,4 @@
-//! What was counted.
+//! Statistics of the key-value operations.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,17 +10,17 @@ use crate::wire::Outcome;
 /// Counts of operations and keys.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Tally {
-    /// By kind of operation: done, refused, unknown.
+    /// The outcomes, by kind of operation.
     pub(crate) operations: BTreeMap<&'static str, Ends>,
-    /// Keys that were judged.
+    /// The number of keys that were checked.
     pub(crate) keys: u64,
-    /// Keys for which the search was undecided.
+    /// The number of keys for which the search was undecided.
     pub(crate) undecided: u64,
-    /// The longest time without an answer to any client, while it was measured.
+    /// The longest time during the fault phase in which no client got a response.
     pub(crate) longest_pause: Duration,
 }
 
-/// How operations ended.
+/// The number of operations with each outcome.
 #[derive(Copy, Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub(crate) struct Ends {
     pub(crate) done: u64,
@@ -42,7 +42,7 @@ impl Tally {
         self.operations.values().map(|ends| ends.done).sum()
     }
 
-    /// Adds what another run counted.
+    /// Adds the counts of another round.
     pub(crate) fn merge(&mut self, other: &Tally) {
         for (kind, ends) in &other.operations {
             let sum = self.operations.entry(kind).or_default();

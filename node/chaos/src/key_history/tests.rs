@@ -1,10 +1,10 @@
-//! A faulty store, whose faults the checks must detect.
+//! Tests the checks against a fake store with deliberate bugs.
 
 use simulator::random::Concern;
 
 use super::*;
 
-/// A store that answers immediately, and its fault.
+/// An in-memory store that responds immediately, with an optional bug.
 #[derive(Default)]
 struct Store {
     revision: i64,
@@ -37,7 +37,7 @@ impl Store {
 
     fn answer(&mut self, ask: &Ask) -> Outcome {
         self.told += 1;
-        // Often enough that later operations cannot hide the fault, and not at the very beginning.
+        // Trigger the bug often enough that later operations cannot hide it, and not at the very beginning.
         let lie = self.lie.filter(|_| self.told > 300 && self.told.is_multiple_of(7));
         let said = match ask {
             Ask::Get { key, .. } if lie == Some(Lie::StaleRead) => {
@@ -88,7 +88,7 @@ impl Store {
     }
 }
 
-/// The properties that are violated after some thousand operations on a store with this fault.
+/// Returns the properties that are violated after a few thousand operations on a store with this bug.
 fn violated(lie: Option<Lie>) -> Vec<&'static str> {
     let (history, mut store) = (KeyHistory::empty(), Store::default());
     store.lie = lie;
@@ -100,7 +100,7 @@ fn violated(lie: Option<Lie>) -> Vec<&'static str> {
         match history.begin(count % 5, 1, &mut random) {
             Next::Do(job) => {
                 let outcome = store.answer(&job.ask);
-                // Now and then an answer is lost.
+                // Occasionally lose a response.
                 let outcome = if count.is_multiple_of(41) && !job.last {
                     Outcome::Unknown("lost".to_owned())
                 } else {

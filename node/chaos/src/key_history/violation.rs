@@ -4,14 +4,14 @@ use std::fmt;
 
 use serde::Serialize;
 
-/// A contradiction, and the operations that show it.
+/// A violated property, and the operations that show the violation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub(crate) struct Violation {
     /// The violated property.
     pub(crate) property: &'static str,
-    /// The fault, in a sentence.
+    /// A one-sentence description.
     pub(crate) text: String,
-    /// The few operations that contradict each other, one each.
+    /// The few operations that contradict each other, one per line.
     pub(crate) lines: Vec<String>,
 }
 

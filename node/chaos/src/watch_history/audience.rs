@@ -1,7 +1,7 @@
-//! The watchers: no event is missed, repeated or out of order.
+//! Checks that no watcher misses or repeats an event, or receives one out of order.
 //!
 //! A store's revisions have no gaps, so a watcher of all keys detects every missed event. The other watchers must have
-//! received the same events of their keys.
+//! received the same events for their keys.
 
 use std::collections::BTreeMap;
 
@@ -14,10 +14,10 @@ const COMPLETE: &str = "no event is missed";
 const SAME: &str = "all watchers receive the same events";
 const TRUE: &str = "events agree with the writers' answers";
 
-/// The store before anything is written.
+/// The revision of an empty store.
 const FIRST: i64 = 1;
 
-/// By revision and key: the content from then on.
+/// The new content of each changed key, by revision and key.
 pub(super) type Events = BTreeMap<(i64, String), Option<Kept>>;
 
 #[derive(Default)]
@@ -29,13 +29,13 @@ pub(super) struct Audience {
 
 struct Watcher {
     interest: Interest,
-    /// The revision up to which it has received everything, according to the node.
+    /// The revision up to which the watcher has received everything, according to the node.
     known: i64,
-    /// The revisions of its events.
+    /// The revisions of the received events.
     told: Vec<i64>,
-    /// Its keys after the last event.
+    /// The watched keys after the last event.
     store: BTreeMap<String, Kept>,
-    /// The number of its events when a progress notification arrived.
+    /// For each progress notification, the number of events received before it, and its revision.
     progress: Vec<(usize, i64)>,
 }
 
@@ -60,13 +60,13 @@ impl Audience {
         let who = format!("watcher {watcher} of {:?} at node {node}", one.interest.prefix);
         match heard {
             Heard::Compacted(reason) => {
-                let text = format!("{who} is sent away although nothing was compacted: {reason}");
+                let text = format!("{who} is cancelled although nothing was compacted: {reason}");
                 Err(Violation::new(COMPLETE, text))
             }
             Heard::Progress(revision) => {
                 if one.interest.prefix.is_empty() && one.known < *revision {
                     let text = format!(
-                        "{who} hears that it knows all up to {revision}, and knows {}",
+                        "{who} gets a progress notification for revision {revision}, but has events only up to {}",
                         one.known
                     );
                     return Err(Violation::new(COMPLETE, text));
@@ -81,7 +81,7 @@ impl Audience {
                     let place = (event.revision, event.key.clone());
                     let known = self.events.entry(place).or_insert_with(|| event.put.clone());
                     if *known != event.put {
-                        let text = format!("{who} is told {event:?}, and others {known:?}");
+                        let text = format!("{who} received {event:?}, but others received {known:?}");
                         return Err(Violation::new(SAME, text));
                     }
                 }
@@ -90,16 +90,14 @@ impl Audience {
         }
     }
 
-    /// All watchers have all events now.
+    /// Runs the final checks, after all watchers have received all events.
     pub(super) fn judge(
         &self,
         content: &[(String, Entry)],
         acknowledged: &BTreeMap<i64, (String, u64)>,
     ) -> Result<(), Violation> {
         for (number, watcher) in self.watchers.iter().enumerate() {
-            watcher
-                .judge(&self.events)
-                .map_err(|text| Violation::new(COMPLETE, format!("watcher {number}: {text}")))?;
+            watcher.judge(number, &self.events)?;
         }
         for (revision, (key, value)) in acknowledged {
             let event = self.events.get(&(*revision, key.clone()));
@@ -138,18 +136,20 @@ impl Watcher {
         for event in events {
             let (revision, key) = (event.revision, &event.key);
             if revision <= self.known || revision < last {
-                return order(format!("knows all up to {last}, and is told of {key} at {revision}"));
+                return order(format!(
+                    "has all events up to {last}, and then received {key} at {revision}"
+                ));
             }
             if self.interest.prefix.is_empty() && revision > last + 1 {
                 return complete(format!(
-                    "knows all up to {last}, and the next event is that of {revision}"
+                    "has all events up to {last}, but the next one has revision {revision}"
                 ));
             }
             last = revision;
             let before = self.store.get(key);
             if self.interest.previous && event.previous.as_ref() != before {
                 return complete(format!(
-                    "was told that {key} is {before:?}, and now that it was {:?}",
+                    "last saw {key} as {before:?}, but the next event's previous value is {:?}",
                     event.previous
                 ));
             }
@@ -159,7 +159,7 @@ impl Watcher {
                 (Some(kept), None) => (kept.created, kept.version) == (revision, 1),
             };
             if !follows {
-                return complete(format!("was told that {key} is {before:?}, and then {event:?}"));
+                return complete(format!("last saw {key} as {before:?}, and then received {event:?}"));
             }
             match &event.put {
                 Some(kept) => self.store.insert(key.clone(), kept.clone()),
@@ -171,8 +171,10 @@ impl Watcher {
         Ok(())
     }
 
-    /// It has exactly the events of its keys, and no progress notification came too early.
-    fn judge(&self, events: &Events) -> Result<(), String> {
+    /// Checks that the watcher received exactly the events of its keys, and that no progress notification came too
+    /// early.
+    fn judge(&self, number: usize, events: &Events) -> Result<(), Violation> {
+        let missed = |text: String| Err(Violation::new(COMPLETE, format!("watcher {number}: {text}")));
         let own = events.keys().filter(|(_, key)| key.starts_with(self.interest.prefix));
         let own: Vec<i64> = own.map(|(revision, _)| *revision).collect();
         if own != self.told {
@@ -182,16 +184,16 @@ impl Watcher {
                 .take_while(|(one, other)| one == other)
                 .count();
             let (due, told) = (own.get(place), self.told.get(place));
-            return Err(format!(
-                "event {place} of {:?} is that of {due:?}, and it is told {told:?}",
+            return missed(format!(
+                "event {place} of {:?} should have revision {due:?}, but has {told:?}",
                 self.interest
             ));
         }
         for (told, revision) in &self.progress {
             let due = own.partition_point(|event| event <= revision);
             if *told < due {
-                return Err(format!(
-                    "heard that it knew all up to {revision}, after {told} of {due} events"
+                return missed(format!(
+                    "got a progress notification for revision {revision} after only {told} of {due} events"
                 ));
             }
         }
@@ -241,7 +243,7 @@ mod tests {
         ]
     }
 
-    /// The violations for two clients, one that watches everything, one that watches `a`.
+    /// Checks the events of two watchers: one of all keys, and one of `a`.
     fn judge(all: &[Event], some: &[Event]) -> Result<(), Violation> {
         let mut audience = Audience::default();
         let (first, second) = (audience.joins(ALL), audience.joins(SOME));
@@ -293,7 +295,7 @@ mod tests {
         assert!(judge(&swapped, &own).is_err());
         swapped = own.clone();
         swapped.swap(2, 3);
-        // The later of the two arrives first, which is the first sign.
+        // The later event arrives first, which looks like a missed event.
         assert_eq!(
             judge(&history(), &swapped).expect_err("out of order").property,
             COMPLETE
@@ -316,7 +318,7 @@ mod tests {
         assert!(audience.hears(first, 1, &Heard::Progress(2)).is_err());
         assert_eq!(audience.hears(first, 1, &Heard::Events(history())), Ok(()));
         assert_eq!(audience.hears(second, 1, &Heard::Progress(2)), Ok(()));
-        let known = audience.watchers[second].judge(&audience.events);
-        assert!(known.is_err(), "it was not told of 2");
+        let known = audience.watchers[second].judge(second, &audience.events);
+        assert!(known.is_err(), "the watcher did not receive revision 2");
     }
 }

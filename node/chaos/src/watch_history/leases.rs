@@ -1,4 +1,4 @@
-//! Leases: none expires before the promised time, and no key outlives its lease.
+//! Checks that no lease expires before its guaranteed time, and that no key outlives its lease.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -8,21 +8,21 @@ use crate::key_history::Violation;
 const TIME: &str = "no lease ends before its time";
 const KEYS: &str = "no key of an ended lease stays";
 
-/// The state of each lease, by name. No name is used twice.
+/// The state of each lease, by ID. IDs are never reused.
 #[derive(Default)]
 pub(super) struct Leases(BTreeMap<i64, Lease>);
 
 #[derive(Default)]
 struct Lease {
     until: Option<Instant>,
-    /// When the end was first detected, and how.
+    /// When and how the end of the lease was first detected.
     ended: Option<(Instant, String)>,
-    /// The client has revoked it, or its early end was already reported.
+    /// Whether the client has revoked the lease, or its early expiry was already reported.
     excused: bool,
 }
 
 impl Leases {
-    /// A grant or a keep-alive was acknowledged; its request was sent at `asked`.
+    /// Records that a grant or keep-alive, sent at `asked`, was acknowledged.
     pub(super) fn promised(&mut self, name: i64, asked: Instant, seconds: i64) -> Result<(), Violation> {
         let lease = self.0.entry(name).or_default();
         let until = asked + Duration::from_secs(seconds.unsigned_abs());
@@ -50,17 +50,17 @@ impl Lease {
         if early.is_zero() {
             return Ok(());
         }
-        // Once is enough.
+        // Report each lease only once.
         self.excused = true;
-        let text = format!("lease {name} has ended {early:?} before its client was promised: {sign}");
+        let text = format!("lease {name} ended {early:?} before its guaranteed time: {sign}");
         Err(Violation::new(TIME, text))
     }
 }
 
-/// A lease has ended, and then its key was read.
+/// Checks the result of reading a lease's key after the lease has ended.
 pub(super) fn without_key(name: i64, found: bool) -> Result<(), Violation> {
     if found {
-        let text = format!("lease {name} has ended, and its key is there");
+        let text = format!("lease {name} has ended, but its key still exists");
         return Err(Violation::new(KEYS, text));
     }
     Ok(())

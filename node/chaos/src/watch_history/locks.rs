@@ -1,5 +1,6 @@
-//! Locks: no two clients hold one at once. No clock is involved: a client holds the lock from the revision of its acquisition to
-//! the revision in which its key was deleted, so a store that compares revisions can refuse a late holder.
+//! Checks that no two clients hold the lock at once. No clock is involved: a client holds the lock from the revision of
+//! its acquisition to the revision in which its key is deleted. So a store that compares revisions can reject a late
+//! holder.
 
 use super::audience::Events;
 use crate::key_history::Violation;
@@ -7,7 +8,7 @@ use crate::wire::lease::Held;
 
 const ONE: &str = "no two hold a lock at once";
 
-/// The holders' answers; there is one lock.
+/// All acquisitions of the single lock.
 #[derive(Default)]
 pub(super) struct Locks(Vec<Held>);
 
@@ -22,7 +23,7 @@ impl Locks {
             let own = || events.iter().filter(|((_, other), _)| other == key);
             let before = own().take_while(|((at, _), _)| at <= revision).last();
             let Some((_, Some(place))) = before else {
-                let text = format!("{key} is said to hold the lock at {revision}, and is not there");
+                let text = format!("{key} acquired the lock at revision {revision}, but did not exist then");
                 return Err(Violation::new(ONE, text));
             };
             let gone = own().find(|((at, _), put)| at > revision && put.is_none());

@@ -1,8 +1,8 @@
-//! The history of watches: answers to clients that watch, hold leases and take locks, and their checks.
+//! The history of watches, leases and locks, and its checks.
 //!
-//! All watchers together know every event of the store, so each is compared with the others, and all with the writers'
-//! answers. When any client detects the end of a lease, its full time must have passed on the clock of its holder. The span
-//! of a lock is counted in revisions: from its acquisition to the deletion of its key.
+//! Together the watchers see every event of the store, so each is compared with the others, and all with the responses
+//! to writers. When any client detects the end of a lease, its full TTL must have passed on its holder's clock. A lock
+//! is held for a range of revisions: from its acquisition to the deletion of its key.
 
 mod audience;
 mod leases;
@@ -19,7 +19,7 @@ use audience::Audience;
 use leases::Leases;
 use locks::Locks;
 
-/// The prefix of the keys with a lease.
+/// The prefix of the keys that are attached to a lease.
 pub(crate) const LEASED: &str = "leased/";
 
 /// One change, as a watcher receives it.
@@ -27,9 +27,9 @@ pub(crate) const LEASED: &str = "leased/";
 pub(crate) struct Event {
     pub(crate) revision: i64,
     pub(crate) key: String,
-    /// The present value; `None` if the key was deleted.
+    /// The new content, or `None` if the key was deleted.
     pub(crate) put: Option<Kept>,
-    /// The previous value, if its client asked for it.
+    /// The previous content, if the watcher requested it.
     pub(crate) previous: Option<Kept>,
 }
 
@@ -42,7 +42,7 @@ pub(crate) struct Kept {
     pub(crate) version: i64,
 }
 
-/// See the module.
+/// The recorded watch events, leases and lock acquisitions of a round.
 pub(crate) struct WatchHistory {
     history: Arc<KeyHistory>,
     inner: Mutex<Inner>,
@@ -53,7 +53,7 @@ struct Inner {
     audience: Audience,
     leases: Leases,
     locks: Locks,
-    /// Watchers end when they have everything up to here.
+    /// The final revision. Watchers stop once they have all events up to it.
     end: Option<i64>,
     counts: BTreeMap<&'static str, u64>,
 }
@@ -70,7 +70,7 @@ impl WatchHistory {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Counts normal events: a run without events proves nothing.
+    /// Counts a normal event, because a run in which nothing happens proves nothing.
     pub(crate) fn count(&self, what: &'static str) {
         *self.lock().counts.entry(what).or_default() += 1;
     }
@@ -85,19 +85,19 @@ impl WatchHistory {
         }
     }
 
-    /// Adds a watcher; returns its number.
+    /// Adds a watcher and returns its number.
     pub(crate) fn joins(&self, interest: Interest) -> usize {
         self.lock().audience.joins(interest)
     }
 
-    /// The revision from which a watcher must continue; `None` when it has everything.
+    /// Returns the revision from which a watcher must continue, or `None` if it has all events.
     pub(crate) fn next(&self, watcher: usize) -> Option<i64> {
         let inner = self.lock();
         let known = inner.audience.known(watcher);
         inner.end.is_none_or(|end| known < end).then_some(known + 1)
     }
 
-    /// A watcher has received a response from a node.
+    /// Records and checks a response that a watcher has received from a node.
     pub(crate) fn hears(&self, watcher: usize, node: u64, heard: &Heard) {
         let now = Instant::now();
         let mut inner = self.lock();
@@ -113,39 +113,39 @@ impl WatchHistory {
         self.accuse(verdict);
     }
 
-    /// A client's lease was confirmed for this time from `asked` on.
+    /// Records that a lease was confirmed for `seconds`, counted from `asked`.
     pub(crate) fn promised(&self, lease: i64, asked: Instant, seconds: i64) {
         let verdict = self.lock().leases.promised(lease, asked, seconds);
         self.accuse(verdict);
     }
 
-    /// A client is about to revoke its lease: it may end at any time.
+    /// Records that a client is about to revoke its lease, which may then end at any time.
     pub(crate) fn revokes(&self, lease: i64) {
         self.lock().leases.revokes(lease);
     }
 
-    /// A client gets the answer that its lease does not exist any more.
+    /// Records that a client has learned that its lease no longer exists.
     pub(crate) fn ended(&self, lease: i64, sign: &str) {
         let verdict = self.lock().leases.ended(lease, Instant::now(), sign);
         self.accuse(verdict);
     }
 
-    /// The result of the read of its key after that.
+    /// Checks whether the key of an ended lease was still found.
     pub(crate) fn finds_key(&self, lease: i64, found: bool) {
         self.accuse(leases::without_key(lease, found));
     }
 
-    /// A client has got a lock.
+    /// Records that a client has acquired the lock.
     pub(crate) fn holds(&self, held: Held) {
         self.lock().locks.holds(held);
     }
 
-    /// No more events will come than those up to this revision.
+    /// Sets the last revision for which there are events.
     pub(crate) fn ends_at(&self, revision: i64) {
         self.lock().end = Some(revision);
     }
 
-    /// All watchers have all events, and this is the content of the store.
+    /// Runs the final checks against the store's `content`, after all watchers have received all events.
     pub(crate) fn judge(&self, content: &[(String, Entry)]) {
         let inner = self.lock();
         let verdicts = [

@@ -1,4 +1,4 @@
-//! Leases, keys that go with them, and locks.
+//! Requests for leases, attached keys and locks.
 
 use std::time::Duration;
 
@@ -11,29 +11,29 @@ use proto::v3lockpb::{LockRequest, UnlockRequest};
 use tonic::codegen::tokio_stream;
 use tonic::{Code, Request, Status};
 
-use super::{If, Link, PATIENCE, Step, compare, put, range, step, timed};
+use super::{If, Link, PATIENCE, TxnOp, compare, put, range, step, timed};
 
 /// How long a client waits for a lock.
 const LINE: Duration = Duration::from_secs(4);
 
-/// A lock, as in the answer to its holder.
+/// An acquired lock.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Held {
-    /// Exists as long as the lock is held.
+    /// The key that exists as long as the lock is held.
     pub(crate) key: String,
     /// The store's revision at the acquisition.
     pub(crate) revision: i64,
 }
 
 impl Link {
-    /// Requests a lease with this id; returns its length in seconds.
+    /// Requests a lease with this ID, and returns its TTL in seconds.
     pub(crate) async fn grant(&self, id: i64, ttl: i64) -> Result<i64, Status> {
         let mut client = LeaseClient::new(self.channel.clone());
         let request = timed(LeaseGrantRequest { id, ttl });
         Ok(within(PATIENCE, client.lease_grant(request)).await?.into_inner().ttl)
     }
 
-    /// Keeps it alive; returns its new remaining time in seconds, 0 if there is no such lease.
+    /// Renews a lease. Returns its new TTL in seconds, or 0 if it does not exist.
     pub(crate) async fn keep_alive(&self, id: i64) -> Result<i64, Status> {
         let mut client = LeaseClient::new(self.channel.clone());
         let question = tokio_stream::once(LeaseKeepAliveRequest { id });
@@ -53,14 +53,14 @@ impl Link {
         Ok(())
     }
 
-    /// All existing leases.
+    /// Returns the IDs of all leases.
     pub(crate) async fn leases(&self) -> Result<Vec<i64>, Status> {
         let mut client = LeaseClient::new(self.channel.clone());
         let answer = within(PATIENCE, client.lease_leases(timed(LeaseLeasesRequest {}))).await?;
         Ok(answer.into_inner().leases.into_iter().map(|lease| lease.id).collect())
     }
 
-    /// Writes a key and attaches it to a lease; 0: to none.
+    /// Writes a key and attaches it to a lease, or to none if `lease` is 0.
     pub(crate) async fn attach(&mut self, key: &str, lease: i64) -> Result<(), Status> {
         let request = PutRequest {
             lease,
@@ -70,13 +70,13 @@ impl Link {
         Ok(())
     }
 
-    /// Whether the key exists.
+    /// Returns whether the key exists.
     pub(crate) async fn finds(&mut self, key: &str) -> Result<bool, Status> {
         let answer = within(PATIENCE, self.client.range(timed(range(key, false)))).await?;
         Ok(!answer.into_inner().kvs.is_empty())
     }
 
-    /// Waits for a lock, and holds it with its lease.
+    /// Waits for a lock, and acquires it with this lease.
     pub(crate) async fn lock(&self, name: &str, lease: i64) -> Result<Held, Status> {
         let mut client = LockClient::new(self.channel.clone());
         let mut request = Request::new(LockRequest {
@@ -91,7 +91,7 @@ impl Link {
         })
     }
 
-    /// Takes a place in the queue without waiting for earlier clients: deliberately wrong.
+    /// Sabotage: joins the lock's queue, and claims the lock without waiting for earlier clients.
     pub(crate) async fn push_in(&mut self, name: &str, lease: i64) -> Result<Held, Status> {
         let key = format!("{name}/{lease:x}");
         let place = PutRequest {
@@ -100,7 +100,7 @@ impl Link {
         };
         let txn = TxnRequest {
             compare: vec![compare(&key, If::Version(0))],
-            success: vec![step(Step::RequestPut(place))],
+            success: vec![step(TxnOp::RequestPut(place))],
             ..TxnRequest::default()
         };
         let answer = within(PATIENCE, self.client.txn(timed(txn))).await?.into_inner();
@@ -116,12 +116,12 @@ impl Link {
     }
 }
 
-/// Whether this error means that the lease does not exist.
+/// Returns whether this error means that the lease does not exist.
 pub(crate) fn is_without_lease(status: &Status) -> bool {
     status.code() == Code::NotFound && status.message() == "etcdserver: requested lease not found"
 }
 
-/// Waits until the client's own deadline: a paused node keeps none.
+/// Enforces the deadline at the client, because a paused node does not.
 async fn within<T>(limit: Duration, answer: impl Future<Output = Result<T, Status>>) -> Result<T, Status> {
     let answer = tokio::time::timeout(limit, answer).await;
     answer.unwrap_or_else(|_| Err(Status::deadline_exceeded("no answer")))

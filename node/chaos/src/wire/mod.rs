@@ -1,4 +1,4 @@
-//! The clients' requests and answers in the etcd v3 API.
+//! The clients' requests and responses in the etcd v3 API.
 
 pub(crate) mod lease;
 mod tenant;
@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use proto::etcdserverpb::kv_client::KvClient;
-use proto::etcdserverpb::request_op::Request as Step;
-use proto::etcdserverpb::response_op::Response as Answer;
+use proto::etcdserverpb::request_op::Request as TxnOp;
+use proto::etcdserverpb::response_op::Response as TxnOpResponse;
 use proto::etcdserverpb::{
     Compare, DeleteRangeRequest, PutRequest, RangeRequest, RangeResponse, RequestOp, ResponseHeader, TxnRequest,
 };
@@ -18,23 +18,23 @@ use tonic::{Code, Request, Status};
 
 pub(crate) use watch::{Heard, Interest, Stream};
 
-/// How long a client waits for an answer before it gives the operation up as unknown.
+/// How long a client waits for a response before it treats the outcome as unknown.
 pub(crate) const PATIENCE: Duration = Duration::from_millis(1500);
-/// How long it waits for a connection.
+/// How long a client waits for a connection.
 const CONNECT: Duration = Duration::from_millis(300);
 
-/// One request.
+/// A key-value request.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Ask {
-    /// Reads a key; `stale`: a serializable read.
+    /// Reads a key. With `stale`, the read is serializable.
     Get { key: String, stale: bool },
     /// Reads several keys at one revision.
     GetAll(Vec<String>),
-    /// Writes.
+    /// Writes a key.
     Put { key: String, values: Vec<u64> },
     /// Writes if the comparison holds.
     PutIf { key: String, is: If, values: Vec<u64> },
-    /// Removes.
+    /// Deletes a key.
     Delete(String),
 }
 
@@ -49,14 +49,14 @@ pub(crate) enum If {
 /// The content of a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Entry {
-    /// The numbers of the writes that it shows: one for a register, all for a list.
+    /// The numbers in the value: one for a register, and all elements for a list.
     pub(crate) values: Vec<u64>,
     pub(crate) version: i64,
     /// The revision of the last write.
     pub(crate) modified: i64,
 }
 
-/// An answer, and the store's revision as its header says.
+/// A response, with the store's revision from its header.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Told {
     pub(crate) revision: i64,
@@ -71,13 +71,13 @@ pub(crate) enum Said {
     Deleted(bool),
 }
 
-/// How an operation ended for its client.
+/// The outcome of an operation, as its client sees it.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Outcome {
     Done(Told),
-    /// Refused: certainly not done.
+    /// The operation definitely had no effect.
     Refused(String),
-    /// Unknown: done, not done, or done later.
+    /// The operation may have taken effect, or may do so later.
     Unknown(String),
 }
 
@@ -89,7 +89,7 @@ pub(crate) struct Link {
 }
 
 impl Link {
-    /// Connects to the node, if it listens.
+    /// Connects to a node. Returns `None` if it does not accept the connection in time.
     pub(crate) async fn open(node: u64, port: u16) -> Option<Link> {
         let endpoint = Endpoint::from_shared(format!("http://127.0.0.1:{port}")).ok()?;
         let connected = tokio::time::timeout(CONNECT, endpoint.connect_timeout(CONNECT).connect()).await;
@@ -101,9 +101,9 @@ impl Link {
         })
     }
 
-    /// Sends the request, and waits for the answer until the client's deadline.
+    /// Sends a request, and waits for the response until the client's deadline.
     pub(crate) async fn ask(&mut self, ask: &Ask) -> Outcome {
-        // The request carries the deadline, and the client keeps it too, because a paused node does not.
+        // The request carries the deadline, but the client enforces it too, because a paused node does not.
         match tokio::time::timeout(PATIENCE * 11 / 10, self.send(ask)).await {
             Ok(Ok(told)) => Outcome::Done(told),
             Ok(Err(status)) => outcome(&status),
@@ -119,14 +119,14 @@ impl Link {
                 told(answer.header, Said::Found(found))
             }
             Ask::GetAll(keys) => {
-                let success = keys.iter().map(|key| step(Step::RequestRange(range(key, false))));
+                let success = keys.iter().map(|key| step(TxnOp::RequestRange(range(key, false))));
                 let txn = TxnRequest {
                     success: success.collect(),
                     ..TxnRequest::default()
                 };
                 let answer = self.client.txn(timed(txn)).await?.into_inner();
                 let found = answer.responses.iter().map(|one| match &one.response {
-                    Some(Answer::ResponseRange(range)) => Ok(entry(range)),
+                    Some(TxnOpResponse::ResponseRange(range)) => Ok(entry(range)),
                     other => Err(Status::internal(format!("a range was answered with {other:?}"))),
                 });
                 told(answer.header, Said::Found(found.collect::<Result<_, _>>()?))
@@ -138,7 +138,7 @@ impl Link {
             Ask::PutIf { key, is, values } => {
                 let txn = TxnRequest {
                     compare: vec![compare(key, *is)],
-                    success: vec![step(Step::RequestPut(put(key, values)))],
+                    success: vec![step(TxnOp::RequestPut(put(key, values)))],
                     ..TxnRequest::default()
                 };
                 let answer = self.client.txn(timed(txn)).await?.into_inner();
@@ -155,7 +155,7 @@ impl Link {
         }
     }
 
-    /// All keys in the node's own state, and its revision.
+    /// Returns the revision and all keys of the node's local state.
     pub(crate) async fn everything(&mut self) -> Result<(i64, Vec<(String, Entry)>), Status> {
         let request = RangeRequest {
             key: vec![0].into(),
@@ -178,7 +178,7 @@ impl Link {
     }
 }
 
-/// The outcome for an error. Only errors that certainly mean "not done" count as refused.
+/// Converts an error to an outcome. Only errors that guarantee that nothing happened count as refused.
 fn outcome(status: &Status) -> Outcome {
     const NOT_DONE: [&str; 5] = [
         "there is no connection available",
@@ -232,7 +232,7 @@ fn put(key: &str, values: &[u64]) -> PutRequest {
     }
 }
 
-fn step(request: Step) -> RequestOp {
+fn step(request: TxnOp) -> RequestOp {
     RequestOp { request: Some(request) }
 }
 
@@ -259,14 +259,15 @@ fn entry(answer: &RangeResponse) -> Option<Entry> {
     })
 }
 
-/// Every eighth value is so large that nodes keep it in a file of values. Its filling depends on it, so that another's would be noticed.
+/// Encodes a list of numbers. Every eighth value is padded so much that nodes store it in a value log file. The padding
+/// depends on the value, so that mixed-up files are detected.
 fn text(values: &[u64]) -> String {
     let words: Vec<String> = values.iter().map(u64::to_string).collect();
     let large = values.last().filter(|last| last.is_multiple_of(8));
     words.join(",") + &large.map_or(String::new(), |last| format!(";{last:019}").repeat(250))
 }
 
-/// The numbers in a value; 0, which no client writes, for anything else.
+/// Decodes the numbers in a value. Returns `[0]`, which no client writes, if the value is malformed.
 fn numbers(value: &[u8]) -> Vec<u64> {
     let written = String::from_utf8_lossy(value);
     let words = written.split(';').next().unwrap_or_default().split(',');

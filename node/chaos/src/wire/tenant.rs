@@ -1,4 +1,4 @@
-//! A tenant's requests. Each answer comes with the id of the log that gave it.
+//! A tenant's requests. Each response includes the ID of the log that produced it.
 
 use std::collections::BTreeSet;
 
@@ -8,13 +8,13 @@ use tokio::time::timeout;
 use super::{Link, PATIENCE, put, range, timed};
 
 impl Link {
-    /// Writes a key; `None` if that was not acknowledged.
+    /// Writes a key. Returns the log's ID, or `None` if the write was not acknowledged.
     pub(crate) async fn add_key(&mut self, key: &str) -> Option<u64> {
         let answer = timeout(PATIENCE, self.client.put(timed(put(key, &[1])))).await;
         Some(answer.ok()?.ok()?.into_inner().header?.cluster_id)
     }
 
-    /// Reads all keys, linearizably.
+    /// Reads all keys with a linearizable read.
     pub(crate) async fn all_keys(&mut self) -> Option<(u64, BTreeSet<String>)> {
         let request = RangeRequest {
             range_end: vec![0].into(),

@@ -1,4 +1,4 @@
-//! A watch: its request, and its events.
+//! A watch stream: its request and its responses.
 
 use proto::etcdserverpb::watch_client::WatchClient;
 use proto::etcdserverpb::watch_request::RequestUnion;
@@ -12,11 +12,11 @@ use tonic::{Request, Streaming};
 use super::{Link, PATIENCE, numbers};
 use crate::watch_history::{Event, Kept};
 
-/// The prefix of the watched keys.
+/// What a watcher watches.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Interest {
     pub(crate) prefix: &'static str,
-    /// The previous content of the keys.
+    /// Whether events include the previous content of their keys.
     pub(crate) previous: bool,
 }
 
@@ -26,7 +26,7 @@ pub(crate) enum Heard {
     Events(Vec<Event>),
     /// All events up to this revision were sent.
     Progress(i64),
-    /// The next events are compacted.
+    /// The next events have been compacted.
     Compacted(String),
 }
 
@@ -59,7 +59,7 @@ impl Interest {
 }
 
 impl Stream {
-    /// Watches from a revision on, if the node answers.
+    /// Starts a watch at revision `start`. Returns `None` if the node does not respond.
     pub(crate) async fn open(link: &Link, interest: Interest, start: i64) -> Option<Stream> {
         let (requests, outbox) = channel(4);
         requests
@@ -67,7 +67,7 @@ impl Stream {
             .await
             .ok()?;
         let mut request = Request::new(ReceiverStream::new(outbox));
-        // Like Kubernetes: a node that knows no leader ends such watches.
+        // As Kubernetes does, ask the node to cancel the watch when it has no leader.
         request.metadata_mut().insert("hasleader", "true".parse().ok()?);
         let mut client = WatchClient::new(link.channel.clone()).max_decoding_message_size(1 << 30);
         let opened = tokio::time::timeout(PATIENCE, client.watch(request)).await;
@@ -86,12 +86,12 @@ impl Stream {
             .try_send(wrap(RequestUnion::ProgressRequest(WatchProgressRequest {})));
     }
 
-    /// The next response; `None` if the stream has ended, which may be for other reasons than the watch.
+    /// Returns the next response, or `None` if the stream has ended for any reason other than compaction.
     pub(crate) async fn next(&mut self) -> Option<Heard> {
         loop {
             let mut response = self.responses.message().await.ok()??;
             let mut events = std::mem::take(&mut response.events);
-            // A revision that comes in parts is returned when it is complete.
+            // Reassemble a revision that is sent in fragments.
             while response.fragment {
                 response = self.responses.message().await.ok()??;
                 events.append(&mut response.events);
@@ -117,9 +117,9 @@ fn wrap(request: RequestUnion) -> WatchRequest {
 }
 
 fn read(event: &[u8]) -> Event {
-    let event = mvccpb::Event::decode(event).expect("an event is sent as one");
+    let event = mvccpb::Event::decode(event).expect("the node sends valid events");
     let deleted = event.r#type() == EventType::Delete;
-    let kv = event.kv.expect("an event is about a key");
+    let kv = event.kv.expect("an event has a key");
     Event {
         revision: kv.mod_revision,
         key: String::from_utf8_lossy(&kv.key).into_owned(),

@@ -1,6 +1,7 @@
-//! I11, acknowledged is durable: a write that a client was told is done is chosen, and a phase-2 quorum holds it on its
-//! disks, in the log or in the state, or held it on disks that are spoilt since, which is within what the cluster is built
-//! to survive (A3, L5, C4). Checked at the acknowledgement, after each strike that spoils a disk, and at the end of the run.
+//! I11, acknowledged writes are durable: a write that was acknowledged to a client is chosen, and a phase-2 quorum has
+//! it on disk, in the log or in the state (A3, L5, C4). A disk that held the write and was damaged later still counts,
+//! because the cluster is designed to survive that. Checked at the acknowledgement, after each fault that damages a
+//! disk, and at the end of the run.
 
 use std::fmt::Display;
 
@@ -12,12 +13,13 @@ use crate::judge::ledger::Ledger;
 
 #[derive(Default)]
 pub(crate) struct Acknowledged {
-    /// Slots with acknowledged writes, in the order of acknowledgement, neighbours told apart.
+    /// The slots with acknowledged writes, in the order of acknowledgement, without consecutive duplicates.
     slots: Vec<Slot>,
 }
 
 impl Acknowledged {
-    /// A client is told that its write is done; `slot` is where the ledger has it, `holders` whose disks hold that slot.
+    /// Checks a write that is being acknowledged. `slot` is its slot in the ledger, and `holders` are the nodes that
+    /// have that slot on disk.
     pub(crate) fn on_done(
         &mut self,
         ledger: &Ledger,
@@ -35,7 +37,7 @@ impl Acknowledged {
         holds(ledger, slot, holders, what)
     }
 
-    /// At the end: every acknowledged write is still held by a quorum.
+    /// Checks that a quorum still holds every acknowledged write.
     pub(crate) fn audit(&self, ledger: &Ledger, holders: impl Fn(Slot) -> NodeSet) -> Verdict {
         self.slots
             .iter()
@@ -47,7 +49,7 @@ fn holds(ledger: &Ledger, slot: Slot, holders: NodeSet, what: &dyn Display) -> V
     ensure!(
         ledger.quorums(slot).is_phase2(holders),
         Acknowledged,
-        "{what} lies in slot {slot}, which only the disks of {holders:?} hold: no phase-2 quorum"
+        "{what} is in slot {slot}, which is only on the disks of {holders:?}, not on a phase-2 quorum"
     );
     Ok(())
 }

@@ -1,7 +1,8 @@
 //! I8, adoption: a proposal `(b, s, v)` is consistent with the votes of some phase-1 quorum that promised `b` (L3 ii and
 //! iii; P2c of *Paxos Made Simple*). `Adoption` in the model.
 //!
-//! Judged by what the promisers had durably voted for, not by what they reported or what the leader made of it.
+//! The check uses the durable votes of the nodes that promised, not their reports or the leader's interpretation of
+//! them.
 
 use paxos::{Ballot, Slot, Value};
 use quorum::NodeSet;
@@ -9,7 +10,7 @@ use quorum::NodeSet;
 use crate::judge::checker::{Verdict, ensure};
 use crate::judge::ledger::{Ledger, SlotFacts, same};
 
-/// A proposal that was not known has just been noted.
+/// Checks a proposal that was just added to the ledger.
 pub(crate) fn check(ledger: &Ledger, slot: Slot, ballot: Ballot, value: &Value) -> Verdict {
     let promised = ledger.promised(ballot);
     ensure!(
@@ -25,9 +26,10 @@ pub(crate) fn check(ledger: &Ledger, slot: Slot, ballot: Ballot, value: &Value) 
     {
         return Ok(());
     }
-    // Free choice: a phase-1 quorum without any vote below the ballot. Adoption: one that has no vote above a vote for the
-    // value, its own or that of a node whose promise spoke of this slot, though it never came whole (L9): with that node
-    // the quorum is a larger one, whose highest vote it is.
+    // The leader may propose any value if some phase-1 quorum has no vote below the ballot. Otherwise it must adopt a
+    // value: some phase-1 quorum has no vote above a vote for that value. That vote may also come from a node whose
+    // promise covered this slot but was never completed (L9). Adding that node gives a larger quorum whose highest vote
+    // is for the value.
     let free = ledger
         .quorums(slot)
         .is_phase1(silent_above(facts, promised, ballot, None));
@@ -56,7 +58,7 @@ pub(crate) fn check(ledger: &Ledger, slot: Slot, ballot: Ballot, value: &Value) 
     Ok(())
 }
 
-/// Those of `promised` who never voted in this slot above `floor` and below `ballot`.
+/// Returns the nodes of `promised` that never voted in this slot in a ballot above `floor` and below `ballot`.
 fn silent_above(facts: &SlotFacts, promised: NodeSet, ballot: Ballot, floor: Option<Ballot>) -> NodeSet {
     facts
         .proposals

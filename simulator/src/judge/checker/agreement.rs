@@ -1,13 +1,13 @@
 //! I1, agreement: no two values are ever chosen in one slot. `Agreement` in the model; Lamport, *Paxos Made Simple*, 2.2.
 //!
-//! Chosen is computed from votes on disks and the quorum system, never from what a node says.
+//! Chosen values are computed from the durable votes and the quorum system, never from what a node reports.
 
 use paxos::{Ballot, Slot, Value};
 
 use crate::judge::checker::{Verdict, ensure};
 use crate::judge::ledger::Ledger;
 
-/// A second value was chosen in a slot, if `contradicted`.
+/// Reports a violation if `contradicted`, which means that a second value was chosen in the slot.
 pub(crate) fn check(ledger: &Ledger, slot: Slot, ballot: Ballot, value: &Value, contradicted: bool) -> Verdict {
     if contradicted {
         let first = ledger.slot(slot).and_then(|facts| facts.chosen());

@@ -1,5 +1,5 @@
-//! I10, applied: a node applies the chosen prefix, slot by slot without gap or repetition in each life of its
-//! process, and equal prefixes give equal states (C2).
+//! I10, applied: each process applies the chosen prefix slot by slot, without gaps or repetitions, and equal prefixes
+//! produce equal states (C2).
 
 use paxos::{Entry, Slot};
 use quorum::Configuration;
@@ -8,17 +8,17 @@ use storage::machine::Revision;
 use crate::judge::checker::{Verdict, claims, ensure};
 use crate::judge::ledger::Ledger;
 use crate::judge::slots::Slots;
-use crate::seat::Seat;
+use crate::node_index::NodeIndex;
 use crate::world::machine::Machine;
 use crate::world::tables::DiskTables;
 
-/// After how many slots the checker's machine forgets how it was before.
+/// The number of slots after which the checker flushes its own state machine, to discard the undo data.
 const FLUSH: u64 = 64;
 
 pub(crate) struct Applied {
-    /// The last entry that each process was given to apply.
+    /// The last slot that each process was told to apply.
     handed: Vec<Slot>,
-    /// Digest and revision after each slot, as a machine of the checker's own came to them.
+    /// The digest and revision after each slot, computed by the checker's own state machine.
     states: Slots<(u64, Revision)>,
     twin: Machine,
 }
@@ -32,12 +32,12 @@ impl Applied {
         }
     }
 
-    /// A process starts with a state machine at `applied`.
-    pub(crate) fn on_start(&mut self, seat: Seat, applied: Slot) {
-        self.handed[seat.index()] = applied;
+    /// Records that a process started with its state machine at `applied`.
+    pub(crate) fn on_start(&mut self, host: NodeIndex, applied: Slot) {
+        self.handed[host.index()] = applied;
     }
 
-    /// The chosen prefix has grown: the checker's own machine follows it.
+    /// Applies the newly chosen slots to the checker's own state machine.
     pub(crate) fn follow(&mut self, ledger: &Ledger) {
         while let Some(value) = ledger.chosen(self.twin.applied().next()) {
             let entry = Entry {
@@ -52,32 +52,32 @@ impl Applied {
         }
     }
 
-    /// The revision that the chosen prefix gives.
+    /// Returns the revision after the chosen prefix.
     pub(crate) fn revision(&self) -> Revision {
         self.twin.revision()
     }
 
-    /// The state after the chosen prefix, to the byte.
+    /// Returns the end of the chosen prefix, and a digest of all table bytes at that slot.
     pub(crate) fn bits(&self) -> (Slot, u64) {
         (self.twin.applied(), self.twin.bits())
     }
 
-    /// A process is told to apply an entry.
-    pub(crate) fn on_apply(&mut self, ledger: &Ledger, seat: Seat, entry: &Entry) -> Verdict {
-        let handed = &mut self.handed[seat.index()];
+    /// Checks an entry that a process is told to apply.
+    pub(crate) fn on_apply(&mut self, ledger: &Ledger, host: NodeIndex, entry: &Entry) -> Verdict {
+        let handed = &mut self.handed[host.index()];
         let expected = handed.next();
         *handed = entry.slot;
         ensure!(
             entry.slot == expected,
             Applied,
-            "{seat} applies slot {} where {expected} is next",
+            "{host} applies slot {} where {expected} is next",
             entry.slot
         );
-        claims::chosen(ledger, seat, entry.slot, &entry.value, "applies")
+        claims::chosen(ledger, host, entry.slot, &entry.value, "applies")
     }
 
-    /// A state machine has reached `slot`.
-    pub(crate) fn on_state(&self, seat: Seat, machine: &Machine) -> Verdict {
+    /// Checks a state machine's digest and revision at its applied slot.
+    pub(crate) fn on_state(&self, host: NodeIndex, machine: &Machine) -> Verdict {
         let slot = machine.applied();
         let expected = if slot == Slot::ZERO {
             Some((0, Revision::FIRST))
@@ -88,7 +88,7 @@ impl Applied {
         ensure!(
             expected == Some(found),
             Applied,
-            "the state of {seat} after slot {slot} is {found:x?}, but the chosen prefix gives {expected:x?}"
+            "the state of {host} after slot {slot} is {found:x?}, but the chosen prefix gives {expected:x?}"
         );
         Ok(())
     }

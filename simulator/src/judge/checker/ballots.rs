@@ -1,15 +1,16 @@
-//! L1, ballots: a ballot is the candidate's own, its promise of it is durable before any `Prepare` leaves, and no later
-//! process resumes it. And ballots do not run away: a storm of candidacies is a fault of the election (E2).
+//! L1, ballots: a candidate uses only its own ballots, its promise is durable before it sends any `Prepare`, and no
+//! later process reuses the ballot. Also, rounds stay bounded: endless campaigns indicate a bug in leader election
+//! (E2).
 
 use paxos::{Ballot, Message, Release, message};
 
 use crate::judge::checker::{Verdict, ensure};
 use crate::judge::ledger::Ledger;
+use crate::node_index::NodeIndex;
 use crate::plan::swarm::Plan;
-use crate::seat::Seat;
 
-/// A message leaves `seat`, whose process is `boot` and whose highest durable promise is `durable`.
-pub(crate) fn check(ledger: &mut Ledger, seat: Seat, boot: u64, durable: Ballot, message: &Message) -> Verdict {
+/// Checks a message sent by process `boot` of `host`, whose highest durable promise is `durable`.
+pub(crate) fn check(ledger: &mut Ledger, host: NodeIndex, boot: u64, durable: Ballot, message: &Message) -> Verdict {
     let (Message::Prepare(message::Prepare { ballot, .. })
     | Message::HandOver(message::HandOver {
         release: Release { ballot, .. },
@@ -22,28 +23,28 @@ pub(crate) fn check(ledger: &mut Ledger, seat: Seat, boot: u64, durable: Ballot,
         return Ok(());
     };
     ensure!(
-        ballot.leader == seat.node(),
+        ballot.leader == host.node(),
         Ballots,
-        "{seat} uses ballot {ballot}, which is not its own"
+        "{host} uses ballot {ballot}, which is not its own"
     );
     ensure!(
         ballot.round < Plan::HIGHEST_ROUND,
         Ballots,
-        "{seat} has reached ballot {ballot}: ballots run away"
+        "{host} has reached ballot {ballot}: rounds grow without bound"
     );
     let facts = ledger.ballot(*ballot);
     let by = *facts.used_by.get_or_insert(boot);
     ensure!(
         by == boot,
         Ballots,
-        "process {boot} of {seat} uses ballot {ballot}, which process {by} began"
+        "process {boot} of {host} uses ballot {ballot}, which process {by} began"
     );
     ensure!(
         durable >= *ballot,
         Ballots,
-        "{seat} uses ballot {ballot}, but durably promised only {durable}"
+        "{host} uses ballot {ballot}, but durably promised only {durable}"
     );
-    // The candidate's own promise counts from here on: it is durable, and its votes are its own to read.
-    facts.promised.insert(seat.0);
+    // The candidate's own promise counts from now on, because it is durable and the candidate can read its own votes.
+    facts.promised.insert(host.0);
     Ok(())
 }

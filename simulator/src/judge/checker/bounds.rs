@@ -1,98 +1,98 @@
-//! I19, bounds: no queue grows without limit, no memory, and a process does not spin.
+//! I19, bounds: queues and memory are bounded, and no process busy-loops.
 
 use paxos::{Record, Status, Write};
 
 use crate::judge::checker::{Verdict, ensure};
+use crate::node_index::NodeIndex;
 use crate::plan::swarm::Plan;
-use crate::seat::Seat;
 
-/// Most outputs of one batch of steps.
+/// The maximum number of outputs for one batch of inputs.
 const OUTPUTS: usize = 50_000;
-/// Most writes that wait for a disk.
+/// The maximum number of writes queued for a disk.
 const WRITES: usize = 50_000;
-/// Most wake-ups of one process in a row that let no time pass.
+/// The maximum number of consecutive wake-ups of a process during which no time passes.
 const WAKES: u32 = 1000;
 
-/// How much a process has made of one batch of steps.
-pub(crate) fn on_outputs(seat: Seat, outputs: usize) -> Verdict {
+/// Checks the number of outputs that a process produced for one batch of inputs.
+pub(crate) fn on_outputs(host: NodeIndex, outputs: usize) -> Verdict {
     ensure!(
         outputs <= OUTPUTS,
         Bounds,
-        "{seat} has made {outputs} outputs of one batch of inputs"
+        "{host} has made {outputs} outputs of one batch of inputs"
     );
     Ok(())
 }
 
-/// How much waits for a disk.
-pub(crate) fn on_backlog(seat: Seat, writes: usize) -> Verdict {
-    ensure!(writes <= WRITES, Bounds, "{writes} writes wait for the disk of {seat}");
+/// Checks the number of writes queued for a disk.
+pub(crate) fn on_backlog(host: NodeIndex, writes: usize) -> Verdict {
+    ensure!(writes <= WRITES, Bounds, "{writes} writes wait for the disk of {host}");
     Ok(())
 }
 
-/// Slots that a node may hold beyond its window: what it had when it last recorded how far all is chosen.
+/// The number of slots that a node may hold beyond its window, because its recorded chosen prefix may be out of date.
 const SLACK: u64 = 4096;
 
-/// Bytes that a change of the configuration counts as, which no limit of a batch holds for.
+/// The assumed size of a configuration change, to which the batch size limit does not apply.
 const CHANGE: usize = 1024;
 
-/// What a replica says it holds, with `writes` of it not on the disk yet.
-pub(crate) fn on_status(seat: Seat, status: &Status, plan: &Plan, writes: usize) -> Verdict {
+/// Checks the memory use that a replica reports, while `writes` of its writes are not yet durable.
+pub(crate) fn on_status(host: NodeIndex, status: &Status, plan: &Plan, writes: usize) -> Verdict {
     let (alpha, options) = (plan.configuration.alpha(), &plan.tuning);
     ensure!(
         status.last.0 <= status.known.0 + 2 * alpha + SLACK,
         Bounds,
-        "{seat} holds slot {}, but knows of {} as chosen and has a window of {alpha}",
+        "{host} holds slot {}, but knows of {} as chosen and has a window of {alpha}",
         status.last,
         status.known
     );
-    // What is not applied, and what is applied but not on the disk, each slot with a full batch or a change of the configuration; then the cache.
+    // Allow a full batch or a configuration change for each slot that is unapplied or not yet durable, plus the cache.
     let slots = status.last.0 - status.applied.0 + writes as u64 + 1;
     let most = options.cache_bytes as u64 + slots * (options.max_batch_bytes.max(CHANGE) as u64 + 64);
     ensure!(
         status.log_bytes as u64 <= most,
         Bounds,
-        "{seat} holds {} bytes of log in {slots} slots, more than {most}",
+        "{host} holds {} bytes of log in {slots} slots, more than {most}",
         status.log_bytes
     );
-    // A leader may take one batch of a peer when its queue is all but full.
+    // A leader whose queue is almost full may still accept a whole batch from a peer.
     let most = options.max_queued + options.max_batch_bytes / 16 + 1;
     ensure!(
         status.queued <= most,
         Bounds,
-        "{} commands wait at {seat}, more than {most}",
+        "{} commands wait at {host}, more than {most}",
         status.queued
     );
     Ok(())
 }
 
-/// A process asks for a write; `room` says whether it was told that its disk has room for records (E5).
-pub(crate) fn on_write(seat: Seat, write: &Write, room: bool) -> Verdict {
+/// Checks a write that a process issues. `room` is whether the process was told that its disk has free space (E5).
+pub(crate) fn on_write(host: NodeIndex, write: &Write, room: bool) -> Verdict {
     ensure!(
         room || write.records.is_empty(),
         Bounds,
-        "{seat} writes {:?}, though it knows that its disk has no room",
+        "{host} writes {:?}, though it knows that its disk is full",
         write.records
     );
     Ok(())
 }
 
-/// E6: a process asks for a write while `unwritten` bytes wait for its disk. `most` may.
-pub(crate) fn on_value(seat: Seat, write: &Write, unwritten: usize, most: usize) -> Verdict {
+/// E6: checks a write that a process issues while `unwritten` bytes are queued for its disk. `most` is the limit.
+pub(crate) fn on_value(host: NodeIndex, write: &Write, unwritten: usize, most: usize) -> Verdict {
     let taken = |record: &Record| matches!(record, Record::Voted { .. } | Record::Learned { .. });
     ensure!(
         unwritten < most || !write.records.iter().any(taken),
         Bounds,
-        "{seat} takes another value, though {unwritten} bytes wait for its disk and {most} may"
+        "{host} accepts another value, although {unwritten} bytes are queued for its disk and the limit is {most}"
     );
     Ok(())
 }
 
-/// How often a process was woken without time passing.
-pub(crate) fn on_wakes(seat: Seat, wakes: u32, why: &dyn std::fmt::Debug) -> Verdict {
+/// Checks how often a process was woken without time passing.
+pub(crate) fn on_wakes(host: NodeIndex, wakes: u32, why: &dyn std::fmt::Debug) -> Verdict {
     ensure!(
         wakes <= WAKES,
         Bounds,
-        "{seat} asked {wakes} times to be woken at once, the last time for {why:?}"
+        "{host} asked {wakes} times to be woken at once, the last time for {why:?}"
     );
     Ok(())
 }

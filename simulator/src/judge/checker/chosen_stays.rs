@@ -1,5 +1,5 @@
 //! I9, a chosen value stays: once `(b, v)` is chosen in a slot, every proposal there with a ballot above `b` carries `v`
-//! (P2b of *Paxos Made Simple*). This fails before agreement does: when the wrong proposal is made, not when it wins.
+//! (P2b of *Paxos Made Simple*). This fails earlier than agreement: when the wrong value is proposed, not when it is chosen.
 //! `ChosenStays` in the model.
 
 use paxos::Slot;
@@ -7,7 +7,7 @@ use paxos::Slot;
 use crate::judge::checker::{Verdict, ensure};
 use crate::judge::ledger::{Ledger, same};
 
-/// A slot has a new proposal, or has just been chosen.
+/// Checks a slot that has a new proposal or has just been chosen.
 pub(crate) fn check(ledger: &Ledger, slot: Slot) -> Verdict {
     let Some(facts) = ledger.slot(slot) else { return Ok(()) };
     let Some((ballot, value)) = facts.chosen() else {

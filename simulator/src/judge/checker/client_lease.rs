@@ -1,6 +1,5 @@
-//! K1, leases of clients: none ends by itself before its time has passed since its client sent the last keep-alive that was
-//! acknowledged. Judged by true time, at the moment at which the end is chosen, and again whenever a client hears of an
-//! acknowledgement.
+//! K1, client leases: a lease does not expire until its TTL has passed since the client sent its last acknowledged
+//! keep-alive. Checked in true time when the expiry is chosen, and again whenever a client receives an acknowledgement.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -8,27 +7,27 @@ use std::time::Duration;
 use crate::judge::checker::{Verdict, ensure};
 use crate::world::clock::Moment;
 
-/// The promise to a client.
+/// The lifetime that was guaranteed to a client, and the actual expiry.
 #[derive(Copy, Clone, Debug, Default)]
 struct Promised {
-    /// By then the lease may end.
+    /// The earliest moment at which the lease may expire.
     until: Moment,
     ended: Option<Moment>,
 }
 
-/// All leases there ever were, by name. No name is used twice.
+/// All leases of a run, by ID. IDs are never reused.
 #[derive(Debug, Default)]
 pub(crate) struct ClientLeases(BTreeMap<i64, Promised>);
 
 impl ClientLeases {
-    /// A client hears that its lease, which lasts so long, was granted or kept alive; it had asked at `sent`.
+    /// Records that a grant or keep-alive, sent at `sent`, was acknowledged with the TTL `lasts`.
     pub(crate) fn on_kept(&mut self, id: i64, lasts: Duration, sent: Moment) -> Verdict {
         let promised = self.0.entry(id).or_default();
         promised.until = promised.until.max(sent + lasts);
         promised.check(id)
     }
 
-    /// The end of a lease whose time is said to have passed is chosen.
+    /// Records that the expiry of a lease was chosen.
     pub(crate) fn on_expired(&mut self, id: i64, now: Moment) -> Verdict {
         let promised = self.0.entry(id).or_default();
         promised.ended = Some(now);
@@ -41,7 +40,7 @@ impl Promised {
         ensure!(
             self.ended.is_none_or(|ended| ended >= self.until),
             ClientLease,
-            "lease {id} has ended at {:?}, and its client was promised that it lasts until {:?}",
+            "lease {id} expired at {:?}, but was guaranteed until {:?}",
             self.ended,
             self.until
         );

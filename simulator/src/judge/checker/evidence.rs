@@ -1,18 +1,18 @@
-//! I7, evidence: every `Promise` and `Accepted` that leaves a node is implied by what is durable there at that moment, and
-//! a promise leaves out no vote (A1, A2, A3, L9). `PromiseImpliesDurable`, `AcceptedImpliesDurable` in the model.
+//! I7, evidence: every `Promise` and `Accepted` that a node sends is backed by its durable state at that moment, and a
+//! promise omits no vote (A1, A2, A3, L9). `PromiseImpliesDurable`, `AcceptedImpliesDurable` in the model.
 
 use paxos::{Ballot, Logged, Message, Slot, Vote, message};
 
 use crate::judge::checker::{Verdict, ensure};
 use crate::judge::ledger::{Ledger, same};
-use crate::seat::Seat;
+use crate::node_index::NodeIndex;
 use crate::world::store::Store;
 
-/// A message leaves `seat`, whose disk holds `store`, whose highest durable promise is `durable` and whose highest asked
-/// for is `asked`.
+/// Checks a message sent by `host`, whose disk holds `store`. `durable` is the node's highest durable promise, and
+/// `asked` is the highest one for which it has issued a write.
 pub(crate) fn check(
     ledger: &mut Ledger,
-    seat: Seat,
+    host: NodeIndex,
     message: &Message,
     store: &Store,
     durable: Ballot,
@@ -30,23 +30,23 @@ pub(crate) fn check(
             let facts = ledger.ballot(*ballot);
             match to {
                 None => {
-                    facts.promised.insert(seat.0);
+                    facts.promised.insert(host.0);
                 }
                 Some(to) => {
-                    let reach = facts.pages.entry(seat.0).or_insert(*to);
+                    let reach = facts.pages.entry(host.0).or_insert(*to);
                     *reach = (*reach).max(*to);
                 }
             }
             ensure!(
                 durable >= *ballot,
                 Evidence,
-                "{seat} promises {ballot}, but durable is only {durable}"
+                "{host} promises {ballot}, but durable is only {durable}"
             );
             for vote in votes {
-                reported(ledger, seat, *ballot, vote)?;
+                reported(ledger, host, *ballot, vote)?;
             }
             complete(
-                seat,
+                host,
                 *ballot,
                 (*from).max(chosen.next()),
                 to.unwrap_or(store.log.last()),
@@ -57,23 +57,23 @@ pub(crate) fn check(
         Message::Accepted(message::Accepted { ballot, slot }) => {
             let learned = || matches!(store.log.at(*slot), Some(Logged::Learned(_)));
             ensure!(
-                ledger.has_voted_in(seat, *slot, *ballot) || learned(),
+                ledger.has_voted_in(host, *slot, *ballot) || learned(),
                 Evidence,
-                "{seat} says that it accepted in {ballot}, slot {slot}, but no such vote is durable there"
+                "{host} says that it accepted in {ballot}, slot {slot}, but no such vote is durable there"
             );
         }
         Message::Reject(message::Reject { ballot, promised }) => {
             ensure!(
                 durable >= *promised && promised > ballot,
                 Evidence,
-                "{seat} refuses {ballot} for a promise of {promised}, but durable is {durable}"
+                "{host} refuses {ballot} for a promise of {promised}, but durable is {durable}"
             );
         }
         Message::HeartbeatAck(message::HeartbeatAck { ballot, .. }) => {
             ensure!(
                 asked <= *ballot,
                 Evidence,
-                "{seat} confirms that it promised nothing above {ballot}, but it promised {asked} (D1)"
+                "{host} confirms that it promised nothing above {ballot}, but it promised {asked} (D1)"
             );
         }
         _ => {}
@@ -81,19 +81,19 @@ pub(crate) fn check(
     Ok(())
 }
 
-/// A vote in a promise was cast durably; or its slot is chosen, which its reporter may say with the promised ballot.
-fn reported(ledger: &Ledger, seat: Seat, ballot: Ballot, vote: &Vote) -> Verdict {
+/// Checks that a vote in a promise is durable. A node may also report a chosen value as a vote in the promised ballot.
+fn reported(ledger: &Ledger, host: NodeIndex, ballot: Ballot, vote: &Vote) -> Verdict {
     let learned = || vote.ballot == ballot && ledger.chosen(vote.slot).is_some_and(|value| same(value, &vote.value));
     ensure!(
-        ledger.has_voted(seat, vote.slot, vote.ballot, &vote.value) || learned(),
+        ledger.has_voted(host, vote.slot, vote.ballot, &vote.value) || learned(),
         Evidence,
-        "{seat} reports in its promise of {ballot} a vote that is not durable there: {vote:?}"
+        "{host} reports in its promise of {ballot} a vote that is not durable there: {vote:?}"
     );
     Ok(())
 }
 
-/// Every durable vote below the promised ballot in the page's range is in the page.
-fn complete(seat: Seat, ballot: Ballot, from: Slot, to: Slot, votes: &[Vote], store: &Store) -> Verdict {
+/// Checks that a page contains every durable vote in its range that is below the promised ballot.
+fn complete(host: NodeIndex, ballot: Ballot, from: Slot, to: Slot, votes: &[Vote], store: &Store) -> Verdict {
     let mut rest = votes.iter().peekable();
     for (slot, logged) in store.log.range(from, to) {
         let Logged::Voted(voted, value) = logged else { continue };
@@ -107,7 +107,7 @@ fn complete(seat: Seat, ballot: Ballot, from: Slot, to: Slot, votes: &[Vote], st
         ensure!(
             there,
             Evidence,
-            "{seat} promises {ballot} for slots {from} to {to} without its durable vote in slot {slot} for {value:?} in {voted}"
+            "{host} promises {ballot} for slots {from} to {to} without its durable vote in slot {slot} for {value:?} in {voted}"
         );
     }
     Ok(())

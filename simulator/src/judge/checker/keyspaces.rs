@@ -1,27 +1,27 @@
-//! S4: the members of a keyspace follow those of `default`, and never by an older configuration than before.
+//! S4: the members of a keyspace follow those of `default`, and never go back to an older configuration of `default`.
 
 use quorum::{Configuration, Epoch};
 
 use crate::judge::checker::{Verdict, ensure};
 use crate::judge::ledger::Ledger;
 
-/// The changes of a keyspace's members.
+/// Tracks the membership changes of one keyspace.
 #[derive(Default)]
 pub(crate) struct Followed {
-    /// What leaders asked for, each with the configuration of `default` that they followed.
+    /// The configurations that leaders requested, each with the epoch of `default` that it follows.
     asked: Vec<(Configuration, Epoch)>,
-    /// The last configuration that was judged, and the newest that was followed by then.
+    /// The last epoch that was checked. `newest` is the newest epoch of `default` that was followed up to then.
     judged: u64,
     newest: u64,
 }
 
 impl Followed {
-    /// A leader asks for members as `cluster` has them.
+    /// Records that a leader requests the configuration `next`, to follow epoch `cluster` of `default`.
     pub(crate) fn ask(&mut self, next: &Configuration, cluster: Epoch) {
         self.asked.push((next.clone(), cluster));
     }
 
-    /// Judges the changes that took effect since this was called last.
+    /// Checks the changes that have taken effect since the last call.
     pub(crate) fn judge(&mut self, ledger: &Ledger) -> Verdict {
         for made in ledger.since(Epoch(self.judged)) {
             self.judged = made.epoch().0;

@@ -1,7 +1,10 @@
-//! I15, leases: while a node would serve a read under its lease, no other node leads under a higher ballot in slots that it knows
-//! nothing of (D3, E4). Judged at the true moment at which another begins to lead, or opens a configuration's slots, by what
-//! each clock shows then. And D6: a state has everything that had been seen when it was last as new as its node says.
-//! And D10: while a node holds a read lease, no node applies a slot above it.
+//! I15, leader leases: while a node would serve a read under its lease, no other node leads with a higher ballot in
+//! slots that the holder does not know to be chosen (D3, E4). Checked, using each node's own clock, at the moment when
+//! another node is elected or opens the slots of a configuration.
+//!
+//! D6: a state includes every write that clients had seen at the time that its reported staleness implies.
+//!
+//! D10: while a node holds a read lease for a slot, no node applies a later slot.
 
 use std::time::Duration;
 
@@ -9,49 +12,50 @@ use paxos::{Ballot, Slot};
 use quorum::Epoch;
 
 use crate::judge::checker::{Verdict, ensure};
-use crate::seat::Seat;
+use crate::node_index::NodeIndex;
 
-/// Nodes that would serve a read under a lease.
+/// A node that would serve a read under a leader lease.
 #[derive(Debug)]
 pub(crate) struct Holder {
-    pub(crate) seat: Seat,
-    /// It leads under this one.
+    pub(crate) host: NodeIndex,
+    /// The ballot in which the node leads.
     pub(crate) ballot: Ballot,
-    /// The configuration that governs the first slot of which it does not know what is chosen.
+    /// The epoch that governs the first slot that the node does not know to be chosen.
     pub(crate) open: Epoch,
 }
 
-/// `seat` leads under `ballot` from now on in the slots of the configuration `opened`, while `holders` hold leases. All
-/// slots before a holder's first open slot are chosen already, so another leader of those slots alone does no harm.
-pub(crate) fn on_leading(seat: Seat, ballot: Ballot, opened: Epoch, holders: &[Holder]) -> Verdict {
+/// Checks that `host` may start leading with `ballot` in the slots of epoch `opened`, while `holders` hold leases. All
+/// slots before a holder's first open slot are already chosen, so a second leader for only those slots is harmless.
+pub(crate) fn on_leading(host: NodeIndex, ballot: Ballot, opened: Epoch, holders: &[Holder]) -> Verdict {
     let beside = holders
         .iter()
-        .find(|holder| holder.seat != seat && holder.ballot < ballot && opened >= holder.open);
+        .find(|holder| holder.host != host && holder.ballot < ballot && opened >= holder.open);
     ensure!(
         beside.is_none(),
         Lease,
-        "{seat} leads under {ballot} in epoch {opened} while {beside:?} still holds a lease"
+        "{host} leads under {ballot} in epoch {opened} while {beside:?} still holds a lease"
     );
     Ok(())
 }
 
-/// `seat` would serve a read from the state after `prefix`, while some node may have applied `shown`.
-pub(crate) fn on_read_lease(seat: Seat, prefix: Slot, shown: Slot) -> Verdict {
+/// Checks a read lease with which `host` would serve the state after `prefix`, while some node may have applied
+/// `shown`.
+pub(crate) fn on_read_lease(host: NodeIndex, prefix: Slot, shown: Slot) -> Verdict {
     ensure!(
         shown <= prefix,
         Stale,
-        "{seat} holds a read lease of slot {prefix}, but slot {shown} is applied"
+        "{host} holds a read lease of slot {prefix}, but slot {shown} is applied"
     );
     Ok(())
 }
 
-/// `seat` has applied `applied`, and reports that its state is at most `stale` old. By the slowest clock,
-/// clients had seen the slot `seen` that long ago.
-pub(crate) fn on_stale(seat: Seat, applied: Slot, stale: Duration, seen: Slot) -> Verdict {
+/// Checks a node's report that its state, at slot `applied`, is at most `stale` old. `seen` is the slot that clients
+/// had seen that long ago, measured by the slowest clock.
+pub(crate) fn on_stale(host: NodeIndex, applied: Slot, stale: Duration, seen: Slot) -> Verdict {
     ensure!(
         seen <= applied,
         Stale,
-        "{seat} has applied {applied} and says that this is at most {stale:?} old, but slot {seen} had been seen by then"
+        "{host} has applied {applied} and says that this is at most {stale:?} old, but slot {seen} had been seen by then"
     );
     Ok(())
 }

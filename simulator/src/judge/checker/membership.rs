@@ -1,24 +1,24 @@
-//! I18, membership: a life of a disk that no configuration knows promises nothing and votes for nothing, and no other node
-//! asks it to (A6, A8).
+//! I18, membership: an incarnation that is in no configuration never promises or votes, and no other node asks it to
+//! (A6, A8).
 
 use paxos::{MemberId, Message, Record, Write};
 
 use crate::judge::checker::{Verdict, ensure};
 use crate::judge::ledger::Ledger;
 
-/// A process asks for a write.
+/// Checks a write that a process issues.
 pub(crate) fn on_write(ledger: &Ledger, who: MemberId, write: &Write) -> Verdict {
     let votes = |record: &Record| matches!(record, Record::Promised(_) | Record::Voted { .. });
     ensure!(
         !write.records.iter().any(votes) || ledger.knows(who),
         Membership,
-        "{who:?} is no member, but records {:?}",
+        "{who:?} is not a member, but records {:?}",
         write.records
     );
     Ok(())
 }
 
-/// A message leaves a node.
+/// Checks a message that a node sends.
 pub(crate) fn on_send(ledger: &Ledger, from: MemberId, to: MemberId, message: &Message) -> Verdict {
     let votes = matches!(
         message,

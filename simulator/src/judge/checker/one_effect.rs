@@ -1,5 +1,6 @@
-//! I12, one effect: however often a command is chosen it takes effect once, and a refused command is chosen nowhere; nor does a
-//! leader refuse what it proposes (X1, X2). A command after its deadline is not proposed (X3).
+//! I12, exactly once: a command takes effect once, however often it is chosen. A rejected command is never chosen, and
+//! a leader never rejects a command that it proposes (X1, X2). A command whose deadline has passed is not proposed
+//! (X3).
 
 use paxos::{Ballot, CommandId, Slot, Value};
 use storage::machine::Revision;
@@ -7,7 +8,7 @@ use storage::machine::Revision;
 use crate::judge::checker::{Verdict, ensure};
 use crate::judge::commands::{CommandFacts, Commands, Fate};
 
-/// A slot has just been chosen.
+/// Checks the commands of a slot that has just been chosen.
 pub(crate) fn on_chosen(commands: &mut Commands, slot: Slot, value: &Value) -> Verdict {
     let Value::Commands(batch) = value else { return Ok(()) };
     for command in batch.iter() {
@@ -17,7 +18,7 @@ pub(crate) fn on_chosen(commands: &mut Commands, slot: Slot, value: &Value) -> V
         known.chosen.get_or_insert(slot);
         ensure!(
             known.fate != Fate::Refused,
-            OneEffect,
+            ExactlyOnce,
             "command {:?} was refused, yet slot {slot} has it",
             command.id
         );
@@ -25,7 +26,7 @@ pub(crate) fn on_chosen(commands: &mut Commands, slot: Slot, value: &Value) -> V
     Ok(())
 }
 
-/// A ballot's leader has a value proposed for the first time anywhere. What it has refused it does not propose.
+/// Checks the first proposal of a value in a slot. A leader must not propose a command that it has rejected.
 pub(crate) fn on_proposal(commands: &mut Commands, ballot: Ballot, value: &Value) -> Verdict {
     let Value::Commands(batch) = value else { return Ok(()) };
     for command in batch.iter() {
@@ -39,15 +40,16 @@ pub(crate) fn on_proposal(commands: &mut Commands, ballot: Ballot, value: &Value
         returned(known, command.id)?;
         ensure!(
             !known.late,
-            OneEffect,
-            "command {:?} is proposed, and its time was over before its node took it",
+            ExactlyOnce,
+            "command {:?} is proposed, although its deadline had passed before its node received it",
             command.id
         );
     }
     Ok(())
 }
 
-/// The leader of a ballot sends commands back to the node that forwarded them: it did certainly not propose them.
+/// Records that the leader of `ballot` returned forwarded commands to their origin, which asserts that it did not
+/// propose them.
 pub(crate) fn on_returned(commands: &mut Commands, ballot: Ballot, ids: impl Iterator<Item = CommandId>) -> Verdict {
     for id in ids {
         if let Some(known) = commands.of_mut(id) {
@@ -58,28 +60,30 @@ pub(crate) fn on_returned(commands: &mut Commands, ballot: Ballot, ids: impl Ite
     Ok(())
 }
 
-/// A request under a later ballot implies that an earlier leader may have proposed it.
+/// Checks that the first leader to propose a command did not return it. A later leader may return it, because a command
+/// that is resent in a later ballot is already known to be in doubt.
 fn returned(known: &CommandFacts, id: CommandId) -> Verdict {
     ensure!(
         known.proposed.is_none_or(|lowest| !known.returned.contains(&lowest)),
-        OneEffect,
+        ExactlyOnce,
         "the leader of {:?} has proposed command {id:?} and refused it",
         known.proposed
     );
     Ok(())
 }
 
-/// The chosen prefix reaches `slot`, and gives this revision: as the naive store counts effects, and as the state machine does.
+/// Compares the revision after `slot` in the reference store, which applies each command once, with that of the state
+/// machine.
 pub(crate) fn on_prefix(slot: Slot, expected: Revision, found: Revision) -> Verdict {
     ensure!(
         expected == found,
-        OneEffect,
+        ExactlyOnce,
         "commands up to slot {slot} give revision {expected:?} if each is done once, but the state machine is at {found:?}"
     );
     Ok(())
 }
 
-/// A client is told that its command was certainly not done.
+/// Checks a command whose client is told that it was definitely not applied.
 pub(crate) fn on_refused(commands: &mut Commands, id: CommandId) -> Verdict {
     let Some(known) = commands.of_mut(id) else {
         return Ok(());
@@ -87,7 +91,7 @@ pub(crate) fn on_refused(commands: &mut Commands, id: CommandId) -> Verdict {
     known.fate = Fate::Refused;
     ensure!(
         known.chosen.is_none(),
-        OneEffect,
+        ExactlyOnce,
         "command {id:?} is refused, yet slot {:?} has it",
         known.chosen
     );

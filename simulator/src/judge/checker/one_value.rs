@@ -6,7 +6,7 @@ use paxos::{Ballot, Slot};
 use crate::judge::checker::{Verdict, ensure};
 use crate::judge::ledger::Ledger;
 
-/// A proposal that was not known has just been noted.
+/// Checks a proposal that was just added to the ledger.
 pub(crate) fn check(ledger: &Ledger, slot: Slot, ballot: Ballot) -> Verdict {
     let Some(facts) = ledger.slot(slot) else { return Ok(()) };
     let mut values = facts

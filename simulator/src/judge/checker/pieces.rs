@@ -1,4 +1,5 @@
-//! I21, same pieces: every snapshot of a slot has the same bytes (C3). Judged piece by piece, as they are read.
+//! I21, identical snapshots: all snapshots of the same slot have the same bytes (C3). Each piece is checked when it is
+//! read.
 
 use std::collections::BTreeMap;
 
@@ -6,23 +7,23 @@ use paxos::Slot;
 
 use crate::judge::checker::{Verdict, ensure};
 use crate::judge::trace::digest;
-use crate::seat::Seat;
+use crate::node_index::NodeIndex;
 
-/// The pieces that were read so far, by slot and number, and the node that read each first.
+/// The digest of each piece read so far, by slot and piece number, with the node that read it first.
 #[derive(Default)]
 pub(crate) struct Pieces {
-    known: BTreeMap<(Slot, u64), (u64, Seat)>,
+    known: BTreeMap<(Slot, u64), (u64, NodeIndex)>,
 }
 
 impl Pieces {
-    /// A node has read a piece for a peer.
-    pub(crate) fn on_piece(&mut self, seat: Seat, slot: Slot, number: u64, payload: &[u8]) -> Verdict {
+    /// Checks a piece that a node has read for a peer.
+    pub(crate) fn on_piece(&mut self, host: NodeIndex, slot: Slot, number: u64, payload: &[u8]) -> Verdict {
         let found = digest(payload);
-        let (known, first) = *self.known.entry((slot, number)).or_insert((found, seat));
+        let (known, first) = *self.known.entry((slot, number)).or_insert((found, host));
         ensure!(
             known == found,
-            SameBits,
-            "piece {number} of the snapshot of slot {slot} is {known:016x} at {first} and {found:016x} at {seat}"
+            IdenticalState,
+            "piece {number} of the snapshot of slot {slot} is {known:016x} at {first} and {found:016x} at {host}"
         );
         Ok(())
     }

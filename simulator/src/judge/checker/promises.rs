@@ -1,17 +1,17 @@
-//! I5, promises grow, across restarts too; and I6, no vote below a promise given earlier (A1, A2). `PromisesGrow`
-//! and `NoVoteBelow` in the model.
+//! I5, promises never decrease, even across restarts; and I6, a node never votes below an earlier promise (A1, A2).
+//! `PromisesGrow` and `NoVoteBelow` in the model.
 //!
-//! Judged in the order in which a process asks for its records, which is the order in which they become durable (A4). A
-//! crash takes the order back to what was durable.
+//! Records are checked in the order in which a process issues them, which is also the order in which they become
+//! durable (A4). A crash resets the tracked promise to the durable one.
 
 use paxos::{Ballot, Record};
 
 use crate::judge::checker::{Verdict, ensure};
-use crate::seat::Seat;
+use crate::node_index::NodeIndex;
 
 #[derive(Clone, Copy, Default)]
 struct Acceptor {
-    /// The highest ballot that the process has asked to be recorded, in a promise or a vote.
+    /// The highest ballot in any promise or vote for which the process has issued a write.
     asked: Ballot,
     /// The highest ballot that is durably recorded.
     durable: Ballot,
@@ -28,33 +28,33 @@ impl Promises {
         }
     }
 
-    /// The highest promise that the process has asked to be recorded.
-    pub(crate) fn asked(&self, seat: Seat) -> Ballot {
-        self.acceptors[seat.index()].asked
+    /// Returns the highest promise for which the process has issued a write.
+    pub(crate) fn asked(&self, host: NodeIndex) -> Ballot {
+        self.acceptors[host.index()].asked
     }
 
-    /// The highest promise that is durable.
-    pub(crate) fn durable(&self, seat: Seat) -> Ballot {
-        self.acceptors[seat.index()].durable
+    /// Returns the highest durable promise.
+    pub(crate) fn durable(&self, host: NodeIndex) -> Ballot {
+        self.acceptors[host.index()].durable
     }
 
-    /// A process asks for a record.
-    pub(crate) fn on_record(&mut self, seat: Seat, record: &Record) -> Verdict {
-        let asked = self.acceptors[seat.index()].asked;
-        self.acceptors[seat.index()].asked = asked.max(ballot_of(record));
+    /// Checks a record that a process writes.
+    pub(crate) fn on_record(&mut self, host: NodeIndex, record: &Record) -> Verdict {
+        let asked = self.acceptors[host.index()].asked;
+        self.acceptors[host.index()].asked = asked.max(ballot_of(record));
         match record {
             Record::Promised(ballot) => {
                 ensure!(
                     *ballot >= asked,
                     PromisesGrow,
-                    "{seat} promises {ballot} after it had promised {asked}"
+                    "{host} promises {ballot} after it had promised {asked}"
                 );
             }
             Record::Voted { slot, ballot, .. } => {
                 ensure!(
                     *ballot >= asked,
                     NoVoteBelow,
-                    "{seat} votes in {ballot}, slot {slot}, after it had promised {asked}"
+                    "{host} votes in {ballot}, slot {slot}, after it had promised {asked}"
                 );
             }
             Record::Learned { .. } | Record::Chosen(_) | Record::Configurations(_) | Record::Heard(_) => {}
@@ -62,31 +62,31 @@ impl Promises {
         Ok(())
     }
 
-    /// A record is durable.
-    pub(crate) fn on_durable(&mut self, seat: Seat, record: &Record) {
-        let acceptor = &mut self.acceptors[seat.index()];
+    /// Notes that a record has become durable.
+    pub(crate) fn on_durable(&mut self, host: NodeIndex, record: &Record) {
+        let acceptor = &mut self.acceptors[host.index()];
         acceptor.durable = acceptor.durable.max(ballot_of(record));
     }
 
-    /// A node has another disk, and is another member.
-    pub(crate) fn begin_life(&mut self, seat: Seat) {
-        self.acceptors[seat.index()] = Acceptor::default();
+    /// Resets a node that has a new disk and is therefore a new member.
+    pub(crate) fn begin_life(&mut self, host: NodeIndex) {
+        self.acceptors[host.index()] = Acceptor::default();
     }
 
-    /// A process has found this promise on its disk.
-    pub(crate) fn on_found(&self, seat: Seat, promised: Ballot) -> Verdict {
-        let durable = self.acceptors[seat.index()].durable;
+    /// Checks the promise that a process recovered from its disk.
+    pub(crate) fn on_found(&self, host: NodeIndex, promised: Ballot) -> Verdict {
+        let durable = self.acceptors[host.index()].durable;
         ensure!(
             promised >= durable,
             PromisesGrow,
-            "{seat} starts with a promise of {promised} after {durable} was durable there"
+            "{host} starts with a promise of {promised} after {durable} was durable there"
         );
         Ok(())
     }
 
-    /// A process starts from what is durable.
-    pub(crate) fn on_start(&mut self, seat: Seat) {
-        let acceptor = &mut self.acceptors[seat.index()];
+    /// Resets the issued promise to the durable one when a process starts.
+    pub(crate) fn on_start(&mut self, host: NodeIndex) {
+        let acceptor = &mut self.acceptors[host.index()];
         acceptor.asked = acceptor.durable;
     }
 }

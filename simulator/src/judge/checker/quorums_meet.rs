@@ -1,22 +1,23 @@
-//! I14, quorums meet: every phase-1 quorum of the configuration meets every phase-2 quorum (Howard et al., *Flexible Paxos*).
+//! I14, quorum intersection: every phase-1 quorum intersects every phase-2 quorum (Howard et al., *Flexible Paxos*).
 //!
-//! `quorum` proves this when a configuration is made; here it is tried out, set by set.
+//! The `quorum` crate proves this when it builds a configuration. This checker verifies it independently by enumerating
+//! all sets.
 
 use quorum::NodeSet;
 
 use crate::judge::checker::{Verdict, ensure};
 use crate::judge::ledger::Quorums;
 
-/// A run begins.
+/// Checks the quorums at the start of a run.
 pub(crate) fn check(quorums: &Quorums, nodes: usize) -> Verdict {
     let sets = || (0..1u64 << nodes).map(NodeSet::from_bits);
     for one in sets().filter(|set| quorums.is_phase1(*set)) {
-        // The largest set that misses it: if that is no quorum, no smaller one is.
+        // Take the largest disjoint set. If that is not a quorum, no smaller set is.
         let rest = NodeSet::first(nodes as u8).minus(one);
         ensure!(
             !quorums.is_phase2(rest),
-            QuorumsMeet,
-            "the phase-1 quorum {one:?} misses the phase-2 quorum {rest:?}"
+            QuorumIntersection,
+            "the phase-1 quorum {one:?} does not intersect the phase-2 quorum {rest:?}"
         );
     }
     Ok(())

@@ -1,8 +1,8 @@
 //! I16, real time: an operation that begins after another has ended comes after it in the log's order (D1, D2, D6).
 //!
-//! The witness is the slot: a write takes effect at its own, a read after the last slot of the state that it saw. One
-//! comparison per operation, with [`witness`](super::witness) for what was answered, proves the whole history linearizable,
-//! all keys and transactions together.
+//! Slots define the order: a write takes effect in its own slot, and a read after the last slot of the state that it
+//! saw. One comparison per operation, together with the check of the reply in [`replies`](super::replies), proves that
+//! the whole history is linearizable, across all keys and transactions.
 
 use paxos::Slot;
 
@@ -11,17 +11,17 @@ use crate::world::workload::OpId;
 
 #[derive(Default)]
 pub(crate) struct RealTime {
-    /// The highest slot whose effect some ended operation has shown.
+    /// The highest slot whose effect any completed operation has observed.
     shown: Slot,
 }
 
 impl RealTime {
-    /// An operation begins: it must come after this slot.
+    /// Returns the slot after which an operation that begins now must be ordered.
     pub(crate) fn begin(&self) -> Slot {
         self.shown
     }
 
-    /// A write that had to come after `begun` has ended.
+    /// Checks a completed write, which must be ordered after `begun`.
     pub(crate) fn on_done(&mut self, op: OpId, slot: Slot, begun: Slot) -> Verdict {
         self.shown = self.shown.max(slot);
         ensure!(
@@ -33,7 +33,7 @@ impl RealTime {
         Ok(())
     }
 
-    /// A read that had to see `begun` has ended, in the state after `slot`.
+    /// Checks a completed read of the state after `slot`, which must include `begun`.
     pub(crate) fn on_read(&mut self, op: OpId, slot: Slot, begun: Slot) -> Verdict {
         self.shown = self.shown.max(slot);
         ensure!(

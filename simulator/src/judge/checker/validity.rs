@@ -1,5 +1,5 @@
-//! I3, validity: every proposal is a no-op, a configuration, or commands that clients asked for, to the byte.
-//! `Validity` in the model.
+//! I3, validity: every proposal is a no-op, a requested configuration, or a batch of commands exactly as clients
+//! submitted them. `Validity` in the model.
 
 use paxos::{Slot, Value};
 
@@ -8,24 +8,28 @@ use crate::judge::commands::Commands;
 use crate::judge::ledger::Ledger;
 use crate::judge::trace::digest;
 
-/// A value is proposed that no earlier ballot proposed in this slot.
+/// Checks a value that no earlier ballot has proposed in this slot.
 pub(crate) fn check(commands: &Commands, ledger: &Ledger, slot: Slot, value: &Value) -> Verdict {
     if let Value::Reconfigure(change) = value {
         ensure!(
             ledger.was_asked(&change.configuration),
             Validity,
-            "slot {slot} is proposed a configuration that no operator asked for: {:?}",
+            "slot {slot} has a proposal for a configuration that no administrator requested: {:?}",
             change.configuration.proposal()
         );
     }
     let Value::Commands(batch) = value else { return Ok(()) };
-    ensure!(!batch.is_empty(), Validity, "slot {slot} is proposed an empty batch");
+    ensure!(
+        !batch.is_empty(),
+        Validity,
+        "slot {slot} has a proposal with an empty batch"
+    );
     for command in batch.iter() {
         let known = commands.of(command.id);
         ensure!(
             known.is_some_and(|known| known.payload == digest(&command.payload)),
             Validity,
-            "slot {slot} is proposed command {:?}, which no client gave to that process in these bytes",
+            "slot {slot} has a proposal with command {:?}, which no client submitted to that process with this payload",
             command.id
         );
     }

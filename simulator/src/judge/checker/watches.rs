@@ -1,15 +1,16 @@
-//! W1 to W4: a watch receives every change of its keys, once, in order, and all changes of a revision together; or the news that its
-//! next change is compacted away. Its events are compared with a naive store that executes the chosen log.
+//! W1 to W4: a watch receives every change to its keys once and in order, with all changes of a revision together.
+//! Otherwise it is notified that its next change has been compacted. Events are compared with a reference store that
+//! executes the chosen log.
 
 use storage::machine::KeyValue;
 use storage::machine::watch::{Event, Events, Request};
 
 use crate::judge::checker::{Verdict, ensure};
 use crate::judge::reference::{Happened, Reference};
-use crate::seat::Seat;
+use crate::node_index::NodeIndex;
 
-/// A client that has heard everything before `request.start` is told this.
-pub(crate) fn on_events(seat: Seat, request: &Request, events: &Events, reference: &Reference) -> Verdict {
+/// Checks the events sent to a client that has received everything before `request.start`.
+pub(crate) fn on_events(host: NodeIndex, request: &Request, events: &Events, reference: &Reference) -> Verdict {
     let last = events.list.last().map_or(0, |event| event.revision());
     let mut expected = reference.changes(&request.key, &request.range_end, request.start, last);
     let in_order = events.list.is_sorted_by_key(|event| event.revision());
@@ -21,7 +22,7 @@ pub(crate) fn on_events(seat: Seat, request: &Request, events: &Events, referenc
     ensure!(
         in_order && same,
         Watches,
-        "{seat} sends the watch of {:?} from revision {} on {told:?}, but the log gives {expected:?}",
+        "{host} sends the watch of {:?} from revision {} on {told:?}, but the log gives {expected:?}",
         request.key,
         request.start
     );
@@ -31,7 +32,7 @@ pub(crate) fn on_events(seat: Seat, request: &Request, events: &Events, referenc
         ensure!(
             known || (told.previous().is_none() && told.revision() <= compacted),
             Watches,
-            "{seat} says that before {:?} there was {:?}, but the log gives {:?}",
+            "{host} says that before {:?} there was {:?}, but the log gives {:?}",
             told.kv,
             told.previous(),
             happened.previous
@@ -52,37 +53,37 @@ fn is(told: &Event, happened: &Happened<'_>) -> bool {
     told.deleted == happened.kv.is_none() && told.kv == kv
 }
 
-/// A client is told that it can begin no earlier than at `revision`.
-pub(crate) fn on_compacted(seat: Seat, request: &Request, revision: i64, reference: &Reference) -> Verdict {
+/// Checks a notification that a watch cannot start before `revision` because of compaction.
+pub(crate) fn on_compacted(host: NodeIndex, request: &Request, revision: i64, reference: &Reference) -> Verdict {
     let compacted = reference.compacted();
     ensure!(
         request.start < revision && revision <= compacted + 1,
         Watches,
-        "{seat} refuses to tell of revision {} and says that {revision} is there, but the store is compacted at {compacted}",
+        "{host} rejects a watch from revision {} and reports {revision} as the oldest, but the store is compacted at {compacted}",
         request.start
     );
     Ok(())
 }
 
-/// W3: a client is told that it has been told everything up to `revision`.
-pub(crate) fn on_progress(seat: Seat, request: &Request, revision: i64, reference: &Reference) -> Verdict {
+/// W3: checks a progress notification, which asserts that all events up to `revision` were sent.
+pub(crate) fn on_progress(host: NodeIndex, request: &Request, revision: i64, reference: &Reference) -> Verdict {
     let missed = reference.changes(&request.key, &request.range_end, request.start, revision);
     ensure!(
         missed.is_empty(),
         Watches,
-        "{seat} reports progress up to {revision} to the watch of {:?}, and has not sent {missed:?}",
+        "{host} reports progress up to {revision} to the watch of {:?}, and has not sent {missed:?}",
         request.key
     );
     Ok(())
 }
 
-/// Nothing more will come.
-pub(crate) fn on_end(seat: Seat, request: &Request, reference: &Reference) -> Verdict {
+/// Checks at the end of a run that the watch has received all its events.
+pub(crate) fn on_end(host: NodeIndex, request: &Request, reference: &Reference) -> Verdict {
     let missed = reference.changes(&request.key, &request.range_end, request.start, i64::MAX);
     ensure!(
         missed.is_empty(),
         Watches,
-        "{seat} has not sent {missed:?} to the watch of {:?}",
+        "{host} has not sent {missed:?} to the watch of {:?}",
         request.key
     );
     Ok(())

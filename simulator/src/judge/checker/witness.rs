@@ -1,5 +1,6 @@
-//! The witness: every answer is that of a naive second key-value store, which executes the chosen log up to the slot that
-//! the answer depends on (X2; the sequential half of linearizability, [`real_time`](super::real_time) is the other).
+//! Replies: every reply equals that of a simple reference store, which executes the chosen log up to the slot that the
+//! reply depends on (X2). This is the sequential half of linearizability; [`real_time`](super::real_time) is the other
+//! half.
 
 use paxos::Slot;
 use storage::machine::Applied;
@@ -8,23 +9,23 @@ use crate::judge::checker::{Verdict, ensure};
 use crate::judge::reference::Reference;
 use crate::world::workload::{Found, OpId, Query};
 
-/// A client is told what its write did.
+/// Checks the reply to a write.
 pub(crate) fn on_done(op: OpId, told: &Applied, reply: Option<&Applied>) -> Verdict {
     ensure!(
         reply == Some(told),
-        Witness,
+        Replies,
         "write {} is answered with {told:?}, but the log gives {reply:?}",
         op.0
     );
     Ok(())
 }
 
-/// A read in the state after `slot` is served.
+/// Checks the result of a read of the state after `slot`.
 pub(crate) fn on_read(reference: &Reference, op: OpId, query: &Query, slot: Slot, found: &Found) -> Verdict {
     let expected = reference.read(slot, query);
     ensure!(
         *found == expected,
-        Witness,
+        Replies,
         "read {} of {query:?} after slot {slot} found {found:?}, but the log gives {expected:?}",
         op.0
     );

@@ -1,4 +1,4 @@
-//! All keys of a history.
+//! Checks a history key by key.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -10,33 +10,33 @@ use crate::judge::linearizable::model::Model;
 use crate::judge::linearizable::search::{Outcome, Search};
 use crate::judge::linearizable::window::{self, Window};
 
-/// The facts of a history.
+/// Whether a history is linearizable.
 #[derive(Clone, Eq, PartialEq, Debug)]
 pub enum Verdict {
-    /// Every key's operations have an order.
+    /// The operations on every key have a valid order.
     Linearizable,
-    /// No order was found on these keys within the limit of steps: this is not a pass.
+    /// The search on these keys exceeded the step limit. This is not a pass.
     Undecided(Vec<Bytes>),
-    /// The operations on this key have no order.
+    /// The operations on this key have no valid order.
     NotLinearizable(Bytes, Window),
 }
 
-/// The subject, and the verdict.
+/// The size of a checked history, and the result.
 #[derive(Clone, Debug)]
 pub struct Report {
-    /// Operations that were judged.
+    /// The number of operations that were checked.
     pub operations: usize,
-    /// Those of them whose outcome is unknown.
+    /// The number of operations with an unknown outcome.
     pub unknown: usize,
-    /// Keys.
+    /// The number of keys.
     pub keys: usize,
-    /// Operations that were tried in some place.
+    /// The number of search steps. A step tries one operation at one position.
     pub steps: u64,
-    /// The verdict.
+    /// The result.
     pub verdict: Verdict,
 }
 
-/// Judges a history, with at most `limit` steps for each key.
+/// Checks a history, with at most `limit` search steps per key.
 #[must_use]
 pub fn check<M: Model>(history: &History<M>, limit: u64) -> Report {
     let keys = by_key(history);
@@ -67,7 +67,7 @@ pub fn check<M: Model>(history: &History<M>, limit: u64) -> Report {
     report
 }
 
-/// A part that can be judged alone.
+/// Groups the operations by key. Each group can be checked independently.
 pub(super) fn by_key<M: Model>(history: &History<M>) -> BTreeMap<&Bytes, Vec<&Operation<M>>> {
     let mut keys: BTreeMap<_, Vec<_>> = BTreeMap::new();
     for operation in history.operations() {

@@ -1,27 +1,27 @@
-//! The search made wrong on purpose: a checker that was never seen to fail is not tested.
+//! Deliberate bugs in the search, to verify that the checker's own tests detect them.
 
-/// A way in which a search can be wrong.
+/// A deliberate bug in the search.
 #[derive(Copy, Clone, Eq, PartialEq, Debug)]
 pub(super) enum Flaw {
     /// An operation may come before one that had ended when it was called.
     IgnoreRealTime,
-    /// A reply need not be the right one.
+    /// Replies are not compared with the model.
     IgnoreReplies,
-    /// The placed operations are remembered without the state that was reached.
+    /// The cache of visited nodes stores the placed operations but not the state.
     ForgetState,
-    /// The state that was reached is remembered without what was placed.
+    /// The cache of visited nodes stores the state but not the placed operations.
     ForgetPlaced,
-    /// The first choice that fits is never taken back.
+    /// The search never backtracks.
     NeverBacktrack,
-    /// Taking back a choice does not restore the state.
+    /// Backtracking does not restore the state.
     KeepState,
-    /// Every operation that fits is placed at once, writes too.
+    /// Every operation that fits is placed without trying alternatives, including writes.
     PlaceWritesAtOnce,
-    /// A write with an unknown outcome is taken as not done.
+    /// A write with an unknown outcome is assumed not to have happened.
     DropUnknown,
-    /// A write with an unknown outcome is taken as done.
+    /// A write with an unknown outcome is assumed to have happened.
     DemandUnknown,
-    /// A write with an unknown outcome that would do nothing now is given up for good.
+    /// A write with an unknown outcome that would have no effect now is placed now, and never tried later.
     PlaceUnknownAtOnce,
 }
 
@@ -30,19 +30,19 @@ thread_local! {
     static FLAW: std::cell::Cell<Option<Flaw>> = const { std::cell::Cell::new(None) };
 }
 
-/// From now on this thread's searches are wrong in this way.
+/// Enables this mutant for all searches on the current thread.
 #[cfg(test)]
 pub(super) fn set(flaw: Option<Flaw>) {
     FLAW.set(flaw);
 }
 
-/// Whether the search is wrong in this way.
+/// Returns whether this mutant is enabled.
 #[cfg(test)]
 pub(super) fn flawed(flaw: Flaw) -> bool {
     FLAW.get() == Some(flaw)
 }
 
-/// Outside of tests it is not.
+/// Returns false: mutants exist only in tests.
 #[cfg(not(test))]
 pub(super) const fn flawed(_: Flaw) -> bool {
     false

@@ -6,15 +6,15 @@ use crate::judge::linearizable::model::Model;
 
 /// One operation of one client on one key.
 pub struct Operation<M: Model> {
-    /// The origin.
+    /// The client that issued the operation.
     pub client: u64,
-    /// On what.
+    /// The key.
     pub key: Bytes,
     /// The request.
     pub op: M::Op,
-    /// When it was asked: stamped before anything of it was sent.
+    /// The time of the call, taken before the request was sent.
     pub called: u64,
-    /// The answer and its time, stamped after the answer was received. Nothing: the outcome is unknown.
+    /// The time of the reply, taken after it was received, and the reply. `None` if the outcome is unknown.
     pub answered: Option<(u64, M::Reply)>,
 }
 
@@ -23,7 +23,7 @@ impl<M: Model> Operation<M> {
         self.answered.as_ref().map(|(_, reply)| reply)
     }
 
-    /// When it was answered; after everything else if its outcome is unknown.
+    /// Returns the time of the reply, or `u64::MAX` if the outcome is unknown.
     pub(super) fn returned(&self) -> u64 {
         self.answered.as_ref().map_or(u64::MAX, |(at, _)| *at)
     }
@@ -41,12 +41,12 @@ impl<M: Model> Clone for Operation<M> {
     }
 }
 
-/// An operation of a history that has been called.
+/// Identifies an operation in a [`History`].
 #[derive(Copy, Clone, Eq, PartialEq, Debug)]
 pub struct Call(usize);
 
-/// The clients' operations and answers. All times are on one clock; an operation comes before another if its answer is
-/// *earlier* than the other's call. What has neither been answered nor refused has an unknown outcome.
+/// The clients' operations and replies. All times come from one clock. An operation precedes another if its reply is
+/// *strictly earlier* than the other's call. An operation that is neither answered nor refused has an unknown outcome.
 pub struct History<M: Model> {
     operations: Vec<Option<Operation<M>>>,
 }
@@ -58,7 +58,7 @@ impl<M: Model> Default for History<M> {
 }
 
 impl<M: Model> History<M> {
-    /// A client asks.
+    /// Records that a client called an operation.
     pub fn call(&mut self, client: u64, key: Bytes, op: M::Op, at: u64) -> Call {
         self.operations.push(Some(Operation {
             client,
@@ -70,14 +70,14 @@ impl<M: Model> History<M> {
         Call(self.operations.len() - 1)
     }
 
-    /// A client is told what came of it.
+    /// Records the reply to an operation.
     ///
     /// # Panics
-    /// If it was refused, has been answered before, or is answered before it was called.
+    /// If the operation was refused or already answered, or if `at` is earlier than its call.
     pub fn answer(&mut self, call: Call, reply: M::Reply, at: u64) {
         let operation = self.operations[call.0]
             .as_mut()
-            .expect("what was refused is not answered");
+            .expect("a refused operation has no reply");
         assert!(operation.answered.is_none(), "one call has two answers");
         assert!(
             operation.called <= at,
@@ -87,12 +87,12 @@ impl<M: Model> History<M> {
         operation.answered = Some((at, reply));
     }
 
-    /// A client is told that it was certainly not done.
+    /// Records that an operation definitely had no effect.
     pub fn refuse(&mut self, call: Call) {
         self.operations[call.0] = None;
     }
 
-    /// What says something about the data: everything but refusals and reads without an answer.
+    /// Returns the operations that constrain the data: all except refused operations and unanswered reads.
     pub fn operations(&self) -> impl Iterator<Item = &Operation<M>> {
         let says_something = |op: &&Operation<M>| op.answered.is_some() || !M::is_read(&op.op);
         self.operations.iter().flatten().filter(says_something)

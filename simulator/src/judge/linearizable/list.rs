@@ -1,7 +1,7 @@
-//! One key that holds a list: append, read. No element is appended by two calls of a history, so a read of the list shows
-//! the effective appends, their order, and lost or repeated ones.
+//! The model of a key that holds a list, with append and read. Each append in a history adds a unique element, so a
+//! read shows which appends took effect, their order, and any lost or duplicated ones.
 //!
-//! A state is the whole list: meant for keys with hundreds of appends, not hundreds of thousands.
+//! A state is the whole list, so this model suits hundreds of appends per key, not hundreds of thousands.
 
 use std::fmt;
 
@@ -26,7 +26,7 @@ pub enum Op {
 /// The answer to a client.
 #[derive(Clone, Eq, PartialEq, Debug)]
 pub enum Reply {
-    /// An element is appended.
+    /// The element was appended.
     Done,
     /// The result of a read.
     Found(Elements),

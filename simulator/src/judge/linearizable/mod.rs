@@ -1,33 +1,34 @@
 //! Linearizability, checked from the clients' histories alone.
 //!
-//! A [`History`] holds the clients' requests, the answers, and the times of both. It is linearizable (Herlihy and Wing, 1990) if
-//! every operation can be given one moment between its call and its reply so that the replies are those of a single
-//! copy of the data. The property is local: a history is linearizable if and only if each key's part of it is, so keys are
-//! judged one by one.
+//! A [`History`] holds the clients' requests and replies, with their times. It is linearizable (Herlihy and Wing, 1990)
+//! if every operation can be assigned an instant between its call and its reply such that the replies match those of a
+//! single copy of the data. Linearizability is local: a history is linearizable if and only if each key's subhistory
+//! is, so keys are checked separately.
 //!
-//! For one key the search is Wing and Gong's (1993), as Lowe (2017) made it fast: operations that may come next are tried
-//! in the order of their calls, and a pair (operations placed, state reached) is never entered twice. An operation that
-//! changes nothing and fits is placed at once: it never hurts. A [`Model`] defines a data type; there is one
-//! for registers with transactions ([`register`]) and one for lists ([`list`]), which shows lost and repeated appends.
+//! The search for one key is Wing and Gong's algorithm (1993) with Lowe's optimizations (2017). It tries the candidates
+//! for the next operation in the order of their calls, and never visits a pair (placed operations, state) twice. An
+//! operation that fits and changes nothing is placed immediately, because that excludes no valid order. A [`Model`]
+//! defines a data type. There is one for registers with transactions ([`register`]) and one for lists ([`list`]), which
+//! reveals lost and duplicated appends.
 //!
-//! An operation with an unknown outcome returns at infinity: it may take effect at any later moment, or never. Unknown
-//! reads prove nothing and are left out, as are refused operations. The search is exponential at worst, so it has a
-//! limit of steps; a key that exceeds it is [`Undecided`](Verdict::Undecided), which is reported and is not a pass.
+//! An operation with an unknown outcome returns at infinity: it may take effect at any later time, or never. Unanswered
+//! reads and refused operations are omitted. The search is exponential in the worst case, so it has a step limit. A key
+//! that exceeds the limit is reported as [`Undecided`](Linearizability::Undecided), which is not a pass.
 //!
-//! The witness by slot ([`crate::Property::RealTime`]) judges histories of any size but believes the slots that replies
-//! carry. This one trusts no node.
+//! The slot-based check ([`crate::Property::RealTime`]) handles histories of any size, but trusts the slots in the
+//! replies. This checker trusts no node.
 //!
 //! | module | content |
 //! |---|---|
 //! | `history` | operations, and how a run records them |
-//! | `model`, `register`, `list` | the meaning of operations |
-//! | `search`, `placed` | whether there is an order |
-//! | `window` | the smallest piece of a history that has none |
-//! | `check` | all keys of a history |
-//! | `flaw` | the search made wrong on purpose, for its own tests |
+//! | `model`, `register`, `list` | the semantics of operations |
+//! | `search`, `placed` | the search for a valid order |
+//! | `window` | the smallest part of a history that has no valid order |
+//! | `check` | checks all keys of a history |
+//! | `mutant` | deliberate bugs in the search, for its own tests |
 //!
-//! Not here: operations on several keys at once (the key must be the whole state), and revisions, which all keys
-//! share; the witness checks those.
+//! This checker does not support multi-key operations or revisions, which all keys share. The slot-based check covers
+//! those.
 
 mod check;
 mod flaw;

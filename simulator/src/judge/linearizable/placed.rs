@@ -1,10 +1,11 @@
-//! Which operations of one key have been given their place.
+//! The set of operations that the search has already placed in its order.
 
-/// A set of operations: those with an answer, numbered from 0 in the order of their calls, and after them the others.
+/// A bit set of operations. Answered operations come first, numbered from 0 in the order of their calls, followed by
+/// the unanswered ones.
 #[derive(Clone, Debug)]
 pub(super) struct Placed {
     words: Vec<u64>,
-    /// The first word of the operations without an answer.
+    /// The index of the first word that holds unanswered operations.
     unknown: usize,
 }
 
@@ -17,7 +18,7 @@ impl Placed {
         }
     }
 
-    /// The bit of the operation with this number, of which `answered` come first.
+    /// Returns the bit index of operation `number`, given that the first `answered` operations are answered.
     pub(super) fn bit(number: usize, answered: usize) -> usize {
         match number.checked_sub(answered) {
             None => number,
@@ -37,7 +38,8 @@ impl Placed {
         self.words[bit / 64] & 1 << (bit % 64) != 0
     }
 
-    /// This set in few words: calls are placed roughly in their order, so most words are full or empty.
+    /// Returns a compact encoding of the set. Operations are placed roughly in call order, so most words are full or
+    /// empty.
     pub(super) fn key(&self) -> Box<[u64]> {
         let (answered, unknown) = self.words.split_at(self.unknown);
         let full = answered.iter().take_while(|word| **word == u64::MAX).count();

@@ -1,7 +1,7 @@
 //! One key of a key-value store: put, get, compare-and-put, delete.
 //!
-//! Versions count the puts since the key was last created, as etcd's do: a put that took effect twice shows in the next
-//! get's version, even if no client saw the moment between.
+//! As in etcd, a key's version counts the puts since the key was last created. So a put that took effect twice is
+//! visible in the next get, even if no client read between the two.
 
 use std::fmt;
 
@@ -10,38 +10,38 @@ use crate::judge::linearizable::model::Model;
 /// The model of a register with transactions.
 pub struct Register;
 
-/// The content of a key.
+/// The value and version of an existing key.
 #[derive(Copy, Clone, Eq, PartialEq, Hash, Debug)]
 pub struct Held {
-    /// The value. Each put of a history has another, so that every read identifies its put.
+    /// The value. Each put in a history writes a unique value, so every read identifies its put.
     pub value: u64,
-    /// How many puts since it was created.
+    /// The number of puts since the key was created.
     pub version: u64,
 }
 
-/// A key's state: nothing, or what it holds.
+/// The state of a key: `None` if it does not exist.
 #[derive(Copy, Clone, Eq, PartialEq, Hash, Debug, Default)]
 pub struct Content(pub Option<Held>);
 
-/// What a transaction asks of the key before it puts.
+/// The condition that a transaction checks before it puts.
 #[derive(Copy, Clone, Eq, PartialEq, Debug)]
 pub enum Compare {
-    /// It holds this value.
+    /// The key has this value.
     Value(u64),
-    /// It has this version; 0: it is not there.
+    /// The key has this version. Version 0 means that it does not exist.
     Version(u64),
 }
 
 /// A client's request.
 #[derive(Copy, Clone, Eq, PartialEq, Debug)]
 pub enum Op {
-    /// Reads.
+    /// Reads the key.
     Get,
-    /// Writes.
+    /// Writes a value.
     Put(u64),
     /// Writes if the comparison holds.
     CompareAndPut(Compare, u64),
-    /// Removes.
+    /// Deletes the key.
     Delete,
 }
 
@@ -50,7 +50,7 @@ pub enum Op {
 pub enum Reply {
     /// The result of a get.
     Got(Content),
-    /// A put is done.
+    /// The put succeeded.
     Done,
     /// Whether a transaction's comparison held.
     Compared(bool),

@@ -1,8 +1,8 @@
-//! Whether the operations on one key have an order: Wing and Gong's search with Lowe's memory.
+//! Searches for a valid order of the operations on one key, using Wing and Gong's algorithm with Lowe's cache.
 //!
-//! Calls and answers stand in a list by time. A call may be placed next if no answer stands before it: an operation that has ended
-//! comes first. Placing it takes its call and its answer out of the list; taking the choice back puts them in again where
-//! they were, because all later removals are undone by then.
+//! Calls and replies are kept in a linked list, sorted by time. A call may be placed next if no reply precedes it,
+//! because a completed operation must be ordered first. Placing an operation unlinks its call and its reply.
+//! Backtracking relinks them at their old positions, which works because all later removals have been undone by then.
 
 use std::collections::HashSet;
 
@@ -14,22 +14,22 @@ use crate::judge::linearizable::placed::Placed;
 /// The result of a search.
 #[derive(Copy, Clone, Eq, PartialEq, Debug)]
 pub(super) enum Outcome {
-    /// There is an order.
+    /// A valid order exists.
     Ordered,
-    /// There is none.
+    /// No valid order exists.
     Impossible,
-    /// The steps ran out.
+    /// The search exceeded its step limit.
     Undecided,
 }
 
 /// A possible state after all answered operations.
 pub(super) struct Standing<'a, M: Model> {
     pub(super) state: M::State,
-    /// The remaining events.
+    /// The unanswered operations that have not taken effect yet.
     pub(super) left: Vec<&'a Operation<M>>,
 }
 
-/// The list's ends.
+/// The index of the sentinel of the circular list.
 const HEAD: usize = 0;
 
 #[derive(Copy, Clone)]
@@ -39,25 +39,25 @@ enum Mark {
     Answer,
 }
 
-/// A choice that can be taken back.
+/// A placement that backtracking can undo.
 struct Choice<S> {
     entry: usize,
     before: S,
-    /// It changed nothing, so no other choice in its place can do better.
+    /// Whether the operation changed nothing, so that no alternative needs to be tried.
     at_once: bool,
 }
 
-/// A search in the operations on one key.
+/// A search over the operations on one key.
 pub(super) struct Search<'a, M: Model> {
-    /// Those with an answer first, in the order of their calls.
+    /// The operations in the order of their calls, answered ones first.
     operations: Vec<&'a Operation<M>>,
     answered: usize,
-    /// Answers still in the list.
+    /// The number of replies that are still in the list.
     open: usize,
     marks: Vec<Mark>,
     next: Vec<usize>,
     previous: Vec<usize>,
-    /// For each operation, where its answer stands.
+    /// For each operation, the list index of its reply.
     answers: Vec<Option<usize>>,
     state: M::State,
     placed: Placed,
@@ -66,7 +66,7 @@ pub(super) struct Search<'a, M: Model> {
 }
 
 impl<'a, M: Model> Search<'a, M> {
-    /// A search from `state` on.
+    /// Creates a search that starts in `state`.
     pub(super) fn new(state: M::State, operations: &[&'a Operation<M>]) -> Search<'a, M> {
         let mut operations = operations.to_vec();
         if flawed(Flaw::DropUnknown) {
@@ -74,7 +74,7 @@ impl<'a, M: Model> Search<'a, M> {
         }
         operations.sort_by_key(|operation| (operation.answered.is_none(), operation.called));
         let answered = operations.partition_point(|operation| operation.answered.is_some());
-        // At one moment calls come before answers: what only touches overlaps.
+        // At equal times calls sort before replies, so operations that only touch count as concurrent.
         let calls = operations.iter().enumerate().map(|(at, op)| (op.called, false, at));
         let answers = operations[..answered].iter().enumerate();
         let mut events: Vec<_> = calls.chain(answers.map(|(at, op)| (op.returned(), true, at))).collect();
@@ -105,13 +105,13 @@ impl<'a, M: Model> Search<'a, M> {
         }
     }
 
-    /// Looks for an order of all answered operations, and of unanswered ones if that helps, in
-    /// at most `steps`, which are counted down.
+    /// Searches for a valid order of all answered operations, including unanswered ones where needed. Decrements
+    /// `steps`, and gives up when it reaches zero.
     pub(super) fn find(&mut self, steps: &mut u64) -> Outcome {
         self.run(steps, |_| true)
     }
 
-    /// All possible states after the answered operations; `None` if the steps ran out.
+    /// Returns all possible states after the answered operations, or `None` if the step limit is exceeded.
     pub(super) fn ends(&mut self, steps: &mut u64) -> Option<Vec<Standing<'a, M>>> {
         let mut ends = Vec::new();
         let outcome = self.run(steps, |search| {
@@ -126,7 +126,7 @@ impl<'a, M: Model> Search<'a, M> {
         (outcome == Outcome::Impossible).then_some(ends)
     }
 
-    /// Goes through all orders until `enough` says that one will do.
+    /// Enumerates valid orders until `enough` accepts one.
     fn run(&mut self, steps: &mut u64, mut enough: impl FnMut(&Self) -> bool) -> Outcome {
         let mut entry = self.next[HEAD];
         loop {
@@ -164,7 +164,8 @@ impl<'a, M: Model> Search<'a, M> {
         self.open == 0 && (!flawed(Flaw::DemandUnknown) || self.next[HEAD] == HEAD)
     }
 
-    /// Gives the operation the next place, if it fits and leads to something new.
+    /// Places the operation next in the order, if it fits and leads to an unvisited state. Returns whether it was
+    /// placed.
     fn place(&mut self, entry: usize, at: usize) -> bool {
         let operation = self.operations[at];
         let reply = operation.reply().filter(|_| !flawed(Flaw::IgnoreReplies));
@@ -173,12 +174,13 @@ impl<'a, M: Model> Search<'a, M> {
         };
         let idle = after == self.state;
         if idle && operation.answered.is_none() && !flawed(Flaw::PlaceUnknownAtOnce) && !flawed(Flaw::DemandUnknown) {
-            // It may as well have happened later, or never.
+            // The operation could equally have happened later, or never.
             return false;
         }
         let bit = Placed::bit(at, self.answered);
         self.placed.insert(bit);
-        // A known operation that changes nothing is in the way of no other: no order is lost by placing it now.
+        // An answered operation that changes nothing cannot conflict with another, so placing it now excludes no valid
+        // order.
         let at_once = idle || flawed(Flaw::PlaceWritesAtOnce);
         if !at_once && !self.enter(&after) {
             self.placed.remove(bit);
@@ -194,7 +196,7 @@ impl<'a, M: Model> Search<'a, M> {
         true
     }
 
-    /// Whether this state with these operations placed is new.
+    /// Marks the pair of `state` and the placed operations as visited. Returns whether it is new.
     fn enter(&mut self, state: &M::State) -> bool {
         let placed = if flawed(Flaw::ForgetPlaced) {
             Box::default()
@@ -209,7 +211,7 @@ impl<'a, M: Model> Search<'a, M> {
         self.entered.insert((placed, state))
     }
 
-    /// Takes back the last choice that had an alternative; where to look for it.
+    /// Undoes decisions up to the last one that has an alternative. Returns the list index at which to continue.
     fn take_back(&mut self) -> Option<usize> {
         loop {
             let choice = self.choices.pop().filter(|_| !flawed(Flaw::NeverBacktrack))?;

@@ -1,8 +1,8 @@
-//! The smallest piece of a history that has no order, for the report of a failed run.
+//! Finds the smallest part of a history that has no valid order, for the report of a failed run.
 //!
-//! The piece begins at the last moment at which nothing was under way, with the states that were possible then; it ends
-//! with the first answer that cannot be explained; and reads that do not matter are left out. Each of these steps keeps the
-//! verdict: an order of the whole history would give one of the piece.
+//! The window begins at the last quiescent point, when no operation was in progress, with the states that were possible
+//! then. It ends with the first reply that cannot be explained, and omits irrelevant reads. Each of these steps
+//! preserves the result, because a valid order of the whole history would imply one of the window.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -11,10 +11,10 @@ use crate::judge::linearizable::history::Operation;
 use crate::judge::linearizable::model::Model;
 use crate::judge::linearizable::search::{Outcome, Search, Standing};
 
-/// Operations on one key that have no order, as lines.
+/// A group of operations on one key that has no valid order, formatted as text.
 #[derive(Clone, Eq, PartialEq, Debug)]
 pub struct Window {
-    /// The possible contents of the key at the beginning of the piece.
+    /// The possible contents of the key at the start of the window.
     pub before: Vec<String>,
     /// The operations in the order of their calls; the last answer among them is the one that cannot be explained.
     pub lines: Vec<String>,
@@ -27,8 +27,8 @@ impl fmt::Display for Window {
     }
 }
 
-/// The window of `operations` on one key, which have no order. Each search may take `limit` steps; where they do not
-/// suffice, the window is larger than it need be.
+/// Returns the window of `operations` on one key, which must have no valid order. Each search may take `limit` steps.
+/// If that is not enough, the window is larger than necessary.
 pub(super) fn narrow<M: Model>(operations: &[&Operation<M>], limit: u64) -> Window {
     let (starts, piece) = last_piece(operations, limit);
     let cannot = |piece: &[Operation<M>]| {
@@ -52,7 +52,7 @@ pub(super) fn narrow<M: Model>(operations: &[&Operation<M>], limit: u64) -> Wind
         cannot(&all)
     });
     rest.extend(kept);
-    // Operations that may still take effect from before are part of the piece.
+    // Include earlier operations that may still take effect.
     let left = starts.iter().flat_map(|start| &start.left).map(|op| (*op).clone());
     rest.extend(left);
     rest.sort_by_key(|op| (op.called, op.client));
@@ -72,11 +72,11 @@ fn nothing_done<'a, M: Model>() -> Standing<'a, M> {
     }
 }
 
-/// The first piece between two quiet moments that has no order, and the possible states before it; all operations from
-/// the beginning, if the search takes too long.
+/// Returns the first segment between two quiescent points that has no valid order, and the possible states before it.
+/// Returns the whole history if the search exceeds the limit.
 fn last_piece<'a, M: Model>(operations: &[&'a Operation<M>], limit: u64) -> (Vec<Standing<'a, M>>, Vec<Operation<M>>) {
     let mut starts = vec![nothing_done()];
-    for piece in pieces(operations) {
+    for piece in split_at_quiescence(operations) {
         let mut ends: Vec<Standing<M>> = Vec::new();
         let mut steps = limit;
         for start in &starts {
@@ -102,11 +102,11 @@ fn last_piece<'a, M: Model>(operations: &[&'a Operation<M>], limit: u64) -> (Vec
         }
         starts = ends;
     }
-    unreachable!("operations that have no order have a piece that has none")
+    unreachable!("a history without a valid order has a segment without one")
 }
 
-/// The operations, divided at the moments without an operation in progress. Operations that never got an answer do not count.
-fn pieces<'a, M: Model>(operations: &[&'a Operation<M>]) -> Vec<Vec<&'a Operation<M>>> {
+/// Splits the operations at the points where no operation is in progress. Unanswered operations are ignored for this.
+fn split_at_quiescence<'a, M: Model>(operations: &[&'a Operation<M>]) -> Vec<Vec<&'a Operation<M>>> {
     let mut sorted = operations.to_vec();
     sorted.sort_by_key(|op| op.called);
     let mut pieces: Vec<Vec<&Operation<M>>> = Vec::new();
@@ -123,7 +123,7 @@ fn pieces<'a, M: Model>(operations: &[&'a Operation<M>]) -> Vec<Vec<&'a Operatio
     pieces
 }
 
-/// What had been seen at `end`: later calls are left out, later answers unknown.
+/// Returns the history as of time `end`: later calls are omitted, and later replies become unknown outcomes.
 fn until<M: Model>(piece: &[Operation<M>], end: u64) -> Vec<Operation<M>> {
     let called = piece.iter().filter(|op| op.called <= end).cloned();
     let seen = called.map(|mut op| {
@@ -133,13 +133,14 @@ fn until<M: Model>(piece: &[Operation<M>], end: u64) -> Vec<Operation<M>> {
     seen.filter(|op| op.answered.is_some() || !M::is_read(&op.op)).collect()
 }
 
-/// Adds to `kept` those of `reads` that matter: first all are left out, then halves, then halves of halves.
+/// Adds to `kept` those of `reads` that the violation needs. Tries to omit all of them, then each half, recursively.
 fn leave_out<M: Model>(
     reads: &[Operation<M>],
     kept: &mut Vec<Operation<M>>,
     cannot: &impl Fn(&[Operation<M>]) -> bool,
 ) {
-    // `kept` holds what matters of earlier parts, and while a first half is judged, all of the second.
+    // `kept` holds the needed reads of earlier parts. While a first half is minimized, it also holds the whole second
+    // half.
     if reads.is_empty() || cannot(kept) {
         return;
     }
@@ -155,7 +156,7 @@ fn leave_out<M: Model>(
     leave_out(second, kept, cannot);
 }
 
-/// One operation as a line: when, who, what.
+/// Formats an operation as one line, with its times, client, request and reply.
 fn line<M: Model>(operation: &Operation<M>) -> String {
     let Operation { client, op, called, .. } = operation;
     match &operation.answered {

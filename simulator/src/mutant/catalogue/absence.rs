@@ -1,40 +1,40 @@
-//! Nodes that ask before they stop.
+//! Mutants of maintenance permits.
 
 use super::Expected::Elsewhere;
 use super::{Chapter, Entry};
 use crate::judge::checker::Property::Liveness;
 
 pub(super) const ABSENCE: Chapter = Chapter {
-    title: "Nodes that ask before they stop",
-    introduction: "Upgrades and reboots may begin everywhere at once. Each node asks for leave first, so that planned absences never \
+    title: "Maintenance permits",
+    introduction: "Upgrades and reboots may begin everywhere at once. Each node first requests a maintenance permit, so that planned restarts never \
 cost a log its quorum.",
     entries: &[
         Entry {
             name: "leaves-ignored",
-            title: "Counting on a node that is about to go",
-            change: "The judge counts every node that the leader hears, with or without leave.",
-            outcome: "A node with leave votes until it stops. So the next one gets leave, too, and both stop.",
+            title: "Counting on a node that is about to stop",
+            change: "The quorum check counts every node that responds to the leader, with or without a permit.",
+            outcome: "A node with a permit votes until it stops. So the next node also gets a permit, and both stop.",
             expected: Elsewhere(Liveness),
         },
         Entry {
             name: "keyspaces-unasked",
-            title: "Spared by one log",
-            change: "Only the log of `default` is asked.",
+            title: "Only one log is checked",
+            change: "Only the log of `default` is checked.",
             outcome: "It can spare two nodes, and a keyspace with another quorum system cannot.",
             expected: Elsewhere(Liveness),
         },
         Entry {
             name: "version-ignored",
-            title: "Two that ask at once",
-            change: "A leave takes effect although the list has changed since it was judged.",
-            outcome: "Each of two nodes is judged while the other has no leave, and both get it.",
+            title: "Two concurrent requests",
+            change: "A permit takes effect although the list of permits has changed since the request was checked.",
+            outcome: "Each of two nodes is checked while the other has no permit, and both get one.",
             expected: Elsewhere(Liveness),
         },
         Entry {
             name: "back-before-gone",
-            title: "Back before it has gone",
-            change: "A node that is level ends its leave, whenever that was granted.",
-            outcome: "It is level until it stops. Its leave ends at once, and another node gets the place.",
+            title: "A permit returned before the restart",
+            change: "A node that is caught up returns its permit, no matter when it was granted.",
+            outcome: "The node is caught up until it stops. So its permit ends immediately, and another node gets one.",
             expected: Elsewhere(Liveness),
         },
     ],

@@ -1,32 +1,32 @@
-//! A store that becomes the copy of a backup, or of a live etcd.
+//! Mutants of restoring a backup into a keyspace, and of migrating a live etcd.
 
 use super::Expected::Elsewhere;
 use super::{Chapter, Entry};
-use crate::judge::checker::Property::{Acknowledged, OneEffect, RealTime};
+use crate::judge::checker::Property::{Acknowledged, ExactlyOnce, RealTime};
 
 pub(super) const COPIES: Chapter = Chapter {
-    title: "A backup that goes through the log",
-    introduction: "A command restores a keyspace by proposing a backup in parts. It may die, be repeated, or run twice at once, so its \
-proposals come late, twice, or beside those of another backup.",
+    title: "Restoring a backup through the log",
+    introduction: "A command restores a keyspace by proposing a backup in parts. It may crash, be repeated, or run twice at once, so its \
+proposals arrive late, twice, or interleaved with those of another backup.",
     entries: &[
         Entry {
             name: "data-overwritten",
             title: "A restore over a client's keys",
-            change: "A copy begins in a store that has data.",
+            change: "A restore begins in a store that has data.",
             outcome: "The versions of the backup hide those that clients have written, or mix with them.",
             expected: Elsewhere(Acknowledged),
         },
         Entry {
             name: "rival-heeded",
             title: "Two backups in one store",
-            change: "A step of another copy takes effect.",
+            change: "A step of another restore takes effect.",
             outcome: "The store gets some keys of each backup, and is neither of them.",
             expected: Elsewhere(RealTime),
         },
         Entry {
             name: "late-heeded",
-            title: "A command that slept",
-            change: "A step takes effect after the copy is open.",
+            title: "A delayed step",
+            change: "A step takes effect after the restored keyspace is open.",
             outcome: "A lease that a client has revoked is back.",
             expected: Elsewhere(Acknowledged),
         },
@@ -34,42 +34,42 @@ proposals come late, twice, or beside those of another backup.",
             name: "gap-taken",
             title: "A page that overtakes another",
             change: "A page takes effect although an earlier one is missing.",
-            outcome: "The earlier one then looks like a repetition, and its keys are never copied.",
+            outcome: "The earlier one then looks like a duplicate, and its keys are never copied.",
             expected: Elsewhere(RealTime),
         },
         Entry {
             name: "page-retaken",
             title: "A page that counts twice",
-            change: "Versions that are copied already are taken again.",
+            change: "Versions that are already copied are written again.",
             outcome: "An old version looks like the newest of its key, and attaches the key to a lease that it has left.",
-            expected: Elsewhere(OneEffect),
+            expected: Elsewhere(ExactlyOnce),
         },
         Entry {
             name: "opened-early",
             title: "Half a store",
-            change: "A copy opens although a part is missing.",
+            change: "A restored keyspace opens although a part is missing.",
             outcome: "Clients read that keys do not exist, and the missing part comes too late.",
             expected: Elsewhere(RealTime),
         },
         Entry {
             name: "copy-written",
             title: "A write between the pages",
-            change: "A client's command takes effect in a copy that is not open.",
-            outcome: "It was accepted before the copy began, and gets a revision that the backup has given to another change.",
+            change: "A client's command takes effect in a keyspace that is still being restored.",
+            outcome: "It was accepted before the restore began, and gets a revision that the backup has given to another change.",
             expected: Elsewhere(Acknowledged),
         },
     ],
 };
 
 pub(super) const MIRRORS: Chapter = Chapter {
-    title: "A live etcd that moves in",
-    introduction: "A command copies a running etcd into a keyspace, follows its changes, fences it, and opens the keyspace. The command \
-may die or sleep at any step while another goes on, and etcd's watch may lose events.",
+    title: "Migrating a live etcd",
+    introduction: "A command copies a running etcd into a keyspace, follows its changes, fences it, and opens the keyspace. Until then the keyspace is a *mirror* of its source. The command \
+may crash or pause at any step while another continues, and etcd's watch may lose events.",
     entries: &[
         Entry {
             name: "stranger-followed",
             title: "Two etcds in one keyspace",
-            change: "A mirror takes the steps of another original.",
+            change: "A mirror applies the steps of another source.",
             outcome: "The keyspace gets some keys of each, and is neither of them.",
             expected: Elsewhere(RealTime),
         },
@@ -77,21 +77,21 @@ may die or sleep at any step while another goes on, and etcd's watch may lose ev
             name: "open-reclaimed",
             title: "Giving up after the switch",
             change: "A step of a mirror takes effect after it is open.",
-            outcome: "The command believes that the keyspace will never open, and lets the old etcd write again. Both take writes.",
+            outcome: "The command believes that the keyspace will never open, and lets the old etcd write again. Both accept writes.",
             expected: Elsewhere(Acknowledged),
         },
         Entry {
             name: "abandon-forgotten",
-            title: "A switch during the way back",
-            change: "A step of a mirror takes effect after it was given up.",
+            title: "A switch during the rollback",
+            change: "A step of a mirror takes effect after it was abandoned.",
             outcome: "One command opens the keyspace while another removes the fence and deletes the keyspace.",
             expected: Elsewhere(Acknowledged),
         },
         Entry {
             name: "turn-ignored",
-            title: "Asleep behind the fence",
-            change: "A step of an earlier turn takes effect.",
-            outcome: "One command sleeps, another removes the fence, and the first wakes and opens the keyspace. Both stores take writes.",
+            title: "A command that pauses after the fence",
+            change: "A step of an earlier attempt takes effect.",
+            outcome: "One command pauses, another removes the fence, and the first resumes and opens the keyspace. Both stores accept writes.",
             expected: Elsewhere(Acknowledged),
         },
         Entry {
@@ -111,7 +111,7 @@ may die or sleep at any step while another goes on, and etcd's watch may lose ev
         Entry {
             name: "loss-unnoticed",
             title: "An event that etcd has lost",
-            change: "A change that does not follow from the last version of its key raises no doubt.",
+            change: "A change that does not follow from the last version of its key does not invalidate the last comparison.",
             outcome: "The last comparison still counts, and the keyspace opens with a hole in its history.",
             expected: Elsewhere(Acknowledged),
         },
@@ -124,7 +124,7 @@ may die or sleep at any step while another goes on, and etcd's watch may lose ev
         },
         Entry {
             name: "range-omitted",
-            title: "A round with a short cut",
+            title: "A round that skips a range",
             change: "A page takes effect although it is not the next of its round.",
             outcome: "The round ends, and some keys were neither copied nor compared.",
             expected: Elsewhere(Acknowledged),
@@ -140,7 +140,7 @@ may die or sleep at any step while another goes on, and etcd's watch may lose ev
             name: "past-rewritten",
             title: "A repair beneath a deletion",
             change: "A page adds a version that is not the newest of its key.",
-            outcome: "The key is there on nodes that have swept the deletion, and missing on the others.",
+            outcome: "The key is there on nodes that have garbage-collected the deletion, and missing on the others.",
             expected: Elsewhere(RealTime),
         },
         Entry {
@@ -153,7 +153,7 @@ may die or sleep at any step while another goes on, and etcd's watch may lose ev
         Entry {
             name: "opened-behind",
             title: "The last writes stay behind",
-            change: "A mirror opens at another revision than the original's last.",
+            change: "A mirror opens at another revision than the source's last.",
             outcome: "The writes just before the fence are lost, and their revisions are given out again.",
             expected: Elsewhere(Acknowledged),
         },
@@ -173,28 +173,28 @@ may die or sleep at any step while another goes on, and etcd's watch may lose ev
         },
         Entry {
             name: "history-claimed",
-            title: "A past that never was",
+            title: "An incomplete history",
             change: "A mirror keeps the history from the time when it was not equal.",
             outcome: "A read at an old revision misses keys, and a watch from there misses events.",
             expected: Elsewhere(RealTime),
         },
         Entry {
             name: "fence-assumed",
-            title: "A fence that never came",
-            change: "A switch goes on although the original has not confirmed its fence.",
-            outcome: "The keyspace opens, and the old etcd still takes writes.",
+            title: "An unconfirmed fence",
+            change: "A switch continues although the source has not confirmed its fence.",
+            outcome: "The keyspace opens, and the old etcd still accepts writes.",
             expected: Elsewhere(Acknowledged),
         },
         Entry {
             name: "lifted-first",
-            title: "Back too soon",
+            title: "A fence removed too soon",
             change: "A command removes its fence while the outcome of its `Open` is unknown.",
-            outcome: "The `Open` was only slow. It takes effect, and both stores take writes.",
+            outcome: "The `Open` was only slow. It takes effect, and both stores accept writes.",
             expected: Elsewhere(Acknowledged),
         },
         Entry {
             name: "fence-shared",
-            title: "Tidying up after a rival",
+            title: "Removing another command's fence",
             change: "A command removes every fence of its mirror.",
             outcome: "It also removes the fence of a switch that has begun meanwhile, and that switch opens the keyspace.",
             expected: Elsewhere(Acknowledged),

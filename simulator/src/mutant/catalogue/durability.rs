@@ -1,4 +1,4 @@
-//! Facts that a disk must remember.
+//! Mutants of the durability of promises and votes.
 
 use super::Expected::Killed;
 use super::{Chapter, Entry};
@@ -45,14 +45,14 @@ one: the vote that it repeats is not on the disk yet.",
             name: "acknowledge-before-sync",
             title: "No waiting for the disk at all",
             change: "The driver around the core sends every message when its write is queued.",
-            outcome: "All of the above at once, at the border of the core: a driver that ignores the order of `Write::then` \
+            outcome: "All of the above at once, at the interface of the core: a driver that ignores the order of `Write::then` \
 does this.",
             expected: Killed(Acknowledged),
         },
         Entry {
             name: "sync-off-by-one",
             title: "A sync that confirms one write too many",
-            change: "When a group of writes is durable, the messages of the next write, which came too late for the group, leave as well.",
+            change: "When a group of writes is durable, the messages of the next write, which came too late for the group, are sent as well.",
             outcome: "Group commit makes many writes durable with one sync. A write that arrives after the sync has begun is not part \
 of the group.",
             expected: Killed(Acknowledged),
@@ -68,15 +68,15 @@ more disks do this than the cluster may lose, data is lost.",
         Entry {
             name: "forget-promise",
             title: "Recovery that forgets the promise",
-            change: "A restarting node takes the highest ballot among its votes for its promise; the promise itself is not read back.",
+            change: "A restarting node takes the highest ballot among its votes as its promise; the promise itself is not read back.",
             outcome: "A promise given without a vote is forgotten.",
             expected: Killed(Agreement),
         },
         Entry {
             name: "forget-votes",
             title: "A damaged vote reported as none",
-            change: "Recovery drops votes that it cannot read, and the node goes on voting.",
-            outcome: "\"I do not know\" is not \"nothing\". A node whose journal is damaged must not take part until it is whole again; \
+            change: "Recovery drops votes that it cannot read, and the node continues to vote.",
+            outcome: "\"I do not know\" is not \"nothing\". A node whose journal is damaged must not take part until it is repaired; \
 only a torn tail, which was never acknowledged, may be cut off.",
             expected: Killed(Agreement),
         },
@@ -89,23 +89,23 @@ only a torn tail, which was never acknowledged, may be cut off.",
         },
         Entry {
             name: "memory-ignored",
-            title: "An old copy of a disk that goes on",
+            title: "A rolled-back disk that keeps voting",
             change: "Another node tells it that its disk once held more, and it takes part anyway.",
-            outcome: "A disk that was restored to yesterday's content is whole, but has lost the promises and votes given \
+            outcome: "A disk that was restored to yesterday's content is intact, but has lost the promises and votes given \
 since. Nothing on the disk shows it. The other nodes know, and the node must believe them.",
             expected: Killed(Agreement),
         },
         Entry {
             name: "untold-votes",
             title: "A vote before any peer was asked",
-            change: "A process that has just started promises and votes before another node has told it the last known extent of its disk.",
-            outcome: "The disk may be an old copy. The next heartbeat says so, but by then the vote has been counted.",
+            change: "A process that has just started promises and votes before another node has told it the last known watermark of its disk.",
+            outcome: "The disk may have been rolled back. The next heartbeat reveals that, but by then the vote has been counted.",
             expected: Killed(Agreement),
         },
         Entry {
             name: "judged-late",
-            title: "An old copy that catches up before it is checked",
-            change: "The extent that others remember is compared with the disk's present content, not with its content at the start of the process.",
+            title: "A rolled-back disk that catches up before it is checked",
+            change: "The disk watermark that others remember is compared with the disk's present content, not with its content at the start of the process.",
             outcome: "Meanwhile the node has fetched all chosen values, so its record is as long as before. But its votes for values that \
 were not chosen yet are gone, and cannot be fetched.",
             expected: Killed(Agreement),
@@ -113,24 +113,24 @@ were not chosen yet are gone, and cannot be fetched.",
         Entry {
             name: "earlier-lives-counted",
             title: "A new disk, counted as the old member",
-            change: "Members are told apart by node id alone, so that a node with a new disk counts as the old member.",
+            change: "Members are identified by node id alone, so that a node with a new disk counts as the old member.",
             outcome: "The incarnation in every message exists for this: a node with a new disk is a new member, which must be added first.",
             expected: Killed(Agreement),
         },
         Entry {
             name: "ballot-reused",
             title: "A ballot used by two processes",
-            change: "A restarted node stands under the ballot that it finds on its disk instead of a larger one.",
+            change: "A restarted node campaigns with the ballot that it finds on its disk instead of a larger one.",
             outcome: "It no longer knows what it proposed under that ballot, and proposes something else. Messages of both processes look the \
 same, so both values get a quorum.",
             expected: Killed(Agreement),
         },
         Entry {
             name: "prepare-before-write",
-            title: "A candidacy that is not durable yet",
-            change: "A `Prepare` leaves before the candidate's own promise is on its disk.",
-            outcome: "After a crash the candidate may choose the same ballot again, as in the mutant before. The canvass (E1) hides most \
-of it, because it asks the others for the highest ballot they promised before it picks one; so no short scene shows it, and only \
+            title: "A campaign that is not durable yet",
+            change: "A `Prepare` is sent before the candidate's own promise is on its disk.",
+            outcome: "After a crash the candidate may choose the same ballot again, as in the mutant before. The pre-vote (E1) hides most \
+of it, because it asks the others for the highest ballot they promised before it picks one; so no short scenario shows it, and only \
 the checker of L1 in the simulated cluster notices.",
             expected: Killed(Ballots),
         },

@@ -1,11 +1,11 @@
-//! Leases that clients hold.
+//! Mutants of client leases.
 
 use super::Expected::Killed;
 use super::{Chapter, Entry};
 use crate::judge::checker::Property::ClientLease;
 
 pub(super) const HOLDERS: Chapter = Chapter {
-    title: "Leases of clients",
+    title: "Client leases",
     introduction: "A client holds a lease as long as it keeps it alive, and its keys are deleted when it ends: locks and registrations \
 depend on that. Only the leader knows the remaining time of a lease, and keep-alives are not logged. So a new leader must keep \
 the promises of the old one without knowing them.",
@@ -36,7 +36,7 @@ leader. Then the old command is tried again, like every command in doubt, and ta
         },
         Entry {
             name: "term-unlogged",
-            title: "Begun too early",
+            title: "Keep-alives acknowledged too early",
             change: "A new leader acknowledges keep-alives before its term is in the log.",
             outcome: "Until then the expiries of the leader before it still take effect, and one may still be chosen.",
             expected: Killed(ClientLease),
@@ -44,8 +44,8 @@ leader. Then the old command is tried again, like every command in doubt, and ta
         Entry {
             name: "ending-renewed",
             title: "Between expiry and deletion",
-            change: "A lease is kept alive although its end is proposed.",
-            outcome: "The keep-alive arrives after the lease expired, and before its end is chosen. A moment later the lease ends.",
+            change: "A lease is kept alive although its expiry is proposed.",
+            outcome: "The keep-alive arrives after the lease expired, and before its expiry is chosen. A moment later the lease ends.",
             expected: Killed(ClientLease),
         },
     ],

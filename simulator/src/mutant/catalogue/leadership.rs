@@ -1,4 +1,4 @@
-//! The choice of a leader, and its speed.
+//! Mutants of leader election and of flow control.
 
 use super::Expected::{Stuck, Survives};
 use super::{Chapter, Entry};
@@ -7,7 +7,7 @@ use crate::judge::checker::Property::Bounds;
 const QUIET: &str = "Rules with an E decide only which node leads when. Scripts of the core test this one.";
 
 pub(super) const LEADERSHIP: Chapter = Chapter {
-    title: "The choice of a leader",
+    title: "Leader election",
     introduction: "These rules cannot be broken unsafely, and that is worth showing: without any of them, the safety checkers find \
 no violation in millions of events. Only stability and speed suffer. The first two are about other rules; one of them leaves a member behind, the other does no harm. A later one stops the whole cluster. Four more things that look like mistakes \
 need no mutant, because the real protocol does them: a promise may be given twice to the same ballot, a torn tail that was never acknowledged \
@@ -17,36 +17,36 @@ may be cut off, phase 1 is done once for all slots, and quorums of the same phas
             name: "reject-ignored",
             title: "An ignored rejection",
             change: "A leader or candidate ignores rejections.",
-            outcome: "Nothing wrong is said. But a candidate that failed has promised its own ballot, refuses the leader's messages from then on, and \
-cannot stand again while the others hear that leader. A leader that sees the rejection takes a higher ballot, and all follow.",
+            outcome: "Safety is not affected. But a candidate that failed has promised its own ballot, refuses the leader's messages from then on, and \
+cannot campaign again while the others hear that leader. A leader that sees the rejection takes a higher ballot, and all follow.",
             expected: Stuck,
         },
         Entry {
             name: "thrifty",
-            title: "Only as many as it takes",
+            title: "Sending to one quorum only",
             change: "A leader sends an `Accept` to one phase-2 quorum first, and to the others only when that does not answer.",
-            outcome: "This is safe, and saves messages; the price is a delay whenever one of the chosen few is slow. Sending to all is a \
+            outcome: "This is safe, and saves messages; the price is a delay whenever one of those nodes is slow. Sending to all is a \
 choice for the sake of the slowest round trips.",
             expected: Survives(&[]),
         },
         Entry {
             name: "canvass-skipped",
-            title: "Candidacy without a canvass",
-            change: "A node that misses its leader stands at once.",
+            title: "A campaign without a pre-vote",
+            change: "A node that times out on its leader campaigns immediately.",
             outcome: QUIET,
             expected: Survives(&[]),
         },
         Entry {
             name: "canvass-granted",
-            title: "Granting every canvass",
-            change: "A node that hears a working leader encourages others to stand against it.",
+            title: "Granting every pre-vote",
+            change: "A node that hears a working leader grants pre-votes to others.",
             outcome: QUIET,
             expected: Survives(&[]),
         },
         Entry {
             name: "canvass-untold",
-            title: "A canvass without the chosen prefix",
-            change: "A canvass and its answers do not carry the chosen prefix.",
+            title: "A pre-vote without the chosen prefix",
+            change: "A pre-vote and its answers do not carry the chosen prefix.",
             outcome: "While there is no leader, no other message carries it. Two voters had not reached the slot of their new configuration; of the \
 old one, too few members were left to elect a leader; and a learner beside them had the whole log.",
             expected: Stuck,
@@ -54,9 +54,8 @@ old one, too few members were left to elect a leader; and a learner beside them 
         Entry {
             name: "no-back-off",
             title: "No random wait",
-            change: "A candidate that is refused stands again at once, without a random wait.",
-            outcome: "Duels last longer, but they end: the canvass between two candidacies and the differences between links and disks are \
-chance enough, so that in the simulated cluster even this mutant gets a leader. The random wait makes that fast and \
+            change: "A candidate that is refused campaigns again immediately, without a random wait.",
+            outcome: "Duels last longer, but they end: the pre-vote between two campaigns and the differences between links and disks add enough randomness, so that in the simulated cluster even this mutant gets a leader. The random wait makes that fast and \
 reliable.",
             expected: Survives(&[]),
         },
@@ -78,14 +77,14 @@ reliable.",
             name: "space-ignored",
             title: "Writing on a full disk",
             change: "A node that was told that its disk has no space continues as before.",
-            outcome: "Its next write fails, and its process ends, again and again; and it cannot even trim its journal, which \
+            outcome: "Its next write fails, and its process exits, again and again; and it cannot even trim its journal, which \
 would free space.",
             expected: Survives(&[Bounds]),
         },
         Entry {
             name: "overload-taken",
             title: "More commands than the links carry",
-            change: "A node takes new commands, however long its clients wait already.",
+            change: "A node accepts new commands, however long its clients wait already.",
             outcome: "Every client waits a little longer with each, until the requests of all time out.",
             expected: Survives(&[]),
         },
@@ -93,15 +92,15 @@ would free space.",
             name: "stuck-counted",
             title: "One stuck command",
             change: "A node refuses new commands as long as one has waited for long, although others get done quickly.",
-            outcome: "One lost message closes the node to all of its clients, until that command is done or its time is over.",
+            outcome: "One lost message closes the node to all of its clients, until that command is done or its deadline has passed.",
             expected: Survives(&[]),
         },
         Entry {
             name: "backlog-ignored",
             title: "More votes than the disk can write",
             change: "A node votes for values and learns them without any bound on unwritten ones.",
-            outcome: "No message is wrong: a vote still leaves when it is durable. But a disk that hangs for half a minute fills the \
-node's memory, and a node that could have waited ends.",
+            outcome: "No message is wrong: a vote is still sent only when it is durable. But a disk that hangs for half a minute fills the \
+node's memory, and a node that could have waited crashes.",
             expected: Survives(&[Bounds]),
         },
         Entry {

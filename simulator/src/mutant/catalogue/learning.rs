@@ -1,8 +1,8 @@
-//! Learning chosen values, and trimming them.
+//! Mutants of learning chosen values, and of trimming the journal.
 
 use super::Expected::{Elsewhere, Killed, Stuck, Survives};
 use super::{Chapter, Entry};
-use crate::judge::checker::Property::{Applied, Claims, Floor};
+use crate::judge::checker::Property::{Applied, Claims, Trimming};
 
 pub(super) const LEARNING: Chapter = Chapter {
     title: "Learning chosen values",
@@ -11,8 +11,8 @@ chosen, answers its clients and serves them to its peers, so a mistake here is a
     entries: &[
         Entry {
             name: "any-vote-blessed",
-            title: "A vote of another ballot, taken for the chosen value",
-            change: "When a leader announces a prefix, a follower takes its own votes there for the chosen values, also votes of other \
+            title: "A vote of another ballot, mistaken for the chosen value",
+            change: "When a leader announces a prefix, a follower treats its own votes there as the chosen values, even votes of other \
 ballots.",
             outcome: "A vote of an older ballot may be for a value that lost. Only a vote of exactly the announcing ballot is for the \
 announced value, because a ballot has one value in a slot.",
@@ -28,7 +28,7 @@ announced value, because a ballot has one value in a slot.",
         Entry {
             name: "retired-counted",
             title: "Old votes, counted by the new rule",
-            change: "A node hears that the old configuration is retired before it has learned the last slots of it, and judges the votes that it \
+            change: "A node hears that the old configuration is retired before it has learned the last slots of it, and counts the votes that it \
 heard there by the new one.",
             outcome: "The new configuration may need fewer votes, or count them by other members.",
             expected: Elsewhere(Claims),
@@ -42,8 +42,8 @@ heard there by the new one.",
         },
         Entry {
             name: "hole-skipped",
-            title: "A slot passed over",
-            change: "A follower that lacks the value of a slot in the announced prefix goes on with the next.",
+            title: "A skipped slot",
+            change: "A follower that lacks the value of a slot in the announced prefix continues with the next.",
             outcome: "Its state lacks a command for ever, and it never finds out.",
             expected: Killed(Applied),
         },
@@ -64,8 +64,8 @@ node knows that slot to be applied, so it serves the old vote to a peer as the c
         },
         Entry {
             name: "skip-entry",
-            title: "Taken for applied",
-            change: "After a restart the first entry is taken for applied already.",
+            title: "Assumed to be applied",
+            change: "After a restart the first entry is assumed to be applied already.",
             outcome: "The effects of one entry are missing at one node.",
             expected: Killed(Applied),
         },
@@ -74,16 +74,16 @@ node knows that slot to be applied, so it serves the old vote to a peer as the c
             title: "A vote over a chosen value",
             change: "An acceptor votes in slots that it knows to be chosen, and the vote replaces the value there.",
             outcome: "A leader that was deposed by a ballot which this acceptor was not asked to promise still sends its old proposals. \
-They are below no promise here, and wrong all the same.",
+They are below no promise here, but they are still wrong.",
             expected: Killed(Applied),
         },
         Entry {
             name: "learned-contradicted",
             title: "Yes to a value that is known to be wrong",
             change: "An acceptor that has learned another value above a gap answers `Accepted`, and keeps what it has learned.",
-            outcome: "This is safe, though only just. A quorum that this answer completes would have to meet the phase-1 quorum of the \
+            outcome: "This is safe, though only just. A quorum that this answer completes would have to intersect the phase-1 quorum of the \
 ballot that superseded the proposer: either in an acceptor that voted for the old value in time, and then the new leader would have \
-adopted it; or in this one, and then it would have refused. Not to answer is easier to trust.",
+adopted it; or in this one, and then it would have refused. Not answering is easier to verify.",
             expected: Survives(&[]),
         },
         Entry {
@@ -91,7 +91,7 @@ adopted it; or in this one, and then it would have refused. Not to answer is eas
             title: "A deposed leader that does not notice",
             change: "A leader that learns another value than its own in a slot continues as before.",
             outcome: "It announces the slot as chosen, which is true, under its own ballot; and followers that voted for its value there \
-take that value for the chosen one, by the rule on announcements above.",
+treat that value as the chosen one, by the rule on announcements above.",
             expected: Killed(Applied),
         },
     ],
@@ -106,21 +106,21 @@ when they are durable on this node.",
             name: "trimmed-unflushed",
             title: "Trimmed before the state is durable",
             change: "A node trims entries that its state machine has applied, durable or not.",
-            outcome: "A crash takes the state machine back, and the entries that it needs to go on are gone.",
-            expected: Killed(Floor),
+            outcome: "A crash rolls the state machine back, and the entries that it needs to recover are gone.",
+            expected: Killed(Trimming),
         },
         Entry {
             name: "claim-flushed",
             title: "A flush that did not happen",
             change: "The state machine reports a flush that did not happen.",
             outcome: "The same from outside the core: the core relies on the reports about the disk.",
-            expected: Killed(Floor),
+            expected: Killed(Trimming),
         },
         Entry {
             name: "trimmed-alone",
             title: "Trimmed without regard to the others",
             change: "A node trims its journal behind its own state machine, whether or not every member has got that far.",
-            outcome: "Nothing wrong is said, and no member is left behind, because a late one gets a snapshot (C3). But a member \
+            outcome: "Safety is not affected, and no member is left behind, because a late one gets a snapshot (C3). But a member \
 that is only slow then fetches the whole state because of a few entries. The wait saves network traffic, and its limits save disk space.",
             expected: Survives(&[]),
         },
@@ -128,7 +128,7 @@ that is only slow then fetches the whole state because of a few entries. The wai
             name: "trimmed-untold",
             title: "No answer about trimmed slots",
             change: "A node that is asked for trimmed slots does not answer.",
-            outcome: "Nothing wrong is said, but a member that is behind every log never learns that it needs a snapshot, and stays behind.",
+            outcome: "Safety is not affected, but a member that is behind every log never learns that it needs a snapshot, and stays behind.",
             expected: Stuck,
         },
     ],

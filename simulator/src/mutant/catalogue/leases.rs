@@ -1,4 +1,4 @@
-//! Leases and hand-overs.
+//! Mutants of leader leases and leadership transfer.
 
 use super::Expected::{Elsewhere, Killed, Survives};
 use super::{Chapter, Entry};
@@ -6,21 +6,21 @@ use crate::judge::checker::Property::{RealTime, Stale};
 
 pub(super) const LEASES: Chapter = Chapter {
     title: "Leases",
-    introduction: "A leader that is granted leases need not ask for each read: the nodes that granted them elect no other leader for a while. \
+    introduction: "A leader that is granted leases need not contact other nodes for each read: the nodes that granted them elect no other leader for a while. \
 Only here do clocks matter, and only for the age of reads.",
     entries: &[
         Entry {
             name: "lease-from-receipt",
             title: "Counted from the answer",
             change: "A leader counts its lease from when the grant arrives, not from when it asked.",
-            outcome: "The grant was under way for long, and the acceptor counts from when it gave it.",
+            outcome: "The grant was delayed, and the acceptor counts from when it gave it.",
             expected: Killed(RealTime),
         },
         Entry {
             name: "lease-by-heads",
             title: "A majority of grants",
             change: "A lease holds when more than half of the nodes have granted it, in any quorum system.",
-            outcome: "Of five with quorums of 2 and 4, the two without a grant elect a leader. It takes a phase-2 quorum to meet every \
+            outcome: "Of five with quorums of 2 and 4, the two without a grant elect a leader. It takes a phase-2 quorum to intersect every \
 rival's phase-1 quorum.",
             expected: Killed(RealTime),
         },
@@ -33,9 +33,9 @@ rival's phase-1 quorum.",
         },
         Entry {
             name: "grant-outvoted",
-            title: "A vote beside a lease",
+            title: "A vote despite a lease",
             change: "An acceptor that has granted a lease votes for another leader, and so promises its ballot.",
-            outcome: "That leader was elected for the last slots of an old configuration, without this acceptor. With its promise it goes on to those \
+            outcome: "That leader was elected for the last slots of an old configuration, without this acceptor. With its promise it continues to those \
 of the new one.",
             expected: Elsewhere(RealTime),
         },
@@ -51,13 +51,13 @@ of the new one.",
             title: "A grant that a restart forgets",
             change: "A restarted acceptor promises at once.",
             outcome: "The lease depends on its grant. It need not remember its grants: it is enough to wait as \
-long as any grant may last. The restart, the rival's patience and the end of the rival's own grant must all fall within one lease, so this mutant \
-is hunted in runs with long leases where leaders are cut off and others restarted, and little else happens.",
+long as any grant may last. The restart, the rival's election timeout and the end of the rival's own grant must all fall within one lease, so this mutant \
+is tested in runs with long leases where leaders are cut off and others restarted, and little else happens.",
             expected: Killed(RealTime),
         },
         Entry {
             name: "drift-ignored",
-            title: "Clocks that run alike",
+            title: "Clock drift that is ignored",
             change: "A holder counts the whole of its lease, without allowing for clocks that run at different rates.",
             outcome: "Its own clock is slow and that of an acceptor fast, and the grant is over before the lease.",
             expected: Killed(RealTime),
@@ -66,7 +66,7 @@ is hunted in runs with long leases where leaders are cut off and others restarte
             name: "wrong-clock-trusted",
             title: "A clock that is known to be wrong",
             change: "A holder counts the grants of a member whose clock it has found to run faster or slower than leases allow for.",
-            outcome: "No harm while clocks keep to their bound. Beyond it the grant may expire before the lease, and a read may be stale. The \
+            outcome: "This is safe while clocks stay within their bound. Beyond it the grant may expire before the lease, and a read may be stale. The \
 checkers allow that (D7), so a script covers it.",
             expected: Survives(&[]),
         },
@@ -74,7 +74,7 @@ checkers allow that (D7), so a script covers it.",
             name: "wrong-clock-forgotten",
             title: "A wrong clock that is forgotten",
             change: "The comparison of two clocks begins without prior knowledge under each new leader, and after each restart.",
-            outcome: "No harm while clocks keep to their bound. Beyond it the node uses leases until the difference is proven again, and a read \
+            outcome: "This is safe while clocks stay within their bound. Beyond it the node uses leases until the difference is proven again, and a read \
 may be stale. The checkers allow that (D7), so a script covers it.",
             expected: Survives(&[]),
         },
@@ -88,7 +88,7 @@ may be stale. The checkers allow that (D7), so a script covers it.",
         Entry {
             name: "clock-read-early",
             title: "An old reading of the clock",
-            change: "A process that was frozen serves the reads that arrived meanwhile by the time that it had read before.",
+            change: "A process that was paused serves the reads that arrived meanwhile by the time that it had read before.",
             outcome: "The lease held then. The read arrived later, and another leads by now. The clock must be read after the read has \
 arrived, and must run through any pause.",
             expected: Killed(RealTime),
@@ -103,23 +103,23 @@ The read takes effect at the moment of that check.",
         },
         Entry {
             name: "lease-kept",
-            title: "Reads after a hand-over",
-            change: "A leader that hands over continues to serve reads under the leases that it has returned.",
+            title: "Reads after a leadership transfer",
+            change: "A leader that transfers leadership continues to serve reads under the leases that it has returned.",
             outcome: "The successor tells the acceptors that those leases are returned, and is elected; but the old leader still uses them.",
             expected: Killed(RealTime),
         },
         Entry {
             name: "release-for-ever",
             title: "Once returned, always returned",
-            change: "An acceptor takes the return of some leases for the return of all leases of that ballot, also later ones.",
-            outcome: "The hand-over had failed, and the leader continued with new leases. Then the late request to stand reaches the successor.",
+            change: "An acceptor treats the return of some leases as the return of all leases of that ballot, even later ones.",
+            outcome: "The transfer had failed, and the leader continued with new leases. Then the late request to campaign reaches the successor.",
             expected: Killed(RealTime),
         },
         Entry {
             name: "fresh-from-arrival",
             title: "As fresh as the last message",
             change: "A node counts the age of its state from the arrival of the heartbeat with the chosen prefix.",
-            outcome: "The heartbeat was under way for a while, and its leader had been deposed when it left. The age must count from a time \
+            outcome: "The heartbeat was delayed, and its leader had been deposed when it was sent. The age must count from a time \
 at which a phase-2 quorum certainly still followed the leader, expressed in the receiver's own clock.",
             expected: Killed(Stale),
         },
@@ -127,7 +127,7 @@ at which a phase-2 quorum certainly still followed the leader, expressed in the 
             name: "horizon-claimed",
             title: "Fresh, as far as the old members know",
             change: "A new leader tells the others how fresh they are before it knows whether a change that phase 1 found is chosen.",
-            outcome: "The new members may have gone on without any of the old ones. What the old ones know of is not all that is chosen.",
+            outcome: "The new members may have continued without any of the old ones. What the old ones know of is not all that is chosen.",
             expected: Elsewhere(Stale),
         },
         Entry {
@@ -135,8 +135,8 @@ at which a phase-2 quorum certainly still followed the leader, expressed in the 
             title: "The old members alone",
             change: "A lease holds when a phase-2 quorum of the configuration of the next slot has granted it, even if another configuration governs later \
 slots.",
-            outcome: "As long as members and quorums never change, that is the same. While a change is under way, a node that knows all slots of the old \
-configuration as chosen is elected by the new members alone. This does not prove it safe: the harm needs a leader that came later, has promises of both \
+            outcome: "As long as members and quorums never change, that is the same. While a change is in progress, a node that knows all slots of the old \
+configuration as chosen is elected by the new members alone. This does not prove it safe: a violation needs a leader that came later, has promises of both \
 configurations, and still works on the old slots while that node has overtaken it, all within one lease. Random faults have not produced it yet.",
             expected: Survives(&[]),
         },

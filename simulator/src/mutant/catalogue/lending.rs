@@ -1,18 +1,18 @@
-//! Reads at every node.
+//! Mutants of local reads.
 
 use super::Expected::{Elsewhere, Killed, Stuck, Survives};
 use super::{Chapter, Entry};
 use crate::judge::checker::Property::{Liveness, RealTime};
 
 pub(super) const LENDING: Chapter = Chapter {
-    title: "Reads at every node",
+    title: "Local reads",
     introduction: "With a read lease the leader tells a node that nothing above a slot is applied anywhere for a while. The node serves reads \
-alone meanwhile, so every way in which a later slot could show must stay closed until then.",
+locally in that time, so no later slot may become visible anywhere until the lease ends.",
     entries: &[
         Entry {
             name: "lent-shown",
-            title: "Chosen, and shown at once",
-            change: "A leader extends its chosen prefix as soon as it has the votes, although read leases run that miss the slot.",
+            title: "Chosen, and visible at once",
+            change: "A leader extends its chosen prefix as soon as it has the votes, although active read leases do not cover the slot.",
             outcome: "The write is acknowledged, and a node that has not heard of it still serves the state before it.",
             expected: Killed(RealTime),
         },
@@ -20,7 +20,7 @@ alone meanwhile, so every way in which a later slot could show must stay closed 
             name: "read-lease-from-arrival",
             title: "A read lease that counts from its arrival",
             change: "A node counts a read lease from when it arrives.",
-            outcome: "It was under way for a while, and has ended at the leader. Only a time that the node had read before the leader \
+            outcome: "It was delayed, and has already ended at the leader. Only a time that the node had read before the leader \
 counted is certainly early enough.",
             expected: Killed(RealTime),
         },
@@ -34,30 +34,30 @@ counted is certainly early enough.",
         Entry {
             name: "read-lease-of-chosen",
             title: "The same slot for ever",
-            change: "A leader lends its chosen prefix, and not the last slot that it has proposed.",
-            outcome: "Each read lease begins before the last one ends, and all name the same slot. The next slot never shows.",
+            change: "A leader grants read leases for its chosen prefix, and not for the last slot that it has proposed.",
+            outcome: "Each read lease begins before the last one ends, and all name the same slot. The next slot never becomes visible.",
             expected: Stuck,
         },
         Entry {
             name: "read-lease-outlasts",
-            title: "Lent for longer than held",
-            change: "A leader lends reads beyond the end of its own lease.",
-            outcome: "Another leader is elected, knows nothing of the read lease, and shows its writes at once.",
+            title: "A read lease that outlasts the leader's lease",
+            change: "A leader grants read leases beyond the end of its own lease.",
+            outcome: "Another leader is elected, knows nothing of the read lease, and applies its writes at once.",
             expected: Killed(RealTime),
         },
         Entry {
             name: "lender-unbound",
-            title: "A lender that promises a rival",
-            change: "The acceptor of a leader that has lent reads promises a higher ballot at once.",
+            title: "A grantor that promises a rival",
+            change: "The acceptor of a leader that has granted read leases promises a higher ballot at once.",
             outcome: "The leader's lease counts the leader itself among the grantors. That is enough for its own reads, which end when it \
-gives way. The read leases of others go on.",
+steps down. The read leases of others continue.",
             expected: Killed(RealTime),
         },
         Entry {
             name: "lending-forgotten",
-            title: "A restart that forgets the lending",
+            title: "A restart that forgets the read leases",
             change: "A restarted node promises at once, if its settings have no leases.",
-            outcome: "Its last process has granted a lease all the same, because the keyspace is read everywhere. The new one learns that from \
+            outcome: "Its last process has still granted a lease, because the keyspace has local reads. The new one learns that from \
 its state, too late.",
             expected: Killed(RealTime),
         },
@@ -71,23 +71,23 @@ script covers it.",
         },
         Entry {
             name: "handed-over-lending",
-            title: "A hand-over while reads are lent",
-            change: "A leader returns its leases to a successor while read leases run.",
-            outcome: "The successor is elected within a round trip, and shows its writes while nodes still read under the old leader's word.",
+            title: "A leadership transfer during read leases",
+            change: "A leader returns its leases to a successor while read leases are active.",
+            outcome: "The successor is elected within a round trip, and applies its writes while nodes still read under the old leader's read leases.",
             expected: Killed(RealTime),
         },
         Entry {
             name: "changed-lending",
-            title: "New members while reads are lent",
-            change: "A leader proposes a change of configuration while read leases run, and goes on lending.",
+            title: "New members during read leases",
+            change: "A leader proposes a change of configuration while read leases are active, and keeps granting them.",
             outcome: "A candidate that learns of the change needs only the new members, and they have granted no lease.",
             expected: Elsewhere(RealTime),
         },
         Entry {
             name: "reads-lent-early",
-            title: "Lent before the horizon is known",
-            change: "A new leader lends reads before it knows whether a change that phase 1 found is chosen.",
-            outcome: "The new members may have gone on without the old ones, and shown slots of which this leader knows nothing.",
+            title: "Granted before the horizon is known",
+            change: "A new leader grants read leases before it knows whether a change that phase 1 found is chosen.",
+            outcome: "The new members may have continued without the old ones, and applied slots of which this leader knows nothing.",
             expected: Elsewhere(RealTime),
         },
         Entry {
@@ -100,44 +100,44 @@ script covers it.",
         Entry {
             name: "read-lease-inherited",
             title: "The read lease of an earlier process",
-            change: "A node takes a read lease that counts from the clock of its last process.",
-            outcome: "The clock of the new process begins anew, so the lease seems to last for long.",
+            change: "A node accepts a read lease that counts from the clock of its last process.",
+            outcome: "The clock of the new process starts over, so the lease seems to last much longer.",
             expected: Killed(RealTime),
         },
         Entry {
             name: "late-lease-serves",
             title: "A late read lease for a read that waits",
             change: "A node serves its waiting reads from the slot of any read lease that arrives, even if that lease has ended.",
-            outcome: "A lower slot is enough only if its lease runs at some moment after the read has arrived. This one had ended before, \
-and a later write has shown since.",
+            outcome: "A lower slot is enough only if its lease is active at some moment after the read has arrived. This one had ended before, \
+and a later write has become visible since.",
             expected: Killed(RealTime),
         },
         Entry {
             name: "level-outlived",
             title: "A slot that has been passed",
-            change: "To gather writes, a leader lends the same slot again although its chosen prefix has passed it.",
-            outcome: "Its read leases had ended for a moment, and the waiting writes showed. The new lease is false from the start.",
+            change: "To batch writes, a leader grants a read lease for the same slot again although its chosen prefix has passed it.",
+            outcome: "Its read leases had ended for a moment, and the waiting writes became visible. The new lease is false from the start.",
             expected: Killed(RealTime),
         },
         Entry {
             name: "own-votes-heard",
-            title: "Late votes for a leader that has given way",
-            change: "A node that has lent reads counts the votes for its own proposals as a witness does, once it leads no more.",
+            title: "Late votes for a leader that has stepped down",
+            change: "A node that has granted read leases counts the votes for its own proposals as a witness does, after it has stepped down.",
             outcome: "Only a leader holds its chosen prefix back. As a witness it applies the slot, and tells its client.",
             expected: Killed(RealTime),
         },
         Entry {
             name: "witness-while-lending",
-            title: "A witness beside a read lease",
+            title: "A witness despite a read lease",
             change: "A leader names witnesses as soon as its keyspace is read at the leader again.",
-            outcome: "The last read leases still run, and the witness applies the slot without a word from the leader.",
+            outcome: "The last read leases are still active, and the witness applies the slot without waiting for the leader.",
             expected: Killed(RealTime),
         },
         Entry {
             name: "commit-detoured",
-            title: "News by a detour",
-            change: "A leader that lends reads sends its `Commit`s to far regions through another region.",
-            outcome: "No read is wrong, but those in the far region wait for the longer way after every write.",
+            title: "A `Commit` sent through a relay",
+            change: "A leader that grants read leases sends its `Commit`s to far regions through another region.",
+            outcome: "No read is wrong, but those in the far region wait for the longer route after every write.",
             expected: Elsewhere(Liveness),
         },
     ],

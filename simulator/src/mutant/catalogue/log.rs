@@ -1,11 +1,11 @@
-//! Taking over a log.
+//! Mutants of how a new leader recovers the log.
 
 use super::Expected::Killed;
 use super::{Chapter, Entry};
 use crate::judge::checker::Property::Agreement;
 
 pub(super) const RECOVERY: Chapter = Chapter {
-    title: "Taking over a log",
+    title: "Recovering a log",
     introduction: "A candidate asks once for all slots above the prefix that it knows to be chosen, and promises may be large and may leave \
 out decided slots. Each shortcut in the report needs its counterpart at the candidate.",
     entries: &[
@@ -26,7 +26,7 @@ without votes, and the candidate fills them.",
         },
         Entry {
             name: "partial-promise",
-            title: "The first page, taken for the whole",
+            title: "The first page, mistaken for the whole",
             change: "A promise that comes in pages counts when its first page is there.",
             outcome: "A missing page is not an empty page: the vote on it may be for a chosen value.",
             expected: Killed(Agreement),
@@ -36,7 +36,7 @@ without votes, and the candidate fills them.",
             title: "A chosen value, reported as if it were an old vote",
             change: "A value that was learned as chosen above a gap is reported in the lowest ballot instead of the promised one.",
             outcome: "Learning a value replaces the acceptor's vote for it, so the report is the last trace of that vote. Reported too low, \
-it loses against a vote for a value that was never chosen. This takes five nodes, a slow disk and a crash: it is the longest story in this book.",
+it loses against a vote for a value that was never chosen. This takes five nodes, a slow disk and a crash: it is the longest example on this page.",
             expected: Killed(Agreement),
         },
     ],

@@ -1,11 +1,11 @@
-//! Mistakes without a mutant here, because another test covers them.
+//! Bugs that have no mutant, because another test covers them.
 
-/// A mistake.
+/// A possible bug that has no mutant.
 #[derive(Debug)]
 pub struct Missing {
-    /// In a few words.
+    /// A short description of the bug.
     pub what: &'static str,
-    /// The test that notices.
+    /// The test that detects the bug.
     pub why: &'static str,
 }
 
@@ -13,7 +13,7 @@ const fn missing(what: &'static str, why: &'static str) -> Missing {
     Missing { what, why }
 }
 
-/// All of them.
+/// All bugs that have no mutant.
 pub const MISSING: &[Missing] = &[
     missing(
         "a failed sync is ignored or retried",
@@ -25,11 +25,11 @@ pub const MISSING: &[Missing] = &[
     ),
     missing(
         "a snapshot lacks the finished commands",
-        "tests of `storage` repeat a command behind a copy",
+        "tests of `storage` repeat a command after a snapshot",
     ),
     missing(
         "an old snapshot is installed over a newer state",
-        "a script of the core shows it refused; it would be safe, because a start trusts only the disk",
+        "a script of the core shows that it is rejected; it would be safe, because a start trusts only the disk",
     ),
     missing(
         "a value is damaged in transit",

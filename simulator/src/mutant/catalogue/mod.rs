@@ -1,5 +1,5 @@
-//! Every mutant with its change, its consequence, and the expected verdict, in the order in which one learns
-//! the protocol: first the two phases, then durability, then a log of many slots, reads and clients.
+//! The catalogue of mutants, each with its change, its consequence and its expected result. The order is the one in
+//! which to learn the protocol: the two phases, durability, a log of many slots, reads, and clients.
 
 mod absence;
 mod changes;
@@ -26,40 +26,41 @@ pub use missing::{MISSING, Missing};
 use super::Mutant;
 use crate::judge::checker::Property;
 
-/// The expected verdict on a mutant.
+/// The expected result of testing a mutant.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
 pub enum Expected {
-    /// A checker kills it; on the stage it does the harm that this property names.
+    /// A checker kills the mutant, and its scenario violates this property.
     Killed(Property),
-    /// Nothing wrong is ever said, but a healed cluster does not go on.
+    /// The mutant is safe, but a healed cluster makes no progress.
     Stuck,
-    /// No property is broken, those aside that state the broken rule itself.
+    /// The mutant violates no property except these, which only restate the broken rule.
     Survives(&'static [Property]),
-    /// It breaks this property where no simulated cluster comes: the tests of its own crate kill it.
+    /// The mutant violates this property in a situation that the simulator never reaches. The tests of its own crate
+    /// kill it.
     Elsewhere(Property),
 }
 
-/// A mutant and all that is known of it.
+/// The description of one mutant.
 #[derive(Debug)]
 pub struct Entry {
-    /// Its name.
+    /// The name used on the command line.
     pub name: &'static str,
-    /// Its title in the book.
+    /// The title of its section in the generated page.
     pub title: &'static str,
-    /// The wrong behaviour of the code.
+    /// The wrong behaviour of the mutated code.
     pub change: &'static str,
-    /// The consequence, and why.
+    /// The consequence of that behaviour, with an explanation.
     pub outcome: &'static str,
-    /// The expected verdict.
+    /// The expected result.
     pub expected: Expected,
 }
 
-/// Mutants that are told together.
+/// A group of mutants on one topic.
 #[derive(Debug)]
 pub struct Chapter {
-    /// The subject.
+    /// The chapter's heading.
     pub title: &'static str,
-    /// The introduction.
+    /// The text before the first mutant.
     pub introduction: &'static str,
     /// The mutants.
     pub entries: &'static [Entry],
@@ -91,25 +92,25 @@ pub const CATALOGUE: &[Chapter] = &[
     absence::ABSENCE,
 ];
 
-/// All entries, in the order of the chapters.
+/// Returns all entries, in the order of the chapters.
 pub fn entries() -> impl Iterator<Item = &'static Entry> {
     CATALOGUE.iter().flat_map(|chapter| chapter.entries)
 }
 
 impl Entry {
-    /// The entry of that name.
+    /// Returns the entry with this name.
     #[must_use]
     pub fn named(name: &str) -> Option<&'static Entry> {
         entries().find(|entry| entry.name == name)
     }
 
-    /// The mutant, if this build has it.
+    /// Returns the mutant, if this build includes it.
     #[must_use]
     pub fn mutant(&self) -> Option<Mutant> {
         Mutant::named(self.name)
     }
 
-    /// The property whose breaking is the mutant's harm.
+    /// Returns the property that the mutant is expected to violate in the simulator.
     #[must_use]
     pub fn harm(&self) -> Option<Property> {
         match self.expected {

@@ -1,4 +1,4 @@
-//! The two phases: promise and vote, and the value that a leader proposes.
+//! Mutants of the two phases: promises and votes, and the value that a leader proposes.
 
 use super::Expected::{Elsewhere, Killed, Stuck, Survives};
 use super::{Chapter, Entry};
@@ -12,7 +12,7 @@ both comparisons are easy to get wrong.",
     entries: &[
         Entry {
             name: "promise-lowered",
-            title: "A promise that can be taken back",
+            title: "A promise that can be withdrawn",
             change: "An acceptor grants a late `Prepare` of a lower ballot, and from then on its promise is the lower one.",
             outcome: "The higher candidate was told that no node in its quorum would vote below its ballot again. It sees no votes and \
 proposes a value of its own; the lower leader, admitted again by mistake, gets another value chosen in the same slot.",
@@ -22,7 +22,7 @@ proposes a value of its own; the lower leader, admitted again by mistake, gets a
             name: "rounds-only",
             title: "Ballots without their leader",
             change: "Two ballots of the same round count as equal, as if the number alone were the ballot.",
-            outcome: "Two candidates stand in the same round, and an acceptor promises both and votes for both: neither outranks the \
+            outcome: "Two candidates campaign in the same round, and an acceptor promises both and votes for both: neither outranks the \
 other. This is why a ballot is a pair of round and leader, so that no two leaders ever share one.",
             expected: Killed(Agreement),
         },
@@ -38,7 +38,7 @@ older leaders; the report tells the new one of their values.",
             name: "only-last-reported",
             title: "A report of the highest slot only",
             change: "An acceptor reports its vote in the highest slot and leaves out the others.",
-            outcome: "One promise speaks for all slots, so its report must too. The new leader takes the slot below for a hole and fills \
+            outcome: "One promise speaks for all slots, so its report must too. The new leader mistakes the slot below for a hole and fills \
 it with a no-op, over a value that was chosen there.",
             expected: Killed(Agreement),
         },
@@ -71,7 +71,7 @@ higher one. The next candidate reads the lower vote and revives a value that had
             title: "A vote that promises nothing, but is not replaced by a lower one",
             change: "As before, a vote does not raise the promise; but an `Accept` below the vote in its slot is refused.",
             outcome: "This is safe: it is enough that no lower vote hides a higher one, and that promises given in phase 1 are kept. \
-Raising the promise is the simpler way to the same end, and it lets one number stand for the whole acceptor. (The checkers of the \
+Raising the promise is the simpler way to the same end, and it lets one number describe the whole acceptor. (The checkers of the \
 rule itself are left out here.)",
             expected: Survives(&[NoVoteBelow, PromisesGrow, Evidence]),
         },
@@ -86,10 +86,10 @@ values are chosen.",
         },
         Entry {
             name: "higher-ballot-ignored",
-            title: "A leader that promises a higher ballot and goes on",
-            change: "A node that promises another candidate's ballot does not give way, though it leads or stands itself.",
+            title: "A leader that promises a higher ballot and continues",
+            change: "A node that promises another candidate's ballot does not step down, although it is itself the leader or a candidate.",
             outcome: "Its own acceptor would have to vote below its promise. The replica refuses: it stops at an assertion before a \
-wrong message leaves it.",
+wrong message is sent.",
             expected: Killed(NoPanic),
         },
     ],
@@ -113,7 +113,7 @@ has a mutant.",
             title: "Any reported value",
             change: "A candidate takes the vote that arrived last, in any ballot.",
             outcome: "Two different values were voted for in different ballots, and only the higher can have been chosen after the lower \
-failed. The harm needs three ballots; the model with two ballots does not find it.",
+failed. The violation needs three ballots; the model with two ballots does not find it.",
             expected: Killed(Agreement),
         },
         Entry {
@@ -144,7 +144,7 @@ ballot.",
             name: "adopt-confirmed",
             title: "Only confirmed votes",
             change: "A candidate believes a vote only when a second acceptor of its quorum reports one for the slot as well.",
-            outcome: "A phase-1 quorum need not contain the whole phase-2 quorum that chose; they meet in one acceptor, and its report must \
+            outcome: "A phase-1 quorum need not contain the whole phase-2 quorum that chose; they intersect in one acceptor, and its report must \
 be enough.",
             expected: Killed(Agreement),
         },
@@ -168,8 +168,7 @@ heard. It must ask about all slots above the prefix that it knows to be chosen."
             name: "two-values",
             title: "Two values under one ballot",
             change: "A leader that sends an `Accept` again sends a no-op instead of the value that it sent first.",
-            outcome: "Votes are counted by ballot and slot, because under one ballot there is one value. With two, the leader takes votes \
-for the second as votes for the first, and tells a client that its command is done.",
+            outcome: "Votes are counted by ballot and slot, because under one ballot there is one value. With two, the leader counts votes for the second as votes for the first, and tells a client that its command is done.",
             expected: Killed(Acknowledged),
         },
         Entry {
@@ -200,7 +199,7 @@ compares every proposal with the window.",
         Entry {
             name: "machine-outrun",
             title: "A leader that outruns its state machine",
-            change: "A leader goes on proposing while its own state machine is many windows behind.",
+            change: "A leader continues to propose while its own state machine is many windows behind.",
             outcome: "Nothing wrong is chosen, but the queue of entries to apply grows without bound. A golden script of the core covers this rule.",
             expected: Survives(&[]),
         },

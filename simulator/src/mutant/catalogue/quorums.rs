@@ -1,13 +1,13 @@
-//! Quorums, and counting to one.
+//! Mutants of counting quorums.
 
 use super::Expected::Killed;
 use super::{Chapter, Entry};
 use crate::judge::checker::Property::{Acknowledged, Agreement, Applied, Claims};
 
 pub(super) const COUNTING: Chapter = Chapter {
-    title: "Quorums, and counting to one",
-    introduction: "Every phase-1 quorum meets every phase-2 quorum; that common acceptor tells the new leader of the values chosen under the \
-old one. Majorities do this, and so do 3 and 2 of 4, or the rows and columns of a grid: two quorums of the same phase need not meet. A miscounted \
+    title: "Counting quorums",
+    introduction: "Every phase-1 quorum intersects every phase-2 quorum; that common acceptor tells the new leader of the values chosen under the \
+old one. Majorities do this, and so do 3 and 2 of 4, or the rows and columns of a grid: two quorums of the same phase need not intersect. A miscounted \
 quorum destroys this.",
     entries: &[
         Entry {
@@ -19,30 +19,30 @@ quorum destroys this.",
         },
         Entry {
             name: "phase-2-twice",
-            title: "Quorums that miss each other",
-            change: "A candidate takes a phase-2 quorum for a phase-1 quorum; here two of four, where three must promise.",
+            title: "Quorums that do not intersect",
+            change: "A candidate accepts a phase-2 quorum as a phase-1 quorum; here two of four, where three must promise.",
             outcome: "Two of four promise, and the two others had chosen a value. The sizes in a configuration are not a preference: 2 and 3 of 4 \
-meet, 2 and 2 do not.",
+intersect, 2 and 2 do not.",
             expected: Killed(Agreement),
         },
         Entry {
             name: "promise-counted-twice",
             title: "One promise, counted twice",
             change: "A candidate counts promises instead of the members that gave them, and the network delivers one of them twice.",
-            outcome: "Two of five count as three. Every message may come again, so quorums are sets of members.",
+            outcome: "Two of five count as three. Every message may be duplicated, so quorums are sets of members.",
             expected: Killed(Agreement),
         },
         Entry {
             name: "old-promise-counted",
             title: "A promise of another ballot",
-            change: "A candidate counts a promise that answers its earlier candidacy.",
+            change: "A candidate counts a promise that answers its earlier campaign.",
             outcome: "The acceptor promised less than the candidate believes, and votes in the ballots between.",
             expected: Killed(Agreement),
         },
         Entry {
             name: "chosen-by-one",
             title: "Chosen at the first vote",
-            change: "A leader takes a slot for chosen when the first vote is in, its own included.",
+            change: "A leader treats a slot as chosen when the first vote is in, its own included.",
             outcome: "It tells its client that the command is done, and no other disk has it.",
             expected: Killed(Acknowledged),
         },

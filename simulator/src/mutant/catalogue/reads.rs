@@ -1,4 +1,4 @@
-//! Reads.
+//! Mutants of linearizable reads.
 
 use super::Expected::{Elsewhere, Killed};
 use super::{Chapter, Entry};
@@ -7,7 +7,7 @@ use crate::judge::checker::Property::RealTime;
 pub(super) const READS: Chapter = Chapter {
     title: "Reads",
     introduction: "A read must see every write that was acknowledged before the read began. A leader cannot know from its own state \
-that it still leads, so it asks.",
+that it still leads, so it confirms that with a round of heartbeats.",
     entries: &[
         Entry {
             name: "read-unconfirmed",
@@ -51,7 +51,7 @@ what was chosen when the round began.",
             change: "A round is confirmed when more than half of the nodes have answered, in any quorum system.",
             outcome: "In this grid of seven, phase 2 needs a full row and phase 1 one node of each row. Four nodes of the long row are a \
 majority, and a rival was elected and has chosen a value without any of them. The round must be answered by a phase-2 quorum, which every \
-rival's phase-1 quorum meets.",
+rival's phase-1 quorum intersects.",
             expected: Killed(RealTime),
         },
         Entry {
@@ -86,8 +86,8 @@ waits for all proposals whose votes others hear.",
         },
         Entry {
             name: "change-unforgotten",
-            title: "Remembered for too long",
-            change: "What was read lately stays in memory although its key has changed.",
+            title: "A stale cache entry",
+            change: "A cached version of a key is kept although the key has changed.",
             outcome: "The next read of the key finds the version before the change.",
             expected: Killed(RealTime),
         },

@@ -1,16 +1,15 @@
-//! What is sent again, and through which node.
+//! Mutants of retransmission and relays.
 
 use super::Expected::{Killed, Stuck, Survives};
 use super::{Chapter, Entry};
 use crate::judge::checker::Property::OneValue;
 
-const QUIET: &str = "In time another rule helps. Scripts of the core test this one.";
+const QUIET: &str = "Another rule eventually repairs the loss. Scripts of the core test this one.";
 
 pub(super) const REPETITION: Chapter = Chapter {
-    title: "Repetition and relays",
-    introduction: "Connections deliver everything while they live, so what has no answer is sent again only when something may have been lost, or was \
-passed over. A value for several nodes of a far region goes to one of them, which passes it on. Mistakes here cost time, or stop a cluster that \
-could go on; they break no promise to clients.",
+    title: "Retransmission and relays",
+    introduction: "A connection delivers everything while it is open, so an unanswered message is retransmitted only if it may have been lost or skipped. A value for several nodes of a far region goes to one of them, which passes it on. Mistakes here cost time, or stop a cluster that \
+could continue; they break no guarantee to clients.",
     entries: &[
         Entry {
             name: "break-ignored",
@@ -29,15 +28,15 @@ could go on; they break no promise to clients.",
         Entry {
             name: "silence-endured",
             title: "Waiting for ever",
-            change: "A leader never repeats a proposal to a member that answers nothing at all.",
-            outcome: "The member had no room, or was too far behind, and passed over everything. Its connection is whole, so nothing tells the leader \
-that a repetition would help.",
+            change: "A leader never retransmits a proposal to a member that answers nothing at all.",
+            outcome: "The member had no disk space, or was too far behind, and skipped everything. Its connection is intact, so nothing tells the leader \
+that a retransmission would help.",
             expected: Stuck,
         },
         Entry {
             name: "overtaken-forgotten",
             title: "Overtaken, and dropped",
-            change: "A leader takes no forwarded command after a later one of the same node.",
+            change: "A leader accepts no forwarded command after a later one of the same node.",
             outcome: QUIET,
             expected: Survives(&[]),
         },
@@ -51,22 +50,22 @@ that a repetition would help.",
         Entry {
             name: "relay-trusted",
             title: "A relay that passes nothing on",
-            change: "A leader goes on to send through a relay, even if nothing is passed on.",
+            change: "A leader continues to send through a relay, even if nothing is passed on.",
             outcome: QUIET,
             expected: Survives(&[]),
         },
         Entry {
             name: "votes-detoured",
-            title: "The long way to a vote",
+            title: "A needed vote sent through a relay",
             change: "A leader sends far regions their copies through the nearest one, although it needs their votes.",
             outcome: QUIET,
             expected: Survives(&[]),
         },
         Entry {
             name: "payloads-guessed",
-            title: "A name without its bytes",
+            title: "A command without its payload",
             change: "A node votes for a proposal although it no longer has all bytes of its own commands in it.",
-            outcome: "The leader names the commands that the node has forwarded, and the node has given them up. It votes for another value than all \
+            outcome: "The leader names the commands that the node has forwarded, and the node has discarded them. It votes for another value than all \
 others.",
             expected: Killed(OneValue),
         },

@@ -1,8 +1,8 @@
-//! Snapshots.
+//! Mutants of snapshots.
 
 use super::Expected::{Killed, Stuck};
 use super::{Chapter, Entry};
-use crate::judge::checker::Property::{Evidence, PromisesGrow, SameBits};
+use crate::judge::checker::Property::{Evidence, IdenticalState, PromisesGrow};
 
 pub(super) const SNAPSHOTS: Chapter = Chapter {
     title: "Snapshots",
@@ -11,9 +11,9 @@ promises and votes of an acceptor are not in it.",
     entries: &[
         Entry {
             name: "no-snapshot",
-            title: "No way back",
+            title: "No snapshot",
             change: "A node that is behind every log does not ask for a snapshot.",
-            outcome: "Nothing wrong is said, but logs have limits, so a member that was away for long stays behind for ever.",
+            outcome: "Safety is not affected, but logs have limits, so a member that was down for a long time stays behind for ever.",
             expected: Stuck,
         },
         Entry {
@@ -21,14 +21,14 @@ promises and votes of an acceptor are not in it.",
             title: "A snapshot that is older than it says",
             change: "The rows of a snapshot are read before the applied slot is, and entries are applied between the two.",
             outcome: "The receiver never applies those entries, because it believes that they are in the snapshot.",
-            expected: Killed(SameBits),
+            expected: Killed(IdenticalState),
         },
         Entry {
             name: "piece-unverified",
-            title: "A damaged piece, taken as it is",
+            title: "A damaged piece, accepted unchecked",
             change: "The checksum of a piece is ignored.",
             outcome: "One state differs from all others, and serves data that no client wrote.",
-            expected: Killed(SameBits),
+            expected: Killed(IdenticalState),
         },
         Entry {
             name: "install-resets-promise",

@@ -1,8 +1,8 @@
-//! Watches, and the rights of users: rules of the state machine.
+//! Mutants of the state machine: watches and permissions.
 
 use super::Expected::{Elsewhere, Killed};
 use super::{Chapter, Entry};
-use crate::judge::checker::Property::{OneEffect, Watches};
+use crate::judge::checker::Property::{ExactlyOnce, Watches};
 
 pub(super) const WATCHES: Chapter = Chapter {
     title: "Watches",
@@ -12,14 +12,14 @@ keep recent events for clients that keep up, and read the tables for the others.
         Entry {
             name: "unheard-skipped",
             title: "Events that were not collected",
-            change: "A watch goes on above revisions that its node applied and did not collect.",
+            change: "A watch skips revisions that its node applied and did not collect.",
             outcome: "A node collects events only within bounds. The rest has to be read from the tables, or it is missed.",
             expected: Elsewhere(Watches),
         },
         Entry {
             name: "portion-repeated",
             title: "The last event again",
-            change: "A watch that is served in portions begins the next one where the last one ended, not behind it.",
+            change: "A watch that is served in batches begins the next one where the last one ended, not after it.",
             outcome: "Its client receives one revision twice.",
             expected: Killed(Watches),
         },
@@ -33,8 +33,8 @@ keep recent events for clients that keep up, and read the tables for the others.
         Entry {
             name: "revision-cut",
             title: "Half a transaction",
-            change: "A portion may end in the middle of a revision.",
-            outcome: "The client goes on at the next revision, at this node or another, and misses the rest of the transaction.",
+            change: "A batch may end in the middle of a revision.",
+            outcome: "The client resumes at the next revision, at this node or another, and misses the rest of the transaction.",
             expected: Killed(Watches),
         },
         Entry {
@@ -47,7 +47,7 @@ keep recent events for clients that keep up, and read the tables for the others.
         Entry {
             name: "dropped-untold",
             title: "Not enough memory",
-            change: "A pass through the tables that drops events for want of memory says that it has seen all.",
+            change: "A pass through the tables that drops events for lack of memory reports that it is complete.",
             outcome: "The dropped events are missed. They must be left to the next pass.",
             expected: Killed(Watches),
         },
@@ -61,7 +61,7 @@ keep recent events for clients that keep up, and read the tables for the others.
         Entry {
             name: "deletions-swept",
             title: "Deletions of the compacted revision",
-            change: "A sweep removes the deletions that the compacted revision itself made.",
+            change: "Garbage collection removes the deletions that the compacted revision itself made.",
             outcome: "A watch may begin at that revision, and misses the deletions.",
             expected: Killed(Watches),
         },
@@ -90,23 +90,23 @@ keep recent events for clients that keep up, and read the tables for the others.
 };
 
 pub(super) const USERS: Chapter = Chapter {
-    title: "Rights",
-    introduction: "A node checks a user's right to write against its own applied state. When the write is chosen, \
-the right may have changed.",
+    title: "Permissions",
+    introduction: "A node checks a user's permission to write against its own applied state. When the write is chosen, \
+the permission may have changed.",
     entries: &[
         Entry {
             name: "rights-outlived",
-            title: "A revoked right",
+            title: "A revoked permission",
             change: "A write takes effect although users or roles have changed since it was allowed.",
-            outcome: "A user without the right writes once more, after the change and not before it.",
-            expected: Killed(OneEffect),
+            outcome: "A user without the permission writes once more, after the change and not before it.",
+            expected: Killed(ExactlyOnce),
         },
         Entry {
             name: "unguarded-heeded",
-            title: "Accepted while users were off",
-            change: "A write that was accepted before users were switched on takes effect after that.",
-            outcome: "No node has checked the rights of its client, and the log has the write after users were switched on.",
-            expected: Killed(OneEffect),
+            title: "Accepted while authentication was disabled",
+            change: "A write that was accepted before authentication was enabled takes effect after that.",
+            outcome: "No node has checked the permissions of its client, and the log has the write after authentication was enabled.",
+            expected: Killed(ExactlyOnce),
         },
     ],
 };

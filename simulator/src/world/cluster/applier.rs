@@ -1,12 +1,12 @@
-//! The state machine of a process: what is applied, and durable, and what clients hear of it.
+//! The simulated applier: applies entries, flushes the state machine, and replies to clients.
 
 use paxos::Input;
 
 use crate::judge::checker::{Verdict, bounds, configurations};
-use crate::judge::coverage::{Sometimes, Step};
+use crate::judge::coverage::{CoveragePoint, CrashPoint};
 use crate::mutant::Mutant;
-use crate::plan::adversary::Strike;
-use crate::seat::Seat;
+use crate::node_index::NodeIndex;
+use crate::plan::adversary::FaultKind;
 use crate::world::node::{DiskCopy, Node};
 use crate::world::watcher::Teller;
 
@@ -14,8 +14,8 @@ use super::Cluster;
 use super::event::Happening;
 
 impl Cluster {
-    pub(super) fn on_apply(&mut self, seat: Seat) -> Verdict {
-        let node = &mut self.nodes[seat.index()];
+    pub(super) fn on_apply(&mut self, host: NodeIndex) -> Verdict {
+        let node = &mut self.nodes[host.index()];
         let Some(process) = node.process.as_mut() else {
             return Ok(());
         };
@@ -31,70 +31,70 @@ impl Cluster {
         let (boot, pending, errands) = (process.boot, &process.pending, &process.errands);
         let answers = process.machine.apply(rest, |id| {
             let waits = pending.contains_key(&id.sequence) || errands.contains_key(&id.sequence);
-            id.origin == seat.node() && id.boot == boot && waits
+            id.origin == host.node() && id.boot == boot && waits
         });
         let news = process.machine.lease_news();
         if process.machine.sweep() {
-            self.tally.sometimes.hit(Sometimes::Swept);
+            self.tally.coverage.hit(CoveragePoint::GarbageCollected);
         }
         let applied = process.machine.applied();
         self.trace.mix(process.machine.digest());
-        self.oracle.on_state(seat, &process.machine)?;
+        self.oracle.on_state(host, &process.machine)?;
         let more = !process.to_apply.is_empty();
-        self.tell_watchers(seat)?;
+        self.tell_watchers(host)?;
         let now = self.now;
         self.trace
-            .line(|| format!("{now:?} {seat} has applied up to {applied}"));
-        if self.dies_at(seat, Step::Applied)? {
+            .line(|| format!("{now:?} {host} has applied up to {applied}"));
+        if self.dies_at(host, CrashPoint::Applied)? {
             return Ok(());
         }
-        self.tell_lessor(seat, &news);
+        self.tell_lessor(host, &news);
         for (id, told) in answers {
-            if !self.is_done_for_holder(seat, id, &told)? {
-                self.answer_done(seat, id, &told)?;
+            if !self.is_done_for_holder(host, id, &told)? {
+                self.answer_done(host, id, &told)?;
             }
-            if self.dies_at(seat, Step::Answered)? {
+            if self.dies_at(host, CrashPoint::Answered)? {
                 return Ok(());
             }
         }
         if more {
-            self.apply_later(seat);
+            self.apply_later(host);
         }
-        self.step(seat, Input::Applied(applied));
+        self.step(host, Input::Applied(applied));
         Ok(())
     }
 
-    /// Lets clients that watch hear of what was applied, or some of it, or nothing.
-    fn tell_watchers(&mut self, seat: Seat) -> Verdict {
+    /// Delivers a random part of the pending watch events of this node.
+    fn tell_watchers(&mut self, host: NodeIndex) -> Verdict {
         let Some(watchers) = &mut self.watchers else {
             return Ok(());
         };
         let boots: Vec<_> = self.nodes.iter().map(Node::boot).collect();
-        let Some(process) = self.nodes[seat.index()].process.as_mut() else {
+        let Some(process) = self.nodes[host.index()].process.as_mut() else {
             return Ok(());
         };
         let teller = Teller {
-            seat,
+            host,
             boot: process.boot,
             hub: &mut process.machine.hub,
             reference: self.oracle.reference(),
             tally: &mut self.tally,
         };
-        let told = watchers.on_applied(teller, |seat, boot| boots[seat.index()] == Some(boot));
+        let told = watchers.on_applied(teller, |host, boot| boots[host.index()] == Some(boot));
         self.oracle.judge(told)
     }
 
-    /// Has every node that runs tell clients that watch all that they have not heard.
+    /// Makes every running node deliver all remaining events to the watchers.
     pub(super) fn finish_watches(&mut self) -> Verdict {
         let Some(mut watchers) = self.watchers.take() else {
             return Ok(());
         };
-        for seat in self.core_members().collect::<Vec<_>>() {
-            let Some(process) = self.nodes[seat.index()].process.as_mut() else {
+        for host in self.core_members().collect::<Vec<_>>() {
+            let Some(process) = self.nodes[host.index()].process.as_mut() else {
                 continue;
             };
             let teller = Teller {
-                seat,
+                host,
                 boot: process.boot,
                 hub: &mut process.machine.hub,
                 reference: self.oracle.reference(),
@@ -106,49 +106,50 @@ impl Cluster {
         Ok(())
     }
 
-    pub(super) fn apply_later(&mut self, seat: Seat) {
+    pub(super) fn apply_later(&mut self, host: NodeIndex) {
         let span = self.random.process.exponential(self.plan.tuning.apply);
-        self.later_at(span, seat, Happening::Apply);
+        self.later_at(span, host, Happening::Apply);
     }
 
-    pub(super) fn on_flush(&mut self, seat: Seat) -> Verdict {
-        let node = &mut self.nodes[seat.index()];
+    pub(super) fn on_flush(&mut self, host: NodeIndex) -> Verdict {
+        let node = &mut self.nodes[host.index()];
         let Some(process) = node.process.as_ref() else {
             return Ok(());
         };
         let (status, writes) = (process.replica.status(), node.disk.backlog());
         self.oracle
-            .judge(bounds::on_status(seat, &status, &self.plan, writes))?;
-        let known = configurations::check(self.oracle.ledger(), seat, &status.configurations);
+            .judge(bounds::on_status(host, &status, &self.plan, writes))?;
+        let known = configurations::check(self.oracle.ledger(), host, &status.configurations);
         self.oracle.judge(known)?;
         let applied = process.machine.applied();
-        self.judge_staleness(seat)?;
-        let node = &mut self.nodes[seat.index()];
+        self.judge_staleness(host)?;
+        let node = &mut self.nodes[host.index()];
         let Some(process) = node.process.as_ref() else {
             return Ok(());
         };
         if !self.plan.is(Mutant::ClaimFlushed) {
             process.machine.flush();
             node.flushed = applied;
-            let kept = self.plan.faults.every.contains_key(&Strike::OldState) || self.plan.is(Mutant::SnapshotBehind);
+            let kept =
+                self.plan.faults.every.contains_key(&FaultKind::OldState) || self.plan.is(Mutant::SnapshotBehind);
             if kept && self.random.disk.chance(200) {
                 node.backup = Some((node.tables.copy(), applied));
             }
-            if self.plan.faults.every.contains_key(&Strike::OldDisk) && self.random.disk.chance(200) {
+            if self.plan.faults.every.contains_key(&FaultKind::OldDisk) && self.random.disk.chance(200) {
                 node.copy = Some(DiskCopy {
                     store: node.disk.store().clone(),
                     tables: node.tables.copy(),
                     flushed: applied,
                 });
             }
-            self.oracle.on_flushed(seat, applied);
-            self.for_spec(|spec| spec.on_flushed(seat, applied));
+            self.oracle.on_flushed(host, applied);
+            self.for_spec(|spec| spec.on_flushed(host, applied));
         }
         self.trace.mix(applied.0);
         let span = self.random.disk.exponential(self.plan.tuning.flush);
-        self.later_at(span, seat, Happening::Flush);
-        if !self.dies_at(seat, Step::Flushed)? {
-            self.step(seat, Input::Flushed(applied));
+        self.later_at(span, host, Happening::Flush);
+        if !self.dies_at(host, CrashPoint::Flushed)? {
+            self.step(host, Input::Flushed(applied));
         }
         Ok(())
     }

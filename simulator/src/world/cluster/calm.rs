@@ -1,9 +1,9 @@
-//! Liveness: a core that holds a phase-1 and a phase-2 quorum is healed, everything else is switched off, nothing goes
-//! wrong any more. Then a leader must come, every open operation must end, all must reach the same state, and a write and
-//! a read must succeed through every node of the core.
+//! The liveness check. In the recovery phase, faults stop, a *live set* of nodes that contains a phase-1 and a phase-2
+//! quorum is healed, and all other nodes are shut down. Then a leader must be elected, every open operation must end,
+//! all live nodes must reach the same state, and a write and a read must succeed through each of them.
 //!
-//! And its opposite: some runs first pass through a time in which only nodes without a phase-2 quorum run, in the same
-//! quiet. No operation that begins then may succeed.
+//! Some runs first check the opposite, in a phase without faults in which the running nodes contain no phase-2 quorum.
+//! No operation that begins in that phase may succeed.
 
 use std::time::Duration;
 
@@ -11,46 +11,46 @@ use paxos::Slot;
 use quorum::NodeSet;
 
 use crate::judge::checker::{Verdict, ensure};
-use crate::judge::coverage::Sometimes;
+use crate::judge::coverage::CoveragePoint;
 use crate::judge::linearizable;
-use crate::plan::adversary::Strike;
-use crate::seat::Seat;
+use crate::node_index::NodeIndex;
+use crate::plan::adversary::FaultKind;
 use crate::world::client::{Client, Op};
 use crate::world::clock::Moment;
 
 use super::event::Event;
 use super::{Cluster, Phase};
 
-/// How long at most only a few nodes run.
+/// The maximum length of the no-quorum phase, in election timeouts.
 const STARVED_TIMEOUTS: u32 = 20;
 const STARVED_EVENTS: u64 = 2_000;
-/// Most steps of the judgement from the outside, for each key.
+/// The step limit of the linearizability check, per key.
 const STEPS: u64 = 30_000;
-/// Most events of the calm.
+/// The maximum number of events for each stage of the recovery phase.
 const EVENTS: u64 = 300_000;
-/// Most of a cluster's election timeouts that the calm may take, after the longest fault and request.
+/// The number of election timeouts that recovery may take, in addition to the longest fault and request.
 const TIMEOUTS: u32 = 200;
 
 impl Cluster {
-    /// Heals a core and sees it through.
+    /// Heals a live set and checks that it makes progress.
     pub(super) fn calm_down(&mut self) -> Verdict {
         let core = self.choose_core();
         if !self.serve(core) {
-            // Faults stay within what a cluster survives; mutants that spoil disks do not.
+            // Faults never exceed what a cluster can survive, but mutants that damage disks may.
             assert!(
                 self.plan.mutant.is_some(),
-                "too many disks are spoilt: only {core:?} are whole"
+                "too many disks are damaged: only {core:?} are intact"
             );
             return self.oracle.audit(self.holders());
         }
         if core.len() < self.nodes.len() {
-            self.tally.sometimes.hit(Sometimes::SmallCore);
+            self.tally.coverage.hit(CoveragePoint::PartialLiveSet);
         }
         self.quiet(Phase::Calm, core)?;
         let patience = self.patience();
         let limit = (self.now + patience, self.trace.events() + EVENTS);
         self.until(
-            "every open operation has ended, so has every lease, and all have the same state",
+            "all operations and leases have ended, and all nodes have the same state",
             limit,
             Cluster::is_settled,
         )?;
@@ -64,7 +64,7 @@ impl Cluster {
         self.conclude()
     }
 
-    /// How long the core may take at most.
+    /// Returns the time within which the live set must recover.
     pub(super) fn patience(&self) -> Duration {
         self.plan.tuning.election_timeout * TIMEOUTS
             + self.plan.load.timeout * 4
@@ -73,27 +73,28 @@ impl Cluster {
             + Duration::from_secs(10)
     }
 
-    /// Has a client of every node write once and read once.
+    /// Adds a client for each live node that writes once and reads once.
     pub(crate) fn probe(&mut self) {
-        for seat in self.core_members().collect::<Vec<_>>() {
-            self.clients.push(Client::prober(seat));
+        for host in self.core_members().collect::<Vec<_>>() {
+            self.clients.push(Client::prober(host));
             let client = self.clients.len() - 1;
             self.later(Duration::ZERO, Event::Think { client });
         }
     }
 
-    /// The run is over.
+    /// Runs the checks at the end of a run.
     pub(crate) fn conclude(&mut self) -> Verdict {
         self.oracle.audit(self.holders())?;
         let running = self.core_members();
         self.oracle
-            .compare(running.filter_map(|seat| Some((seat, &self.nodes[seat.index()].process.as_ref()?.machine))))?;
+            .compare(running.filter_map(|host| Some((host, &self.nodes[host.index()].process.as_ref()?.machine))))?;
         self.finish_watches()?;
         self.judge_history()
     }
 
-    /// How long copies of the state may take: one for the node that lacks it, and one more, because the first was too old when it came.
-    /// All nodes may have to wait for that, if a change was forced upon members that are behind.
+    /// Returns the time allowed for two snapshot transfers: one for a node that needs a snapshot, and a second in case
+    /// the first is outdated when it arrives. All nodes may have to wait for them if a configuration change was forced
+    /// while members were lagging.
     fn copying(&self) -> Duration {
         let states = self.nodes.iter().filter_map(|node| node.process.as_ref());
         let largest = states.map(|process| process.machine.tables().bytes()).max();
@@ -102,29 +103,29 @@ impl Cluster {
         farthest * 4 * pieces as u32
     }
 
-    /// In some runs: for a while only nodes without a phase-2 quorum run.
+    /// In some runs, lets only nodes without a phase-2 quorum run for a while.
     pub(super) fn starve(&mut self) -> Verdict {
-        if self.plan.faults.every.contains_key(&Strike::Change) {
-            // Which quorums there are would change meanwhile.
+        if self.plan.faults.every.contains_key(&FaultKind::Change) {
+            // The quorums could change during the phase.
             return Ok(());
         }
         let mut few = self.those(|node| !node.is_spoilt());
         let mut order: Vec<u8> = (0..self.nodes.len() as u8).collect();
         self.random.faults.shuffle(&mut order);
-        for seat in order {
+        for host in order {
             if self.oracle.ledger().genesis().is_phase2(few) {
-                few = few.minus(NodeSet::single(seat));
+                few = few.minus(NodeSet::single(host));
             }
         }
         if few.is_empty() || !self.random.faults.chance(200) {
             return Ok(());
         }
-        self.tally.sometimes.hit(Sometimes::Starved);
-        // A process that wakes up now may still hear what was confirmed before.
+        self.tally.coverage.hit(CoveragePoint::NoQuorumPhase);
+        // A process that resumes now may still receive confirmations from before this phase.
         self.starved_from = u64::MAX;
         self.quiet(Phase::Starved, few)?;
         if let Some(lease) = self.plan.tenure.lease {
-            // Nor do leases end at once: by the slowest clock it takes a little longer than they last.
+            // Leases also remain valid for a while, and longer than their nominal length on the slowest clock.
             let over = self.now + lease.duration * 3 / 2;
             while self.now < over {
                 self.next()?;
@@ -141,12 +142,12 @@ impl Cluster {
         Ok(())
     }
 
-    /// Requests made without a phase-2 quorum are not done then.
+    /// Checks that an operation that began in the no-quorum phase does not complete in it.
     pub(super) fn may_get_done(&self, op: &Op) -> Verdict {
         ensure!(
             self.phase != Phase::Starved || op.id.0 <= self.starved_from,
             Starved,
-            "{:?} {} got done, though since before it was asked only {:?} run, which hold no phase-2 quorum",
+            "{:?} {} completed, although only {:?} have run since before it began, and they contain no phase-2 quorum",
             op.kind(),
             op.id.0,
             self.core
@@ -154,46 +155,46 @@ impl Cluster {
         Ok(())
     }
 
-    /// The storm is over: the nodes of the core run, the others do not.
+    /// Ends the fault phase. The nodes of the live set run, and all others are shut down.
     pub(super) fn quiet(&mut self, phase: Phase, core: NodeSet) -> Verdict {
         (self.phase, self.core) = (phase, core);
         self.network.calm();
         let now = self.now;
         self.trace
-            .line(|| format!("{now:?} {phase:?}: the core {core:?} goes on, nothing fails any more"));
-        for seat in Seat::all(self.nodes.len()) {
-            self.set_room(seat, true)?;
-            let node = &mut self.nodes[seat.index()];
+            .line(|| format!("{now:?} {phase:?}: faults stop, and only {core:?} keep running"));
+        for host in NodeIndex::all(self.nodes.len()) {
+            self.set_room(host, true)?;
+            let node = &mut self.nodes[host.index()];
             (node.disk.slowness, node.disk.failing) = (0, false);
             if let Some(process) = &mut node.process {
                 process.doom = None;
             }
-            if core.contains(seat.0) {
-                self.resume(seat)?;
-                self.restart(seat)?;
+            if core.contains(host.0) {
+                self.resume(host)?;
+                self.restart(host)?;
             } else {
-                self.crash(seat)?;
+                self.crash(host)?;
             }
         }
         Ok(())
     }
 
-    /// Judges from the outside what clients saw.
+    /// Checks the clients' histories for linearizability.
     fn judge_history(&mut self) -> Verdict {
         let Some(history) = &self.history else { return Ok(()) };
         let report = linearizable::check(history, STEPS);
         let seen = match report.verdict {
-            linearizable::Verdict::Linearizable => Sometimes::JudgedOutside,
-            linearizable::Verdict::Undecided(_) => Sometimes::Undecided,
+            linearizable::Verdict::Linearizable => CoveragePoint::HistoryChecked,
+            linearizable::Verdict::Undecided(_) => CoveragePoint::Undecided,
             linearizable::Verdict::NotLinearizable(..) => return self.oracle.judge(not_linearizable(&report)),
         };
-        self.tally.sometimes.hit(seen);
+        self.tally.coverage.hit(seen);
         Ok(())
     }
 
-    /// All nodes whose disks are whole, or a random part of them that still holds a quorum of each phase.
+    /// Returns all nodes with intact disks, or a random subset of them that still contains a quorum of each phase.
     fn choose_core(&mut self) -> NodeSet {
-        // A node that needs a snapshot can get one, but only those that do not can give it.
+        // A node that needs a snapshot may be in the live set, but does not count towards its quorums.
         let whole = self.those(|node| !node.is_spoilt() && !node.off);
         let mut core = self.those(|node| !node.cannot_run() && !node.off);
         if !self.serve(whole) {
@@ -212,21 +213,21 @@ impl Cluster {
         core
     }
 
-    /// Whether no operation is open and every node of the core has applied all that is chosen.
+    /// Returns whether no operation is open and every live node has applied all chosen slots.
     pub(crate) fn is_settled(&self) -> bool {
         let chosen = self.oracle.ledger().chosen_prefix();
-        // A removed node has no waiting client.
-        let served = |client: &Client| client.is_done() || !self.oracle.ledger().is_wanted(client.seat);
+        // Clients of a removed node are not waited for.
+        let served = |client: &Client| client.is_done() || !self.oracle.ledger().is_wanted(client.host);
         self.clients.iter().all(served)
             && self.core_applied().all(|(_, applied)| applied == Some(chosen))
             && self.is_unchanging()
             && !self.oracle.has_leases()
     }
 
-    fn core_applied(&self) -> impl Iterator<Item = (Seat, Option<Slot>)> {
-        self.core_members().map(|seat| {
-            let process = self.nodes[seat.index()].process.as_ref();
-            (seat, process.map(|process| process.machine.applied()))
+    fn core_applied(&self) -> impl Iterator<Item = (NodeIndex, Option<Slot>)> {
+        self.core_members().map(|host| {
+            let process = self.nodes[host.index()].process.as_ref();
+            (host, process.map(|process| process.machine.applied()))
         })
     }
 
@@ -246,10 +247,10 @@ impl Cluster {
         let open: Vec<_> = self.clients.iter().filter_map(|client| client.open.as_ref()).collect();
         let nodes: Vec<_> = self
             .core_applied()
-            .map(|(seat, _)| {
+            .map(|(host, _)| {
                 (
-                    seat,
-                    self.nodes[seat.index()]
+                    host,
+                    self.nodes[host.index()]
                         .process
                         .as_ref()
                         .map(|process| process.replica.status()),
@@ -259,7 +260,7 @@ impl Cluster {
         ensure!(
             false,
             Liveness,
-            "{what}: not so with the healed core {:?} of {} ({}) long into the calm; chosen on disks: {}; open: {open:?}; nodes: {nodes:?}",
+            "timed out waiting until {what}; live set {:?} of {} ({}); chosen on disks: {}; open: {open:?}; nodes: {nodes:?}",
             self.core,
             self.nodes.len(),
             self.plan.system(),

@@ -1,5 +1,6 @@
-//! Faults of disks, within the limits that a cluster must survive: the nodes whose disks are whole always hold a quorum of
-//! each phase. So every chosen value has a whole copy among them (each phase-1 quorum meets each phase-2 quorum).
+//! Disk faults, within the limits that a cluster must survive: the nodes with intact disks always contain a quorum of
+//! each phase. Because every phase-1 quorum intersects every phase-2 quorum, each chosen value remains on at least one
+//! intact disk.
 
 use std::time::Duration;
 
@@ -10,9 +11,9 @@ use storage::tables::MemoryTables;
 
 use crate::judge::checker::Verdict;
 use crate::judge::coverage::Fault;
-use crate::plan::adversary::Strike;
+use crate::node_index::NodeIndex;
+use crate::plan::adversary::FaultKind;
 use crate::random::Random;
-use crate::seat::Seat;
 use crate::world::node::DiskCopy;
 use crate::world::tables::DiskTables;
 
@@ -20,17 +21,17 @@ use super::Cluster;
 use super::event::{Event, Happening};
 
 impl Cluster {
-    pub(super) fn strike_disk(&mut self, strike: Strike, target: Seat, random: &mut Random) -> Verdict {
-        match strike {
-            Strike::SlowDisk => {
+    pub(super) fn strike_disk(&mut self, kind: FaultKind, target: NodeIndex, random: &mut Random) -> Verdict {
+        match kind {
+            FaultKind::SlowDisk => {
                 self.nodes[target.index()].disk.slowness = random.magnitude(2, 64) as u32;
                 self.tally.faults.hit(Fault::SlowDisk);
                 let span = self.lasting(random);
-                self.later(span, Event::Quicken { seat: target });
+                self.later(span, Event::Quicken { host: target });
                 Ok(())
             }
-            Strike::FullDisk => {
-                // The driver keeps a reserve, and as a rule says so in time.
+            FaultKind::FullDisk => {
+                // The driver keeps a space reserve, so it usually warns the replica before the disk is full.
                 if random.chance(500) {
                     self.tally.faults.hit(Fault::LowDisk);
                     self.set_room(target, false)?;
@@ -39,78 +40,78 @@ impl Cluster {
                     self.tally.faults.hit(Fault::FullDisk);
                 }
                 let span = self.lasting(random);
-                self.later(span, Event::MakeRoom { seat: target });
+                self.later(span, Event::MakeRoom { host: target });
                 Ok(())
             }
-            Strike::SyncError => {
+            FaultKind::SyncError => {
                 self.nodes[target.index()].disk.failing = true;
                 Ok(())
             }
-            Strike::BitRot => {
+            FaultKind::BitRot => {
                 if self.can_spare(target) {
                     self.nodes[target.index()].disk.rot(random);
                     self.tally.faults.hit(Fault::BitRot);
                 }
                 self.oracle.audit(self.holders())
             }
-            Strike::Wipe => {
+            FaultKind::Wipe => {
                 self.wipe(target, random)?;
                 self.oracle.audit(self.holders())
             }
-            Strike::OldState => {
+            FaultKind::OldState => {
                 self.restore_state(target)?;
                 self.oracle.audit(self.holders())
             }
-            Strike::LostState => {
+            FaultKind::LostState => {
                 self.lose_state(target, random)?;
                 self.oracle.audit(self.holders())
             }
-            Strike::OldDisk => {
+            FaultKind::OldDisk => {
                 self.put_back(target)?;
                 self.oracle.audit(self.holders())
             }
-            _ => unreachable!("{strike:?} is no fault of a disk"),
+            _ => unreachable!("{kind:?} is not a disk fault"),
         }
     }
 
-    /// A disk has little room, or enough again, and its node is told.
-    pub(super) fn set_room(&mut self, seat: Seat, enough: bool) -> Verdict {
-        let disk = &mut self.nodes[seat.index()].disk;
+    /// Sets whether a disk has enough free space, and notifies its node of a change.
+    pub(super) fn set_room(&mut self, host: NodeIndex, enough: bool) -> Verdict {
+        let disk = &mut self.nodes[host.index()].disk;
         disk.full &= !enough;
         if disk.low == enough {
             disk.low = !enough;
-            self.later_at(Duration::ZERO, seat, Happening::DiskSpace { enough });
+            self.later_at(Duration::ZERO, host, Happening::DiskSpace { enough });
         }
         Ok(())
     }
 
-    /// Whether the nodes with whole disks still hold a quorum of each phase without this one.
-    pub(super) fn can_spare(&self, seat: Seat) -> bool {
-        let whole = self.those(|node| !node.is_spoilt() && !node.off).minus(seat.set());
+    /// Returns whether the nodes with intact disks still contain a quorum of each phase without this node.
+    pub(super) fn can_spare(&self, host: NodeIndex) -> bool {
+        let whole = self.those(|node| !node.is_spoilt() && !node.off).minus(host.set());
         self.serve(whole)
     }
 
-    /// The machine gets a new disk. In half of the cases its operator also starts the node under a new incarnation.
-    fn wipe(&mut self, seat: Seat, random: &mut Random) -> Verdict {
-        // A node with a new incarnation has no extent that it could tell an old copy (A10).
+    /// Replaces a node's disk by an empty one. In half of the cases the node is also restarted as a new incarnation.
+    fn wipe(&mut self, host: NodeIndex, random: &mut Random) -> Verdict {
+        // A new incarnation remembers no disk watermarks, so it could not detect another node's rollback (A10).
         let needed = self.nodes.iter().any(|node| node.put_back);
-        if self.nodes[seat.index()].lost || needed || !self.can_spare(seat) {
+        if self.nodes[host.index()].lost || needed || !self.can_spare(host) {
             return Ok(());
         }
-        self.lose_disk(seat)?;
+        self.lose_disk(host)?;
         self.tally.faults.hit(Fault::Wiped);
-        self.start(seat)?;
-        assert!(self.nodes[seat.index()].lost, "a node started on an empty disk");
+        self.start(host)?;
+        assert!(self.nodes[host.index()].lost, "a node started on an empty disk");
         if random.chance(500) {
-            self.begin_new_life(seat)?;
+            self.begin_new_life(host)?;
         }
         Ok(())
     }
 
-    /// Journal and state are gone, and the process with them.
-    pub(super) fn lose_disk(&mut self, seat: Seat) -> Verdict {
-        self.crash(seat)?;
-        let node = &mut self.nodes[seat.index()];
+    /// Crashes the process, and erases the journal and the state.
+    pub(super) fn lose_disk(&mut self, host: NodeIndex) -> Verdict {
+        self.crash(host)?;
+        let node = &mut self.nodes[host.index()];
         node.once_kept = node.ever_kept();
         (node.tables, node.flushed) = (DiskTables::default(), Slot::ZERO);
         (node.backup, node.copy, node.incoming) = (None, None, None);
@@ -118,54 +119,55 @@ impl Cluster {
         Ok(())
     }
 
-    /// The whole disk is put back to what it held when it was copied. Each node that its node may hear has recorded that it held more
-    /// since: that is as far as A10 reaches.
-    fn put_back(&mut self, seat: Seat) -> Verdict {
-        let node = &self.nodes[seat.index()];
+    /// Rolls the whole disk back to its saved copy. This happens only if every peer that the node may hear from has
+    /// recorded a higher watermark for it, because A10 guarantees nothing otherwise.
+    fn put_back(&mut self, host: NodeIndex) -> Verdict {
+        let node = &self.nodes[host.index()];
         let another = self.nodes.iter().any(|node| node.put_back);
-        let noticed = node.copy.as_ref().is_some_and(|copy| self.is_noticed(seat, copy));
-        if node.lost || another || !noticed || !self.can_spare(seat) {
+        let noticed = node.copy.as_ref().is_some_and(|copy| self.is_noticed(host, copy));
+        if node.lost || another || !noticed || !self.can_spare(host) {
             return Ok(());
         }
-        self.crash(seat)?;
-        let Some(copy) = self.nodes[seat.index()].copy.take() else {
+        self.crash(host)?;
+        let Some(copy) = self.nodes[host.index()].copy.take() else {
             return Ok(());
         };
-        self.restore_disk(seat, copy);
+        self.restore_disk(host, copy);
         Ok(())
     }
 
-    /// The disk of a node that is down has its earlier content again.
-    pub(super) fn restore_disk(&mut self, seat: Seat, copy: DiskCopy) {
+    /// Restores the disk of a stopped node from a copy.
+    pub(super) fn restore_disk(&mut self, host: NodeIndex, copy: DiskCopy) {
         self.tally.faults.hit(Fault::OldDisk);
-        let node = &mut self.nodes[seat.index()];
+        let node = &mut self.nodes[host.index()];
         node.once_kept = node.ever_kept();
         (node.tables, node.flushed) = (copy.tables, copy.flushed);
         (node.backup, node.incoming) = (None, None);
         node.disk.restore(copy.store);
         node.put_back = true;
-        self.restart_later(seat);
+        self.restart_later(host);
     }
 
-    /// Whether each node that its node may hear can tell that the copy is an old one, and no message from before says otherwise.
-    pub(super) fn is_noticed(&self, seat: Seat, copy: &DiskCopy) -> bool {
+    /// Returns whether every peer that the node may hear from can detect that the copy is outdated, and no older
+    /// message in flight vouches for it.
+    pub(super) fn is_noticed(&self, host: NodeIndex, copy: &DiskCopy) -> bool {
         let extent = Extent {
             promised: copy.store.promised,
             chosen: copy.store.chosen,
         };
-        self.all_remember_more(seat, extent)
-            && !self.needs_no_peer(seat, copy)
-            && (self.plan.restores_despite_old_messages || !self.is_vouched_for(seat, extent))
+        self.all_remember_more(host, extent)
+            && !self.needs_no_peer(host, copy)
+            && (self.plan.restores_despite_old_messages || !self.is_vouched_for(host, extent))
     }
 
-    /// Whether a message to the node is under way that is as old as a copy of this extent.
-    fn is_vouched_for(&self, seat: Seat, extent: Extent) -> bool {
+    /// Returns whether a message in flight to the node carries a watermark that a disk with this watermark satisfies.
+    fn is_vouched_for(&self, host: NodeIndex, extent: Extent) -> bool {
         let frames = self.schedule.pending().filter_map(|event| match event {
             Event::At {
-                seat: to,
+                host: to,
                 what: Happening::Deliver { frame, .. },
                 ..
-            } if *to == seat => Envelope::decode(frame.clone()).ok(),
+            } if *to == host => Envelope::decode(frame.clone()).ok(),
             _ => None,
         });
         frames.map(|envelope| envelope.message).any(|message| match message {
@@ -177,9 +179,9 @@ impl Cluster {
         })
     }
 
-    /// Whether the node is a quorum by itself, by what the copy knows: it asks no other node then.
-    fn needs_no_peer(&self, seat: Seat, copy: &DiskCopy) -> bool {
-        let member = self.member(seat);
+    /// Returns whether the node is a quorum by itself in a configuration of the copy. Such a node consults no peer.
+    fn needs_no_peer(&self, host: NodeIndex, copy: &DiskCopy) -> bool {
+        let member = self.member(host);
         let alone = |configuration: &Configuration| {
             let me = configuration
                 .index_of(member.node, member.incarnation)
@@ -193,9 +195,9 @@ impl Cluster {
         }
     }
 
-    fn all_remember_more(&self, seat: Seat, extent: Extent) -> bool {
-        let member = self.member(seat);
-        let others = Seat::all(self.nodes.len()).filter(|other| *other != seat);
+    fn all_remember_more(&self, host: NodeIndex, extent: Extent) -> bool {
+        let member = self.member(host);
+        let others = NodeIndex::all(self.nodes.len()).filter(|other| *other != host);
         let others = others.map(|other| &self.nodes[other.index()]);
         let mut speakers = others.filter(|node| !node.lost || node.process.is_some());
         speakers.all(|node| {
@@ -205,40 +207,40 @@ impl Cluster {
         })
     }
 
-    /// The state is replaced by an older one, and the journal is not. If the journal still reaches back that far, nothing is
-    /// lost; if not, the node needs a snapshot.
-    fn restore_state(&mut self, seat: Seat) -> Verdict {
-        let node = &self.nodes[seat.index()];
+    /// Replaces the state by an older backup, and keeps the journal. If the journal reaches back that far, nothing is
+    /// lost; otherwise the node needs a snapshot.
+    fn restore_state(&mut self, host: NodeIndex) -> Verdict {
+        let node = &self.nodes[host.index()];
         let Some((tables, flushed)) = &node.backup else {
             return Ok(());
         };
         let (tables, flushed) = (tables.copy(), *flushed);
-        if node.lost || !(flushed >= node.disk.trim_ahead() || self.can_spare(seat)) {
+        if node.lost || !(flushed >= node.disk.trim_ahead() || self.can_spare(host)) {
             return Ok(());
         }
-        self.crash(seat)?;
+        self.crash(host)?;
         self.tally.faults.hit(Fault::OldState);
-        let node = &mut self.nodes[seat.index()];
+        let node = &mut self.nodes[host.index()];
         node.once_kept = node.ever_kept();
         (node.tables, node.flushed, node.incoming) = (tables, flushed, None);
-        self.restart_later(seat);
+        self.restart_later(host);
         Ok(())
     }
 
-    /// The state is lost, and the journal is not: an empty state takes its place.
-    fn lose_state(&mut self, seat: Seat, random: &mut Random) -> Verdict {
-        if self.nodes[seat.index()].lost || !self.can_spare(seat) {
+    /// Replaces the state by an empty one, and keeps the journal.
+    fn lose_state(&mut self, host: NodeIndex, random: &mut Random) -> Verdict {
+        if self.nodes[host.index()].lost || !self.can_spare(host) {
             return Ok(());
         }
-        self.crash(seat)?;
+        self.crash(host)?;
         self.tally.faults.hit(Fault::LostState);
-        let node = &mut self.nodes[seat.index()];
-        // Some of its next processes die at a step of getting another.
+        let node = &mut self.nodes[host.index()];
+        // Crash some of the next processes while they fetch a snapshot.
         node.crash_loop += random.below(4) as u32;
         let tables = node.tables.beside(MemoryTables::new());
         node.once_kept = node.ever_kept();
         (node.tables, node.flushed, node.incoming) = (tables, Slot::ZERO, None);
-        self.restart_later(seat);
+        self.restart_later(host);
         Ok(())
     }
 }
@@ -248,14 +250,14 @@ mod tests {
     use super::*;
     use crate::plan::swarm::Plan;
 
-    /// Seeds within which the fault must occur.
+    /// The number of seeds within which the fault must occur.
     const SEEDS: u64 = 500;
 
-    /// Whether a node trusts a disk that was put back, in a run with many such disks and many late messages.
+    /// Returns whether a node trusts a rolled-back disk, in a run with many rollbacks and many late messages.
     fn trusts_an_old_copy(seed: u64, restores_despite_old_messages: bool) -> bool {
         let mut plan = Plan::new(seed);
         let timeout = plan.tuning.election_timeout;
-        plan.faults.every = [(Strike::OldDisk, timeout)].into();
+        plan.faults.every = [(FaultKind::OldDisk, timeout)].into();
         plan.faults.lasting = timeout;
         (plan.weather.repeat, plan.weather.straggle) = (500, 300);
         plan.weather.straggle_mean = timeout * 16;
@@ -266,14 +268,14 @@ mod tests {
             if let Err(violation) = cluster.next() {
                 panic!("seed {seed}: {violation}");
             }
-            let mut restored = Seat::all(cluster.nodes.len()).filter(|seat| cluster.nodes[seat.index()].put_back);
-            restored.any(|seat| cluster.view(seat).is_some_and(|view| view.trusted))
+            let mut restored = NodeIndex::all(cluster.nodes.len()).filter(|host| cluster.nodes[host.index()].put_back);
+            restored.any(|host| cluster.view(host).is_some_and(|view| view.trusted))
         })
     }
 
-    /// The fault of seed 1798240747016259: a heartbeat as old as the copy arrives after the restore, and vouches for it. A10 does not
-    /// claim to survive that, so the simulator must not do it. Any change of the protocol shifts the run of a seed, so this test
-    /// searches for one that has the fault.
+    /// Regression test for seed 1798240747016259: a heartbeat as old as the restored disk arrives after the rollback,
+    /// and vouches for it. A10 does not claim to survive that, so the simulator must not cause it. Any protocol change
+    /// alters the run of a seed, so this test searches for a seed that has the fault.
     #[test]
     fn no_disk_is_put_back_while_a_message_in_flight_vouches_for_it() {
         let seed = (0..SEEDS).find(|seed| trusts_an_old_copy(*seed, true));

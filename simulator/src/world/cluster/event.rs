@@ -3,27 +3,31 @@
 use bytes::Bytes;
 use paxos::{MemberId, RequestId, Slot, SnapshotId};
 
-use crate::plan::adversary::Strike;
-use crate::seat::Seat;
+use crate::node_index::NodeIndex;
+use crate::plan::adversary::FaultKind;
 use crate::world::clock::Moment;
 use crate::world::workload::OpId;
 
 use super::holders::Wish;
 
-/// Something that happens to one process, or goes to whichever process the node has.
+/// An event at one node, for a specific process or for whichever process is running.
 #[derive(Clone, Debug)]
 pub(crate) enum Happening {
     /// A message arrives.
-    Deliver { from: Seat, connection: u32, frame: Bytes },
+    Deliver {
+        from: NodeIndex,
+        connection: u32,
+        frame: Bytes,
+    },
     /// A client's request arrives.
     Request { client: usize, op: OpId },
-    /// The running sync is done.
+    /// The running sync completes.
     Synced,
-    /// The applier has worked off what waited.
+    /// The applier applies queued entries.
     Apply,
-    /// The state machine makes itself durable.
+    /// The state machine flushes.
     Flush,
-    /// The journal has read what was asked for.
+    /// The journal completes a read for a peer.
     Load {
         peer: MemberId,
         from: Slot,
@@ -39,63 +43,63 @@ pub(crate) enum Happening {
     },
     /// The next piece of a peer's snapshot is staged.
     Stage,
-    /// The process learns whether its disk has room.
+    /// The process learns whether its disk has enough free space.
     DiskSpace { enough: bool },
-    /// Only for a mutant: a read is served that was allowed a while ago.
+    /// Only with a mutant: a read that was allowed earlier is served now.
     Serve { request: RequestId, slot: Slot },
-    /// The process asked to be woken.
+    /// The timer that the process requested fires.
     Wake { at: Moment },
     /// The transport has measured its round trips.
     Measure,
-    /// The transport says that something between the node and a peer may be lost.
-    Broken { peer: Seat },
-    /// A client wants something of a lease.
+    /// The transport reports that messages to or from a peer may have been lost.
+    Broken { peer: NodeIndex },
+    /// A lease client's request arrives.
     Wish(Wish),
-    /// The process looks which leases have ended.
+    /// The process checks for expired client leases.
     Look,
-    /// The process learns from its state where reads are served.
+    /// The process learns from its state whether local reads are enabled.
     Reads { everywhere: bool },
 }
 
-/// Something that begins or ends on links.
+/// The start or end of a fault on some links.
 #[derive(Clone, Debug)]
 pub(crate) enum Change {
-    Cut(Vec<(Seat, Seat)>),
-    Heal(Vec<(Seat, Seat)>),
-    Degrade(Vec<(Seat, Seat)>),
-    Improve(Vec<(Seat, Seat)>),
-    Clog((Seat, Seat), Moment),
+    Cut(Vec<(NodeIndex, NodeIndex)>),
+    Heal(Vec<(NodeIndex, NodeIndex)>),
+    Degrade(Vec<(NodeIndex, NodeIndex)>),
+    Improve(Vec<(NodeIndex, NodeIndex)>),
+    Clog((NodeIndex, NodeIndex), Moment),
 }
 
 /// An entry of the schedule.
 #[derive(Clone, Debug)]
 pub(crate) enum Event {
-    /// Something happens at a node. With a process number, only if that process still lives.
+    /// An event at a node. If `boot` is set, the event is dropped unless that process is still running.
     At {
-        seat: Seat,
+        host: NodeIndex,
         boot: Option<u64>,
         what: Happening,
     },
-    /// A client thinks of something to do.
+    /// A client starts its next operation.
     Think { client: usize },
-    /// A client does something for its lease.
+    /// A lease client takes its next action.
     Hold { holder: usize },
-    /// A client's patience ends; early, if it abandons what it asked.
+    /// A client stops waiting for a reply. This happens early if it abandons the request.
     GiveUp { client: usize, op: OpId, abandons: bool },
     /// A fault begins.
-    Strike(Strike),
-    /// A process starts again.
-    Restart { seat: Seat },
-    /// A paused process goes on.
-    Resume { seat: Seat },
-    /// Links get worse or better.
+    Fault(FaultKind),
+    /// A process restarts.
+    Restart { host: NodeIndex },
+    /// A paused process resumes.
+    Resume { host: NodeIndex },
+    /// A link fault starts or ends.
     Weather(Change),
     /// A slow disk recovers.
-    Quicken { seat: Seat },
-    /// A full disk has room again.
-    MakeRoom { seat: Seat },
-    /// A node that is needed no more is switched off.
-    SwitchOff { seat: Seat },
-    /// A node that is a member again starts with an empty disk.
-    Rejoin { seat: Seat },
+    Quicken { host: NodeIndex },
+    /// A full disk has free space again.
+    MakeRoom { host: NodeIndex },
+    /// A node that is no longer needed is shut down.
+    SwitchOff { host: NodeIndex },
+    /// A node that was added again starts with an empty disk.
+    Rejoin { host: NodeIndex },
 }

@@ -1,12 +1,13 @@
-//! Clients that hold leases, and the part of each node that serves them, as `node::leases` does on a real one.
+//! Clients that hold leases, and the part of each node that serves them, like the engine's `leases` module on a real
+//! node.
 //!
-//! A holder does not wait for answers. It keeps its lease alive through any node, now and then revokes it or forgets it, and
-//! gets another. In the calm all are forgotten, and every lease must end.
+//! A lease client does not wait for replies. It keeps its lease alive through any node, occasionally revokes or
+//! abandons it, and then requests a new one. In the recovery phase all leases are abandoned, and each must expire.
 
 use std::time::Duration;
 
 use bytes::Bytes;
-use paxos::mutant::Mutant as Core;
+use paxos::mutant::Mutant as CoreMutant;
 use paxos::{CommandId, Input, Outcome, Question, Renewal, Slot};
 use storage::machine::auth::AuthChange;
 use storage::machine::{
@@ -15,10 +16,10 @@ use storage::machine::{
 
 use crate::judge::checker::Verdict;
 use crate::judge::commands::{CommandFacts, Fate};
-use crate::judge::coverage::Sometimes;
+use crate::judge::coverage::CoveragePoint;
 use crate::judge::trace::digest;
 use crate::mutant::Mutant;
-use crate::seat::Seat;
+use crate::node_index::NodeIndex;
 use crate::world::clock::Moment;
 use crate::world::users;
 use crate::world::workload::OpId;
@@ -26,22 +27,22 @@ use crate::world::workload::OpId;
 use super::event::{Event, Happening};
 use super::{Cluster, Phase};
 
-/// Their commands are numbered far above those of other clients.
+/// The first operation ID of lease commands, far above the IDs of other clients.
 const FIRST: u64 = 1 << 40;
 
-/// Most leases that a node ends with one command.
+/// The maximum number of leases that one command expires.
 const BATCH: usize = 3;
 
-/// A client and its lease, as far as it knows.
+/// A client that holds a lease.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Holder {
-    /// Its name and its time in seconds.
+    /// The ID of the client's lease, and its TTL in seconds.
     lease: Option<(i64, i64)>,
-    /// It asked for one then.
+    /// When the client last requested a lease that is not granted yet.
     asked: Option<Moment>,
 }
 
-/// Requests about leases.
+/// A request outside the normal workload: for leases, authentication or keyspaces.
 #[derive(Clone, Debug)]
 pub(crate) enum Wish {
     Grant {
@@ -50,7 +51,7 @@ pub(crate) enum Wish {
         ttl: i64,
         sent: Moment,
     },
-    /// A key that goes with the lease.
+    /// Attaches a key to the lease.
     Attach {
         id: i64,
     },
@@ -62,20 +63,20 @@ pub(crate) enum Wish {
     Revoke {
         id: i64,
     },
-    /// Another user, or one less, or that they count from now on.
+    /// Adds or removes a user, or enables or disables authentication.
     Govern(AuthChange),
-    /// The keeper's of keyspaces, which wants to hear of that number.
+    /// A change from the keyspace supervisor, which looks up the result by `number`.
     Keyspace {
         number: u64,
         change: KeyspaceChange,
     },
-    /// The node's own: it begins to keep the time.
+    /// Issued by a new leader: it starts tracking lease expiry.
     Begin,
-    /// The node's own: these have ended.
+    /// Issued by the leader: these leases have expired.
     End(Vec<(i64, Slot)>),
 }
 
-/// A wish that a process works on, and what had been seen when it took it.
+/// A request that a process is working on, and the last slot that clients had seen when it began.
 #[derive(Clone, Debug)]
 pub(crate) struct Errand {
     wish: Wish,
@@ -84,7 +85,7 @@ pub(crate) struct Errand {
 
 impl Cluster {
     pub(super) fn begin_holding(&mut self) {
-        // The check of histories knows no users.
+        // The linearizability checker does not model authentication.
         let outside = self.history.is_some();
         let Some(holding) = self.plan.holding.as_mut() else {
             return;
@@ -97,7 +98,7 @@ impl Cluster {
         }
     }
 
-    /// A holder does something for its lease.
+    /// Takes the next action of a lease client.
     pub(super) fn hold(&mut self, holder: usize) {
         let Some(holding) = self.plan.holding else { return };
         if self.phase == Phase::Calm {
@@ -105,7 +106,7 @@ impl Cluster {
         }
         let now = self.now;
         let random = &mut self.random.holders;
-        let seat = Seat(random.index(self.nodes.len()) as u8);
+        let host = NodeIndex(random.index(self.nodes.len()) as u8);
         let one = &mut self.holders[holder];
         let waits = one.asked.is_some_and(|asked| now.since(asked) < holding.second * 4);
         let wish = match one.lease {
@@ -133,18 +134,18 @@ impl Cluster {
         };
         if holding.users && random.chance(200) {
             let what = Happening::Wish(Wish::Govern(users::change(random)));
-            self.schedule.push(now, Event::At { seat, boot: None, what });
+            self.schedule.push(now, Event::At { host, boot: None, what });
         }
         let rest = random.exponential(holding.second / 2);
         if let Some(wish) = wish {
             let what = Happening::Wish(wish);
-            self.schedule.push(now, Event::At { seat, boot: None, what });
+            self.schedule.push(now, Event::At { host, boot: None, what });
         }
         self.later(rest, Event::Hold { holder });
     }
 
-    /// A wish reaches a process, or comes from it.
-    pub(super) fn on_wish(&mut self, seat: Seat, wish: Wish) {
+    /// Handles a request that a process receives or issues itself.
+    pub(super) fn on_wish(&mut self, host: NodeIndex, wish: Wish) {
         let (now, timeout, begun) = (self.now, self.plan.load.timeout, self.oracle.on_begin());
         let command = match &wish {
             Wish::Grant { id, ttl, .. } => Command::LeaseGrant(LeaseGrant { id: *id, ttl: *ttl }),
@@ -159,23 +160,23 @@ impl Cluster {
             Wish::Keyspace { change, .. } => Command::Keyspace(change.clone()),
             Wish::KeepAlive { id, .. } => {
                 let question = Bytes::copy_from_slice(&id.to_le_bytes());
-                let Some(process) = self.nodes[seat.index()].process.as_mut() else {
+                let Some(process) = self.nodes[host.index()].process.as_mut() else {
                     return;
                 };
                 let id = self.oracle.on_request(process.boot, None);
                 process.errands.insert(id.0, Errand { wish, begun });
                 let deadline = process.clock.read(now) + timeout;
-                return self.step(seat, Input::Ask { id, question, deadline });
+                return self.step(host, Input::Ask { id, question, deadline });
             }
-            Wish::Begin | Wish::End(_) => return self.on_own_wish(seat, wish, begun),
+            Wish::Begin | Wish::End(_) => return self.on_own_wish(host, wish, begun),
         };
-        let Some(process) = self.process(seat) else { return };
+        let Some(process) = self.process(host) else { return };
         let payload = process.machine.guarded(command.encode());
-        self.propose_errand(seat, payload, Errand { wish, begun });
+        self.propose_errand(host, payload, Errand { wish, begun });
     }
 
-    fn on_own_wish(&mut self, seat: Seat, wish: Wish, begun: Slot) {
-        let Some(ballot) = self.nodes[seat.index()]
+    fn on_own_wish(&mut self, host: NodeIndex, wish: Wish, begun: Slot) {
+        let Some(ballot) = self.nodes[host.index()]
             .process
             .as_ref()
             .and_then(|process| process.leads)
@@ -193,13 +194,13 @@ impl Cluster {
             }),
             _ => Command::LeaseTerm(term),
         };
-        self.propose_errand(seat, command.encode(), Errand { wish, begun });
+        self.propose_errand(host, command.encode(), Errand { wish, begun });
     }
 
-    fn propose_errand(&mut self, seat: Seat, payload: Bytes, errand: Errand) {
+    fn propose_errand(&mut self, host: NodeIndex, payload: Bytes, errand: Errand) {
         self.errands += 1;
-        // X3: some wait at the node until it is too late.
-        let some = matches!(self.plan.mutant, None | Some(Mutant::Core(Core::LateTaken)));
+        // X3: let some commands pass their deadline before the node processes them.
+        let some = matches!(self.plan.mutant, None | Some(Mutant::Core(CoreMutant::LateTaken)));
         let late = some && matches!(errand.wish, Wish::Attach { .. }) && self.errands.is_multiple_of(3);
         let (now, timeout) = (self.now, if late { Duration::ZERO } else { self.plan.load.timeout });
         let facts = CommandFacts {
@@ -213,23 +214,23 @@ impl Cluster {
             effect: None,
             reply: None,
         };
-        let Some(process) = self.nodes[seat.index()].process.as_mut() else {
+        let Some(process) = self.nodes[host.index()].process.as_mut() else {
             return;
         };
         let id = self.oracle.on_request(process.boot, Some(facts));
         let deadline = process.clock.read(now) + timeout;
         self.trace
-            .line(|| format!("{now:?} {seat} takes {:?} as request {}", errand.wish, id.0));
+            .line(|| format!("{now:?} {host} takes {:?} as request {}", errand.wish, id.0));
         process.errands.insert(id.0, errand);
-        self.step(seat, Input::Propose { id, payload, deadline });
+        self.step(host, Input::Propose { id, payload, deadline });
     }
 
-    /// A process looks after the leases, as it does all the time.
-    pub(super) fn on_look(&mut self, seat: Seat) {
+    /// Runs a process's periodic check of client leases.
+    pub(super) fn on_look(&mut self, host: NodeIndex) {
         let (now, Some(holding)) = (self.now, self.plan.holding) else {
             return;
         };
-        let Some(process) = self.nodes[seat.index()].process.as_mut() else {
+        let Some(process) = self.nodes[host.index()].process.as_mut() else {
             return;
         };
         let shown = process.clock.read(now);
@@ -242,19 +243,19 @@ impl Cluster {
         let healthy = process.replica.status().healthy;
         let ends = healthy.then(|| process.lessor.overdue(shown, BATCH)).flatten();
         if term.is_some() {
-            self.on_wish(seat, Wish::Begin);
+            self.on_wish(host, Wish::Begin);
         }
         if let Some((_, leases)) = ends {
-            self.on_wish(seat, Wish::End(leases));
+            self.on_wish(host, Wish::End(leases));
         }
-        self.later_at(holding.second / 8, seat, Happening::Look);
+        self.later_at(holding.second / 8, host, Happening::Look);
     }
 
-    /// K2: the core has confirmed that this node leads.
-    pub(super) fn answer_question(&mut self, seat: Seat, question: &Question) {
-        let Some(process) = self.process(seat) else { return };
+    /// K2: answers a keep-alive, after the core has confirmed that this node is the leader.
+    pub(super) fn answer_question(&mut self, host: NodeIndex, question: &Question) {
+        let Some(process) = self.process(host) else { return };
         let id = question.text[..].try_into().map(i64::from_le_bytes);
-        let id = id.expect("a question is the name of a lease");
+        let id = id.expect("a question is a lease ID");
         let renewal = process.lessor.renew(question.ballot, question.arrived, id);
         let answer = match renewal {
             Renewal::Renewed { .. } => "renewed",
@@ -262,18 +263,18 @@ impl Cluster {
             Renewal::Later => "later",
         };
         let (inquirer, answer) = (question.inquirer, Bytes::from(answer));
-        self.step(seat, Input::Told { inquirer, answer });
+        self.step(host, Input::Told { inquirer, answer });
     }
 
-    /// Whether an answer is for a client with a lease, which is told then.
+    /// Handles an outcome if it belongs to a pending task. Returns whether it does.
     pub(super) fn is_for_holder(
         &mut self,
-        seat: Seat,
+        host: NodeIndex,
         id: paxos::RequestId,
         outcome: &Outcome,
     ) -> Result<bool, crate::judge::checker::Violation> {
         let now = self.now;
-        let Some(process) = self.process(seat) else {
+        let Some(process) = self.process(host) else {
             return Ok(false);
         };
         let (boot, shown) = (process.boot, process.clock.read(now));
@@ -284,7 +285,7 @@ impl Cluster {
             process.lessor.again(shown, leases);
         }
         let command = CommandId {
-            origin: seat.node(),
+            origin: host.node(),
             boot,
             sequence: id.0,
         };
@@ -294,7 +295,7 @@ impl Cluster {
         match (wish, outcome) {
             (Wish::KeepAlive { id, ttl, sent }, Outcome::Told(answer)) => match &answer[..] {
                 b"renewed" => {
-                    self.tally.sometimes.hit(Sometimes::LeaseKeptAlive);
+                    self.tally.coverage.hit(CoveragePoint::LeaseKeptAlive);
                     self.keep(id, ttl, sent)?;
                 }
                 b"unknown" => self.forget(id),
@@ -307,15 +308,15 @@ impl Cluster {
         Ok(true)
     }
 
-    /// Whether a command that was done is that of a client with a lease, which is told then.
+    /// Handles the reply to an applied command if it belongs to a pending task. Returns whether it does.
     pub(super) fn is_done_for_holder(
         &mut self,
-        seat: Seat,
+        host: NodeIndex,
         id: CommandId,
         told: &Applied,
     ) -> Result<bool, crate::judge::checker::Violation> {
         let errand = self
-            .process(seat)
+            .process(host)
             .and_then(|process| process.errands.remove(&id.sequence));
         let Some(Errand { wish, begun }) = errand else {
             return Ok(false);
@@ -325,9 +326,9 @@ impl Cluster {
         if let Wish::Keyspace { number, .. } = wish {
             self.told.insert(number, told.result.is_ok());
             if told.result == Err(KvError::KeyspaceAhead) {
-                self.tally.sometimes.hit(Sometimes::FollowRefused);
+                self.tally.coverage.hit(CoveragePoint::FollowRefused);
             }
-            // The naive store keeps no catalogue.
+            // The reference store has no catalogue.
             let result = told.result.clone().map(|_| Reply::Keyspace(None));
             let told = Applied {
                 result,
@@ -357,12 +358,12 @@ impl Cluster {
         }
     }
 
-    /// The changes of leases in a state machine.
-    pub(super) fn tell_lessor(&mut self, seat: Seat, news: &[LeaseNews]) {
+    /// Passes the state machine's lease changes to the process's lessor.
+    pub(super) fn tell_lessor(&mut self, host: NodeIndex, news: &[LeaseNews]) {
         let (now, Some(holding)) = (self.now, self.plan.holding) else {
             return;
         };
-        let Some(process) = self.process(seat) else { return };
+        let Some(process) = self.process(host) else { return };
         let shown = process.clock.read(now);
         for happened in news {
             match happened {
@@ -376,10 +377,10 @@ impl Cluster {
         }
     }
 
-    /// K1: the ends that were chosen with the last event.
+    /// K1: checks the lease expiries that the last event chose.
     pub(super) fn judge_ends(&mut self) -> Verdict {
         for id in self.oracle.expired_leases() {
-            self.tally.sometimes.hit(Sometimes::LeaseExpired);
+            self.tally.coverage.hit(CoveragePoint::LeaseExpired);
             let verdict = self.leases.on_expired(id, self.now);
             self.oracle.judge(verdict)?;
         }

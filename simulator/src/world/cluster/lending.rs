@@ -1,16 +1,16 @@
-//! Reads at every node: when nodes begin and stop to lend them, and the promise of each read lease.
+//! Local reads: enables and disables them at each node, and checks the guarantee of every read lease.
 
 use paxos::{Input, LendingOptions, Message, ServedBy, Slot};
 
 use crate::judge::checker::{Verdict, lease};
-use crate::judge::coverage::Sometimes;
-use crate::seat::Seat;
+use crate::judge::coverage::CoveragePoint;
+use crate::node_index::NodeIndex;
 
 use super::event::Happening;
 use super::{Cluster, Phase};
 
 impl Cluster {
-    pub(super) fn lending_options(&self, seat: Seat) -> LendingOptions {
+    pub(super) fn lending_options(&self, host: NodeIndex) -> LendingOptions {
         let (Some(lending), Some(lease)) = (self.plan.lending, self.plan.tenure.lease) else {
             return LendingOptions::default();
         };
@@ -19,60 +19,60 @@ impl Cluster {
             heartbeat_interval: self.plan.tuning.heartbeat_interval * 3 / 4,
             margin: lending.margin,
             farthest: lending.farthest,
-            has_lent: self.nodes[seat.index()].has_lent,
+            has_lent: self.nodes[host.index()].has_lent,
         }
     }
 
-    /// A new process hears from its state a little later that it reads everywhere.
-    pub(super) fn begin_lending(&mut self, seat: Seat) {
-        if self.plan.lending.is_some_and(|lending| !lending.old.contains(seat.0)) {
+    /// Schedules the moment at which a new process learns from its state that local reads are enabled.
+    pub(super) fn begin_lending(&mut self, host: NodeIndex) {
+        if self.plan.lending.is_some_and(|lending| !lending.old.contains(host.0)) {
             let span = self.random.lending.exponential(self.plan.tuning.heartbeat_interval);
-            self.later_at(span, seat, Happening::Reads { everywhere: true });
+            self.later_at(span, host, Happening::Reads { everywhere: true });
         }
     }
 
-    pub(super) fn on_reads(&mut self, seat: Seat, everywhere: bool) {
+    pub(super) fn on_reads(&mut self, host: NodeIndex, everywhere: bool) {
         let Some(lending) = self.plan.lending else { return };
-        self.nodes[seat.index()].has_lent = true;
-        self.step(seat, Input::ReadEverywhere(everywhere.then_some(lending.write_within)));
+        self.nodes[host.index()].has_lent = true;
+        self.step(host, Input::ReadEverywhere(everywhere.then_some(lending.write_within)));
         if let Some(mean) = lending.switch.filter(|_| self.phase == Phase::Storm) {
             let span = self
                 .random
                 .lending
                 .exponential(if everywhere { mean } else { mean / 4 });
             let everywhere = !everywhere;
-            self.later_at(span, seat, Happening::Reads { everywhere });
+            self.later_at(span, host, Happening::Reads { everywhere });
         }
     }
 
-    /// Whether a message is not sent, because the receiver's build does not know it.
-    pub(super) fn is_too_new(&self, message: &Message, to: Seat) -> bool {
+    /// Returns whether a message must be dropped because the receiver's build does not support it.
+    pub(super) fn is_too_new(&self, message: &Message, to: NodeIndex) -> bool {
         matches!(message, Message::ReadLease(_)) && self.plan.lending.is_some_and(|lending| lending.old.contains(to.0))
     }
 
-    /// A node may apply this slot from now on.
+    /// Records that some node may now apply `slot`, and checks all read leases against it.
     pub(super) fn judge_shown(&mut self, slot: Slot) -> Verdict {
         if slot <= self.shown {
             return Ok(());
         }
         self.shown = slot;
-        Seat::all(self.nodes.len()).try_for_each(|seat| self.judge_read_lease(seat))
+        NodeIndex::all(self.nodes.len()).try_for_each(|host| self.judge_read_lease(host))
     }
 
-    /// D10: as if a client read at this node now, even if it is frozen.
-    pub(super) fn judge_read_lease(&mut self, seat: Seat) -> Verdict {
-        let process = self.nodes[seat.index()].process.as_ref();
+    /// D10: checks a node's read lease as if a client read there now, even if the process is paused.
+    pub(super) fn judge_read_lease(&mut self, host: NodeIndex) -> Verdict {
+        let process = self.nodes[host.index()].process.as_ref();
         match process.and_then(|process| process.replica.read_lease(process.clock.read(self.now))) {
-            Some(prefix) => self.oracle.judge(lease::on_read_lease(seat, prefix, self.shown)),
+            Some(prefix) => self.oracle.judge(lease::on_read_lease(host, prefix, self.shown)),
             None => Ok(()),
         }
     }
 
     pub(super) fn note_served(&mut self, by: ServedBy) {
-        self.tally.sometimes.hit(match by {
-            ServedBy::Itself => Sometimes::ReadAlone,
-            ServedBy::ItselfLater => Sometimes::ReadAloneLater,
-            ServedBy::Leader => Sometimes::ReadUnlent,
+        self.tally.coverage.hit(match by {
+            ServedBy::Itself => CoveragePoint::LocalRead,
+            ServedBy::ItselfLater => CoveragePoint::LocalReadWaited,
+            ServedBy::Leader => CoveragePoint::NoReadLease,
         });
     }
 }

@@ -1,4 +1,4 @@
-//! The lives of a node's processes: starting on the content of the disk, dying, and dying at a step.
+//! The lifecycle of a node's processes: recovery from the disk, crashes, and crash points.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -7,11 +7,11 @@ use paxos::{Ballot, Lessor, Logged, Options, Recovered, Replica, Time, Wake};
 use quorum::{Configuration, Incarnation};
 
 use crate::judge::checker::{Verdict, Violation, ensure};
-use crate::judge::coverage::{Fault, Sometimes, Step};
+use crate::judge::coverage::{CoveragePoint, CrashPoint, Fault};
 use crate::judge::spec::SpecTrace;
 use crate::mutant::Mutant;
+use crate::node_index::NodeIndex;
 use crate::plan::swarm::CLUSTER;
-use crate::seat::Seat;
 use crate::world::clock::{Clock, Moment};
 use crate::world::disk::Job;
 use crate::world::machine::Machine;
@@ -23,50 +23,50 @@ use super::snapshots::Transfers;
 use super::{Cluster, Phase};
 
 impl Cluster {
-    /// Starts a process, if the disk can show that it is whole; otherwise its operator leaves it down (A6).
-    pub(super) fn start(&mut self, seat: Seat) -> Verdict {
+    /// Starts a process if the journal passes its integrity checks. Otherwise the node stays down (A6).
+    pub(super) fn start(&mut self, host: NodeIndex) -> Verdict {
         let now = self.now;
-        self.install(seat);
-        let installed = self.installed(seat);
-        let node = &mut self.nodes[seat.index()];
+        self.install(host);
+        let installed = self.installed(host);
+        let node = &mut self.nodes[host.index()];
         let machine = Machine::open(node.tables.clone(), &self.plan.configuration).wrong(self.plan.mutant);
         let recovered = node.disk.recover(machine.applied(), installed);
         if node.disk.full && recovered.is_ok() {
-            self.tally.sometimes.hit(Sometimes::NoRoom);
-            self.restart_later(seat);
+            self.tally.coverage.hit(CoveragePoint::StartOnFullDisk);
+            self.restart_later(host);
             return Ok(());
         }
         if recovered.is_ok() && installed > node.disk.trim_ahead() {
-            // A7: the journal forgets what the new state stands for.
+            // A7: trim the slots that the installed snapshot covers.
             if self.random.disk.chance(50) && self.phase == Phase::Storm {
-                self.tally.steps.hit(Step::Installed);
-                self.restart_later(seat);
+                self.tally.steps.hit(CrashPoint::Installed);
+                self.restart_later(host);
                 return Ok(());
             }
-            self.oracle.on_trim(seat, installed, node.flushed)?;
+            self.oracle.on_trim(host, installed, node.flushed)?;
             node.disk.submit(Job::Trim(installed));
         }
         match recovered {
-            Ok(recovered) => self.begin(seat, machine, recovered),
+            Ok(recovered) => self.begin(host, machine, recovered),
             Err(why) => {
                 node.lost = true;
-                self.tally.sometimes.hit(Sometimes::StartRefused);
-                self.trace.line(|| format!("{now:?} {seat} does not start: {why}"));
+                self.tally.coverage.hit(CoveragePoint::StartRefused);
+                self.trace.line(|| format!("{now:?} {host} does not start: {why}"));
                 Ok(())
             }
         }
     }
 
-    fn begin(&mut self, seat: Seat, machine: Machine, mut recovered: Recovered) -> Verdict {
+    fn begin(&mut self, host: NodeIndex, machine: Machine, mut recovered: Recovered) -> Verdict {
         if recovered
             .log
             .iter()
             .any(|(slot, logged)| *slot > recovered.chosen && matches!(logged, Logged::Voted(..)))
         {
-            self.tally.sometimes.hit(Sometimes::OpenVotesRecovered);
+            self.tally.coverage.hit(CoveragePoint::OpenVotesRecovered);
         }
         if recovered.chosen > machine.applied() {
-            self.tally.sometimes.hit(Sometimes::StateReplayed);
+            self.tally.coverage.hit(CoveragePoint::StateReplayed);
         }
         if self.plan.is(Mutant::ForgetPromise) {
             recovered.promised = Ballot::ZERO;
@@ -75,18 +75,18 @@ impl Cluster {
             let (random, chosen) = (&mut self.random.process, recovered.chosen);
             recovered.log.retain(|(slot, _)| *slot <= chosen || !random.chance(500));
         }
-        // A received state has the configurations as well (C3).
+        // An installed snapshot also contains the configurations (C3).
         recovered.configurations = match (recovered.configurations.take(), machine.configurations()) {
             (Some(journal), Some(state)) => Some(journal.newer(state)),
             (journal, state) => journal.or(state),
         };
         let chosen = recovered.chosen.max(machine.applied());
-        self.for_spec(|spec| spec.on_start(seat, recovered.promised, chosen));
-        let node = &self.nodes[seat.index()];
-        if node.incarnation == self.oracle.ledger().life(seat) && !node.put_back {
-            self.oracle.on_found(seat, recovered.promised)?;
+        self.for_spec(|spec| spec.on_start(host, recovered.promised, chosen));
+        let node = &self.nodes[host.index()];
+        if node.incarnation == self.oracle.ledger().life(host) && !node.put_back {
+            self.oracle.on_found(host, recovered.promised)?;
         }
-        let boot = self.oracle.on_start(seat, &machine)?;
+        let boot = self.oracle.on_start(host, &machine)?;
         let drift = self.random.clock.below(2 * self.plan.drift + 1) as i64 - self.plan.drift as i64;
         let origin = Time(self.random.clock.below(1 << 50));
         let clock = Clock {
@@ -95,19 +95,19 @@ impl Cluster {
             drift,
         };
         self.trace
-            .line(|| format!("{:?} {seat} starts as process {boot}: {recovered:?}", self.now));
+            .line(|| format!("{:?} {host} starts as process {boot}: {recovered:?}", self.now));
         let lessor = self.lessor(&machine, origin);
-        let introduced = self.nodes[seat.index()].introduced.clone();
+        let introduced = self.nodes[host.index()].introduced.clone();
         let options = Options {
             introduced,
-            ..self.options(seat, boot)
+            ..self.options(host, boot)
         };
         let replica = Replica::new(options, recovered, self.random.process.word(), origin);
-        let node = &mut self.nodes[seat.index()];
+        let node = &mut self.nodes[host.index()];
         let doom = (node.crash_loop > 0).then(|| {
             node.crash_loop -= 1;
             (
-                *self.random.process.pick(Step::ALL),
+                *self.random.process.pick(CrashPoint::ALL),
                 self.random.process.below(4) as u32,
             )
         });
@@ -133,28 +133,28 @@ impl Cluster {
             has_applied: false,
             set_back: false,
         });
-        for peer in Seat::all(self.nodes.len()).filter(|peer| *peer != seat) {
-            self.tell_of_loss(seat, peer);
+        for peer in NodeIndex::all(self.nodes.len()).filter(|peer| *peer != host) {
+            self.tell_of_loss(host, peer);
         }
         let flush = self.random.disk.exponential(self.plan.tuning.flush);
-        self.later_at(flush, seat, Happening::Flush);
+        self.later_at(flush, host, Happening::Flush);
         if self.plan.tuning.measures {
-            self.later_at(self.plan.tuning.heartbeat_interval, seat, Happening::Measure);
+            self.later_at(self.plan.tuning.heartbeat_interval, host, Happening::Measure);
         }
-        self.begin_lending(seat);
+        self.begin_lending(host);
         if let Some(holding) = self.plan.holding {
-            self.later_at(holding.second / 8, seat, Happening::Look);
+            self.later_at(holding.second / 8, host, Happening::Look);
         }
-        if self.nodes[seat.index()].disk.low {
-            self.later_at(Duration::ZERO, seat, Happening::DiskSpace { enough: false });
+        if self.nodes[host.index()].disk.low {
+            self.later_at(Duration::ZERO, host, Happening::DiskSpace { enough: false });
         }
-        if self.dies_at(seat, Step::Started)? {
+        if self.dies_at(host, CrashPoint::Started)? {
             return Ok(());
         }
-        self.drain(seat)
+        self.drain(host)
     }
 
-    /// Knows the leases that the state has.
+    /// Creates a lessor with the leases that are in the state.
     fn lessor(&self, machine: &Machine, now: Time) -> Lessor {
         let Some(holding) = self.plan.holding else {
             return Lessor::default();
@@ -167,12 +167,12 @@ impl Cluster {
         lessor
     }
 
-    fn options(&self, seat: Seat, boot: u64) -> Options {
+    fn options(&self, host: NodeIndex, boot: u64) -> Options {
         let tuning = &self.plan.tuning;
         let brings_leases = self.plan.lending.is_some_and(|lending| lending.brings_leases);
         Options {
             cluster: CLUSTER,
-            me: self.member(seat),
+            me: self.member(host),
             boot,
             genesis: self.plan.configuration.clone(),
             introduced: None,
@@ -180,9 +180,9 @@ impl Cluster {
             heartbeats_together: false,
             founds: false,
             election_timeout: tuning.election_timeout,
-            reluctance: if tuning.reluctant { u32::from(seat.0) } else { 0 },
+            reluctance: if tuning.reluctant { u32::from(host.0) } else { 0 },
             lease: self.plan.tenure.lease.filter(|_| !brings_leases),
-            lending: self.lending_options(seat),
+            lending: self.lending_options(host),
             hand_back: self.plan.tenure.hand_back,
             max_batch_bytes: tuning.max_batch_bytes,
             max_inflight_bytes: tuning.max_inflight_bytes,
@@ -202,72 +202,72 @@ impl Cluster {
         }
     }
 
-    /// The process at a seat dies, and with it what was not synced, except what the disk has by chance.
-    pub(super) fn crash(&mut self, seat: Seat) -> Verdict {
-        let Some(process) = self.nodes[seat.index()].process.take() else {
+    /// Crashes a node's process. Of its unsynced writes, a random prefix survives.
+    pub(super) fn crash(&mut self, host: NodeIndex) -> Verdict {
+        let Some(process) = self.nodes[host.index()].process.take() else {
             return Ok(());
         };
         if process.leads.is_some() {
-            self.tally.sometimes.hit(Sometimes::LeaderCrashed);
+            self.tally.coverage.hit(CoveragePoint::LeaderCrashed);
         }
-        let node = &mut self.nodes[seat.index()];
+        let node = &mut self.nodes[host.index()];
         let (kept, lost) = node.disk.crash(&mut self.random.disk);
         let waiting = std::mem::take(&mut node.waiting);
         node.paused = false;
-        // The state machine's writes since its last flush are lost, or on the disk by chance.
+        // The state machine's writes since its last flush are either lost or, by chance, on the disk.
         if self.random.disk.chance(300) && !self.plan.is(Mutant::ClaimFlushed) {
             process.machine.flush();
             node.flushed = process.machine.applied();
-            self.oracle.on_flushed(seat, node.flushed);
+            self.oracle.on_flushed(host, node.flushed);
             if let Some(spec) = &mut self.spec {
-                spec.on_flushed(seat, node.flushed);
+                spec.on_flushed(host, node.flushed);
             }
         } else {
             node.tables.lose_unflushed();
         }
         self.trace.line(|| {
             format!(
-                "{:?} {seat} crashes: {} unsynced writes kept, {lost} lost",
+                "{:?} {host} crashes: {} unsynced writes kept, {lost} lost",
                 self.now,
                 kept.len()
             )
         });
-        self.trace.mix(u64::from(seat.0) << 32 | kept.len() as u64);
+        self.trace.mix(u64::from(host.0) << 32 | kept.len() as u64);
         self.tally.faults.add(Fault::WritesLost, lost as u64);
         if lost > 0 && !kept.is_empty() {
-            self.tally.sometimes.hit(Sometimes::SyncTorn);
+            self.tally.coverage.hit(CoveragePoint::SyncTorn);
         }
         self.for_spec(SpecTrace::on_death);
         for job in &kept {
-            self.harden(seat, job)?;
+            self.harden(host, job)?;
         }
-        self.for_spec(|spec| spec.on_dead(seat));
-        let node = &mut self.nodes[seat.index()];
+        self.for_spec(|spec| spec.on_dead(host));
+        let node = &mut self.nodes[host.index()];
         if let Some(old) = node.old_store.take() {
             node.disk.restore(old);
         }
         if self.plan.is(Mutant::Amnesia) && self.random.disk.chance(500) {
-            self.nodes[seat.index()].disk.restore(Store::default());
+            self.nodes[host.index()].disk.restore(Store::default());
         }
-        self.lose_requests(seat, &process, &waiting);
+        self.lose_requests(host, &process, &waiting);
         Ok(())
     }
 
-    /// A process comes past a step: true if it died there.
-    pub(super) fn dies_at(&mut self, seat: Seat, step: Step) -> Result<bool, Violation> {
+    /// Passes a crash point. Returns true if the process crashed there, or is not running.
+    pub(super) fn dies_at(&mut self, host: NodeIndex, step: CrashPoint) -> Result<bool, Violation> {
         let now = self.now;
-        let Some(process) = self.process(seat) else {
+        let Some(process) = self.process(host) else {
             return Ok(true);
         };
         match &mut process.doom {
             Some((doom, left)) if *doom == step && *left > 0 => *left -= 1,
             Some((doom, _)) if *doom == step => {
                 self.trace
-                    .line(|| format!("{now:?} fault: {seat} dies at a step: {}", step.name()));
+                    .line(|| format!("{now:?} fault: {host} crashes at: {}", step.name()));
                 self.tally.faults.hit(Fault::CrashInStep);
                 self.tally.steps.hit(step);
-                self.crash(seat)?;
-                self.restart_later(seat);
+                self.crash(host)?;
+                self.restart_later(host);
                 return Ok(true);
             }
             _ => {}
@@ -275,63 +275,65 @@ impl Cluster {
         Ok(false)
     }
 
-    pub(super) fn restart_later(&mut self, seat: Seat) {
+    pub(super) fn restart_later(&mut self, host: NodeIndex) {
         let span = self.random.process.exponential(self.plan.faults.lasting);
-        self.later(span, Event::Restart { seat });
+        self.later(span, Event::Restart { host });
     }
 
-    /// A process starts again, if none runs there, its disk is not lost, and it is not left out after the storm.
-    pub(super) fn restart(&mut self, seat: Seat) -> Verdict {
-        let node = &self.nodes[seat.index()];
-        let left_out = self.phase != Phase::Storm && !self.core.contains(seat.0);
+    /// Restarts a node, unless it is running, has lost its disk, is shut down, or is outside the live set after the
+    /// fault phase.
+    pub(super) fn restart(&mut self, host: NodeIndex) -> Verdict {
+        let node = &self.nodes[host.index()];
+        let left_out = self.phase != Phase::Storm && !self.core.contains(host.0);
         if node.process.is_some() || node.lost || node.off || left_out {
             return Ok(());
         }
         self.tally.faults.hit(Fault::Restart);
-        self.start(seat)
+        self.start(host)
     }
 
-    /// A10: a process was told that its disk held more once. It ends, and its operator looks after a new disk.
-    pub(super) fn condemn(&mut self, seat: Seat) -> Verdict {
+    /// A10: handles a process that learned that its disk was rolled back. The process exits, and an administrator
+    /// replaces the disk.
+    pub(super) fn condemn(&mut self, host: NodeIndex) -> Verdict {
         let forgets = matches!(
             self.plan.mutant,
             Some(Mutant::Amnesia | Mutant::LoseSynced | Mutant::ForgetPromise)
         );
         ensure!(
-            self.nodes[seat.index()].put_back || forgets,
+            self.nodes[host.index()].put_back || forgets,
             PromisesGrow,
-            "{seat} is told that its disk held more once, and it holds all that it ever did"
+            "{host} is told that its disk was rolled back, but it was not"
         );
-        self.tally.sometimes.hit(Sometimes::OldDiskNoticed);
-        self.crash(seat)?;
-        let node = &mut self.nodes[seat.index()];
+        self.tally.coverage.hit(CoveragePoint::RollbackDetected);
+        self.crash(host)?;
+        let node = &mut self.nodes[host.index()];
         (node.lost, node.put_back, node.copy) = (true, false, None);
         node.disk.wipe();
         if self.plan.keyspaces == 0 && self.random.process.chance(500) {
-            self.begin_new_life(seat)?;
+            self.begin_new_life(host)?;
         }
         Ok(())
     }
 
-    /// A node with an empty disk begins as the member that the newest configuration, of which it is told, has made of it.
-    pub(crate) fn begin_as(&mut self, seat: Seat, life: Incarnation, introduced: Configuration) -> Verdict {
-        self.lose_disk(seat)?;
-        if life != self.oracle.ledger().life(seat) {
-            self.oracle.begin_life(seat, life);
+    /// Starts a node on an empty disk as the given incarnation, which is a member of the configuration `introduced`.
+    pub(crate) fn begin_as(&mut self, host: NodeIndex, life: Incarnation, introduced: Configuration) -> Verdict {
+        self.lose_disk(host)?;
+        if life != self.oracle.ledger().life(host) {
+            self.oracle.begin_life(host, life);
         }
-        let node = &mut self.nodes[seat.index()];
+        let node = &mut self.nodes[host.index()];
         node.disk.create();
         (node.incarnation, node.introduced) = (life, Some(introduced));
         (node.lost, node.put_back) = (false, false);
-        self.start(seat)
+        self.start(host)
     }
 
-    /// An operator gives a node whose disk is empty a new life, which no configuration knows.
-    pub(super) fn begin_new_life(&mut self, seat: Seat) -> Verdict {
-        let node = &mut self.nodes[seat.index()];
+    /// Starts a node on an empty disk as a new incarnation that is in no configuration.
+    pub(super) fn begin_new_life(&mut self, host: NodeIndex) -> Verdict {
+        let node = &mut self.nodes[host.index()];
         node.disk.create();
         node.incarnation = Incarnation(node.incarnation.0 + 1);
-        self.tally.sometimes.hit(Sometimes::NewLife);
-        self.start(seat)
+        self.tally.coverage.hit(CoveragePoint::NewIncarnation);
+        self.start(host)
     }
 }

@@ -1,5 +1,5 @@
-//! A cluster as one of several logs on the same nodes: the data that the nodes read from it, and the faults that it has
-//! together with them ([`keyspaces`](crate::world::keyspaces)).
+//! The interface of a cluster that is one of several logs on the same nodes ([`keyspaces`](crate::world::keyspaces)):
+//! what the nodes read from the log, and the faults that affect all logs together.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,24 +11,24 @@ use storage::machine::{KeyspaceChange, Keyspaces};
 use crate::judge::checker::{Verdict, Violation};
 use crate::judge::coverage::Fault;
 use crate::judge::ledger::Ledger;
-use crate::seat::Seat;
+use crate::node_index::NodeIndex;
 use crate::world::clock::Moment;
 use crate::world::node::DiskCopy;
 
 use super::holders::Wish;
 use super::{Cluster, Phase};
 
-/// A running process, as its node sees it.
+/// The state of a running process that the rest of its node can see.
 pub(crate) struct View {
     pub(crate) boot: u64,
-    /// It leads, and hears a phase-2 quorum.
+    /// Whether the process is the leader and is in contact with a phase-2 quorum.
     pub(crate) leads: bool,
     pub(crate) newest: Configuration,
-    /// The configuration before the newest is not retired yet.
+    /// Whether the previous configuration is not retired yet.
     pub(crate) changing: bool,
-    /// R6: it was told that the newest configuration does without it.
+    /// R6: whether the process was told that it is no longer a member and may stop.
     pub(crate) dismissed: bool,
-    /// A10: its disk may speak for it.
+    /// A10: whether peers have confirmed that the disk was not rolled back.
     pub(crate) trusted: bool,
     pub(crate) keyspaces: Arc<Keyspaces>,
 }
@@ -36,35 +36,35 @@ pub(crate) struct View {
 impl Cluster {
     // ---- time ----
 
-    /// When the next event happens here.
+    /// Returns the time of this log's next event.
     pub(crate) fn next_at(&self) -> Moment {
         self.schedule.next_at()
     }
 
-    /// Something happens outside at that moment.
+    /// Advances this log's time to that of an event outside it.
     pub(crate) fn pass_to(&mut self, now: Moment) {
         self.now = now.max(self.now);
     }
 
-    /// The run begins; with `founded` all nodes do, too. Otherwise each begins when it is told to.
+    /// Begins the run. With `bootstrap`, all nodes start now; otherwise each is started individually later.
     pub(crate) fn begin_run(&mut self, founded: bool) -> Verdict {
         self.oracle.on_begin_run()?;
-        for seat in Seat::all(self.nodes.len()) {
+        for host in NodeIndex::all(self.nodes.len()) {
             if founded {
-                self.start(seat)?;
+                self.start(host)?;
             } else {
-                self.nodes[seat.index()].lost = true;
+                self.nodes[host.index()].lost = true;
             }
         }
         self.begin_load();
         Ok(())
     }
 
-    // ---- what nodes see ----
+    // ---- queries ----
 
-    /// The process at a seat, if one runs there.
-    pub(crate) fn view(&self, seat: Seat) -> Option<View> {
-        let node = &self.nodes[seat.index()];
+    /// Returns the view of a node's process, unless it is stopped or paused.
+    pub(crate) fn view(&self, host: NodeIndex) -> Option<View> {
+        let node = &self.nodes[host.index()];
         let process = node.process.as_ref().filter(|_| !node.paused)?;
         let status = process.replica.status();
         Some(View {
@@ -78,68 +78,68 @@ impl Cluster {
         })
     }
 
-    /// This node as the log knows it.
-    pub(crate) fn id(&self, seat: Seat) -> MemberId {
-        self.member(seat)
+    /// Returns the node's member ID in this log.
+    pub(crate) fn id(&self, host: NodeIndex) -> MemberId {
+        self.member(host)
     }
 
-    /// Whether the folder of this log is there.
-    pub(crate) fn has_folder(&self, seat: Seat) -> bool {
-        !self.nodes[seat.index()].disk.store().gone
+    /// Returns whether the node has the directory of this log.
+    pub(crate) fn has_folder(&self, host: NodeIndex) -> bool {
+        !self.nodes[host.index()].disk.store().gone
     }
 
-    /// Whether the node takes no part, for want of a disk that remembers.
-    pub(crate) fn is_lost(&self, seat: Seat) -> bool {
-        self.nodes[seat.index()].lost
+    /// Returns whether the node is out of this log because it has lost its data.
+    pub(crate) fn is_lost(&self, host: NodeIndex) -> bool {
+        self.nodes[host.index()].lost
     }
 
     pub(crate) fn ledger(&self) -> &Ledger {
         self.oracle.ledger()
     }
 
-    /// The first configuration.
+    /// Returns the initial configuration.
     pub(crate) fn genesis(&self) -> Configuration {
         self.plan.configuration.clone()
     }
 
-    /// Operations that clients began, and how many ended as done.
+    /// Returns the numbers of operations that clients began and that succeeded.
     pub(crate) fn ops(&self) -> (u64, u64) {
         (self.ops, self.done)
     }
 
-    /// Lets a violation through if its property is judged in this run.
+    /// Discards a violation if its property is not checked in this run.
     pub(crate) fn judge(&self, verdict: Verdict) -> Verdict {
         self.oracle.judge(verdict)
     }
 
-    // ---- what they do ----
+    // ---- requests ----
 
-    /// A node proposes a change of keyspaces.
-    pub(crate) fn tell(&mut self, seat: Seat, number: u64, change: KeyspaceChange) -> Verdict {
-        self.on_wish(seat, Wish::Keyspace { number, change });
-        self.drain(seat)
+    /// Makes a node propose a keyspace change, whose result is stored under `number`.
+    pub(crate) fn tell(&mut self, host: NodeIndex, number: u64, change: KeyspaceChange) -> Verdict {
+        self.on_wish(host, Wish::Keyspace { number, change });
+        self.drain(host)
     }
 
-    /// Whether the change of that number was made; nothing while it is open.
+    /// Takes the result of the keyspace change `number`: whether it was applied, or `None` while it is pending.
     pub(crate) fn told(&mut self, number: u64) -> Option<bool> {
         self.told.remove(&number)
     }
 
-    /// A node asks for another configuration. The answer is awaited under the returned number.
+    /// Makes a node request a configuration change. Returns the ID of the request.
     pub(crate) fn reconfigure(
         &mut self,
-        seat: Seat,
+        host: NodeIndex,
         configuration: Configuration,
         waivers: Waivers,
     ) -> Result<RequestId, Violation> {
         let (now, timeout) = (self.now, self.plan.load.timeout);
         self.tally.faults.hit(Fault::Change);
         self.oracle.on_asked(&configuration);
-        let boot = self.nodes[seat.index()].boot().unwrap_or_default();
+        let boot = self.nodes[host.index()].boot().unwrap_or_default();
         let id = self.oracle.on_request(boot, None);
         self.trace
-            .line(|| format!("{now:?} {seat} asks for {:?}", configuration.proposal()));
-        if let Some(process) = self.process(seat) {
+            .line(|| format!("{now:?} {host} asks for {:?}", configuration.proposal()));
+        if let Some(process) = self.process(host) {
             process.changes.insert(id.0);
             let input = Input::Reconfigure {
                 id,
@@ -147,67 +147,67 @@ impl Cluster {
                 waivers,
                 deadline: process.clock.read(now) + timeout,
             };
-            self.step(seat, input);
+            self.step(host, input);
         }
-        self.drain(seat)?;
+        self.drain(host)?;
         Ok(id)
     }
 
-    /// Whether a process still waits for that answer.
-    pub(crate) fn awaits(&self, seat: Seat, boot: u64, id: RequestId) -> bool {
-        let process = self.nodes[seat.index()].process.as_ref();
+    /// Returns whether this process is still waiting for the outcome of a configuration change.
+    pub(crate) fn awaits(&self, host: NodeIndex, boot: u64, id: RequestId) -> bool {
+        let process = self.nodes[host.index()].process.as_ref();
         process.is_some_and(|process| process.boot == boot && process.changes.contains(&id.0))
     }
 
-    /// A leader leaves its place to any other.
-    pub(crate) fn leave(&mut self, seat: Seat) -> Verdict {
+    /// Makes a leader transfer leadership to any other node.
+    pub(crate) fn leave(&mut self, host: NodeIndex) -> Verdict {
         let id = RequestId::apart(0);
-        self.step(seat, Input::HandOver { id, to: None });
-        self.drain(seat)
+        self.step(host, Input::HandOver { id, to: None });
+        self.drain(host)
     }
 
-    // ---- what befalls them ----
+    // ---- faults ----
 
-    /// Whether the log goes on without this node, and it may forget what it knows of others' disks.
-    pub(crate) fn spares(&self, seat: Seat) -> bool {
-        self.can_spare(seat) && self.may_forget(seat)
+    /// Returns whether the log survives the loss of this node's disk, including the watermarks of other disks on it.
+    pub(crate) fn spares(&self, host: NodeIndex) -> bool {
+        self.can_spare(host) && self.may_forget(host)
     }
 
-    /// Whether no other disk is an old copy that has not been noticed yet. A new member could not tell it so (A10).
-    pub(crate) fn may_forget(&self, seat: Seat) -> bool {
-        let mut others = Seat::all(self.nodes.len()).filter(|other| *other != seat);
+    /// Returns whether no other member has an undetected disk rollback, which a new incarnation could not detect (A10).
+    pub(crate) fn may_forget(&self, host: NodeIndex) -> bool {
+        let mut others = NodeIndex::all(self.nodes.len()).filter(|other| *other != host);
         !others.any(|other| self.nodes[other.index()].put_back && self.ledger().is_member(self.member(other)))
     }
 
-    /// The process of a machine that fails.
-    pub(crate) fn fail(&mut self, seat: Seat) -> Verdict {
-        if self.nodes[seat.index()].process.is_some() {
+    /// Crashes this log's process as part of a machine failure, and schedules its restart.
+    pub(crate) fn fail(&mut self, host: NodeIndex) -> Verdict {
+        if self.nodes[host.index()].process.is_some() {
             self.tally.faults.hit(Fault::Crash);
-            self.crash(seat)?;
-            self.restart_later(seat);
+            self.crash(host)?;
+            self.restart_later(host);
         }
         Ok(())
     }
 
-    /// The folder of this log is lost, with all that the node has promised and voted for.
-    pub(crate) fn lose(&mut self, seat: Seat) -> Verdict {
-        self.lose_disk(seat)?;
+    /// Erases this log's directory on a node, with all its promises and votes.
+    pub(crate) fn lose(&mut self, host: NodeIndex) -> Verdict {
+        self.lose_disk(host)?;
         self.tally.faults.hit(Fault::Wiped);
-        let node = &mut self.nodes[seat.index()];
+        let node = &mut self.nodes[host.index()];
         (node.lost, node.put_back) = (true, false);
         self.oracle.audit(self.holders())
     }
 
-    /// A copy of what the disk holds of this log; nothing if the node takes no part.
-    pub(crate) fn copy_disk(&mut self, seat: Seat) -> Option<DiskCopy> {
-        let node = &mut self.nodes[seat.index()];
+    /// Returns a copy of this log's data on a node's disk, or `None` if the node is out of the log.
+    pub(crate) fn copy_disk(&mut self, host: NodeIndex) -> Option<DiskCopy> {
+        let node = &mut self.nodes[host.index()];
         if node.lost || node.put_back {
             return None;
         }
         if let Some(process) = &node.process {
             process.machine.flush();
             node.flushed = process.machine.applied();
-            self.oracle.on_flushed(seat, node.flushed);
+            self.oracle.on_flushed(host, node.flushed);
         }
         Some(DiskCopy {
             store: node.disk.store().clone(),
@@ -216,27 +216,27 @@ impl Cluster {
         })
     }
 
-    /// Whether each node that may speak to this one can tell that the copy is an old one.
-    pub(crate) fn notices(&self, seat: Seat, copy: &DiskCopy) -> bool {
-        !self.nodes[seat.index()].lost && self.is_noticed(seat, copy)
+    /// Returns whether every peer that the node may hear from can detect that the copy is outdated.
+    pub(crate) fn notices(&self, host: NodeIndex, copy: &DiskCopy) -> bool {
+        !self.nodes[host.index()].lost && self.is_noticed(host, copy)
     }
 
-    /// The machine fails, and comes back with the content of an earlier day.
-    pub(crate) fn put_copy_back(&mut self, seat: Seat, copy: DiskCopy) -> Verdict {
-        self.crash(seat)?;
-        self.restore_disk(seat, copy);
+    /// Crashes the node, and rolls its disk back to the copy.
+    pub(crate) fn put_copy_back(&mut self, host: NodeIndex, copy: DiskCopy) -> Verdict {
+        self.crash(host)?;
+        self.restore_disk(host, copy);
         self.oracle.audit(self.holders())
     }
 
-    // ---- the end ----
+    // ---- recovery ----
 
-    /// Nothing fails any more. Returns how long everything may take from now on.
+    /// Stops all faults. Returns the time within which the log must recover.
     pub(crate) fn heal(&mut self) -> Result<Duration, Violation> {
         self.quiet(Phase::Calm, NodeSet::first(self.nodes.len() as u8))?;
         Ok(self.patience())
     }
 
-    /// The violation of a log that does not come to rest.
+    /// Returns the liveness violation of a log that does not settle.
     pub(crate) fn complain(&self, what: &str) -> Verdict {
         self.oracle.judge(self.stuck(what))
     }

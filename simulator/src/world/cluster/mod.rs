@@ -1,10 +1,15 @@
-//! The simulated cluster: one thread, one queue of events, true time that jumps from event to event.
+//! The simulated cluster: one thread, one event queue, and true time that jumps from event to event.
 //!
-//! [`Cluster::run`] is a run. The events at a node are in [`perform`], its state machine in [`applier`], its messages in [`post`], its
-//! processes' starts and deaths in [`lives`], clients' operations in [`requests`], faults in [`strikes`], [`network`] and [`disks`], leases
-//! and hand-overs in [`tenure`], clients' leases in [`mod@holders`], and the end, when a healed core must make progress, in [`calm`].
+//! [`Cluster::run`] executes a run. The submodules extend [`Cluster`]:
 //!
-//! It is one log. Nodes with several have a cluster for each ([`logs`]).
+//! - [`driver`], [`applier`], [`messages`]: a node's events and outputs, its state machine, and its messages.
+//! - [`lifecycle`]: process starts and crashes.
+//! - [`requests`], [`lease_clients`]: the clients' operations and leases.
+//! - [`faults`], [`network`], [`disks`]: fault injection.
+//! - [`leader_leases`]: leader leases and leadership transfers.
+//! - [`liveness`]: the recovery phase, in which the healed nodes must make progress.
+//!
+//! A cluster has one log. Nodes with several keyspaces have one cluster per log ([`logs`]).
 
 mod applier;
 mod calm;
@@ -40,10 +45,10 @@ use crate::judge::oracle::Oracle;
 use crate::judge::spec::SpecTrace;
 use crate::judge::trace::Trace;
 use crate::mutant::Mutant;
+use crate::node_index::NodeIndex;
 use crate::plan::adversary::Adversary;
 use crate::plan::swarm::Plan;
 use crate::random::{Concern, Random};
-use crate::seat::Seat;
 use crate::world::client::Client;
 use crate::world::clock::Moment;
 use crate::world::disk::Disk;
@@ -70,15 +75,15 @@ struct Streams {
 /// The phases of a run.
 #[derive(Copy, Clone, Eq, PartialEq, Debug)]
 enum Phase {
-    /// Anything may go wrong.
+    /// Any fault may occur.
     Storm,
-    /// Nothing goes wrong any more, but only nodes without a phase-2 quorum run.
+    /// No faults occur, but the running nodes contain no phase-2 quorum.
     Starved,
-    /// Nothing goes wrong any more, and the random clients stop.
+    /// No faults occur, and the random clients stop.
     Calm,
 }
 
-/// Everything in a run.
+/// The complete state of a run.
 pub(crate) struct Cluster {
     plan: Plan,
     now: Moment,
@@ -88,60 +93,60 @@ pub(crate) struct Cluster {
     clients: Vec<Client>,
     holders: Vec<Holder>,
     leases: ClientLeases,
-    /// Names that leases have had, and commands that were given for their sake.
+    /// The last lease ID that was used. `task_count` counts the commands that tasks have proposed.
     names: i64,
     errands: u64,
     oracle: Oracle,
     random: Streams,
     adversary: Adversary,
     phase: Phase,
-    /// After the storm, the nodes that run.
+    /// The nodes that run after the fault phase.
     core: NodeSet,
-    /// The clients' histories, in runs whose operations can be judged key by key.
+    /// The clients' history, in runs whose operations can be checked key by key.
     history: Option<History<Register>>,
-    /// Clients that watch; they and mutants are kept apart, because what a mutant is killed by is written down.
+    /// The watchers. Most runs with a mutant have none, so that the recorded kills stay the same.
     watchers: Option<Watchers>,
-    /// Operations begun.
+    /// The number of operations begun.
     ops: u64,
-    /// Operations that had begun when too few nodes were left.
+    /// The number of operations that had begun before the no-quorum phase.
     starved_from: u64,
-    /// Operations that ended as done.
+    /// The number of operations that succeeded.
     done: u64,
     pub(crate) tally: Tally,
     pub(crate) trace: Trace,
-    /// The trace for the model, if it is wanted.
+    /// The trace for the TLA+ model, if one was requested.
     pub(crate) spec: Option<SpecTrace>,
-    /// The newest state that clients had seen, with times, in runs whose clocks keep to a bound.
+    /// The times at which clients first saw a newer slot. Recorded only if clock drift is bounded.
     seen: VecDeque<(Moment, Slot)>,
     /// The highest slot that any node was told to apply.
     shown: Slot,
-    /// Changes of keyspaces that were asked for, by number, and whether they were made.
+    /// Whether each finished keyspace change was applied, by request number.
     told: BTreeMap<u64, bool>,
-    /// Only for a mutant: when a process that wakes up read its clock last.
+    /// Only with a mutant: the time at which a resuming process last read its clock.
     read_early: Option<Moment>,
 }
 
-/// The summary of a run.
+/// The summary of a successful run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Summary {
-    /// The fingerprint: equal for equal runs.
+    /// The fingerprint of the run. Identical runs have the same fingerprint.
     pub hash: u64,
-    /// Events that happened.
+    /// The number of events.
     pub events: u64,
-    /// True time that passed in the simulation.
+    /// The simulated time that passed.
     pub simulated: Duration,
-    /// Slots that were chosen.
+    /// The number of chosen slots.
     pub chosen: u64,
-    /// Operations that clients began, and how many ended as done.
+    /// The numbers of operations that clients began and that succeeded.
     pub ops: (u64, u64),
     /// The quorum system.
     pub system: String,
-    /// The violation and the events.
+    /// The counters of faults, crash points and coverage points.
     pub tally: Tally,
 }
 
 impl Cluster {
-    /// The cluster of a plan, whose trace keeps lines from that event on.
+    /// Creates the cluster of a plan. Its trace keeps lines starting at event `lines_from`.
     pub(crate) fn new(plan: Plan, lines_from: u64) -> Cluster {
         let stream = |concern| Random::new(plan.seed, concern);
         let tables = |plan: &Plan| match plan.mutant {
@@ -169,7 +174,7 @@ impl Cluster {
             has_lent: false,
             old_store: None,
         };
-        // They notice what is wrong with watches; recorded seeds of other mutants are of runs without them.
+        // Only the state machine's mutants need watchers. The seeds of other mutants were recorded without them.
         let watches = matches!(plan.mutant, None | Some(Mutant::Store(_)));
         Cluster {
             now: Moment::START,
@@ -210,11 +215,11 @@ impl Cluster {
         }
     }
 
-    /// The whole run: a phase in which anything may go wrong, then a calm in which a core must go on.
+    /// Executes the whole run: the fault phase, and then the recovery phase in which the live set must make progress.
     pub(crate) fn run(&mut self) -> Result<Summary, crate::judge::checker::Violation> {
         self.oracle.on_begin_run()?;
-        for seat in Seat::all(self.plan.nodes()) {
-            self.start(seat)?;
+        for host in NodeIndex::all(self.plan.nodes()) {
+            self.start(host)?;
         }
         self.begin_load();
         while self.trace.events() < self.plan.events && !self.spec.as_ref().is_some_and(SpecTrace::is_full) {
@@ -233,30 +238,30 @@ impl Cluster {
         })
     }
 
-    /// Clients and faults begin.
+    /// Starts the clients and the faults.
     fn begin_load(&mut self) {
         for client in 0..self.plan.load.clients {
-            let seat = self.any_seat();
-            self.clients.push(Client::wanderer(seat));
+            let host = self.random_host();
+            self.clients.push(Client::wanderer(host));
             self.think_later(client);
         }
         self.begin_holding();
         self.begin_strikes();
     }
 
-    /// Notes something for the model, if that is wanted.
+    /// Updates the trace for the TLA+ model, if one was requested.
     fn for_spec(&mut self, note: impl FnOnce(&mut SpecTrace)) {
         if let Some(spec) = &mut self.spec {
             note(spec);
         }
     }
 
-    /// How many strikes fell, or would have.
+    /// Returns the number of scheduled faults so far, including omitted ones.
     pub(crate) fn strikes(&self) -> u64 {
         self.adversary.fallen()
     }
 
-    /// Lets the next event happen.
+    /// Processes the next event.
     pub(crate) fn next(&mut self) -> Verdict {
         let Some((at, event)) = self.schedule.pop() else {
             return self.oracle.judge(nothing_left());
@@ -278,27 +283,27 @@ impl Cluster {
                 self.hold(holder);
                 Ok(())
             }
-            Event::At { seat, boot, what } => self.on_happening(seat, boot, what),
+            Event::At { host, boot, what } => self.on_happening(host, boot, what),
             Event::Think { client } => {
                 self.think(client);
                 Ok(())
             }
             Event::GiveUp { client, op, abandons } => self.give_up(client, op, abandons),
-            Event::Strike(strike) => self.strike(strike),
-            Event::Restart { seat } => self.restart(seat),
-            Event::Resume { seat } => self.resume(seat),
+            Event::Fault(kind) => self.inject_fault(kind),
+            Event::Restart { host } => self.restart(host),
+            Event::Resume { host } => self.resume(host),
             Event::Weather(change) => {
                 self.change_weather(&change);
                 Ok(())
             }
-            Event::Quicken { seat } => {
-                self.nodes[seat.index()].disk.slowness = 0;
+            Event::Quicken { host } => {
+                self.nodes[host.index()].disk.slowness = 0;
                 Ok(())
             }
-            Event::MakeRoom { seat } => self.set_room(seat, true),
-            Event::SwitchOff { seat } if self.nodes[seat.index()].off => self.crash(seat),
+            Event::MakeRoom { host } => self.set_room(host, true),
+            Event::SwitchOff { host } if self.nodes[host.index()].off => self.crash(host),
             Event::SwitchOff { .. } => Ok(()),
-            Event::Rejoin { seat } => self.rejoin(seat),
+            Event::Rejoin { host } => self.rejoin(host),
         }
     }
 
@@ -306,58 +311,59 @@ impl Cluster {
         self.schedule.push(self.now + span, event);
     }
 
-    /// Something will happen to the process that runs at `seat` now, if it still lives then.
-    fn later_at(&mut self, span: Duration, seat: Seat, what: Happening) {
-        let boot = self.nodes[seat.index()].boot();
-        self.later(span, Event::At { seat, boot, what });
+    /// Schedules an event for the process that now runs on `host`. The event is dropped if that process has exited by
+    /// then.
+    fn later_at(&mut self, span: Duration, host: NodeIndex, what: Happening) {
+        let boot = self.nodes[host.index()].boot();
+        self.later(span, Event::At { host, boot, what });
     }
 
-    fn any_seat(&mut self) -> Seat {
-        Seat(self.random.workload.index(self.plan.nodes()) as u8)
+    fn random_host(&mut self) -> NodeIndex {
+        NodeIndex(self.random.workload.index(self.plan.nodes()) as u8)
     }
 
-    /// The process at a seat, if one runs there.
-    fn process(&mut self, seat: Seat) -> Option<&mut Process> {
-        self.nodes[seat.index()].process.as_mut()
+    /// Returns the process that runs on a node, if any.
+    fn process(&mut self, host: NodeIndex) -> Option<&mut Process> {
+        self.nodes[host.index()].process.as_mut()
     }
 
-    /// A node's ID with the present incarnation of its disk.
-    fn member(&self, seat: Seat) -> MemberId {
+    /// Returns a node's ID with its current incarnation.
+    fn member(&self, host: NodeIndex) -> MemberId {
         MemberId {
-            incarnation: self.nodes[seat.index()].incarnation,
-            ..seat.member()
+            incarnation: self.nodes[host.index()].incarnation,
+            ..host.member()
         }
     }
 
-    /// The nodes for which this holds.
+    /// Returns the nodes that satisfy a predicate.
     fn those(&self, which: impl Fn(&Node) -> bool) -> NodeSet {
-        Seat::all(self.nodes.len())
-            .filter(|seat| which(&self.nodes[seat.index()]))
-            .map(|seat| seat.0)
+        NodeIndex::all(self.nodes.len())
+            .filter(|host| which(&self.nodes[host.index()]))
+            .map(|host| host.0)
             .collect()
     }
 
-    /// Seats whose disks hold the chosen value of a slot, in the journal or in the state; or held it and are spoilt, which is within
-    /// what the cluster is built to survive.
+    /// Returns a function that gives the nodes that have a slot's chosen value on disk, in the journal or in the state.
+    /// Nodes that had it before their disk was damaged count too, because the cluster is designed to survive that.
     fn holders(&self) -> impl Fn(Slot) -> NodeSet + '_ {
         |slot| holders(&self.nodes, &self.oracle, slot)
     }
 
-    /// Gives a process an input. What follows from it comes out in [`Cluster::drain`].
-    fn step(&mut self, seat: Seat, input: Input) {
+    /// Gives a process an input. [`Cluster::drain`] performs the resulting outputs.
+    fn step(&mut self, host: NodeIndex, input: Input) {
         let now = self.now;
         if let (Some(spec), Input::Receive(envelope)) = (&mut self.spec, &input) {
-            spec.on_receive(seat, Seat::of(envelope.from.node), &envelope.message);
+            spec.on_receive(host, NodeIndex::of(envelope.from.node), &envelope.message);
         }
         let early = self.read_early.filter(|_| self.plan.is(Mutant::ClockReadEarly));
-        if let Some(process) = self.process(seat) {
+        if let Some(process) = self.process(host) {
             process.replica.step(process.clock.read(early.unwrap_or(now)), input);
         }
     }
 }
 
 fn nothing_left() -> Verdict {
-    ensure!(false, Liveness, "nothing is left to happen");
+    ensure!(false, Liveness, "the event queue is empty");
     Ok(())
 }
 
@@ -365,16 +371,16 @@ fn holders(nodes: &[Node], oracle: &Oracle, slot: Slot) -> NodeSet {
     let Some(value) = oracle.ledger().chosen(slot) else {
         return NodeSet::EMPTY;
     };
-    Seat::all(nodes.len())
-        .filter(|seat| {
-            let node = &nodes[seat.index()];
+    NodeIndex::all(nodes.len())
+        .filter(|host| {
+            let node = &nodes[host.index()];
             let logged = node.disk.store().log.at(slot);
             let spoilt = || {
                 (node.is_spoilt() || node.incarnation > Incarnation(1))
-                    && oracle.ledger().ever_voted(*seat, slot, value)
+                    && oracle.ledger().ever_voted(*host, slot, value)
             };
             node.flushed >= slot || logged.is_some_and(|logged| same(logged.value(), value)) || spoilt()
         })
-        .map(|seat| seat.0)
+        .map(|host| host.0)
         .collect()
 }

@@ -1,39 +1,39 @@
-//! Faults between nodes: cuts of every shape, clogs, resets, bad links.
+//! Network faults: partitions of every shape, clogged links, connection resets and degraded links.
 
 use std::time::Duration;
 
 use crate::judge::coverage::Fault;
-use crate::plan::adversary::Strike;
+use crate::node_index::NodeIndex;
+use crate::plan::adversary::FaultKind;
 use crate::random::Random;
-use crate::seat::Seat;
 
 use super::event::{Change, Event};
 use super::{Cluster, Phase};
 
 /// Directed links.
-type Links = Vec<(Seat, Seat)>;
+type Links = Vec<(NodeIndex, NodeIndex)>;
 
 impl Cluster {
-    pub(super) fn strike_network(&mut self, strike: Strike, target: Seat, random: &mut Random) {
+    pub(super) fn strike_network(&mut self, kind: FaultKind, target: NodeIndex, random: &mut Random) {
         let lasting = self.lasting(random);
         let outward = random.chance(500);
-        let towards = |from: Seat, to: Seat| if outward { from == target } else { to == target };
-        match strike {
-            Strike::Isolate => self.cut(Fault::Isolation, lasting, |from, to| from == target || to == target),
-            Strike::OneWay => self.cut(Fault::OneWay, lasting, towards),
-            Strike::Split => {
+        let towards = |from: NodeIndex, to: NodeIndex| if outward { from == target } else { to == target };
+        match kind {
+            FaultKind::Isolate => self.cut(Fault::Isolation, lasting, |from, to| from == target || to == target),
+            FaultKind::OneWay => self.cut(Fault::OneWay, lasting, towards),
+            FaultKind::Split => {
                 let side = random.word();
-                let on = |seat: Seat| side >> seat.0 & 1;
+                let on = |host: NodeIndex| side >> host.0 & 1;
                 self.cut(Fault::Split, lasting, |from, to| on(from) != on(to));
             }
-            Strike::Bridge => {
+            FaultKind::Bridge => {
                 let side = random.word();
-                let on = |seat: Seat| side >> seat.0 & 1;
-                let apart = |from: Seat, to: Seat| from != target && to != target && on(from) != on(to);
+                let on = |host: NodeIndex| side >> host.0 & 1;
+                let apart = |from: NodeIndex, to: NodeIndex| from != target && to != target && on(from) != on(to);
                 self.cut(Fault::Bridge, lasting, apart);
             }
-            Strike::Ring => self.cut_to_ring(lasting, random),
-            Strike::Region => {
+            FaultKind::Ring => self.cut_to_ring(lasting, random),
+            FaultKind::Region => {
                 let members = self.plan.configuration.members();
                 let region = &members[target.index()].region;
                 let inside: Vec<bool> = members.iter().map(|member| member.region == *region).collect();
@@ -43,16 +43,16 @@ impl Cluster {
                     from != to && (!one_way || from == outward)
                 });
             }
-            Strike::Scramble => {
+            FaultKind::Scramble => {
                 let word = random.word();
-                let is_cut = |from: Seat, to: Seat| word >> (from.0 * 8 + to.0) & 1 == 1;
+                let is_cut = |from: NodeIndex, to: NodeIndex| word >> (from.0 * 8 + to.0) & 1 == 1;
                 self.cut(Fault::Scramble, lasting, is_cut);
             }
-            Strike::Flap => self.flap(target, lasting, random),
-            Strike::Swizzle => self.swizzle(lasting, random),
-            Strike::Reset => {
+            FaultKind::Flap => self.flap(target, lasting, random),
+            FaultKind::Swizzle => self.swizzle(lasting, random),
+            FaultKind::Reset => {
                 self.tally.faults.hit(Fault::Reset);
-                for peer in Seat::all(self.nodes.len()) {
+                for peer in NodeIndex::all(self.nodes.len()) {
                     self.network.reset(target, peer);
                     self.network.reset(peer, target);
                     if peer != target {
@@ -60,47 +60,47 @@ impl Cluster {
                     }
                 }
             }
-            Strike::Degrade => {
+            FaultKind::Degrade => {
                 self.tally.faults.hit(Fault::Degraded);
                 let links = self.links(|from, to| from == target || to == target);
                 self.change_weather(&Change::Degrade(links.clone()));
                 self.later(lasting, Event::Weather(Change::Improve(links)));
             }
-            _ => unreachable!("{strike:?} is no fault of the network"),
+            _ => unreachable!("{kind:?} is not a network fault"),
         }
     }
 
-    fn links(&self, which: impl Fn(Seat, Seat) -> bool) -> Links {
-        Seat::all(self.nodes.len())
-            .flat_map(|from| Seat::all(self.nodes.len()).map(move |to| (from, to)))
+    fn links(&self, which: impl Fn(NodeIndex, NodeIndex) -> bool) -> Links {
+        NodeIndex::all(self.nodes.len())
+            .flat_map(|from| NodeIndex::all(self.nodes.len()).map(move |to| (from, to)))
             .filter(|(from, to)| from != to && which(*from, *to))
             .collect()
     }
 
-    fn cut(&mut self, fault: Fault, lasting: Duration, which: impl Fn(Seat, Seat) -> bool) {
+    fn cut(&mut self, fault: Fault, lasting: Duration, which: impl Fn(NodeIndex, NodeIndex) -> bool) {
         self.tally.faults.hit(fault);
         let links = self.links(which);
         self.change_weather(&Change::Cut(links.clone()));
         self.later(lasting, Event::Weather(Change::Heal(links)));
     }
 
-    /// Each node hears its neighbours on a ring, just as many as make a majority with itself.
+    /// Arranges the nodes on a ring, where each can reach just enough neighbours to form a majority with them.
     fn cut_to_ring(&mut self, lasting: Duration, random: &mut Random) {
         let count = self.nodes.len();
         let mut order: Vec<usize> = (0..count).collect();
         random.shuffle(&mut order);
         let reach = (count / 2).div_ceil(2);
-        let apart = |from: Seat, to: Seat| {
+        let apart = |from: NodeIndex, to: NodeIndex| {
             let distance = order[from.index()].abs_diff(order[to.index()]);
             distance.min(count - distance) > reach
         };
         self.cut(Fault::Ring, lasting, apart);
     }
 
-    /// The links between two nodes, or one direction of them, go down and up.
-    fn flap(&mut self, target: Seat, lasting: Duration, random: &mut Random) {
+    /// Repeatedly cuts and heals the link between two nodes, in one or both directions.
+    fn flap(&mut self, target: NodeIndex, lasting: Duration, random: &mut Random) {
         self.tally.faults.hit(Fault::Flap);
-        let other = Seat(((target.index() + 1 + random.index(self.nodes.len() - 1)) % self.nodes.len()) as u8);
+        let other = NodeIndex(((target.index() + 1 + random.index(self.nodes.len() - 1)) % self.nodes.len()) as u8);
         let both = random.chance(500);
         let links = self.links(|from, to| (from, to) == (target, other) || (both && (from, to) == (other, target)));
         let times = random.between(2, 12) as u32;
@@ -113,7 +113,7 @@ impl Cluster {
         }
     }
 
-    /// The links among some nodes are clogged one by one in a random order, and unclogged in another.
+    /// Clogs the links of some nodes one by one in a random order, and unclogs them in another.
     fn swizzle(&mut self, lasting: Duration, random: &mut Random) {
         self.tally.faults.hit(Fault::Swizzle);
         let side = random.word();
@@ -128,7 +128,7 @@ impl Cluster {
         }
     }
 
-    /// Something begins or ends on some links.
+    /// Starts or ends a fault on some links.
     pub(super) fn change_weather(&mut self, change: &Change) {
         if self.phase != Phase::Storm {
             return;

@@ -1,81 +1,81 @@
-//! Observations on the way: the leader, for aiming faults, and rare events, for coverage.
+//! Observes a run: tracks the leader so that faults can target it, and counts coverage points.
 
-use paxos::{Ballot, Event as Note, Message, message};
+use paxos::{Ballot, Event as ReplicaEvent, Message, message};
 
-use crate::judge::coverage::Sometimes;
-use crate::seat::Seat;
+use crate::judge::coverage::CoveragePoint;
+use crate::node_index::NodeIndex;
 
 use super::Cluster;
 
 impl Cluster {
-    /// Counts messages that only some runs see.
+    /// Counts the coverage points that a message shows.
     pub(super) fn note_message(&mut self, message: &Message) {
         let seen = match message {
-            Message::Promise(message::Promise { to: Some(_), .. }) => Sometimes::PagedPromise,
-            Message::Promise(message::Promise { from, chosen, .. }) if chosen >= from => Sometimes::AheadPromise,
-            Message::Reject(_) => Sometimes::Refused,
-            Message::Decided(_) => Sometimes::Decided,
-            Message::Chosen(message::Chosen { values, .. }) if !values.is_empty() => Sometimes::CaughtUp,
+            Message::Promise(message::Promise { to: Some(_), .. }) => CoveragePoint::PagedPromise,
+            Message::Promise(message::Promise { from, chosen, .. }) if chosen >= from => CoveragePoint::AheadPromise,
+            Message::Reject(_) => CoveragePoint::Refused,
+            Message::Decided(_) => CoveragePoint::Decided,
+            Message::Chosen(message::Chosen { values, .. }) if !values.is_empty() => CoveragePoint::CaughtUp,
             _ => return,
         };
-        self.tally.sometimes.hit(seen);
+        self.tally.coverage.hit(seen);
     }
 
-    /// Keeps track of the leader, for aiming faults and for coverage.
-    pub(super) fn on_note(&mut self, seat: Seat, note: &Note) {
+    /// Tracks a replica's role, and counts the coverage points that its event shows.
+    pub(super) fn on_note(&mut self, host: NodeIndex, note: &ReplicaEvent) {
         if self.spec.is_some() {
-            let chosen = self.process(seat).map(|process| process.replica.status().chosen);
-            self.for_spec(|spec| spec.on_note(seat, note, chosen.unwrap_or_default()));
+            let chosen = self.process(host).map(|process| process.replica.status().chosen);
+            self.for_spec(|spec| spec.on_note(host, note, chosen.unwrap_or_default()));
         }
-        let duel = matches!(note, Note::Preparing(_))
+        let duel = matches!(note, ReplicaEvent::Preparing(_))
             && self
                 .nodes
                 .iter()
                 .any(|node| node.process.as_ref().is_some_and(|process| process.prepares));
-        if let Note::ConfigurationRetired { epoch, left } = note {
+        if let ReplicaEvent::ConfigurationRetired { epoch, left } = note {
             self.oracle.on_retired(*epoch);
             self.switch_off(left);
         }
-        if let Note::ChangeChosen { .. } = note {
+        if let ReplicaEvent::ChangeChosen { .. } = note {
             self.switch_on();
         }
-        let Some(process) = self.process(seat) else { return };
+        let Some(process) = self.process(host) else { return };
         let seen = match note {
-            Note::LeftOut { .. } => {
+            ReplicaEvent::LeftOut { .. } => {
                 (process.prepares, process.leads) = (false, None);
-                Some(Sometimes::LeftOut)
+                Some(CoveragePoint::LeftOut)
             }
-            Note::ConfigurationRetired { .. } => Some(Sometimes::Retired),
-            Note::ConfigurationOpened { .. } => Some(Sometimes::OpenedLater),
-            Note::MayStop { .. } => Some(Sometimes::MayStop),
-            Note::Preparing(_) => {
+            ReplicaEvent::ConfigurationRetired { .. } => Some(CoveragePoint::Retired),
+            ReplicaEvent::ConfigurationOpened { .. } => Some(CoveragePoint::OpenedLater),
+            ReplicaEvent::MayStop { .. } => Some(CoveragePoint::MayStop),
+            ReplicaEvent::Preparing(_) => {
                 process.prepares = true;
-                duel.then_some(Sometimes::Duel)
+                duel.then_some(CoveragePoint::Duel)
             }
-            Note::Leading(ballot) => {
+            ReplicaEvent::Leading(ballot) => {
                 (process.prepares, process.leads) = (false, Some(*ballot));
-                Some(Sometimes::Elected)
+                Some(CoveragePoint::Elected)
             }
-            Note::Stalled { .. } => {
+            ReplicaEvent::Stalled { .. } => {
                 (process.prepares, process.leads) = (false, None);
-                Some(Sometimes::Stalled)
+                Some(CoveragePoint::Stalled)
             }
-            Note::SteppedDown { .. } => {
+            ReplicaEvent::SteppedDown { .. } => {
                 (process.prepares, process.leads) = (false, None::<Ballot>);
-                Some(Sometimes::SteppedDown)
+                Some(CoveragePoint::SteppedDown)
             }
-            Note::Following(_) => {
+            ReplicaEvent::Following(_) => {
                 (process.prepares, process.leads) = (false, None);
                 None
             }
-            Note::QuorumLost => Some(Sometimes::QuorumLost),
-            Note::QuorumRegained => Some(Sometimes::QuorumRegained),
-            Note::OutOfReach { .. } => Some(Sometimes::OutOfReach),
-            Note::Misaddressed(_) => Some(Sometimes::Misaddressed),
+            ReplicaEvent::QuorumLost => Some(CoveragePoint::QuorumLost),
+            ReplicaEvent::QuorumRegained => Some(CoveragePoint::QuorumRegained),
+            ReplicaEvent::OutOfReach { .. } => Some(CoveragePoint::OutOfReach),
+            ReplicaEvent::Misaddressed(_) => Some(CoveragePoint::Misaddressed),
             note => return self.note_tenure(note),
         };
         if let Some(seen) = seen {
-            self.tally.sometimes.hit(seen);
+            self.tally.coverage.hit(seen);
         }
     }
 }

@@ -1,27 +1,27 @@
-//! An operator that changes members and quorum system during all other events (R1 to R9), and relies on the answers:
-//! it switches a retired member off at once, and gives a node that it adds again an empty disk.
+//! A simulated administrator who changes members and quorum systems during all other faults (R1 to R9), and trusts the
+//! replies: a retired member may be shut down immediately, and a node that is added again gets an empty disk.
 //!
-//! It requests no change that damaged disks would make impossible, because an operator can see those.
+//! The administrator can see damaged disks, and so requests no change that they would make impossible.
 
 use std::time::Duration;
 
-use paxos::{Event as Note, Input, Outcome, RequestId, Slot, Waivers};
+use paxos::{Event as ReplicaEvent, Input, Outcome, RequestId, Slot, Waivers};
 use quorum::{Configuration, Epoch, Incarnation, Member, NodeSet, Proposal, Role};
 
 use crate::judge::checker::{Verdict, configurations};
-use crate::judge::coverage::{Fault, Sometimes, Step};
+use crate::judge::coverage::{CoveragePoint, CrashPoint, Fault};
+use crate::node_index::NodeIndex;
 use crate::plan::electorate;
 use crate::random::Random;
-use crate::seat::Seat;
 
 use super::event::Event;
 use super::{Cluster, Phase};
 
 impl Cluster {
-    /// The operator of a node asks for another configuration than the newest that the node knows.
-    pub(super) fn ask_for_change(&mut self, seat: Seat, random: &mut Random) -> Verdict {
+    /// Asks a node to change from the newest configuration that it knows to a random one.
+    pub(super) fn ask_for_change(&mut self, host: NodeIndex, random: &mut Random) -> Verdict {
         let (now, timeout) = (self.now, self.plan.load.timeout);
-        let Some(process) = self.process(seat) else {
+        let Some(process) = self.process(host) else {
             return Ok(());
         };
         let (boot, newest) = (process.boot, process.replica.configuration().clone());
@@ -37,8 +37,8 @@ impl Cluster {
         let id = self.oracle.on_request(boot, None);
         self.oracle.on_asked(&configuration);
         self.trace
-            .line(|| format!("{now:?} {seat} is asked for {:?}", configuration.proposal()));
-        if let Some(process) = self.process(seat) {
+            .line(|| format!("{now:?} {host} is asked for {:?}", configuration.proposal()));
+        if let Some(process) = self.process(host) {
             process.changes.insert(id.0);
         }
         let accepts = random.chance(700);
@@ -49,7 +49,7 @@ impl Cluster {
         };
         self.doom_over_change(random);
         self.step(
-            seat,
+            host,
             Input::Reconfigure {
                 id,
                 configuration,
@@ -57,24 +57,25 @@ impl Cluster {
                 deadline,
             },
         );
-        self.drain(seat)
+        self.drain(host)
     }
 
-    /// Now and then a leader dies while it makes a change: its successor has to bring that to an end, and knows less until then (D2).
+    /// Sometimes makes the leader crash during a change. Its successor must then complete the change, and has
+    /// incomplete knowledge until it does (D2).
     fn doom_over_change(&mut self, random: &mut Random) {
         let doom = (
-            *random.pick(&[Step::Queued, Step::Sent, Step::Synced]),
+            *random.pick(&[CrashPoint::Queued, CrashPoint::Sent, CrashPoint::Synced]),
             random.magnitude(1, 32) as u32,
         );
-        let leader = Seat::all(self.nodes.len()).find(|seat| self.nodes[seat.index()].leads());
+        let leader = NodeIndex::all(self.nodes.len()).find(|host| self.nodes[host.index()].leads());
         if random.chance(300)
-            && let Some(process) = leader.and_then(|seat| self.process(seat))
+            && let Some(process) = leader.and_then(|host| self.process(host))
         {
             process.doom = Some(doom);
         }
     }
 
-    /// A configuration drawn at random that may follow `newest`.
+    /// Returns a random configuration that may follow `newest`.
     fn another(&self, newest: &Configuration, random: &mut Random) -> Option<Configuration> {
         let mut members: Vec<Member> = newest.members().to_vec();
         let at = random.index(members.len());
@@ -84,7 +85,7 @@ impl Cluster {
                 let absent = all.iter().find(|member| newest.member(member.node).is_none())?;
                 let role = *random.pick(&[Role::Learner, Role::Voter, Role::Acceptor]);
                 let mut member = Member { role, ..absent.clone() };
-                // In one run of four the operator asks for the old identity, which must be refused (R9).
+                // One run in four requests the old identity, which must be rejected (R9).
                 if !self.plan.seed.is_multiple_of(4) {
                     member.incarnation = newest.least_incarnation(member.node);
                 }
@@ -114,98 +115,98 @@ impl Cluster {
         Configuration::new(proposal).ok()
     }
 
-    /// Whether an answer is for an operator; passes it on then.
-    pub(super) fn is_for_operator(&mut self, seat: Seat, id: RequestId, outcome: &Outcome) -> bool {
-        let asked = self.process(seat).is_some_and(|process| process.changes.remove(&id.0));
+    /// Handles an outcome if it belongs to a configuration change. Returns whether it does.
+    pub(super) fn is_for_operator(&mut self, host: NodeIndex, id: RequestId, outcome: &Outcome) -> bool {
+        let asked = self.process(host).is_some_and(|process| process.changes.remove(&id.0));
         if asked {
-            self.tally.sometimes.hit(match outcome {
-                Outcome::Reconfigured { .. } => Sometimes::ChangeDone,
-                Outcome::Unknown(_) => Sometimes::ChangeUnknown,
-                _ => Sometimes::ChangeRefused,
+            self.tally.coverage.hit(match outcome {
+                Outcome::Reconfigured { .. } => CoveragePoint::ChangeDone,
+                Outcome::Unknown(_) => CoveragePoint::ChangeUnknown,
+                _ => CoveragePoint::ChangeRefused,
             });
         }
         asked
     }
 
-    /// R6: a leader that finds the old configuration retired is held to what is, or was, on the disks.
-    pub(super) fn may_retire(&self, seat: Seat, note: &Note) -> Verdict {
+    /// R6: checks a leader's retirement of the old configuration against what is, or was, on the disks.
+    pub(super) fn may_retire(&self, host: NodeIndex, note: &ReplicaEvent) -> Verdict {
         match note {
-            Note::ConfigurationRetired { epoch, .. } if self.nodes[seat.index()].leads() => {
+            ReplicaEvent::ConfigurationRetired { epoch, .. } if self.nodes[host.index()].leads() => {
                 let keepers = |from: Slot| self.those(|node| node.ever_kept().next() >= from);
-                configurations::on_retired(self.oracle.ledger(), seat, *epoch, keepers)
+                configurations::on_retired(self.oracle.ledger(), host, *epoch, keepers)
             }
             _ => Ok(()),
         }
     }
 
-    /// R6: these are said to be needed no more.
+    /// R6: shuts down the members that the leader has reported as no longer needed.
     pub(super) fn switch_off(&mut self, left: &[paxos::MemberId]) {
         if self.plan.keyspaces > 0 {
-            // Other logs may need it still.
+            // Other logs may still need the node.
             return;
         }
         for member in left {
-            let seat = Seat::of(member.node);
-            // A node that is asked for again meanwhile is left running, and so is one that a requested change may need.
-            let wanted = self.oracle.ledger().is_wanted(seat) || !self.can_spare(seat);
-            if !self.nodes[seat.index()].off && !wanted {
-                self.nodes[seat.index()].off = true;
-                self.tally.sometimes.hit(Sometimes::SwitchedOff);
-                // At once, or some time later.
+            let host = NodeIndex::of(member.node);
+            // Keep a node running if it was added again, or if a requested change may need it.
+            let wanted = self.oracle.ledger().is_wanted(host) || !self.can_spare(host);
+            if !self.nodes[host.index()].off && !wanted {
+                self.nodes[host.index()].off = true;
+                self.tally.coverage.hit(CoveragePoint::ShutDown);
+                // Shut it down immediately, or some time later.
                 let at_once = self.random.faults.chance(500);
                 let span = self.random.faults.exponential(self.plan.faults.lasting);
                 let span = if at_once { Duration::ZERO } else { span };
-                self.later(span, Event::SwitchOff { seat });
+                self.later(span, Event::SwitchOff { host });
             }
         }
     }
 
-    /// Nodes that are members again start after a while.
+    /// Schedules the start of the nodes that were added again.
     pub(super) fn switch_on(&mut self) {
         if self.plan.keyspaces > 0 {
-            // The new disk is one for all logs.
+            // With keyspaces, a new disk is installed for all logs together.
             return;
         }
-        for seat in Seat::all(self.nodes.len()) {
-            if self.awaited_life(seat).is_some() {
+        for host in NodeIndex::all(self.nodes.len()) {
+            if self.awaited_life(host).is_some() {
                 let span = self.random.process.exponential(self.plan.faults.lasting);
-                self.later(span, Event::Rejoin { seat });
+                self.later(span, Event::Rejoin { host });
             }
         }
     }
 
-    /// The incarnation with which the newest configuration has a node, if the node has not started as that one.
-    fn awaited_life(&self, seat: Seat) -> Option<Incarnation> {
+    /// Returns the node's incarnation in the newest configuration, if the node has not yet started as that incarnation.
+    fn awaited_life(&self, host: NodeIndex) -> Option<Incarnation> {
         let ledger = self.oracle.ledger();
-        let life = ledger.newest().member(seat.node())?.incarnation;
-        (life != ledger.life(seat)).then_some(life)
+        let life = ledger.newest().member(host.node())?.incarnation;
+        (life != ledger.life(host)).then_some(life)
     }
 
-    /// A node that is a member again starts with an empty disk, unless it is left out after the storm.
-    pub(super) fn rejoin(&mut self, seat: Seat) -> Verdict {
-        let left_out = self.phase != Phase::Storm && !self.core.contains(seat.0);
-        let Some(life) = self.awaited_life(seat).filter(|_| !left_out) else {
+    /// Starts a node that was added again on an empty disk, unless it is outside the live set after the fault phase.
+    pub(super) fn rejoin(&mut self, host: NodeIndex) -> Verdict {
+        let left_out = self.phase != Phase::Storm && !self.core.contains(host.0);
+        let Some(life) = self.awaited_life(host).filter(|_| !left_out) else {
             return Ok(());
         };
-        if self.phase == Phase::Storm && !self.may_forget(seat) {
-            self.later(self.plan.tuning.election_timeout, Event::Rejoin { seat });
+        if self.phase == Phase::Storm && !self.may_forget(host) {
+            self.later(self.plan.tuning.election_timeout, Event::Rejoin { host });
             return Ok(());
         }
-        self.nodes[seat.index()].off = false;
-        self.tally.sometimes.hit(Sometimes::Rejoined);
-        self.begin_as(seat, life, self.oracle.ledger().newest().clone())
+        self.nodes[host.index()].off = false;
+        self.tally.coverage.hit(CoveragePoint::Rejoined);
+        self.begin_as(host, life, self.oracle.ledger().newest().clone())
     }
 
-    /// Whether these can do all that is or may come into force.
-    pub(super) fn serve(&self, seats: NodeSet) -> bool {
-        self.oracle.ledger().serve(seats)
+    /// Returns whether these nodes contain quorums of every configuration that is active or may still be chosen.
+    pub(super) fn serve(&self, hosts: NodeSet) -> bool {
+        self.oracle.ledger().serve(hosts)
     }
 
-    /// Whether no change is under way any more, as far as the members of the core can tell.
+    /// Returns whether every live member knows the newest configuration and has no change in progress.
     pub(super) fn is_unchanging(&self) -> bool {
         let newest = self.oracle.ledger().newest();
-        self.core_members().all(|seat| {
-            let process = self.nodes[seat.index()].process.as_ref();
+        self.core_members().all(|host| {
+            let process = self.nodes[host.index()].process.as_ref();
             process.is_some_and(|process| {
                 let status = process.replica.status();
                 status.configurations.entries().len() == 1 && status.configurations.newest() == newest
@@ -213,8 +214,9 @@ impl Cluster {
         })
     }
 
-    /// Those of the core that are members of the newest configuration.
-    pub(super) fn core_members(&self) -> impl Iterator<Item = Seat> {
-        Seat::all(self.nodes.len()).filter(|seat| self.core.contains(seat.0) && self.oracle.ledger().is_wanted(*seat))
+    /// Returns the nodes of the live set that are members of the newest configuration.
+    pub(super) fn core_members(&self) -> impl Iterator<Item = NodeIndex> {
+        NodeIndex::all(self.nodes.len())
+            .filter(|host| self.core.contains(host.0) && self.oracle.ledger().is_wanted(*host))
     }
 }

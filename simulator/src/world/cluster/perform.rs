@@ -1,7 +1,7 @@
-//! The simulated driver: events at a node, and the outputs of its replica.
+//! The simulated driver, which handles a node's events and performs its replica's outputs.
 //!
-//! It keeps the driver's contract: outputs are done in their order; a completed sync first releases the messages of its
-//! writes, those to the node itself as inputs, and then reports the last write.
+//! It follows the driver's contract: outputs are performed in order. A completed sync first releases the messages of
+//! its writes, delivering those to the node itself as inputs, and then reports the last write as persisted.
 
 use std::time::Duration;
 
@@ -9,9 +9,9 @@ use bytes::Bytes;
 use paxos::{DiskSpace, Envelope, Input, MemberId, Message, Outcome, Output, Path, Slot, WriteId};
 
 use crate::judge::checker::{Verdict, bounds};
-use crate::judge::coverage::{Fault, Sometimes, Step};
+use crate::judge::coverage::{CoveragePoint, CrashPoint, Fault};
 use crate::mutant::Mutant;
-use crate::seat::Seat;
+use crate::node_index::NodeIndex;
 use crate::world::clock::Moment;
 use crate::world::disk::Job;
 
@@ -19,12 +19,12 @@ use super::Cluster;
 use super::event::{Event, Happening};
 
 impl Cluster {
-    /// Something happens at a node.
-    pub(super) fn on_happening(&mut self, seat: Seat, boot: Option<u64>, what: Happening) -> Verdict {
+    /// Handles an event at a node.
+    pub(super) fn on_happening(&mut self, host: NodeIndex, boot: Option<u64>, what: Happening) -> Verdict {
         if let Happening::Broken { peer } = what {
-            self.network.word_arrives(seat, peer);
+            self.network.word_arrives(host, peer);
         }
-        let node = &mut self.nodes[seat.index()];
+        let node = &mut self.nodes[host.index()];
         if boot.is_some() && node.boot() != boot {
             return Ok(());
         }
@@ -34,7 +34,7 @@ impl Cluster {
         }
         if node.process.is_none() {
             match what {
-                Happening::Deliver { .. } => self.tally.faults.hit(Fault::Unheard),
+                Happening::Deliver { .. } => self.tally.faults.hit(Fault::ReceiverDown),
                 Happening::Request { client, op } => self.refuse_connection(client, op),
                 _ => {}
             }
@@ -46,84 +46,84 @@ impl Cluster {
                 connection,
                 frame,
             } => {
-                if connection != self.network.connection(from, seat) {
+                if connection != self.network.connection(from, host) {
                     return Ok(());
                 }
-                return self.on_deliver(seat, from, frame);
+                return self.on_deliver(host, from, frame);
             }
-            Happening::Request { client, op } => self.on_request(seat, client, op)?,
-            Happening::Synced => return self.on_synced(seat),
-            Happening::Apply => self.on_apply(seat)?,
-            Happening::Flush => self.on_flush(seat)?,
+            Happening::Request { client, op } => self.on_request(host, client, op)?,
+            Happening::Synced => return self.on_synced(host),
+            Happening::Apply => self.on_apply(host)?,
+            Happening::Flush => self.on_flush(host)?,
             Happening::Load {
                 peer,
                 from,
                 to,
                 max_bytes,
-            } => self.on_load(seat, peer, from, to, max_bytes),
+            } => self.on_load(host, peer, from, to, max_bytes),
             Happening::ReadSnapshot {
                 peer,
                 snapshot,
                 from,
                 count,
-            } => self.on_read_snapshot(seat, peer, snapshot, (from, count))?,
+            } => self.on_read_snapshot(host, peer, snapshot, (from, count))?,
             Happening::DiskSpace { enough } => {
-                if let Some(process) = self.process(seat) {
+                if let Some(process) = self.process(host) {
                     process.may_write = enough;
                 }
                 let room = if enough { DiskSpace::Ample } else { DiskSpace::Exhausted };
-                self.step(seat, Input::Space(room));
+                self.step(host, Input::Space(room));
             }
-            Happening::Stage => self.on_stage(seat)?,
-            Happening::Serve { request, slot } => self.answer(seat, request, Outcome::Read(slot))?,
-            Happening::Wake { at } => return self.on_wake(seat, at),
-            Happening::Measure => self.on_measure(seat),
-            Happening::Broken { peer } => self.step(seat, Input::Broken { node: peer.node() }),
-            Happening::Wish(wish) => self.on_wish(seat, wish),
-            Happening::Look => self.on_look(seat),
-            Happening::Reads { everywhere } => self.on_reads(seat, everywhere),
+            Happening::Stage => self.on_stage(host)?,
+            Happening::Serve { request, slot } => self.answer(host, request, Outcome::Read(slot))?,
+            Happening::Wake { at } => return self.on_wake(host, at),
+            Happening::Measure => self.on_measure(host),
+            Happening::Broken { peer } => self.step(host, Input::Broken { node: peer.node() }),
+            Happening::Wish(wish) => self.on_wish(host, wish),
+            Happening::Look => self.on_look(host),
+            Happening::Reads { everywhere } => self.on_reads(host, everywhere),
         }
-        self.drain(seat)
+        self.drain(host)
     }
 
-    fn on_deliver(&mut self, seat: Seat, from: Seat, frame: Bytes) -> Verdict {
-        self.trace.mix(u64::from(from.0) << 8 | u64::from(seat.0));
+    fn on_deliver(&mut self, host: NodeIndex, from: NodeIndex, frame: Bytes) -> Verdict {
+        self.trace.mix(u64::from(from.0) << 8 | u64::from(host.0));
         let envelope = match Envelope::decode(frame) {
             Ok(envelope) => envelope,
-            Err(error) => panic!("{seat} cannot decode what {from} encoded: {error}"),
+            Err(error) => panic!("{host} cannot decode what {from} encoded: {error}"),
         };
         let now = self.now;
         self.trace
-            .line(|| format!("{now:?} {seat} <- {from} {:?}", envelope.message));
-        self.step(seat, Input::Receive(envelope));
-        self.judge_read_lease(seat)?;
-        self.drain(seat)
+            .line(|| format!("{now:?} {host} <- {from} {:?}", envelope.message));
+        self.step(host, Input::Receive(envelope));
+        self.judge_read_lease(host)?;
+        self.drain(host)
     }
 
-    /// A4: the sync covers the oldest writes; their messages leave, then the replica hears of it.
-    fn on_synced(&mut self, seat: Seat) -> Verdict {
-        if self.nodes[seat.index()].disk.sync_fails() {
+    /// A4: completes a sync of the oldest writes. Their messages are sent, and then the replica is notified.
+    fn on_synced(&mut self, host: NodeIndex) -> Verdict {
+        if self.nodes[host.index()].disk.sync_fails() {
             let now = self.now;
             self.trace
-                .line(|| format!("{now:?} fault: a sync of {seat} fails, and its process ends"));
+                .line(|| format!("{now:?} fault: a sync of {host} fails, and its process exits"));
             self.tally.faults.hit(Fault::SyncFailed);
-            self.crash(seat)?;
-            self.restart_later(seat);
+            self.crash(host)?;
+            self.restart_later(host);
             return Ok(());
         }
-        let jobs = self.nodes[seat.index()].disk.finish_sync();
+        let jobs = self.nodes[host.index()].disk.finish_sync();
         for job in &jobs {
-            self.harden(seat, job)?;
+            self.harden(host, job)?;
         }
         self.trace.mix(jobs.len() as u64);
         let now = self.now;
         self.trace
-            .line(|| format!("{now:?} {seat} synced {} writes", jobs.len()));
+            .line(|| format!("{now:?} {host} synced {} writes", jobs.len()));
         if self.plan.is(Mutant::LoseSynced) && self.random.disk.chance(100) {
-            let node = &mut self.nodes[seat.index()];
+            let node = &mut self.nodes[host.index()];
             node.old_store = Some(node.disk.store().clone());
         }
-        if self.dies_at(seat, Step::Synced)? {
+        if self.dies_at(host, CrashPoint::Synced)? {
             return Ok(());
         }
         let mut last = None;
@@ -131,66 +131,66 @@ impl Cluster {
             let Job::Write(write) = job else { continue };
             last = Some(write.id);
             for envelope in write.then {
-                self.release(seat, envelope)?;
-                if self.dies_at(seat, Step::Released)? {
+                self.release(host, envelope)?;
+                if self.dies_at(host, CrashPoint::Released)? {
                     return Ok(());
                 }
             }
         }
         if self.plan.is(Mutant::SyncOffByOne)
-            && let Some(next) = self.nodes[seat.index()].disk.take_next_messages()
+            && let Some(next) = self.nodes[host.index()].disk.take_next_messages()
         {
             for envelope in next {
-                self.release(seat, envelope)?;
+                self.release(host, envelope)?;
             }
         }
         if let Some(WriteId(last)) = last {
-            self.step(seat, Input::Persisted(WriteId(last)));
+            self.step(host, Input::Persisted(WriteId(last)));
         }
-        self.drain(seat)
+        self.drain(host)
     }
 
-    /// Makes a job durable, under the eyes of the checkers.
-    pub(super) fn harden(&mut self, seat: Seat, job: &Job) -> Verdict {
-        let disk = &mut self.nodes[seat.index()].disk;
+    /// Makes a job durable, and runs the checkers on its records.
+    pub(super) fn harden(&mut self, host: NodeIndex, job: &Job) -> Verdict {
+        let disk = &mut self.nodes[host.index()].disk;
         let chosen = disk.store().chosen;
         disk.settle(job);
         if let Job::Write(write) = job {
             if let Some(spec) = &mut self.spec {
-                spec.on_durable(seat, write.id);
+                spec.on_durable(host, write.id);
             }
             for record in &write.records {
                 self.oracle
-                    .on_durable(seat, record, disk.store(), chosen, &mut self.tally)?;
+                    .on_durable(host, record, disk.store(), chosen, &mut self.tally)?;
             }
         }
         Ok(())
     }
 
-    fn on_load(&mut self, seat: Seat, peer: MemberId, from: Slot, to: Slot, max_bytes: usize) {
+    fn on_load(&mut self, host: NodeIndex, peer: MemberId, from: Slot, to: Slot, max_bytes: usize) {
         let now = self.now;
-        let values = match self.nodes[seat.index()].disk.load(from, to, max_bytes) {
+        let values = match self.nodes[host.index()].disk.load(from, to, max_bytes) {
             Ok(values) => values,
             Err(slot) => {
-                self.tally.sometimes.hit(Sometimes::RotNoticed);
+                self.tally.coverage.hit(CoveragePoint::CorruptionDetected);
                 self.trace
-                    .line(|| format!("{now:?} {seat} cannot read slot {slot} for {peer:?}"));
+                    .line(|| format!("{now:?} {host} cannot read slot {slot} for {peer:?}"));
                 return;
             }
         };
-        self.tally.sometimes.hit(Sometimes::LoadedFromJournal);
+        self.tally.coverage.hit(CoveragePoint::LoadedFromJournal);
         self.trace.mix(values.len() as u64);
-        self.step(seat, Input::Loaded { peer, from, values });
+        self.step(host, Input::Loaded { peer, from, values });
     }
 
-    fn on_measure(&mut self, seat: Seat) {
-        // The model knows neither relays nor witnesses.
+    fn on_measure(&mut self, host: NodeIndex) {
+        // The TLA+ model has neither relays nor witnesses.
         let relays = self.spec.is_none();
-        for peer in Seat::all(self.plan.nodes()).filter(|peer| *peer != seat) {
-            if self.network.is_open(seat, peer) && self.network.is_open(peer, seat) {
-                let round_trip = self.network.round_trip(seat, peer);
+        for peer in NodeIndex::all(self.plan.nodes()).filter(|peer| *peer != host) {
+            if self.network.is_open(host, peer) && self.network.is_open(peer, host) {
+                let round_trip = self.network.round_trip(host, peer);
                 self.step(
-                    seat,
+                    host,
                     Input::Path {
                         node: peer.node(),
                         path: Path { round_trip, relays },
@@ -199,12 +199,12 @@ impl Cluster {
             }
         }
         let span = self.plan.tuning.election_timeout * 8;
-        self.later_at(span, seat, Happening::Measure);
+        self.later_at(span, host, Happening::Measure);
     }
 
-    fn on_wake(&mut self, seat: Seat, at: Moment) -> Verdict {
+    fn on_wake(&mut self, host: NodeIndex, at: Moment) -> Verdict {
         let now = self.now;
-        let Some(process) = self.process(seat) else {
+        let Some(process) = self.process(host) else {
             return Ok(());
         };
         if process.wake != at {
@@ -213,48 +213,48 @@ impl Cluster {
         process.wake = Moment(u64::MAX);
         let (deadline, why) = process.deadline;
         if process.clock.read(now) >= deadline {
-            self.trace.line(|| format!("{now:?} {seat} wakes for {why:?}"));
-            self.step(seat, Input::Tick);
+            self.trace.line(|| format!("{now:?} {host} wakes for {why:?}"));
+            self.step(host, Input::Tick);
         }
-        self.drain(seat)
+        self.drain(host)
     }
 
-    /// Performs all that the replica says, then sees to its disk and its alarm clock.
-    pub(super) fn drain(&mut self, seat: Seat) -> Verdict {
+    /// Performs all outputs of the replica, then schedules its next sync and its timer.
+    pub(super) fn drain(&mut self, host: NodeIndex) -> Verdict {
         let mut outputs = 0;
-        while let Some(output) = self.process(seat).and_then(|process| process.replica.next_output()) {
+        while let Some(output) = self.process(host).and_then(|process| process.replica.next_output()) {
             outputs += 1;
             let step = match &output {
-                Output::Write(_) => Some(Step::Queued),
-                Output::Send(_) => Some(Step::Sent),
-                Output::Apply(_) => Some(Step::Handed),
-                Output::Trim(_) => Some(Step::Trimmed),
+                Output::Write(_) => Some(CrashPoint::Queued),
+                Output::Send(_) => Some(CrashPoint::Sent),
+                Output::Apply(_) => Some(CrashPoint::ApplyQueued),
+                Output::Trim(_) => Some(CrashPoint::Trimmed),
                 _ => None,
             };
-            self.perform(seat, output)?;
+            self.perform(host, output)?;
             if let Some(step) = step
-                && self.dies_at(seat, step)?
+                && self.dies_at(host, step)?
             {
                 return Ok(());
             }
-            self.oracle.judge(bounds::on_outputs(seat, outputs))?;
+            self.oracle.judge(bounds::on_outputs(host, outputs))?;
         }
-        self.sync_later(seat)?;
-        self.wake_later(seat)
+        self.sync_later(host)?;
+        self.wake_later(host)
     }
 
-    fn sync_later(&mut self, seat: Seat) -> Verdict {
-        let disk = &mut self.nodes[seat.index()].disk;
-        self.oracle.judge(bounds::on_backlog(seat, disk.backlog()))?;
+    fn sync_later(&mut self, host: NodeIndex) -> Verdict {
+        let disk = &mut self.nodes[host.index()].disk;
+        self.oracle.judge(bounds::on_backlog(host, disk.backlog()))?;
         if let Some(span) = disk.start_sync(&mut self.random.disk) {
-            self.later_at(span, seat, Happening::Synced);
+            self.later_at(span, host, Happening::Synced);
         }
         Ok(())
     }
 
-    pub(super) fn wake_later(&mut self, seat: Seat) -> Verdict {
+    pub(super) fn wake_later(&mut self, host: NodeIndex) -> Verdict {
         let now = self.now;
-        let Some(process) = self.process(seat) else {
+        let Some(process) = self.process(host) else {
             return Ok(());
         };
         let deadline = process.replica.deadline();
@@ -276,66 +276,66 @@ impl Cluster {
             self.schedule.push(
                 at,
                 Event::At {
-                    seat,
+                    host,
                     boot: Some(boot),
                     what,
                 },
             );
         }
-        self.oracle.judge(bounds::on_wakes(seat, wakes, &deadline.1))
+        self.oracle.judge(bounds::on_wakes(host, wakes, &deadline.1))
     }
 
-    fn perform(&mut self, seat: Seat, output: Output) -> Verdict {
+    fn perform(&mut self, host: NodeIndex, output: Output) -> Verdict {
         match output {
             Output::Write(mut write) => {
                 self.trace.mix(write.id.0);
                 self.trace.line(|| {
                     format!(
-                        "               {seat} writes {:?} then {:?}",
+                        "               {host} writes {:?} then {:?}",
                         write.records,
                         messages(&write.then)
                     )
                 });
-                let room = self.process(seat).is_none_or(|process| process.may_write);
+                let room = self.process(host).is_none_or(|process| process.may_write);
                 let (most, unwritten) = (
                     self.plan.tuning.max_backlog_bytes,
-                    self.nodes[seat.index()].disk.unwritten(),
+                    self.nodes[host.index()].disk.unwritten(),
                 );
-                self.oracle.judge(bounds::on_write(seat, &write, room))?;
-                self.oracle.judge(bounds::on_value(seat, &write, unwritten, most))?;
-                self.for_spec(|spec| spec.on_write(seat, &write));
-                self.oracle.on_write(self.member(seat), &write, &mut self.tally)?;
+                self.oracle.judge(bounds::on_write(host, &write, room))?;
+                self.oracle.judge(bounds::on_value(host, &write, unwritten, most))?;
+                self.for_spec(|spec| spec.on_write(host, &write));
+                self.oracle.on_write(self.member(host), &write, &mut self.tally)?;
                 let early = if self.plan.is(Mutant::AcknowledgeBeforeSync) {
                     std::mem::take(&mut write.then)
                 } else {
                     Vec::new()
                 };
-                self.nodes[seat.index()].disk.submit(Job::Write(write));
-                early.into_iter().try_for_each(|envelope| self.transmit(seat, envelope))
+                self.nodes[host.index()].disk.submit(Job::Write(write));
+                early.into_iter().try_for_each(|envelope| self.transmit(host, envelope))
             }
-            Output::Send(envelope) => self.transmit(seat, envelope),
+            Output::Send(envelope) => self.transmit(host, envelope),
             Output::Apply(entry) => {
                 self.trace
-                    .line(|| format!("               {seat} is to apply {} {:?}", entry.slot, entry.value));
-                self.oracle.on_apply(seat, &entry)?;
+                    .line(|| format!("               {host} is to apply {} {:?}", entry.slot, entry.value));
+                self.oracle.on_apply(host, &entry)?;
                 self.judge_shown(entry.slot)?;
-                let Some(process) = self.process(seat) else {
+                let Some(process) = self.process(host) else {
                     return Ok(());
                 };
                 let idle = process.to_apply.is_empty();
                 process.to_apply.push_back(entry);
                 if idle {
-                    self.apply_later(seat);
+                    self.apply_later(host);
                 }
                 Ok(())
             }
             Output::Answer(id, outcome) => {
                 self.trace
-                    .line(|| format!("               {seat} answers request {}: {outcome:?}", id.0));
-                self.on_answer(seat, id, outcome)
+                    .line(|| format!("               {host} answers request {}: {outcome:?}", id.0));
+                self.on_answer(host, id, outcome)
             }
             Output::Question(question) => {
-                self.answer_question(seat, &question);
+                self.answer_question(host, &question);
                 Ok(())
             }
             Output::Load {
@@ -347,7 +347,7 @@ impl Cluster {
                 let span = self.random.disk.exponential(self.plan.disk.mean);
                 self.later_at(
                     span,
-                    seat,
+                    host,
                     Happening::Load {
                         peer,
                         from,
@@ -359,40 +359,40 @@ impl Cluster {
             }
             Output::Trim(slot) => {
                 self.trace
-                    .line(|| format!("               {seat} trims its journal to {slot}"));
-                self.tally.sometimes.hit(Sometimes::JournalTrimmed);
+                    .line(|| format!("               {host} trims its journal to {slot}"));
+                self.tally.coverage.hit(CoveragePoint::JournalTrimmed);
                 if self.nodes.iter().any(|node| node.flushed < slot) {
-                    self.tally.sometimes.hit(Sometimes::TrimmedPastMember);
+                    self.tally.coverage.hit(CoveragePoint::TrimmedPastMember);
                 }
-                self.oracle.on_trim(seat, slot, self.nodes[seat.index()].flushed)?;
-                self.nodes[seat.index()].disk.submit(Job::Trim(slot));
+                self.oracle.on_trim(host, slot, self.nodes[host.index()].flushed)?;
+                self.nodes[host.index()].disk.submit(Job::Trim(slot));
                 Ok(())
             }
             Output::Condemn { by, remembered, held } => {
                 self.trace
-                    .line(|| format!("               {seat} held {held:?}; {by:?} remembers {remembered:?}"));
-                let verdict = self.condemn(seat);
+                    .line(|| format!("               {host} held {held:?}; {by:?} remembers {remembered:?}"));
+                let verdict = self.condemn(host);
                 self.oracle.judge(verdict)
             }
             snapshot
             @ (Output::ReadSnapshot { .. } | Output::StageSnapshot { .. } | Output::InstallSnapshot { .. }) => {
-                self.perform_snapshot(seat, snapshot)
+                self.perform_snapshot(host, snapshot)
             }
             Output::Event(note) => {
-                self.trace.line(|| format!("               {seat} notes {note:?}"));
-                let verdict = self.may_retire(seat, &note);
+                self.trace.line(|| format!("               {host} reports {note:?}"));
+                let verdict = self.may_retire(host, &note);
                 self.oracle.judge(verdict)?;
-                self.on_note(seat, &note);
-                self.judge_lease(seat, &note)
+                self.on_note(host, &note);
+                self.judge_lease(host, &note)
             }
         }
     }
 
-    fn on_answer(&mut self, seat: Seat, id: paxos::RequestId, outcome: Outcome) -> Verdict {
+    fn on_answer(&mut self, host: NodeIndex, id: paxos::RequestId, outcome: Outcome) -> Verdict {
         self.trace
             .mix(id.0 << 2 | u64::from(matches!(outcome, Outcome::Read(_))));
         let told = matches!(outcome, Outcome::HandedOver(_) | Outcome::Stays(_));
-        if told || self.is_for_operator(seat, id, &outcome) || self.is_for_holder(seat, id, &outcome)? {
+        if told || self.is_for_operator(host, id, &outcome) || self.is_for_holder(host, id, &outcome)? {
             return Ok(());
         }
         if let Outcome::Read(slot) = outcome
@@ -400,16 +400,16 @@ impl Cluster {
         {
             let most = self.plan.load.timeout / 2;
             let span = self.random.process.span(Duration::ZERO, most);
-            self.later_at(span, seat, Happening::Serve { request: id, slot });
+            self.later_at(span, host, Happening::Serve { request: id, slot });
             return Ok(());
         }
-        self.answer(seat, id, outcome)
+        self.answer(host, id, outcome)
     }
 }
 
-fn messages(envelopes: &[Envelope]) -> Vec<(Seat, &Message)> {
+fn messages(envelopes: &[Envelope]) -> Vec<(NodeIndex, &Message)> {
     envelopes
         .iter()
-        .map(|envelope| (Seat::of(envelope.to.node), &envelope.message))
+        .map(|envelope| (NodeIndex::of(envelope.to.node), &envelope.message))
         .collect()
 }

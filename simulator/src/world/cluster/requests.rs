@@ -1,4 +1,4 @@
-//! The clients' operations, and the answers.
+//! The clients' operations, and the replies to them.
 
 use std::collections::VecDeque;
 
@@ -7,12 +7,12 @@ use storage::machine::Applied;
 
 use crate::judge::checker::{Verdict, ensure};
 use crate::judge::commands::{CommandFacts, Fate};
-use crate::judge::coverage::{Fault, Sometimes};
+use crate::judge::coverage::{CoveragePoint, Fault};
 use crate::judge::history;
 use crate::judge::linearizable::register::Reply;
 use crate::judge::trace::digest;
 use crate::mutant::Mutant;
-use crate::seat::Seat;
+use crate::node_index::NodeIndex;
 use crate::world::client::{End, Kind, Op};
 use crate::world::node::{Pending, Process};
 use crate::world::workload::{OpId, Request};
@@ -26,7 +26,7 @@ impl Cluster {
         self.later(span, Event::Think { client });
     }
 
-    /// A client begins its next operation, if it has one.
+    /// Starts a client's next operation, if it has one.
     pub(super) fn think(&mut self, client: usize) {
         if self.clients[client].open.is_some() {
             return;
@@ -44,14 +44,14 @@ impl Cluster {
         };
         let wanders = self.clients[client].programme.is_none();
         if wanders && random.chance(load.wander) {
-            self.clients[client].seat = Seat(random.index(self.nodes.len()) as u8);
+            self.clients[client].host = NodeIndex(random.index(self.nodes.len()) as u8);
         }
         self.ops += 1;
         let id = OpId(self.ops);
         let too_large = self.plan.tuning.max_batch_bytes as u64;
         let request = match (self.clients[client].retry.take(), kind) {
             (Some(again), _) => {
-                self.tally.sometimes.hit(Sometimes::Retried);
+                self.tally.coverage.hit(CoveragePoint::Retried);
                 again
             }
             (None, Kind::Write) => load.mix.write(random, id, too_large),
@@ -61,7 +61,7 @@ impl Cluster {
             let (key, op) = history::operation(&request)?;
             Some(history.call(client as u64, key, op, self.trace.events()))
         });
-        let seat = self.clients[client].seat;
+        let host = self.clients[client].host;
         let abandons = wanders && random.chance(load.abandons);
         let patience = if abandons {
             random.span(std::time::Duration::ZERO, load.timeout)
@@ -71,12 +71,12 @@ impl Cluster {
         self.clients[client].open = Some(Op {
             id,
             request,
-            seat,
+            host,
             begun: self.oracle.on_begin(),
             call,
         });
         let what = Happening::Request { client, op: id };
-        self.schedule.push(self.now, Event::At { seat, boot: None, what });
+        self.schedule.push(self.now, Event::At { host, boot: None, what });
         self.later(
             patience,
             Event::GiveUp {
@@ -87,13 +87,13 @@ impl Cluster {
         );
     }
 
-    /// A request reaches a process.
-    pub(super) fn on_request(&mut self, seat: Seat, client: usize, id: OpId) -> Verdict {
+    /// Handles a request that reaches a process.
+    pub(super) fn on_request(&mut self, host: NodeIndex, client: usize, id: OpId) -> Verdict {
         let Some(op) = self.open(client, id) else {
             return Ok(());
         };
         let (now, timeout) = (self.now, self.plan.load.timeout);
-        let Some(process) = self.nodes[seat.index()].process.as_mut() else {
+        let Some(process) = self.nodes[host.index()].process.as_mut() else {
             return Ok(());
         };
         let asked = match op.request.clone() {
@@ -104,7 +104,7 @@ impl Cluster {
         let deadline = process.clock.read(now) + timeout;
         self.trace.line(|| {
             format!(
-                "{now:?} {seat} takes {:?} {} of client {client} as request {}",
+                "{now:?} {host} takes {:?} {} of client {client} as request {}",
                 op.kind(),
                 id.0,
                 request.0
@@ -113,7 +113,7 @@ impl Cluster {
         process.pending.insert(request.0, Pending { client, op });
         match asked {
             Request::Command(payload) => self.step(
-                seat,
+                host,
                 Input::Propose {
                     id: request,
                     payload,
@@ -122,49 +122,49 @@ impl Cluster {
             ),
             Request::Query(_) if self.plan.is(Mutant::ReadLocally) => {
                 let applied = process.machine.applied();
-                return self.answer(seat, request, Outcome::Read(applied));
+                return self.answer(host, request, Outcome::Read(applied));
             }
-            Request::Query(_) => self.step(seat, Input::Read { id: request, deadline }),
+            Request::Query(_) => self.step(host, Input::Read { id: request, deadline }),
         }
         Ok(())
     }
 
-    /// The operation that a client has open, if it is this one.
+    /// Returns the client's open operation, if it has this ID.
     fn open(&self, client: usize, id: OpId) -> Option<Op> {
         self.clients[client].open.clone().filter(|open| open.id == id)
     }
 
-    /// The replica answers a request.
-    pub(super) fn answer(&mut self, seat: Seat, request: RequestId, outcome: Outcome) -> Verdict {
+    /// Handles the replica's outcome for a request.
+    pub(super) fn answer(&mut self, host: NodeIndex, request: RequestId, outcome: Outcome) -> Verdict {
         let mutant = self.plan.is(Mutant::UnknownIsRefused);
-        let Some(process) = self.nodes[seat.index()].process.as_mut() else {
+        let Some(process) = self.nodes[host.index()].process.as_mut() else {
             return Ok(());
         };
         let id = CommandId {
-            origin: seat.node(),
+            origin: host.node(),
             boot: process.boot,
             sequence: request.0,
         };
         let Some(Pending { client, op }) = process.pending.remove(&request.0) else {
-            // The applier was faster: the command is done.
-            return self.oracle.judge(answered_before(seat, request, &outcome));
+            // The applier has already replied that the command succeeded.
+            return self.oracle.judge(answered_before(host, request, &outcome));
         };
         let end = match outcome {
             Outcome::Read(slot) => {
-                self.oracle.judge(may_serve(seat, &op, slot, process))?;
+                self.oracle.judge(may_serve(host, &op, slot, process))?;
                 let Request::Query(query) = &op.request else {
                     return Ok(());
                 };
                 let (found, applied) = (process.machine.read(query), process.machine.applied());
                 let by_leader = process.leads.is_some();
-                self.tally.sometimes.hit(if by_leader {
-                    Sometimes::LeaderRead
+                self.tally.coverage.hit(if by_leader {
+                    CoveragePoint::LeaderRead
                 } else {
-                    Sometimes::FollowerRead
+                    CoveragePoint::FollowerRead
                 });
                 self.oracle.judge(self.may_get_done(&op))?;
                 if by_leader {
-                    self.note_read(seat);
+                    self.note_read(host);
                 }
                 self.oracle.on_read(op.id, query, applied, &found, op.begun)?;
                 self.note_seen();
@@ -177,7 +177,7 @@ impl Cluster {
                 End::Unknown
             }
             Outcome::Refused(_) | Outcome::Stays(_) | Outcome::Unknown(_) => {
-                self.tally.sometimes.hit(Sometimes::RefusedRequest);
+                self.tally.coverage.hit(CoveragePoint::RefusedRequest);
                 self.oracle.on_refused(id)?;
                 End::Refused
             }
@@ -186,9 +186,9 @@ impl Cluster {
         Ok(())
     }
 
-    /// A write of this process is applied: its client hears what it did.
-    pub(super) fn answer_done(&mut self, seat: Seat, id: CommandId, told: &Applied) -> Verdict {
-        let Some(process) = self.process(seat) else {
+    /// Replies to the client of a write that this process has applied.
+    pub(super) fn answer_done(&mut self, host: NodeIndex, id: CommandId, told: &Applied) -> Verdict {
+        let Some(process) = self.process(host) else {
             return Ok(());
         };
         let Some(Pending { client, op }) = process.pending.remove(&id.sequence) else {
@@ -197,10 +197,10 @@ impl Cluster {
         let leads = process.leads.is_some();
         self.oracle.judge(self.may_get_done(&op))?;
         if !leads {
-            self.tally.sometimes.hit(Sometimes::WriteForwarded);
+            self.tally.coverage.hit(CoveragePoint::WriteForwarded);
         }
         if told.result.is_err() {
-            self.tally.sometimes.hit(Sometimes::Faulty);
+            self.tally.coverage.hit(CoveragePoint::CommandFailed);
         }
         let slot = self.oracle.effect(id);
         let held = slot.map(|slot| self.holders()(slot)).unwrap_or_default();
@@ -211,7 +211,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Keeps what a client hears for the judgement from the outside, if it still listens.
+    /// Records a reply in the linearizability history, if the client is still waiting for it.
     fn record(&mut self, client: usize, op: &Op, reply: Option<Reply>) {
         let listens = self.clients[client].open.as_ref().is_some_and(|open| open.id == op.id);
         if let (Some(history), Some(call), Some(reply), true) = (&mut self.history, op.call, reply, listens) {
@@ -219,7 +219,7 @@ impl Cluster {
         }
     }
 
-    /// An operation has ended as far as its client knows.
+    /// Ends an operation from its client's point of view.
     pub(super) fn end(&mut self, client: usize, op: OpId, end: End) {
         self.trace.mix(op.0 << 2 | end as u64);
         let one = &mut self.clients[client];
@@ -238,7 +238,7 @@ impl Cluster {
                 if one.programme.is_none() && self.random.workload.chance(self.plan.load.retries) {
                     one.retry = Some(ended.request);
                 }
-                // Rests before it tries again.
+                // Back off before the next attempt.
                 let span = self.random.workload.exponential(self.plan.tuning.heartbeat_interval);
                 self.later(span, Event::Think { client });
                 return;
@@ -247,24 +247,24 @@ impl Cluster {
         self.think_later(client);
     }
 
-    /// The node does not listen: certainly not done. The client tries elsewhere.
+    /// Fails a request to a node that is down. It definitely had no effect, and the client tries another node.
     pub(super) fn refuse_connection(&mut self, client: usize, op: OpId) {
         if self.clients[client].programme.is_none() {
-            self.clients[client].seat = self.any_seat();
+            self.clients[client].host = self.random_host();
         }
         self.end(client, op, End::Refused);
     }
 
-    /// A process died: its clients lose their connections.
+    /// Fails the requests of a crashed process, whose clients lose their connections.
     pub(super) fn lose_requests(
         &mut self,
-        seat: Seat,
+        host: NodeIndex,
         process: &Process,
         waiting: &VecDeque<(Option<u64>, Happening)>,
     ) {
         for (sequence, pending) in &process.pending {
             let id = CommandId {
-                origin: seat.node(),
+                origin: host.node(),
                 boot: process.boot,
                 sequence: *sequence,
             };
@@ -278,13 +278,14 @@ impl Cluster {
         }
     }
 
-    /// A client's patience is at its end. It is longer than any request may take, unless the client abandons its requests.
+    /// Handles a client's timeout. Unless the client abandons the request early, this is later than any request's
+    /// deadline.
     pub(super) fn give_up(&mut self, client: usize, id: OpId, abandons: bool) -> Verdict {
         let Some(op) = self.open(client, id) else {
             return Ok(());
         };
         let patience = self.plan.load.patience();
-        let node = &self.nodes[op.seat.index()];
+        let node = &self.nodes[op.host.index()];
         if abandons {
             self.tally.faults.hit(Fault::Abandoned);
         } else if let Some(process) = node.process.as_ref().filter(|_| !node.paused) {
@@ -299,7 +300,7 @@ impl Cluster {
     }
 }
 
-/// The record of a command; reads have none.
+/// Returns the record of a command, or `None` for a read.
 fn facts(op: OpId, asked: &Request) -> Option<CommandFacts> {
     let Request::Command(payload) = asked else {
         return None;
@@ -317,37 +318,38 @@ fn facts(op: OpId, asked: &Request) -> Option<CommandFacts> {
     })
 }
 
-/// X2: a request has one answer. The applier may have been faster with "done" than the replica with "unknown".
-fn answered_before(seat: Seat, request: RequestId, outcome: &Outcome) -> Verdict {
+/// X2: a request has only one outcome. The exception is an "unknown" from the replica after the applier has reported
+/// success.
+fn answered_before(host: NodeIndex, request: RequestId, outcome: &Outcome) -> Verdict {
     ensure!(
         matches!(outcome, Outcome::Unknown(_)),
-        OneEffect,
-        "{seat} answers request {} with {outcome:?} after it was answered",
+        ExactlyOnce,
+        "{host} answers request {} with {outcome:?} after it was answered",
         request.0
     );
     Ok(())
 }
 
-/// D6: a read is served from a state that has applied what the replica says it has; and only reads are.
-fn may_serve(seat: Seat, op: &Op, slot: paxos::Slot, process: &Process) -> Verdict {
+/// D6: only a read may be served, and only from a state that has applied the slot that the replica names.
+fn may_serve(host: NodeIndex, op: &Op, slot: paxos::Slot, process: &Process) -> Verdict {
     let applied = process.machine.applied();
     ensure!(
         op.kind() == Kind::Read && slot <= applied,
         RealTime,
-        "{seat} lets {:?} {} be served after slot {slot}, but has applied only {applied}",
+        "{host} lets {:?} {} be served after slot {slot}, but has applied only {applied}",
         op.kind(),
         op.id.0
     );
     Ok(())
 }
 
-/// Every exit path speaks: a request is answered by its deadline.
+/// Returns the violation of a request that was not answered by its deadline.
 fn unanswered(op: &Op, request: u64) -> Verdict {
     ensure!(
         false,
         Liveness,
         "{} has not answered request {request} ({:?} {}) long after its deadline",
-        op.seat,
+        op.host,
         op.kind(),
         op.id.0
     );

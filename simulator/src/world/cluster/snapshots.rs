@@ -1,20 +1,20 @@
-//! Snapshots: the real code reads, checks and rebuilds a state; its surroundings, slow disks and deaths between two steps, are
-//! simulated. A whole snapshot lies beside the state until the next start installs it, which is the only way it ever is.
+//! Snapshots. The real code reads, verifies and rebuilds the state, while disk latency and crashes between steps are
+//! simulated. A complete snapshot is stored next to the state, and is installed only by the next start.
 
 use std::collections::VecDeque;
 
 use bytes::Bytes;
 use paxos::{Input, MemberId, Output, Slot, SnapshotId};
-use storage::snapshot::{MemorySink, Origin, Source, Staging, installed};
+use storage::snapshot::{MemorySink, Origin, SnapshotError, Source, Staging, installed};
 use storage::tables::{FrozenMemory, Tables};
 
 use crate::judge::checker::Verdict;
-use crate::judge::coverage::{Fault, Sometimes, Step};
+use crate::judge::coverage::{CoveragePoint, CrashPoint, Fault};
 use crate::judge::trace::digest;
 use crate::mutant::Mutant;
-use crate::plan::adversary::Strike;
+use crate::node_index::NodeIndex;
+use crate::plan::adversary::FaultKind;
 use crate::plan::swarm::CLUSTER;
-use crate::seat::Seat;
 use crate::world::clock::Moment;
 use crate::world::machine::Machine;
 use crate::world::tables::DiskTables;
@@ -22,11 +22,11 @@ use crate::world::tables::DiskTables;
 use super::event::{Event, Happening};
 use super::{Cluster, Phase};
 
-/// Most snapshots that a process serves at the same time. A further request is refused, as on a real node. If it
-/// replaced an earlier snapshot instead, three receivers could keep each other from ever finishing.
+/// The maximum number of snapshots that a process serves concurrently. A further request is rejected, as on a real
+/// node. If it replaced an earlier snapshot instead, three receivers could keep each other from ever finishing.
 const SERVED: usize = 2;
 
-/// A snapshot without requests is forgotten after so many election timeouts.
+/// The number of election timeouts after which an unused snapshot is dropped.
 const IDLE: u32 = 16;
 
 /// A snapshot that a process reads for a peer.
@@ -36,7 +36,7 @@ pub(crate) struct Served {
     source: Source<FrozenMemory>,
     /// One more than the highest piece read so far.
     reached: u64,
-    /// When it was last asked for.
+    /// The time of the last request for the snapshot.
     used: Moment,
 }
 
@@ -49,19 +49,28 @@ pub(crate) struct Piece {
     payload: Bytes,
 }
 
-/// The snapshot data that dies with a process.
+/// A process's snapshot transfers, which a crash loses.
 #[derive(Default)]
 pub(crate) struct Transfers {
     served: Vec<Served>,
     made: u64,
     to_stage: VecDeque<Piece>,
     staging: Option<(SnapshotId, Staging<MemorySink>)>,
-    /// Only for a mutant: a damaged piece was taken.
+    /// Only with a mutant: whether a corrupt piece was accepted.
     tainted: bool,
 }
 
+/// The reason why a snapshot piece is rejected.
+#[derive(Debug, thiserror::Error)]
+enum StagingError {
+    #[error("the first piece of this snapshot was not staged")]
+    NotStarted,
+    #[error(transparent)]
+    Invalid(#[from] SnapshotError),
+}
+
 impl Cluster {
-    pub(super) fn perform_snapshot(&mut self, seat: Seat, output: Output) -> Verdict {
+    pub(super) fn perform_snapshot(&mut self, host: NodeIndex, output: Output) -> Verdict {
         let now = self.now;
         match output {
             Output::ReadSnapshot {
@@ -77,7 +86,7 @@ impl Cluster {
                     from,
                     count,
                 };
-                self.later_at(span, seat, what);
+                self.later_at(span, host, what);
                 Ok(())
             }
             Output::StageSnapshot {
@@ -86,7 +95,7 @@ impl Cluster {
                 last,
                 payload,
             } => {
-                let Some(process) = self.process(seat) else {
+                let Some(process) = self.process(host) else {
                     return Ok(());
                 };
                 let idle = process.transfers.to_stage.is_empty();
@@ -97,29 +106,29 @@ impl Cluster {
                     payload,
                 });
                 if idle {
-                    self.stage_later(seat);
+                    self.stage_later(host);
                 }
                 Ok(())
             }
             Output::InstallSnapshot { slot } => {
                 self.trace
-                    .line(|| format!("{now:?} {seat} ends, to start with the snapshot of {slot}"));
-                if self.process(seat).is_some_and(|process| process.prepares) {
-                    self.tally.sometimes.hit(Sometimes::InstalledInPhase1);
+                    .line(|| format!("{now:?} {host} restarts to install the snapshot of slot {slot}"));
+                if self.process(host).is_some_and(|process| process.prepares) {
+                    self.tally.coverage.hit(CoveragePoint::InstalledInPhase1);
                 }
-                self.crash(seat)?;
+                self.crash(host)?;
                 let span = self.random.disk.exponential(self.plan.disk.mean * 4);
-                self.later(span, Event::Restart { seat });
+                self.later(span, Event::Restart { host });
                 Ok(())
             }
             other => unreachable!("{other:?} is not about snapshots"),
         }
     }
 
-    /// A process reads pieces of a snapshot for a peer, of a new one if that is what the peer wants.
+    /// Reads snapshot pieces for a peer. Creates a new snapshot if `wanted` is `None`.
     pub(super) fn on_read_snapshot(
         &mut self,
-        seat: Seat,
+        host: NodeIndex,
         peer: MemberId,
         wanted: Option<SnapshotId>,
         (from, count): (u64, u64),
@@ -129,17 +138,17 @@ impl Cluster {
         let epoch = self.plan.configuration.epoch();
         let (behind, late) = (
             self.plan.is(Mutant::SnapshotBehind),
-            self.nodes[seat.index()].backup.is_some(),
+            self.nodes[host.index()].backup.is_some(),
         );
         let frozen_late = if behind && late {
-            self.nodes[seat.index()]
+            self.nodes[host.index()]
                 .backup
                 .as_ref()
                 .map(|(tables, _)| tables.copy())
         } else {
             None
         };
-        let Some(process) = self.process(seat) else {
+        let Some(process) = self.process(host) else {
             return Ok(());
         };
         let (boot, transfers) = (process.boot, &mut process.transfers);
@@ -148,7 +157,7 @@ impl Cluster {
                 .served
                 .retain(|served| served.peer != peer && now.since(served.used) < idle);
             if transfers.served.len() == SERVED {
-                self.step(seat, Input::SnapshotGone { peer, snapshot: None });
+                self.step(host, Input::SnapshotGone { peer, snapshot: None });
                 return Ok(());
             }
             let frozen = match frozen_late {
@@ -179,7 +188,7 @@ impl Cluster {
             .filter(|served| served.peer == peer)
             .find(|served| wanted.is_none_or(|id| served.id == id))
         else {
-            self.step(seat, Input::SnapshotGone { peer, snapshot: wanted });
+            self.step(host, Input::SnapshotGone { peer, snapshot: wanted });
             return Ok(());
         };
         served.used = now;
@@ -192,11 +201,11 @@ impl Cluster {
             pieces.push((served.id, number, piece));
         }
         if resumed {
-            self.tally.sometimes.hit(Sometimes::SnapshotResumed);
+            self.tally.coverage.hit(CoveragePoint::SnapshotResumed);
         }
         for (snapshot, number, piece) in pieces {
             self.trace.mix(digest(&piece.payload));
-            self.oracle.on_piece(seat, snapshot.slot, number, &piece.payload)?;
+            self.oracle.on_piece(host, snapshot.slot, number, &piece.payload)?;
             let input = Input::SnapshotRead {
                 peer,
                 snapshot,
@@ -204,26 +213,26 @@ impl Cluster {
                 last: piece.last,
                 payload: piece.payload,
             };
-            self.step(seat, input);
+            self.step(host, input);
         }
         Ok(())
     }
 
-    fn stage_later(&mut self, seat: Seat) {
+    fn stage_later(&mut self, host: NodeIndex) {
         let span = self.random.disk.exponential(self.plan.disk.mean);
-        self.later_at(span, seat, Happening::Stage);
+        self.later_at(span, host, Happening::Stage);
     }
 
-    /// A process puts the next piece beside its state.
-    pub(super) fn on_stage(&mut self, seat: Seat) -> Verdict {
+    /// Stages the next queued piece.
+    pub(super) fn on_stage(&mut self, host: NodeIndex) -> Verdict {
         let damaged = self.phase == Phase::Storm && self.plan.weather.damage > 0 && self.random.disk.chance(100);
         let unverified = self.plan.is(Mutant::PieceUnverified);
         let next = |process: &mut crate::world::node::Process| process.transfers.to_stage.pop_front();
-        let Some(piece) = self.process(seat).and_then(next) else {
+        let Some(piece) = self.process(host).and_then(next) else {
             return Ok(());
         };
         let doomed = (piece.number == 0).then(|| self.draw_snapshot_doom()).flatten();
-        let Some(process) = self.process(seat) else {
+        let Some(process) = self.process(host) else {
             return Ok(());
         };
         process.doom = doomed.or(process.doom);
@@ -243,48 +252,50 @@ impl Cluster {
             self.tally.faults.hit(Fault::PieceDamaged);
         }
         if more {
-            self.stage_later(seat);
+            self.stage_later(host);
         }
         let snapshot = piece.snapshot;
         match taken {
             Err(why) => {
                 let now = self.now;
                 self.trace
-                    .line(|| format!("{now:?} {seat} refuses piece {} of {snapshot:?}: {why}", piece.number));
-                self.step(seat, Input::SnapshotRefused { snapshot });
+                    .line(|| format!("{now:?} {host} refuses piece {} of {snapshot:?}: {why}", piece.number));
+                self.step(host, Input::SnapshotRefused { snapshot });
                 return Ok(());
             }
             Ok(None) => {
-                if self.dies_at(seat, Step::Staged)? {
+                if self.dies_at(host, CrashPoint::Staged)? {
                     return Ok(());
                 }
             }
             Ok(Some(tables)) => {
-                let node = &mut self.nodes[seat.index()];
+                let node = &mut self.nodes[host.index()];
                 node.incoming = Some(node.tables.beside(tables));
-                if self.dies_at(seat, Step::SnapshotComplete)? {
+                if self.dies_at(host, CrashPoint::SnapshotComplete)? {
                     return Ok(());
                 }
             }
         }
         let number = piece.number;
-        self.step(seat, Input::SnapshotStaged { snapshot, number });
+        self.step(host, Input::SnapshotStaged { snapshot, number });
         Ok(())
     }
 
-    /// Snapshots are rare, and strikes that fall at any time would hardly ever meet one: some are met on purpose.
-    fn draw_snapshot_doom(&mut self) -> Option<(Step, u32)> {
-        let may = self.phase == Phase::Storm && self.plan.faults.every.contains_key(&Strike::CrashAtStep);
+    /// Sometimes draws a crash point inside a snapshot transfer. Transfers are rare, so randomly timed crashes would
+    /// almost never hit one.
+    fn draw_snapshot_doom(&mut self) -> Option<(CrashPoint, u32)> {
+        let may = self.phase == Phase::Storm && self.plan.faults.every.contains_key(&FaultKind::CrashAtStep);
         if !may || !self.random.process.chance(300) {
             return None;
         }
-        let steps = [Step::Staged, Step::SnapshotComplete, Step::Installed];
+        let steps = [CrashPoint::Staged, CrashPoint::SnapshotComplete, CrashPoint::Installed];
         Some((*self.random.process.pick(&steps), 0))
     }
 
-    /// The first step of a start: a whole snapshot takes the place of the state, if it is newer, and not older than the journal.
-    pub(super) fn install(&mut self, seat: Seat) {
-        let (node, genesis) = (&mut self.nodes[seat.index()], &self.plan.configuration);
+    /// Installs a complete staged snapshot as the first step of a start, if it is newer than the state and not older
+    /// than the start of the journal.
+    pub(super) fn install(&mut self, host: NodeIndex) {
+        let (node, genesis) = (&mut self.nodes[host.index()], &self.plan.configuration);
         let Some(incoming) = node.incoming.take() else {
             return;
         };
@@ -297,9 +308,9 @@ impl Cluster {
             return;
         }
         if old < trimmed {
-            self.tally.sometimes.hit(Sometimes::StateRebuilt);
+            self.tally.coverage.hit(CoveragePoint::StateRebuilt);
         }
-        self.tally.sometimes.hit(Sometimes::SnapshotInstalled);
+        self.tally.coverage.hit(CoveragePoint::SnapshotInstalled);
         (node.tables, node.flushed) = (incoming, new);
         if self.plan.is(Mutant::InstallResetsPromise) {
             node.disk.forget_promise();
@@ -309,31 +320,31 @@ impl Cluster {
         }
         let now = self.now;
         self.trace
-            .line(|| format!("{now:?} {seat} installs the snapshot of slot {new} over a state of slot {old}"));
+            .line(|| format!("{now:?} {host} installs the snapshot of slot {new} over a state of slot {old}"));
         self.trace.mix(new.0);
-        self.oracle.on_flushed(seat, new);
-        self.for_spec(|spec| spec.on_flushed(seat, new));
+        self.oracle.on_flushed(host, new);
+        self.for_spec(|spec| spec.on_flushed(host, new));
     }
 
-    /// The slot at which a node's state came from a peer.
-    pub(super) fn installed(&self, seat: Seat) -> Slot {
-        installed(&self.nodes[seat.index()].tables).expect("tables in memory do not fail")
+    /// Returns the slot of the last snapshot that a node installed.
+    pub(super) fn installed(&self, host: NodeIndex) -> Slot {
+        installed(&self.nodes[host.index()].tables).expect("tables in memory do not fail")
     }
 }
 
 impl Transfers {
-    /// Takes a piece; the new tables, if it was the last.
-    fn stage(&mut self, piece: &Piece, payload: &[u8]) -> Result<Option<storage::tables::MemoryTables>, String> {
+    /// Stages a piece. Returns the new tables if it was the last one.
+    fn stage(&mut self, piece: &Piece, payload: &[u8]) -> Result<Option<storage::tables::MemoryTables>, StagingError> {
         if piece.number == 0 {
             let staging = Staging::new(CLUSTER, piece.snapshot.slot, MemorySink::new());
             self.staging = Some((piece.snapshot, staging));
         }
         let Some((_, staging)) = self.staging.as_mut().filter(|(id, _)| *id == piece.snapshot) else {
-            return Err("it was not begun".to_owned());
+            return Err(StagingError::NotStarted);
         };
         if let Err(error) = staging.take(payload) {
             self.staging = None;
-            return Err(error.to_string());
+            return Err(error.into());
         }
         if !piece.last {
             return Ok(None);
@@ -346,8 +357,8 @@ impl Transfers {
                 }
                 Ok(Some(tables))
             }
-            Some(Err(error)) => Err(error.to_string()),
-            None => Err("it was not begun".to_owned()),
+            Some(Err(error)) => Err(error.into()),
+            None => Err(StagingError::NotStarted),
         }
     }
 }

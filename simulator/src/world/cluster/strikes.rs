@@ -1,64 +1,64 @@
-//! Faults: the adversary's strikes. Those on links are in [`network`](super::network), those on disks in
+//! Injects the scheduled faults. Network faults are in [`network`](super::network), and disk faults in
 //! [`disks`](super::disks).
 
 use std::time::Duration;
 
 use crate::judge::checker::Verdict;
-use crate::judge::coverage::{Fault, Sometimes, Step};
+use crate::judge::coverage::{CoveragePoint, CrashPoint, Fault};
 use crate::mutant::Mutant;
-use crate::plan::adversary::Strike;
+use crate::node_index::NodeIndex;
+use crate::plan::adversary::FaultKind;
 use crate::random::Random;
-use crate::seat::Seat;
 
 use super::event::Event;
 use super::{Cluster, Phase};
 
 impl Cluster {
     pub(super) fn begin_strikes(&mut self) {
-        for strike in Strike::ALL {
-            self.strike_later(*strike);
+        for kind in FaultKind::ALL {
+            self.strike_later(*kind);
         }
     }
 
-    fn strike_later(&mut self, strike: Strike) {
-        if let Some(mean) = self.plan.faults.every.get(&strike) {
-            let span = self.adversary.next(strike, *mean);
-            self.later(span, Event::Strike(strike));
+    fn strike_later(&mut self, kind: FaultKind) {
+        if let Some(mean) = self.plan.faults.every.get(&kind) {
+            let span = self.adversary.next(kind, *mean);
+            self.later(span, Event::Fault(kind));
         }
     }
 
-    /// How long a fault lasts.
+    /// Draws the duration of a fault.
     pub(super) fn lasting(&self, random: &mut Random) -> Duration {
         random.exponential(self.plan.faults.lasting)
     }
 
-    /// The target of a fault: now and then on purpose the leader.
-    fn target(&self, random: &mut Random) -> Seat {
-        let any = Seat(random.index(self.nodes.len()) as u8);
+    /// Draws the target of a fault, with a bias towards the leader.
+    fn target(&self, random: &mut Random) -> NodeIndex {
+        let any = NodeIndex(random.index(self.nodes.len()) as u8);
         if random.chance(self.plan.faults.aim_at_leader) {
-            let mut leaders = Seat::all(self.nodes.len()).filter(|seat| self.nodes[seat.index()].leads());
+            let mut leaders = NodeIndex::all(self.nodes.len()).filter(|host| self.nodes[host.index()].leads());
             return leaders.next().unwrap_or(any);
         }
         any
     }
 
-    /// A fault begins.
-    pub(super) fn strike(&mut self, strike: Strike) -> Verdict {
+    /// Injects a fault of this kind, and schedules the next one.
+    pub(super) fn inject_fault(&mut self, kind: FaultKind) -> Verdict {
         if self.phase != Phase::Storm {
             return Ok(());
         }
-        self.strike_later(strike);
-        let Some((number, mut random)) = self.adversary.fall(strike) else {
+        self.strike_later(kind);
+        let Some((number, mut random)) = self.adversary.fall(kind) else {
             return Ok(());
         };
         let random = &mut random;
         let target = self.target(random);
         let now = self.now;
-        self.trace.mix(strike as u64 | u64::from(target.0) << 8);
+        self.trace.mix(kind as u64 | u64::from(target.0) << 8);
         self.trace
-            .line(|| format!("{now:?} fault {number}: {} (aimed at {target})", strike.name()));
-        match strike {
-            Strike::Crash => {
+            .line(|| format!("{now:?} fault {number}: {} (aimed at {target})", kind.name()));
+        match kind {
+            FaultKind::Crash => {
                 if self.nodes[target.index()].process.is_some() {
                     self.tally.faults.hit(Fault::Crash);
                     self.crash(target)?;
@@ -66,33 +66,33 @@ impl Cluster {
                 }
                 Ok(())
             }
-            Strike::CrashAtStep => {
-                let doom = (*random.pick(Step::ALL), random.magnitude(1, 16) as u32 - 1);
+            FaultKind::CrashAtStep => {
+                let doom = (*random.pick(CrashPoint::ALL), random.magnitude(1, 16) as u32 - 1);
                 if let Some(process) = self.process(target) {
                     process.doom = Some(doom);
                 }
                 Ok(())
             }
-            Strike::CrashLoop => {
+            FaultKind::CrashLoop => {
                 self.tally.faults.hit(Fault::CrashLoop);
                 self.nodes[target.index()].crash_loop = random.between(2, 6) as u32;
                 self.crash(target)?;
                 self.restart_later(target);
                 Ok(())
             }
-            Strike::Pause if self.plan.is(Mutant::WallClock) => self.set_clock_back(target, random),
-            Strike::Pause => {
+            FaultKind::Pause if self.plan.is(Mutant::WallClock) => self.set_clock_back(target, random),
+            FaultKind::Pause => {
                 self.pause(target, random);
                 Ok(())
             }
-            // A clock that jumps has run beyond every bound for a moment.
-            Strike::ClockJump if self.plan.holding.is_some() => Ok(()),
-            Strike::ClockJump => {
+            // A clock jump would exceed any drift bound.
+            FaultKind::ClockJump if self.plan.holding.is_some() => Ok(()),
+            FaultKind::ClockJump => {
                 let by = Duration::from_millis(random.magnitude(100, 60_000));
                 self.turn_clock(target, Fault::ClockJump, by, None)
             }
-            Strike::ClockRate => {
-                // A clock that is wrong by a fifth is broken; safety may not mind.
+            FaultKind::ClockRate => {
+                // A clock that is 20 % off is broken, but safety must not depend on it.
                 let most = *random.pick(&[100, 10_000, 200_000]);
                 let most = self.plan.bound().map_or(most, |bound| bound.min(most));
                 if self.plan.is(Mutant::WallClock) {
@@ -101,101 +101,101 @@ impl Cluster {
                 let rate = random.below(2 * most + 1) as i64 - most as i64;
                 self.turn_clock(target, Fault::ClockRate, Duration::ZERO, Some(rate))
             }
-            Strike::HandOver => self.wish(target, random),
-            Strike::Isolate
-            | Strike::OneWay
-            | Strike::Split
-            | Strike::Bridge
-            | Strike::Ring
-            | Strike::Region
-            | Strike::Scramble
-            | Strike::Flap
-            | Strike::Swizzle
-            | Strike::Reset
-            | Strike::Degrade => {
-                self.strike_network(strike, target, random);
+            FaultKind::LeadershipTransfer => self.wish(target, random),
+            FaultKind::Isolate
+            | FaultKind::OneWay
+            | FaultKind::Split
+            | FaultKind::Bridge
+            | FaultKind::Ring
+            | FaultKind::Region
+            | FaultKind::Scramble
+            | FaultKind::Flap
+            | FaultKind::Swizzle
+            | FaultKind::Reset
+            | FaultKind::Degrade => {
+                self.strike_network(kind, target, random);
                 Ok(())
             }
-            Strike::SlowDisk
-            | Strike::FullDisk
-            | Strike::SyncError
-            | Strike::BitRot
-            | Strike::Wipe
-            | Strike::OldState
-            | Strike::LostState
-            | Strike::OldDisk => self.strike_disk(strike, target, random),
-            Strike::Change => {
-                let any = Seat(random.index(self.nodes.len()) as u8);
+            FaultKind::SlowDisk
+            | FaultKind::FullDisk
+            | FaultKind::SyncError
+            | FaultKind::BitRot
+            | FaultKind::Wipe
+            | FaultKind::OldState
+            | FaultKind::LostState
+            | FaultKind::OldDisk => self.strike_disk(kind, target, random),
+            FaultKind::Change => {
+                let any = NodeIndex(random.index(self.nodes.len()) as u8);
                 self.ask_for_change(any, random)
             }
         }
     }
 
-    fn pause(&mut self, seat: Seat, random: &mut Random) {
-        let node = &mut self.nodes[seat.index()];
+    fn pause(&mut self, host: NodeIndex, random: &mut Random) {
+        let node = &mut self.nodes[host.index()];
         if node.process.is_none() || node.paused {
             return;
         }
         node.paused = true;
         node.frozen = self.now;
         if node.leads() {
-            self.tally.sometimes.hit(Sometimes::LeaderPaused);
+            self.tally.coverage.hit(CoveragePoint::LeaderPaused);
         }
         self.tally.faults.hit(Fault::Pause);
         let span = random.exponential(self.plan.faults.pause);
-        self.later(span, Event::Resume { seat });
+        self.later(span, Event::Resume { host });
     }
 
-    /// A frozen process goes on with all that waited for it.
-    pub(super) fn resume(&mut self, seat: Seat) -> Verdict {
-        let node = &mut self.nodes[seat.index()];
+    /// Resumes a paused process, which then handles all its queued events.
+    pub(super) fn resume(&mut self, host: NodeIndex) -> Verdict {
+        let node = &mut self.nodes[host.index()];
         if !node.paused {
             return Ok(());
         }
         node.paused = false;
         let (now, frozen) = (self.now, node.frozen);
-        if self.holds_lease(seat, frozen) && !self.holds_lease(seat, now) {
-            self.tally.sometimes.hit(Sometimes::LeaseRanOut);
+        if self.holds_lease(host, frozen) && !self.holds_lease(host, now) {
+            self.tally.coverage.hit(CoveragePoint::LeaseExpiredInPause);
         }
-        if let Some(process) = self.process(seat) {
+        if let Some(process) = self.process(host) {
             process.resumed = now;
         }
         self.read_early = Some(frozen);
-        while let Some((boot, what)) = self.nodes[seat.index()].waiting.pop_front() {
-            self.on_happening(seat, boot, what)?;
+        while let Some((boot, what)) = self.nodes[host.index()].waiting.pop_front() {
+            self.on_happening(host, boot, what)?;
         }
         self.read_early = None;
         Ok(())
     }
 
-    /// A mutant's clock is the wall clock, which is set back.
-    fn set_clock_back(&mut self, seat: Seat, random: &mut Random) -> Verdict {
+    /// Only with a mutant: sets back the wall clock that a process uses.
+    fn set_clock_back(&mut self, host: NodeIndex, random: &mut Random) -> Verdict {
         let Some(lease) = self.plan.tenure.lease else {
             return Ok(());
         };
         let by = random.span(lease.duration / 2, lease.duration * 2);
-        if let Some(process) = self.process(seat)
+        if let Some(process) = self.process(host)
             && !process.set_back
         {
-            // Once: a node for which time stands still again and again is only slow.
+            // Only once per process: repeated steps back would merely make the node slow.
             process.set_back = true;
             process.clock.origin = process.clock.origin.before(by);
             process.wake = crate::world::clock::Moment(u64::MAX);
         }
-        self.wake_later(seat)
+        self.wake_later(host)
     }
 
-    /// A process's clock jumps forward, or runs at another rate from now on.
-    fn turn_clock(&mut self, seat: Seat, fault: Fault, by: Duration, rate: Option<i64>) -> Verdict {
+    /// Moves a process's clock forward, or changes its rate.
+    fn turn_clock(&mut self, host: NodeIndex, fault: Fault, by: Duration, rate: Option<i64>) -> Verdict {
         let now = self.now;
-        let Some(process) = self.process(seat) else {
+        let Some(process) = self.process(host) else {
             return Ok(());
         };
         let drift = rate.unwrap_or(process.clock.drift);
         process.clock.jump(now, by, drift);
-        // It is woken by the clock as it is now.
+        // Reschedule the timer by the changed clock.
         process.wake = crate::world::clock::Moment(u64::MAX);
         self.tally.faults.hit(fault);
-        self.wake_later(seat)
+        self.wake_later(host)
     }
 }

@@ -1,30 +1,30 @@
-//! What each node does between its logs, round by round. The decisions are those of a real node ([`Keyspace::place`],
-//! [`Keyspace::following`]).
+//! The simulated keyspace supervisor, which coordinates a node's logs in rounds. It makes its decisions with the code
+//! of a real node ([`Keyspace::place`], [`Keyspace::following`]).
 
 use paxos::{RequestId, Waivers};
 use quorum::Configuration;
 use storage::machine::{FoundKeyspace, Keyspace, KeyspaceChange, Place};
 
 use crate::judge::checker::Verdict;
-use crate::judge::coverage::Sometimes;
-use crate::seat::Seat;
+use crate::judge::coverage::CoveragePoint;
+use crate::node_index::NodeIndex;
 use crate::world::cluster::logs::View;
 
 use super::{DEFAULT, World};
 
-/// In one of so many rounds a node publishes its status.
+/// The mean number of rounds between two publications of a node's status.
 const PUBLISHED: u64 = 16;
 
-/// What the process that leads a keyspace waits for.
+/// The step of a membership change that a keyspace's leader is waiting for.
 pub(super) struct Step {
     boot: u64,
     awaited: Awaited,
 }
 
 enum Awaited {
-    /// The catalogue hears of new members.
+    /// The catalogue records the keyspace's new members.
     Introduced(u64),
-    /// S4: the log takes note of the configuration of `default` that it is about to follow.
+    /// S4: the keyspace's log records the configuration of `default` that it is about to follow.
     Noted {
         number: u64,
         next: Configuration,
@@ -34,7 +34,7 @@ enum Awaited {
 }
 
 impl World {
-    /// A round: nodes look at their logs, and operators at the nodes.
+    /// Runs one round: machine faults, the administrator, and each node's supervisor.
     pub(super) fn keep(&mut self) -> Verdict {
         if !self.calm {
             self.strike_machines()?;
@@ -42,9 +42,9 @@ impl World {
         self.look_after_members()?;
         self.create()?;
         for log in DEFAULT + 1..self.logs.len() {
-            for seat in self.seats() {
-                self.settle(log, seat)?;
-                self.follow(log, seat)?;
+            for host in self.hosts() {
+                self.settle(log, host)?;
+                self.follow(log, host)?;
             }
             let ledger = self.logs[log].ledger();
             let followed = self.followed[log].judge(ledger);
@@ -53,17 +53,17 @@ impl World {
         Ok(())
     }
 
-    /// The row of a keyspace in the catalogue, as the node knows it.
+    /// Returns a keyspace's row in the catalogue, as a node knows it.
     pub(super) fn row(&self, log: usize, default: &View) -> Option<Keyspace> {
         default.keyspaces.catalogue.get(&self.name(log)).cloned()
     }
 
-    /// Has the catalogue name all keyspaces. Twice is once.
+    /// Proposes the keyspaces that the catalogue lacks. Repeating a proposal is harmless.
     fn create(&mut self) -> Verdict {
         let views = self
-            .seats()
-            .filter_map(|seat| Some((seat, self.logs[DEFAULT].view(seat)?)));
-        let Some((seat, view)) = views.into_iter().find(|(_, view)| view.leads) else {
+            .hosts()
+            .filter_map(|host| Some((host, self.logs[DEFAULT].view(host)?)));
+        let Some((host, view)) = views.into_iter().find(|(_, view)| view.leads) else {
             return Ok(());
         };
         for log in DEFAULT + 1..self.logs.len() {
@@ -72,66 +72,66 @@ impl World {
                 let row = Keyspace::new(self.name(log), log as u64, String::new(), genesis);
                 self.numbers += 1;
                 let (number, change) = (self.numbers, KeyspaceChange::Create(row));
-                self.at(DEFAULT, |default| default.tell(seat, number, change))?;
+                self.at(DEFAULT, |default| default.tell(host, number, change))?;
             }
         }
         Ok(())
     }
 
-    /// S1 to S3: a node begins in a keyspace, goes on there, or stays outside.
-    fn settle(&mut self, log: usize, seat: Seat) -> Verdict {
-        let Some(default) = self.logs[DEFAULT].view(seat) else {
+    /// S1 to S3: decides whether a node joins a keyspace, continues in it, or stays out.
+    fn settle(&mut self, log: usize, host: NodeIndex) -> Verdict {
+        let Some(default) = self.logs[DEFAULT].view(host) else {
             return Ok(());
         };
         let Some(row) = self.row(log, &default) else {
             return Ok(());
         };
-        let begun = self.records[log][seat.index()];
+        let begun = self.records[log][host.index()];
         let found = FoundKeyspace {
             begun,
-            folder: begun.is_some() && self.logs[log].has_folder(seat),
+            folder: begun.is_some() && self.logs[log].has_folder(host),
         };
-        let seen = match row.place(self.logs[DEFAULT].id(seat), default.trusted, found) {
+        let seen = match row.place(self.logs[DEFAULT].id(host), default.trusted, found) {
             Place::Begins(member) => {
-                // A new member could not tell an old disk what it held (A10).
-                if !self.logs[log].may_forget(seat) {
+                // A new incarnation could not detect another node's disk rollback (A10).
+                if !self.logs[log].may_forget(host) {
                     return Ok(());
                 }
-                self.records[log][seat.index()] = Some(member);
-                let introduced = row.newest().expect("it names this member");
-                self.at(log, |cluster| cluster.begin_as(seat, member.incarnation, introduced))?;
+                self.records[log][host.index()] = Some(member);
+                let introduced = row.newest().expect("the row names this member");
+                self.at(log, |cluster| cluster.begin_as(host, member.incarnation, introduced))?;
                 if begun.is_some() {
-                    Sometimes::KeyspaceBegunAnew
+                    CoveragePoint::KeyspaceRejoined
                 } else {
-                    Sometimes::KeyspaceBegun
+                    CoveragePoint::KeyspaceJoined
                 }
             }
-            Place::FolderLost => Sometimes::FolderLost,
-            Place::DiskReplaced => Sometimes::DiskReplaced,
-            Place::Unproven => Sometimes::DiskUnproven,
+            Place::FolderLost => CoveragePoint::DirectoryLost,
+            Place::DiskReplaced => CoveragePoint::DiskReplaced,
+            Place::Unproven => CoveragePoint::DiskUnproven,
             Place::Continues | Place::Outside => return Ok(()),
         };
-        self.tally.sometimes.hit(seen);
+        self.tally.coverage.hit(seen);
         Ok(())
     }
 
-    /// S4: the leader of a keyspace has its members follow those of `default`, one step at a time.
-    fn follow(&mut self, log: usize, seat: Seat) -> Verdict {
-        let own = self.logs[log].view(seat).filter(|view| view.leads);
-        let (Some(own), Some(default)) = (own, self.logs[DEFAULT].view(seat)) else {
-            self.steps.remove(&(log, seat));
+    /// S4: makes a keyspace's leader change its members to follow those of `default`, one step at a time.
+    fn follow(&mut self, log: usize, host: NodeIndex) -> Verdict {
+        let own = self.logs[log].view(host).filter(|view| view.leads);
+        let (Some(own), Some(default)) = (own, self.logs[DEFAULT].view(host)) else {
+            self.steps.remove(&(log, host));
             return Ok(());
         };
-        if let Some(step) = self.steps.remove(&(log, seat))
+        if let Some(step) = self.steps.remove(&(log, host))
             && step.boot == own.boot
         {
-            return self.go_on(log, seat, step);
+            return self.go_on(log, host, step);
         }
         let row = self.row(log, &default);
-        let (disk, dismissed) = (self.logs[DEFAULT].id(seat), default.dismissed);
-        let cluster = self.published(seat, default);
+        let (disk, dismissed) = (self.logs[DEFAULT].id(host), default.dismissed);
+        let cluster = self.published(host, default);
         if dismissed || cluster.index_of(disk.node, disk.incarnation).is_none() {
-            return self.at(log, |cluster| cluster.leave(seat));
+            return self.at(log, |cluster| cluster.leave(host));
         }
         let Some(row) = row else {
             return Ok(());
@@ -142,8 +142,8 @@ impl World {
             let number = self.numbers;
             let change = KeyspaceChange::introduce(row.number, own.newest);
             let awaited = Awaited::Introduced(number);
-            self.steps.insert((log, seat), Step { boot, awaited });
-            return self.at(DEFAULT, |default| default.tell(seat, number, change));
+            self.steps.insert((log, host), Step { boot, awaited });
+            return self.at(DEFAULT, |default| default.tell(host, number, change));
         }
         let wanted = row.following(&own.newest, &cluster);
         let Some(wanted) = wanted
@@ -158,30 +158,31 @@ impl World {
         self.numbers += 1;
         let (number, epoch) = (self.numbers, cluster.epoch());
         let awaited = Awaited::Noted { number, next, cluster };
-        self.steps.insert((log, seat), Step { boot, awaited });
+        self.steps.insert((log, host), Step { boot, awaited });
         self.at(log, |log| {
-            log.tell(seat, number, KeyspaceChange::Follow { cluster: epoch })
+            log.tell(host, number, KeyspaceChange::Follow { cluster: epoch })
         })
     }
 
-    /// The newest configuration of `default` by what the node has published of itself, which it does now and then. The catalogue may be newer.
-    fn published(&mut self, seat: Seat, default: View) -> Configuration {
-        match self.published.get(&seat) {
+    /// Returns the newest configuration of `default` in the node's last published status. The status is published only
+    /// occasionally, so the catalogue may be newer.
+    fn published(&mut self, host: NodeIndex, default: View) -> Configuration {
+        match self.published.get(&host) {
             Some((boot, known)) if *boot == default.boot && self.random.below(PUBLISHED) > 0 => known.clone(),
             _ => {
                 let newest = default.newest;
-                self.published.insert(seat, (default.boot, newest.clone()));
+                self.published.insert(host, (default.boot, newest.clone()));
                 newest
             }
         }
     }
 
-    /// The process goes on with its step, if what it awaits has come.
-    fn go_on(&mut self, log: usize, seat: Seat, step: Step) -> Verdict {
+    /// Continues a step if its awaited result has arrived.
+    fn go_on(&mut self, log: usize, host: NodeIndex, step: Step) -> Verdict {
         let boot = step.boot;
         let awaited = match step.awaited {
             Awaited::Introduced(number) => match self.logs[DEFAULT].told(number) {
-                // The answer is lost with the process of `default`.
+                // The result is lost if the process of `default` crashes, so eventually give up.
                 None if self.random.below(32) > 0 => Awaited::Introduced(number),
                 _ => return Ok(()),
             },
@@ -190,15 +191,15 @@ impl World {
                 Some(false) => return Ok(()),
                 Some(true) => {
                     self.followed[log].ask(&next, cluster.epoch());
-                    self.tally.sometimes.hit(Sometimes::MembersFollowed);
+                    self.tally.coverage.hit(CoveragePoint::MembersFollowed);
                     let waivers = Waivers::taken_by(&cluster);
-                    Awaited::Changed(self.at(log, |log| log.reconfigure(seat, next, waivers))?)
+                    Awaited::Changed(self.at(log, |log| log.reconfigure(host, next, waivers))?)
                 }
             },
-            Awaited::Changed(id) if self.logs[log].awaits(seat, boot, id) => Awaited::Changed(id),
+            Awaited::Changed(id) if self.logs[log].awaits(host, boot, id) => Awaited::Changed(id),
             Awaited::Changed(_) => return Ok(()),
         };
-        self.steps.insert((log, seat), Step { boot, awaited });
+        self.steps.insert((log, host), Step { boot, awaited });
         Ok(())
     }
 }

@@ -1,13 +1,14 @@
-//! Nodes with several keyspaces: a [`Cluster`] for each log, on the same machines, with one time.
+//! Nodes with several keyspaces: one [`Cluster`] per log, on the same machines and with a shared time.
 //!
-//! The first log is that of `default`, whose state has the catalogue and whose members are those of the cluster. Between the logs runs the
-//! same code as on a real node: whether it begins in a keyspace (S1 to S3), and how members follow (S4).
+//! The first log is that of `default`. Its state holds the catalogue, and its members are the cluster's. The logs are
+//! coordinated by the code of a real node, which decides whether a node joins a keyspace (S1 to S3) and how a
+//! keyspace's members follow the cluster's (S4).
 //!
-//! | file | content |
+//! | module | content |
 //! |---|---|
-//! | `keeper` | what each node does between its logs |
-//! | `operator` | members that leave, and come back with another disk |
-//! | `machines` | what befalls a whole machine, or the folder of one keyspace |
+//! | `supervisor` | how each node coordinates its logs |
+//! | `admin` | removes members, and adds them again with a new disk |
+//! | `machines` | faults of a whole machine, or of one keyspace's directory |
 
 mod keeper;
 mod machines;
@@ -23,9 +24,9 @@ use crate::judge::checker::keyspaces::Followed;
 use crate::judge::checker::{Verdict, Violation};
 use crate::judge::coverage::Tally;
 use crate::judge::trace::Trace;
+use crate::node_index::NodeIndex;
 use crate::plan::swarm::Plan;
 use crate::random::{Concern, Random};
-use crate::seat::Seat;
 use crate::world::clock::Moment;
 use crate::world::cluster::{Cluster, Summary};
 
@@ -33,43 +34,43 @@ use keeper::Step;
 use machines::MachineCopy;
 use operator::Asked;
 
-/// The log of `default` among the others.
+/// The index of the log of `default`.
 const DEFAULT: usize = 0;
 
-/// Most events of the calm.
+/// The maximum number of events for each stage of the recovery phase.
 const EVENTS: u64 = 600_000;
 
-/// The whole world.
+/// A simulated cluster with several logs.
 pub(crate) struct World {
     plan: Plan,
     logs: Vec<Cluster>,
-    /// S2: as which member each node has begun in each log, by its roster. `default` is not on it.
+    /// S2: the member ID with which each node joined each log, according to its roster. `default` has no entries.
     records: Vec<Vec<Option<MemberId>>>,
-    /// What leaders of keyspaces wait for.
-    steps: BTreeMap<(usize, Seat), Step>,
-    /// The process of each node in the log of `default`, and the configuration that it has published last.
-    published: BTreeMap<Seat, (u64, Configuration)>,
+    /// The step that each keyspace's leader is waiting for.
+    steps: BTreeMap<(usize, NodeIndex), Step>,
+    /// Each node's process in the log of `default`, and the configuration that it last published.
+    published: BTreeMap<NodeIndex, (u64, Configuration)>,
     followed: Vec<Followed>,
-    /// The nodes that are to be members.
+    /// The nodes that should be members.
     wanted: NodeSet,
-    /// What operators wait for, by log.
+    /// The administrator's pending change in each log.
     asked: BTreeMap<usize, Asked>,
-    copies: BTreeMap<Seat, MachineCopy>,
-    /// Numbers what is asked of the logs.
+    copies: BTreeMap<NodeIndex, MachineCopy>,
+    /// The last number given to a request to a log.
     numbers: u64,
     random: Random,
     now: Moment,
-    /// When nodes and operators look at the logs again.
+    /// The time of the next round of the supervisors and the administrator.
     round: Moment,
     calm: bool,
-    /// The log whose event was told last.
+    /// The log that the last trace line was about.
     told: usize,
     trace: Trace,
     tally: Tally,
 }
 
 impl World {
-    /// The world of a plan, whose trace keeps lines from that event on.
+    /// Creates the cluster of a plan. Its trace keeps lines starting at event `lines_from`.
     pub(crate) fn new(plan: &Plan, lines_from: u64) -> World {
         let logs = 0..=plan.keyspaces;
         let cluster = |log| Cluster::new(plan.of_log(log), u64::MAX);
@@ -94,13 +95,14 @@ impl World {
         }
     }
 
-    /// The whole run: a phase in which anything may go wrong, then a calm in which every log must go on with the same members.
+    /// Executes the whole run: the fault phase, and then the recovery phase in which every log must make progress with
+    /// the same members.
     pub(crate) fn run(&mut self) -> Result<Summary, Violation> {
         for log in 0..self.logs.len() {
             self.at(log, |cluster| cluster.begin_run(log == DEFAULT))?;
         }
-        // The first copies are from before any keyspace.
-        self.seats().for_each(|seat| self.copy(seat));
+        // The first disk copies predate all keyspaces.
+        self.hosts().for_each(|host| self.copy(host));
         while self.trace.events() < self.plan.events {
             self.next()?;
         }
@@ -114,7 +116,7 @@ impl World {
         for log in 0..self.logs.len() {
             patience += self.at(log, Cluster::heal)?;
         }
-        self.until("every keyspace has the members of its cluster, and rests", patience)?;
+        self.until("every keyspace has the members of its cluster, and is idle", patience)?;
         for log in 0..self.logs.len() {
             self.at(log, Cluster::probe);
         }
@@ -132,7 +134,7 @@ impl World {
             let Some(log) = restless else { return Ok(()) };
             if self.now > limit.0 || self.trace.events() > limit.1 {
                 let name = self.name(log);
-                return self.logs[log].complain(&format!("{what}, also {name}"));
+                return self.logs[log].complain(&format!("{what} (keyspace {name})"));
             }
             for _ in 0..16 {
                 self.next()?;
@@ -140,14 +142,14 @@ impl World {
         }
     }
 
-    /// Whether a log has the members that it is to have, and nothing is open there.
+    /// Returns whether a log has the wanted members and no open work.
     fn is_at_rest(&self, log: usize) -> bool {
         let members = self.logs[log].ledger().newest().members();
-        let nodes = members.iter().map(|member| Seat::of(member.node).0);
+        let nodes = members.iter().map(|member| NodeIndex::of(member.node).0);
         nodes.collect::<NodeSet>() == self.wanted && !self.has_strangers(log) && self.logs[log].is_settled()
     }
 
-    /// Lets the next event happen, in whichever log.
+    /// Processes the next event of any log.
     fn next(&mut self) -> Verdict {
         let next = |log: usize| (self.logs[log].next_at(), log);
         let (at, log) = (0..self.logs.len()).map(next).min().expect("there is a log");
@@ -162,7 +164,7 @@ impl World {
         self.at(log, Cluster::next)
     }
 
-    /// Does something in a log, at this moment, which goes into the one trace.
+    /// Runs `act` on a log at the current time, with the shared trace.
     fn at<T>(&mut self, log: usize, act: impl FnOnce(&mut Cluster) -> T) -> T {
         if self.told != log {
             self.told = log;
@@ -178,7 +180,7 @@ impl World {
         done
     }
 
-    /// The name of a log's keyspace.
+    /// Returns the name of a log's keyspace.
     fn name(&self, log: usize) -> String {
         match log {
             DEFAULT => "default".to_owned(),
@@ -186,8 +188,8 @@ impl World {
         }
     }
 
-    fn seats(&self) -> impl Iterator<Item = Seat> + use<> {
-        Seat::all(self.plan.nodes())
+    fn hosts(&self) -> impl Iterator<Item = NodeIndex> + use<> {
+        NodeIndex::all(self.plan.nodes())
     }
 
     fn summary(&self) -> Summary {
@@ -210,17 +212,17 @@ impl World {
         }
     }
 
-    /// How many strikes fell in the log with the most.
+    /// Returns the highest number of scheduled faults in any log.
     pub(crate) fn strikes(&self) -> u64 {
         self.logs.iter().map(Cluster::strikes).max().unwrap_or_default()
     }
 
-    /// The trace; after a panic it is where that happened.
+    /// Returns the shared trace. After a panic, it is still inside the log that panicked.
     pub(crate) fn into_trace(self) -> Trace {
         let traces = self.logs.into_iter().map(|cluster| cluster.trace);
         traces
             .chain([self.trace])
             .max_by_key(Trace::events)
-            .expect("there is one")
+            .expect("there is at least one trace")
     }
 }

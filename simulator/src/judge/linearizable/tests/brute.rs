@@ -1,4 +1,4 @@
-//! Every order of every choice of operations, tried one after another on all keys at once.
+//! A brute-force checker that tries every order of every subset of operations, on all keys at once.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use crate::judge::linearizable::list::{self, List};
 use crate::judge::linearizable::model::Model;
 use crate::judge::linearizable::register::{self, Compare, Content, Held, Register};
 
-/// What the operations mean, said once more and otherwise: a store that is changed in place and gives its own replies.
+/// An independent implementation of a model: a store that is mutated in place and produces its own replies.
 pub(super) trait Store: Model {
     type Data: Clone + Default;
     fn perform(data: &mut Self::Data, key: &Bytes, op: &Self::Op) -> Self::Reply;
@@ -72,13 +72,13 @@ impl Store for List {
     }
 }
 
-/// Whether the history has an order.
+/// Returns whether the history has a valid order.
 pub(super) fn linearizable<M: Store>(history: &History<M>) -> bool {
     let operations: Vec<_> = history.operations().collect();
     extend(&operations, &mut Vec::new(), &M::Data::default())
 }
 
-/// Whether what is in `order` can be followed by the rest.
+/// Returns whether `order` can be extended with the remaining operations.
 fn extend<M: Store>(operations: &[&Operation<M>], order: &mut Vec<usize>, data: &M::Data) -> bool {
     let missing: Vec<_> = (0..operations.len()).filter(|at| !order.contains(at)).collect();
     if missing.iter().all(|at| operations[*at].answered.is_none()) {

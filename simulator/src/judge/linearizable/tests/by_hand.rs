@@ -1,4 +1,4 @@
-//! Small histories with an obvious verdict, and what is said of the wrong ones.
+//! Small hand-written histories with obvious results, and the reports for the invalid ones.
 
 use super::{history, op};
 use crate::judge::linearizable::list::{self, Elements, List};
@@ -63,7 +63,7 @@ fn the_window_begins_where_things_were_quiet() {
         operations.push(op(0, 1, Op::Put(put), at, Some((at + 5, Reply::Done))));
         operations.push(op(0, 2, Op::Get, at + 6, Some((at + 8, held(put, put + 1)))));
     }
-    // Two transactions on one version, both done; and a read beside them that fits in anywhere.
+    // Two transactions succeed on the same version. The concurrent read fits anywhere.
     let both = |client, value| {
         op(
             0,

@@ -1,4 +1,4 @@
-//! Histories that are right, and the same with something wrong in them.
+//! Generates linearizable histories, and corrupts them.
 
 use bytes::Bytes;
 
@@ -9,10 +9,10 @@ use crate::judge::linearizable::list::{self, List};
 use crate::judge::linearizable::register::{self, Compare, Content, Held, Register};
 use crate::random::Random;
 
-/// A store whose histories can be made up.
+/// A model for which random histories can be generated.
 pub(super) trait MadeUp: Store {
     fn any_op(random: &mut Random, fresh: u64) -> Self::Op;
-    /// Another reply that a client might have got.
+    /// Returns a different reply that a client might have received.
     fn any_reply(random: &mut Random, reply: &Self::Reply, fresh: u64) -> Self::Reply;
 }
 
@@ -64,24 +64,24 @@ impl MadeUp for List {
     }
 }
 
-/// How a history is made up.
+/// The parameters of a generated history.
 #[derive(Copy, Clone)]
 pub(super) struct Shape {
     pub(super) operations: usize,
     pub(super) clients: usize,
     pub(super) keys: u64,
-    /// Of a thousand operations, so many have an unknown outcome.
+    /// The share of operations with an unknown outcome, per mille.
     pub(super) unknown: u32,
 }
 
 struct Pending<M: Store> {
     operation: Operation<M>,
     reply: Option<M::Reply>,
-    /// An operation of unknown outcome may take effect after its client has given up; if so, it stays here.
+    /// Whether the client has given up. The operation stays pending, because it may still take effect.
     given_up: bool,
 }
 
-/// A history of a store that does one thing after another: it is linearizable.
+/// Generates a linearizable history by running operations on a sequential store.
 pub(super) fn right<M: MadeUp>(random: &mut Random, shape: Shape) -> Vec<Operation<M>> {
     let mut data = M::Data::default();
     let mut pending: Vec<Pending<M>> = Vec::new();
@@ -90,7 +90,7 @@ pub(super) fn right<M: MadeUp>(random: &mut Random, shape: Shape) -> Vec<Operati
     let (mut called, mut now, mut names) = (0, 0, shape.clients as u64);
     let mut name: Vec<u64> = (0..names).collect();
     while called < shape.operations || busy.contains(&true) {
-        // Often two things happen at one moment.
+        // Let events often share a timestamp.
         now += random.below(2);
         let client = random.index(shape.clients);
         if !busy[client] && called < shape.operations {
@@ -110,7 +110,7 @@ pub(super) fn right<M: MadeUp>(random: &mut Random, shape: Shape) -> Vec<Operati
                 given_up,
             });
         }
-        // Something that was called takes effect.
+        // A pending operation takes effect.
         if !pending.is_empty() && random.chance(600) {
             let at = random.index(pending.len());
             let Pending { operation, reply, .. } = &mut pending[at];
@@ -118,18 +118,18 @@ pub(super) fn right<M: MadeUp>(random: &mut Random, shape: Shape) -> Vec<Operati
                 *reply = Some(M::perform(&mut data, &operation.key, &operation.op));
             }
         }
-        // A client gets an answer, or gives up and goes on under another name.
+        // A client receives a reply, or gives up and continues under a new ID.
         if !pending.is_empty() {
             let at = random.index(pending.len());
             let unknown = !pending[at].given_up && random.chance(shape.unknown);
             let client = pending[at].operation.client;
             if unknown {
                 pending[at].given_up = true;
-                let seat = name
+                let index = name
                     .iter()
                     .position(|known| *known == client)
-                    .expect("its client is there");
-                (name[seat], busy[seat]) = (names, false);
+                    .expect("the client exists");
+                (name[index], busy[index]) = (names, false);
                 names += 1;
             } else if !pending[at].given_up && pending[at].reply.is_some() {
                 let Pending {
@@ -137,11 +137,11 @@ pub(super) fn right<M: MadeUp>(random: &mut Random, shape: Shape) -> Vec<Operati
                 } = pending.swap_remove(at);
                 operation.answered = reply.map(|reply| (now, reply));
                 ended.push(operation);
-                let seat = name
+                let index = name
                     .iter()
                     .position(|known| *known == client)
-                    .expect("its client is there");
-                busy[seat] = false;
+                    .expect("the client exists");
+                busy[index] = false;
             }
         }
     }
@@ -149,7 +149,7 @@ pub(super) fn right<M: MadeUp>(random: &mut Random, shape: Shape) -> Vec<Operati
     ended
 }
 
-/// Makes something wrong: a reply, or a time. It may still be linearizable.
+/// Corrupts a reply or a timestamp. The history may still be linearizable.
 pub(super) fn corrupt<M: MadeUp>(random: &mut Random, operations: &mut [Operation<M>]) {
     let fresh = operations.len() as u64;
     let at = random.index(operations.len());

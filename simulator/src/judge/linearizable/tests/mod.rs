@@ -1,5 +1,5 @@
-//! The checker against a second one that is too simple to be wrong, on thousands of small histories; and the checker made
-//! wrong, which must show.
+//! Compares the checker with a brute-force one on thousands of small histories, and verifies that this comparison
+//! detects mutants of the checker.
 
 mod brute;
 mod by_hand;
@@ -13,7 +13,7 @@ use crate::judge::linearizable::History;
 use crate::judge::linearizable::history::Operation;
 use crate::judge::linearizable::model::Model;
 
-/// One operation, written short. An `end` of `None` is an unknown outcome.
+/// Builds an operation. `answered` is `None` for an unknown outcome.
 fn op<M: Model>(key: u8, client: u64, op: M::Op, called: u64, answered: Option<(u64, M::Reply)>) -> Operation<M> {
     Operation {
         client,

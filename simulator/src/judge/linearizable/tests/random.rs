@@ -1,4 +1,4 @@
-//! Thousands of small histories, right and wrong, judged twice.
+//! Runs both checkers on thousands of small valid and invalid histories.
 
 use super::brute;
 use super::generate::{MadeUp, Shape, corrupt, history, right};
@@ -12,7 +12,7 @@ use crate::random::{Concern, Random};
 
 const LIMIT: u64 = 1_000_000;
 
-/// The history of a seed: every second one has something wrong in it.
+/// Generates the history of a seed. Histories of odd seeds are corrupted.
 fn made_up<M: MadeUp>(seed: u64) -> History<M> {
     let mut random = Random::new(seed, Concern::Workload);
     let shape = Shape {
@@ -28,7 +28,7 @@ fn made_up<M: MadeUp>(seed: u64) -> History<M> {
     history(operations)
 }
 
-/// Whether both checkers agree on the history of a seed, and whether it is linearizable.
+/// Returns whether both checkers agree on the history of a seed, and whether it is linearizable.
 fn agree<M: MadeUp>(seed: u64) -> (bool, bool) {
     let history = made_up::<M>(seed);
     let right = brute::linearizable(&history);
@@ -46,11 +46,11 @@ fn compare<M: MadeUp>(seeds: u64) {
         );
         assert!(
             right || seed % 2 == 1,
-            "the history of seed {seed} was made to be right"
+            "the history of seed {seed} was generated as linearizable"
         );
         wrong += u64::from(!right);
     }
-    // A comparison in which all histories were of one kind would prove little.
+    // The comparison would prove little if almost all histories were linearizable.
     assert!(wrong > seeds / 20, "only {wrong} of {seeds} histories were wrong");
     println!("{seeds} histories, {wrong} of them not linearizable");
 }
@@ -105,7 +105,7 @@ fn a_search_made_wrong_is_found_out() {
             flaw::set(None);
             said != brute::linearizable(&history)
         });
-        println!("{flaw:?}: found out at seed {found_out:?}");
-        assert!(found_out.is_some(), "{flaw:?} was never found out");
+        println!("{flaw:?}: detected at seed {found_out:?}");
+        assert!(found_out.is_some(), "{flaw:?} was never detected");
     }
 }

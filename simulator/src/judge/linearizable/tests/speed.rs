@@ -1,4 +1,4 @@
-//! How long histories take that are as large as a run's.
+//! Measures the checker on histories as large as those of real runs.
 
 use std::time::Instant;
 

@@ -1,33 +1,34 @@
-//! Which mutant, and which properties: arguments that several commands share.
+//! The arguments that several commands share: the mutant to enable and the properties to check.
 
+use anyhow::{Context, bail};
 use clap::Args;
 use simulator::{Mutant, Plan, Property, Reduction};
 
-/// The differences from a seed's plan.
+/// Options that modify the plan of a seed.
 #[derive(Args, Clone)]
 pub(super) struct Choice {
-    /// Make every node wrong in this way.
-    #[arg(long, value_name = "NAME", value_parser = mutant)]
+    /// Enable this mutant on every node.
+    #[arg(long, value_name = "NAME", value_parser = parse_mutant)]
     mutant: Option<Mutant>,
     /// Give the nodes several keyspaces, each with a log of its own.
     #[arg(long)]
     keyspaces: bool,
-    /// Serve reads at every node in all runs, and not only in a quarter.
+    /// Enable local reads in all runs, instead of a quarter of them.
     #[arg(long)]
     read_everywhere: bool,
-    /// Check only the property whose name begins like this (for example I1).
-    #[arg(long, value_name = "PROPERTY", value_parser = property)]
+    /// Check only the property whose name starts with this prefix (for example I1).
+    #[arg(long, value_name = "PROPERTY", value_parser = parse_property)]
     only: Option<Property>,
-    /// Do not check the property whose name begins like this; may be repeated.
-    #[arg(long, value_name = "PROPERTY", value_parser = property)]
+    /// Skip the property whose name starts with this prefix; may be repeated.
+    #[arg(long, value_name = "PROPERTY", value_parser = parse_property)]
     ignore: Vec<Property>,
-    /// Reduce the run by these parts, as in the report of a failure.
+    /// Remove these parts from the run, as printed in a failure report.
     #[arg(long, value_name = "WORDS", default_value = "", hide_default_value = true)]
     reduce: Reduction,
 }
 
 impl Choice {
-    /// The plan of a seed.
+    /// Returns the plan of `seed` with these options applied.
     pub(super) fn plan(&self, seed: u64) -> Plan {
         let plan = Plan::new(seed).with(self.mutant);
         let plan = if self.keyspaces { plan.with_keyspaces() } else { plan };
@@ -41,7 +42,7 @@ impl Choice {
         self.ignore.iter().fold(plan, |plan, ignored| plan.ignoring(*ignored))
     }
 
-    /// The arguments that say the same again, with this taken away.
+    /// Returns the command-line arguments that reproduce these options, with `reduction` applied.
     pub(super) fn arguments(&self, reduction: &Reduction) -> String {
         let mutant = self.mutant.iter().map(|mutant| format!(" --mutant {}", mutant.name()));
         let keyspaces = self.keyspaces.then(|| " --keyspaces".to_owned());
@@ -67,32 +68,32 @@ impl Choice {
     }
 }
 
-fn mutant(name: &str) -> Result<Mutant, String> {
-    Mutant::named(name).ok_or_else(|| {
+fn parse_mutant(name: &str) -> anyhow::Result<Mutant> {
+    Mutant::named(name).with_context(|| {
         let names: Vec<_> = Mutant::all()
             .map(|mutant| format!("  {:<26} breaks {}", mutant.name(), mutant.rule()))
             .collect();
-        format!("there are:\n{}", names.join("\n"))
+        format!("unknown mutant; the mutants are:\n{}", names.join("\n"))
     })
 }
 
-/// A mutant of the core.
-pub(super) fn core_mutant(name: &str) -> Result<Mutant, String> {
+/// Parses the name of a mutant of the core.
+pub(super) fn parse_core_mutant(name: &str) -> anyhow::Result<Mutant> {
     if !paxos::MUTABLE {
-        return Err("build with `--features mutants` to make the core wrong".to_owned());
+        bail!("this build has no mutants of the core; build with `--features mutants`");
     }
-    let mutant = mutant(name)?;
+    let mutant = parse_mutant(name)?;
     match mutant {
         Mutant::Core(_) => Ok(mutant),
-        _ => Err("this mutant is wrong outside of the core, where only `simulate run` looks".to_owned()),
+        _ => bail!("this mutant is outside the core, which is all that the explorer runs; use `simulate run`"),
     }
 }
 
-/// The property whose name begins so.
-pub(super) fn property(name: &str) -> Result<Property, String> {
+/// Returns the first property whose name starts with `name`.
+pub(super) fn parse_property(name: &str) -> anyhow::Result<Property> {
     let known = Property::ALL.iter().find(|known| known.name().starts_with(name));
-    known.copied().ok_or_else(|| {
+    known.copied().with_context(|| {
         let names: Vec<_> = Property::ALL.iter().map(|known| known.name()).collect();
-        format!("there are: {}", names.join(", "))
+        format!("unknown property; the properties are: {}", names.join(", "))
     })
 }

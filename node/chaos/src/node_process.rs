@@ -1,4 +1,4 @@
-//! A place for a node: its number, ports and folder, and its process.
+//! One node of the cluster: its ID, ports, data directory and process.
 
 use std::fs;
 use std::net::{TcpListener, UdpSocket};
@@ -6,48 +6,50 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Stdio};
 use std::time::{Duration, Instant};
 
+use anyhow::{Context, anyhow};
 use quorum::NodeId;
 
 use crate::plan::TENANTS;
 use crate::process::{Starter, signal};
 
-/// Ports below the kernel's range for outgoing connections: otherwise a client's connection could take the port of a node that is down.
+/// The ports to use. They are below the kernel's ephemeral range, so that a client's connection cannot take the port of
+/// a node that is down.
 const PORTS: std::ops::Range<u16> = 20_000..32_000;
-/// Where `keyspaces/` is in the data folder while it is not mounted.
+/// The name to which `keyspaces/` is renamed in the data directory while it is not mounted.
 const UNMOUNTED: &str = "unmounted";
 const LOG_TAIL: usize = 12;
 
-/// The state of the process, and the task that controls it.
+/// The state of a node's process, which also determines the task that controls it.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub(crate) enum State {
-    /// No process, no disk.
+    /// The node has no process and no data.
     Vacant,
     Up,
-    /// Up, and stopped by SIGSTOP.
+    /// The process is stopped by SIGSTOP.
     Paused,
-    /// Got SIGTERM, and will be started again.
+    /// The process was sent SIGTERM, and will be restarted.
     Stopping,
-    /// Killed, and will be started again.
+    /// The process was killed, and will be restarted.
     Down,
-    /// Stopped by the operator.
+    /// The administrator or a drill controls the node, so other tasks leave it alone.
     Taken,
 }
 
 impl State {
-    /// Those of nodes that are members, or are being added.
+    /// The states of nodes that are members, or are being added.
     pub(crate) const MEMBERS: [State; 4] = [State::Up, State::Paused, State::Stopping, State::Down];
 }
 
-pub(crate) struct Seat {
+pub(crate) struct NodeProcess {
     pub(crate) node: NodeId,
     pub(crate) state: State,
     pub(crate) ports: Ports,
     settings: PathBuf,
-    /// The join document of `synod member`, unless the node is a founder on its first disk.
+    /// The join document from `synod member`, unless the node is an initial member on its first disk.
     pub(crate) join: Option<PathBuf>,
-    /// By how many parts in a million the clock of its next process is too fast.
+    /// The clock drift of the next process, in parts per million. Positive is too fast.
     pub(crate) clock_rate: i32,
-    /// Whether it asks for an identity on an empty disk, and admits others.
+    /// Whether the node requests an identity when its disk is empty, and admits other nodes.
     pub(crate) self_join: bool,
     child: Option<Child>,
 }
@@ -56,16 +58,16 @@ pub(crate) struct Seat {
 pub(crate) struct Ports {
     pub(crate) peers: u16,
     pub(crate) clients: u16,
-    /// For clients of the keyspace beside `default`.
+    /// The client port of the clients' keyspace, if that is not `default`.
     pub(crate) keyspace: u16,
     pub(crate) tenants: [u16; TENANTS.len()],
-    /// For clients of the keyspace into which an etcd is migrated.
+    /// The client port of the keyspace into which an etcd is migrated.
     pub(crate) migrated: u16,
     pub(crate) http: u16,
 }
 
-/// Free ports from this one on, and the start of the next search.
-pub(crate) fn free_ports(from: &mut u16) -> Result<Ports, String> {
+/// Returns free ports above `from`, and advances `from` to the last one.
+pub(crate) fn free_ports(from: &mut u16) -> anyhow::Result<Ports> {
     let mut next = |free: fn(u16) -> bool| {
         for _ in PORTS {
             *from = if *from + 1 < PORTS.end { *from + 1 } else { PORTS.start };
@@ -73,7 +75,7 @@ pub(crate) fn free_ports(from: &mut u16) -> Result<Ports, String> {
                 return Ok(*from);
             }
         }
-        Err(format!("none of the ports {PORTS:?} is free"))
+        Err(anyhow!("none of the ports {PORTS:?} is free"))
     };
     let tcp = |port| TcpListener::bind(("127.0.0.1", port)).is_ok();
     Ok(Ports {
@@ -86,15 +88,15 @@ pub(crate) fn free_ports(from: &mut u16) -> Result<Ports, String> {
     })
 }
 
-/// First port of the search: different for each process.
+/// Returns the port at which the search for free ports begins. It differs between processes.
 pub(crate) fn first_port() -> u16 {
     let span = u32::from(PORTS.end - PORTS.start);
     PORTS.start + (std::process::id().wrapping_mul(97) % span) as u16
 }
 
-impl Seat {
-    pub(crate) fn new(node: NodeId, ports: Ports, settings: PathBuf, clock_rate: i32) -> Seat {
-        Seat {
+impl NodeProcess {
+    pub(crate) fn new(node: NodeId, ports: Ports, settings: PathBuf, clock_rate: i32) -> NodeProcess {
+        NodeProcess {
             node,
             state: State::Vacant,
             ports,
@@ -118,17 +120,17 @@ impl Seat {
         self.settings.with_extension("log")
     }
 
-    /// Starts the process; `bootstrap` on the empty disk of a founder; `sync_delay` makes its disk slow.
+    /// Starts the process. `bootstrap` is for an initial member's empty disk, and `sync_delay` slows its disk down.
     pub(crate) fn start(
         &mut self,
-        starter: &Starter,
+        spawner: &Starter,
         synod: &Path,
         bootstrap: bool,
         sync_delay: Option<Duration>,
-    ) -> Result<(), String> {
-        let failed = |error: std::io::Error| format!("cannot start node {}: {error}", self.node);
+    ) -> anyhow::Result<()> {
+        let failed = || format!("cannot start node {}", self.node);
         let log = fs::OpenOptions::new().create(true).append(true).open(self.log());
-        let mut command = starter.command(synod);
+        let mut command = spawner.command(synod);
         command
             .args(["start", "--exit-with-stdin", "--settings"])
             .arg(&self.settings);
@@ -149,13 +151,14 @@ impl Seat {
         command
             .stdin(Stdio::piped())
             .stdout(Stdio::null())
-            .stderr(log.map_err(failed)?);
-        self.child = Some(starter.start(command).map_err(failed)?);
+            .stderr(log.with_context(failed)?);
+        self.child = Some(spawner.start(command).with_context(failed)?);
         self.state = State::Up;
         Ok(())
     }
 
-    /// Kills the process if it is up. Check and kill are one step, so that no other member can take the seat between them.
+    /// Kills the process if it is up or paused. The check and the kill happen under one lock, so that the node cannot
+    /// be replaced between them.
     pub(crate) fn kill_if_up(&mut self) -> bool {
         let up = matches!(self.state, State::Up | State::Paused);
         if up {
@@ -164,17 +167,17 @@ impl Seat {
         up
     }
 
-    /// `kill -9`.
+    /// Kills the process with SIGKILL.
     pub(crate) fn kill(&mut self) {
         if let Some(mut child) = self.child.take() {
-            // Both fail only if it has ended.
+            // Both calls fail only if the process has already exited.
             let _ = child.kill();
             let _ = child.wait();
         }
         self.state = State::Down;
     }
 
-    /// SIGTERM, which lets a leader hand over.
+    /// Sends SIGTERM, which lets a leader transfer leadership. Returns whether the node was up.
     pub(crate) fn ask_to_stop(&mut self) -> bool {
         let up = self.state == State::Up;
         if let Some(child) = self.child.as_ref().filter(|_| up) {
@@ -184,7 +187,7 @@ impl Seat {
         up
     }
 
-    /// Whether the process has ended after SIGTERM.
+    /// Returns whether the process has exited after SIGTERM.
     pub(crate) fn has_stopped(&mut self) -> bool {
         self.child
             .as_mut()
@@ -209,7 +212,7 @@ impl Seat {
         }
     }
 
-    /// The exit status, if the process has ended without being killed.
+    /// Returns the exit status and the end of the log, if the process has exited by itself.
     pub(crate) fn obituary(&mut self) -> Option<String> {
         if self.state != State::Up {
             return None;
@@ -218,20 +221,20 @@ impl Seat {
         self.child = None;
         self.state = State::Down;
         Some(format!(
-            "node {} has ended by itself: {status}\n{}",
+            "node {} exited by itself: {status}\n{}",
             self.node,
             self.tail()
         ))
     }
 
-    /// The last lines of its log.
+    /// Returns the last lines of the node's log.
     pub(crate) fn tail(&self) -> String {
         let text = fs::read_to_string(self.log()).unwrap_or_default();
         let lines: Vec<&str> = text.lines().collect();
         lines[lines.len().saturating_sub(LOG_TAIL)..].join("\n")
     }
 
-    /// The disk is lost.
+    /// Deletes the data directory.
     pub(crate) fn wipe(&mut self) {
         remove(&self.data());
     }
@@ -240,7 +243,7 @@ impl Seat {
         self.data().exists()
     }
 
-    /// The process is killed, and the folder of the keyspace with this number is lost, or those of all.
+    /// Kills the process, and deletes the directory of the keyspace with this number, or of all keyspaces.
     pub(crate) fn lose_keyspaces(&mut self, number: Option<u64>) {
         if self.kill_member() {
             let all = self.data().join("keyspaces");
@@ -248,30 +251,30 @@ impl Seat {
         }
     }
 
-    /// The process is killed, and `keyspaces/` is away until [`Seat::mount`].
+    /// Kills the process, and moves `keyspaces/` away until [`NodeProcess::mount`].
     pub(crate) fn unmount(&mut self) {
         if self.kill_member() {
-            // A new member may have none yet.
+            // A new member may not have this directory yet.
             let _ = fs::rename(self.data().join("keyspaces"), self.data().join(UNMOUNTED));
         }
     }
 
-    /// Puts back what was in `keyspaces/`, beside what the node has made there meanwhile.
-    pub(crate) fn mount(&self) -> Result<(), String> {
+    /// Moves the contents of `keyspaces/` back, and keeps what the node has created there in the meantime.
+    pub(crate) fn mount(&self) -> anyhow::Result<()> {
         let (away, there) = (self.data().join(UNMOUNTED), self.data().join("keyspaces"));
-        let failed = |error: std::io::Error| format!("cannot put back {}: {error}", away.display());
+        let failed = || format!("cannot restore {}", away.display());
         for entry in fs::read_dir(&away).into_iter().flatten().flatten() {
-            fs::create_dir_all(&there).map_err(failed)?;
+            fs::create_dir_all(&there).with_context(failed)?;
             let place = there.join(entry.file_name());
             if !place.exists() {
-                fs::rename(entry.path(), place).map_err(failed)?;
+                fs::rename(entry.path(), place).with_context(failed)?;
             }
         }
         remove(&away);
         Ok(())
     }
 
-    /// Kills the process of a member, whatever it does; returns whether the seat has a member.
+    /// Kills a member's process in whatever state it is. Returns whether the node is a member.
     fn kill_member(&mut self) -> bool {
         let is_member = State::MEMBERS.contains(&self.state);
         if is_member {
@@ -281,19 +284,19 @@ impl Seat {
     }
 
     /// Copies the disk of a node that is down, or restores the copy.
-    pub(crate) fn copy_disk(&self, back: bool) -> Result<(), String> {
+    pub(crate) fn copy_disk(&self, back: bool) -> anyhow::Result<()> {
         let (data, copy) = (self.data(), self.settings.with_file_name(format!("copy-{}", self.node)));
         let (from, to) = if back { (&copy, &data) } else { (&data, &copy) };
-        // A missing file need not be removed.
+        // The target may not exist.
         let _ = fs::remove_dir_all(to);
         let done = std::process::Command::new("cp").arg("-a").arg(from).arg(to).status();
         match done {
             Ok(status) if status.success() => Ok(()),
-            other => Err(format!("cannot copy {} to {}: {other:?}", from.display(), to.display())),
+            other => Err(anyhow!("cannot copy {} to {}: {other:?}", from.display(), to.display())),
         }
     }
 
-    /// Ends the process for good.
+    /// Stops the process by closing its standard input, and kills it if it does not exit in time.
     pub(crate) fn end(&mut self) {
         let patience = Duration::from_secs(3);
         if let Some(child) = &mut self.child {
@@ -319,7 +322,8 @@ fn remove(folder: &Path) {
     );
 }
 
-/// Variables of this shell must not change the nodes' settings, and Ctrl-C must reach only this process.
+/// Removes the `SYNOD_` variables, which would change the node's settings, and starts a new process group, so that
+/// Ctrl-C reaches only this process.
 pub(crate) fn own_environment(command: &mut std::process::Command) {
     use std::os::unix::process::CommandExt;
     command

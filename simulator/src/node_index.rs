@@ -1,21 +1,22 @@
-//! A node's place in the simulated cluster.
+//! The index of a node in the simulated cluster.
 
 use std::fmt;
 
 use paxos::MemberId;
 use quorum::{Incarnation, NodeId, NodeSet};
 
-/// A node's place, from 0; also its index in every [`NodeSet`], because node ids follow the seats.
+/// The zero-based index of a node. It is also the node's index in every [`NodeSet`], because node IDs are assigned in
+/// the same order.
 #[derive(Copy, Clone, Eq, PartialEq, Ord, PartialOrd)]
-pub(crate) struct Seat(pub(crate) u8);
+pub(crate) struct NodeIndex(pub(crate) u8);
 
-impl Seat {
-    pub(crate) fn all(count: usize) -> impl Iterator<Item = Seat> {
-        (0..count as u8).map(Seat)
+impl NodeIndex {
+    pub(crate) fn all(count: usize) -> impl Iterator<Item = NodeIndex> {
+        (0..count as u8).map(NodeIndex)
     }
 
-    pub(crate) fn of(node: NodeId) -> Seat {
-        Seat(u8::try_from(node.0 - 1).expect("a simulated cluster has few nodes"))
+    pub(crate) fn of(node: NodeId) -> NodeIndex {
+        NodeIndex(u8::try_from(node.0 - 1).expect("a simulated cluster has few nodes"))
     }
 
     pub(crate) fn index(self) -> usize {
@@ -38,13 +39,13 @@ impl Seat {
     }
 }
 
-impl fmt::Display for Seat {
+impl fmt::Display for NodeIndex {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "n{}", self.0 + 1)
     }
 }
 
-impl fmt::Debug for Seat {
+impl fmt::Debug for NodeIndex {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(self, f)
     }
