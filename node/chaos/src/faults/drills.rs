@@ -17,7 +17,7 @@ use crate::cluster::leader;
 use crate::key_history::Violation;
 use crate::node_process::State;
 use crate::sabotage::Sabotage;
-use crate::wire::Link;
+use crate::wire::{Ask, Link, Outcome};
 
 const KEEPS_COMMITTING: &str = "no automatic action stops a cluster that commits";
 const RECOVERS: &str = "a node recovers by itself";
@@ -41,6 +41,12 @@ const THROTTLED: Bandwidth = Bandwidth {
     bytes_per_second: 24_000,
     queue: 6_000,
 };
+
+/// The key that holds random bytes during the maintenance drill.
+const BALLAST_KEY: &str = "ballast";
+/// The size of those bytes, which take ten seconds to cross the throttled link. The transport compresses the clients'
+/// values so well that a snapshot without them would be installed before the drill can request a permit.
+const BALLAST_BYTES: usize = 240_000;
 
 /// The steps of a self-join at which the joining node is killed.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
@@ -189,17 +195,23 @@ impl Drills {
     }
 
     /// Wipes the disk of `nodes[0]`, and requests maintenance permits for the others while it fetches a snapshot.
-    async fn leave_during_snapshot(&self, nodes: &[NodeId]) -> Result<(), Abort> {
+    async fn leave_during_snapshot(&mut self, nodes: &[NodeId]) -> Result<(), Abort> {
+        let ballast: Vec<u8> = (0..BALLAST_BYTES / 8)
+            .flat_map(|_| self.random.word().to_le_bytes())
+            .collect();
         let (cluster, behind) = (&self.context.cluster, nodes[0]);
         self.await_votes().await?;
         self.move_leader(nodes[1]).await;
-        let are_trimmed = |statuses: &[NodeStatus]| statuses.iter().all(|status| status.trimmed > 0);
+        let are_trimmed =
+            |statuses: &[NodeStatus]| statuses.len() == nodes.len() && statuses.iter().all(|status| status.trimmed > 0);
         if !self.await_statuses(are_trimmed).await {
             self.context
                 .history
                 .note("skipping the maintenance drill: the journals are not trimmed");
             return Ok(());
         }
+        self.set_ballast(Some(&ballast)).await?;
+
         {
             let mut process = cluster.process(behind);
             process.kill();
@@ -207,7 +219,9 @@ impl Drills {
         }
         self.throttle(behind, Some(THROTTLED));
         cluster.restart(behind, None)?;
-        let is_fetching = |status: &NodeStatus| status.node == behind.0 && status.catching_up.is_some();
+        // `catching_up` is set only after the first piece has arrived, and this snapshot may have no other. So wait until
+        // the node knows of chosen slots and has applied none: all its peers have trimmed them.
+        let is_fetching = |status: &NodeStatus| status.node == behind.0 && status.applied == 0 && status.lag() > 0;
         if !self.await_statuses(|statuses| statuses.iter().any(is_fetching)).await {
             let text = format!("node {behind} fetches no snapshot within {RECOVERY_TIMEOUT:?}");
             return Err(Abort::Violated(Violation::new(RECOVERS, text)));
@@ -239,7 +253,30 @@ impl Drills {
         for node in stopped {
             cluster.restart(node, None)?;
         }
-        self.await_votes().await
+        self.await_votes().await?;
+        // The final checks allow only the clients' own keys.
+        self.set_ballast(None).await
+    }
+
+    /// Writes the ballast key in the clients' keyspace, or deletes it if `value` is `None`. Retries until that is acknowledged.
+    async fn set_ballast(&self, value: Option<&[u8]>) -> Result<(), Abort> {
+        let (cluster, begun) = (&self.context.cluster, Instant::now());
+        while begun.elapsed() < RECOVERY_TIMEOUT {
+            if let Some(leader) = leader(&cluster.client_statuses().await)
+                && let Some(mut link) = Link::open(leader.node, cluster.port(NodeId(leader.node))).await
+            {
+                let is_acknowledged = match value {
+                    Some(value) => link.put_bytes(BALLAST_KEY, value).await,
+                    None => matches!(link.ask(&Ask::Delete(BALLAST_KEY.to_owned())).await, Outcome::Done(_)),
+                };
+                if is_acknowledged {
+                    return Ok(());
+                }
+            }
+            sleep(20 * POLL_INTERVAL).await;
+        }
+        let text = format!("no write to {BALLAST_KEY} was acknowledged within {RECOVERY_TIMEOUT:?}");
+        Err(Abort::Violated(Violation::new(KEEPS_COMMITTING, text)))
     }
 
     /// Waits until the statuses of the clients' keyspace meet a condition. Returns false on timeout.

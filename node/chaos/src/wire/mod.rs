@@ -111,6 +111,16 @@ impl Link {
         }
     }
 
+    /// Writes arbitrary bytes to a key. Returns whether the write was acknowledged.
+    pub(crate) async fn put_bytes(&mut self, key: &str, value: &[u8]) -> bool {
+        let request = PutRequest {
+            value: value.to_vec().into(),
+            ..put(key, &[])
+        };
+        let response = tokio::time::timeout(PATIENCE, self.client.put(timed(request))).await;
+        matches!(response, Ok(Ok(_)))
+    }
+
     async fn send(&mut self, ask: &Ask) -> Result<Told, Status> {
         match ask {
             Ask::Get { key, stale } => {
