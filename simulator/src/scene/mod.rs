@@ -56,7 +56,7 @@ impl fmt::Display for Scene {
 }
 
 /// An error from parsing a [`Scenario`].
-#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, thiserror::Error)]
 pub enum ParseScenarioError {
     /// A line is neither a comment nor a command.
     #[error("{0:?} does not begin with `> `")]
@@ -64,16 +64,16 @@ pub enum ParseScenarioError {
     /// The scenario is empty, or its first command is not `cluster`.
     #[error("a scenario must begin with a `cluster` command")]
     MissingCluster,
-    /// The stage rejects the arguments of the `cluster` command, for this reason.
+    /// The arguments of the `cluster` command are invalid.
     #[error("invalid `cluster` command: {0}")]
-    InvalidCluster(String),
+    InvalidCluster(stage::ParseError),
     /// The stage cannot parse a command.
     #[error("{command:?}: {reason}")]
     InvalidCommand {
         /// The command.
         command: String,
         /// The reason that the stage gives.
-        reason: String,
+        reason: stage::ParseError,
     },
 }
 
@@ -92,9 +92,7 @@ impl FromStr for Scene {
         let setup = first
             .strip_prefix("cluster ")
             .ok_or(ParseScenarioError::MissingCluster)?;
-        let parsed = setup
-            .parse::<Setup>()
-            .map_err(|error| ParseScenarioError::InvalidCluster(error.to_string()))?;
+        let parsed = setup.parse::<Setup>().map_err(ParseScenarioError::InvalidCluster)?;
         let scene = Scene {
             setup: (setup.to_owned(), parsed),
             commands: commands.collect::<Result<_, _>>()?,
@@ -227,10 +225,7 @@ mod tests {
     #[test]
     fn a_scene_is_written_as_it_was_read() {
         let text = "> cluster 3 majority untimed\n> stand 1 2\n> deliver-one 1->2 Prepare\n> restart 2\n";
-        assert_eq!(
-            text.parse::<Scene>().map(|scene| scene.to_string()).as_deref(),
-            Ok(text)
-        );
+        assert_eq!(text.parse::<Scene>().expect("a valid scenario").to_string(), text);
     }
 
     #[test]

@@ -92,7 +92,9 @@ impl Hunt {
                 performance.play(&command);
             }
         }
-        assert_eq!(performance.malformed, None, "a search draws only valid commands");
+        if let Some(error) = &performance.malformed {
+            panic!("a search draws only valid commands: {error}");
+        }
         performance.violation.map(|_| self.scene.with(performance.played))
     }
 
