@@ -1,6 +1,6 @@
 //! Measures the speed of the journal and the state machine alone, on this disk.
 //!
-//! `cargo run --release -p storage --example measure [FOLDER]` writes to a folder that it creates and removes; use one
+//! `cargo run --release -p storage --example measure [DIRECTORY]` writes to a folder that it creates and removes; use one
 //! on the disk to be measured. Each line is one measurement, without a cluster.
 
 use std::error::Error;
@@ -17,7 +17,7 @@ use storage::tables::{MemoryTables, RocksTables, StateSettings, Tables};
 
 const VALUE: usize = 256;
 
-/// Processor time of this thread: unlike the wall clock, it does not depend on the load of the machine.
+/// Returns the CPU time of this thread. Unlike wall-clock time, it does not depend on the load of the machine.
 fn processor() -> Duration {
     let spent = std::fs::read_to_string("/proc/thread-self/schedstat").unwrap_or_default();
     let nanoseconds = spent.split(' ').next().and_then(|number| number.parse().ok());
@@ -54,7 +54,7 @@ fn measure(dir: &Path) -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// Votes with this number of commands each, and this number of writes in flight.
+/// Measures the journal with `commands` commands per vote, and `in_flight` concurrent writes.
 fn journal(dir: &Path, in_flight: u64, commands: u64) -> Result<(), Box<dyn Error>> {
     let identity = Identity {
         cluster: "measure".to_owned(),
@@ -167,7 +167,7 @@ fn puts<T: Tables>(name: &str, tables: T, keys: u64, batch: u64) -> Result<(), B
         working += processor() - worked;
     }
     println!(
-        "apply, {name}, batches of {batch}: {:.0} puts/s, {:.2} µs of this thread's processor time each",
+        "apply, {name}, batches of {batch}: {:.0} puts/s, {:.2} µs of this thread's CPU time each",
         sequence as f64 / applying.as_secs_f64(),
         working.as_secs_f64() * 1e6 / sequence as f64
     );
@@ -274,6 +274,6 @@ fn transactions<T: Tables>(machine: &mut Machine<T>, mut slot: u64, keys: u64) -
     let begun = processor();
     machine.apply(&entries, |_| true, |_, applied| drop(applied))?;
     let each = (processor() - begun).as_secs_f64() * 1e6 / 200_000.0;
-    println!("  transactions of 100 puts: {each:.2} µs of processor time a key");
+    println!("  transactions of 100 puts: {each:.2} µs of CPU time a key");
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! For tests, included by path: a `faulty-disk` process with its mount, and commands for it.
+//! A test helper, included by path, that runs a `faulty-disk` process and sends it commands.
 
 #![allow(dead_code, reason = "each test binary uses a part")]
 
@@ -16,17 +16,18 @@ pub(crate) struct FaultyDisk {
 }
 
 impl FaultyDisk {
-    /// Mounts a disk with room for `bytes` on a new folder; `cargo` builds the program if necessary. Without FUSE, it
-    /// prints that directly to the terminal, because the test harness hides output, and returns nothing.
+    /// Mounts a disk with a capacity of `bytes` on a new directory, and builds the binary with `cargo` if necessary.
+    /// Without FUSE, returns `None` and prints the reason directly to the terminal, because the test harness hides
+    /// output.
     pub(crate) fn mount(cargo: &str, bytes: Option<u64>) -> Option<FaultyDisk> {
-        if let Some(reason) = impossible() {
+        if let Some(reason) = unsupported_reason() {
             let name = std::thread::current().name().unwrap_or("a test").to_owned();
             let _ = writeln!(std::io::stderr(), "\n*** SKIPPED: {name}: {reason} ***\n");
             return None;
         }
-        let program = program(cargo);
+        let binary = build_binary(cargo);
         let folder = tempfile::tempdir().expect("a folder").keep();
-        let mut process = Command::new(program)
+        let mut process = Command::new(binary)
             .arg(&folder)
             .args(bytes.map(|bytes| bytes.to_string()))
             .stdin(Stdio::piped())
@@ -46,7 +47,7 @@ impl FaultyDisk {
         })
     }
 
-    /// Where it is mounted.
+    /// Returns the mount point.
     pub(crate) fn folder(&self) -> &Path {
         &self.folder
     }
@@ -54,14 +55,14 @@ impl FaultyDisk {
     /// Sends a command, which must be valid; returns the answer.
     pub(crate) fn order(&mut self, order: &str) -> String {
         let orders = self.orders.as_mut().expect("it is mounted");
-        writeln!(orders, "{order}").expect("the disk's process lives");
+        writeln!(orders, "{order}").expect("the disk's process is running");
         let mut answer = String::new();
         self.answers.read_line(&mut answer).expect("text");
         assert!(answer.starts_with("ok"), "\"{order}\" was answered with \"{answer}\"");
         answer
     }
 
-    /// A number of an answer: 7 is the `writes` of `ok writes=7 torn=1`.
+    /// Extracts a named number from a response, for example 7 for `writes` in `ok writes=7 torn=1`.
     pub(crate) fn count(answer: &str, name: &str) -> u64 {
         let mut words = answer.split_whitespace();
         let number = words.find_map(|word| word.strip_prefix(name)?.strip_prefix('='));
@@ -73,7 +74,7 @@ impl FaultyDisk {
 
 impl Drop for FaultyDisk {
     fn drop(&mut self) {
-        // It unmounts at the end of its input.
+        // The process unmounts the disk when its input is closed.
         drop(self.orders.take());
         if !self.process.wait().is_ok_and(|status| status.success()) {
             // A process still holds a file open.
@@ -83,17 +84,17 @@ impl Drop for FaultyDisk {
     }
 }
 
-/// The reason, if such a disk cannot be mounted here.
-fn impossible() -> Option<String> {
+/// Returns the reason why the disk cannot be mounted on this machine, if there is one.
+fn unsupported_reason() -> Option<String> {
     if !Path::new("/dev/fuse").exists() {
         return Some("there is no /dev/fuse on this machine".to_owned());
     }
     let root = std::fs::metadata("/proc/self").is_ok_and(|process| std::os::unix::fs::MetadataExt::uid(&process) == 0);
-    (!root).then(|| "mounting a FUSE file system directly takes root".to_owned())
+    (!root).then(|| "mounting a FUSE file system directly requires root".to_owned())
 }
 
-/// The built program, which has its own workspace.
-fn program(cargo: &str) -> PathBuf {
+/// Builds the binary, which has its own workspace, and returns its path.
+fn build_binary(cargo: &str) -> PathBuf {
     static BUILT: Once = Once::new();
     // TARGET/release/deps/this-test
     let test = std::env::current_exe().expect("this test");

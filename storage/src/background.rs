@@ -1,31 +1,50 @@
-//! RocksDB's background threads: their write rate and the other options that journal and state share, and their failures (A5).
+//! RocksDB's background threads: the options that the journal and the state share, and the detection of failed
+//! background writes (A5).
 //!
-//! Without a limit, a full memtable is written at the full speed of the disk, and every sync of a vote waits for it, up to some
-//! tenths of a second. So background writes have a rate limit, far above the average need.
+//! Without a rate limit, RocksDB flushes a full memtable at the full speed of the disk, which delays the sync of every
+//! vote by up to some tenths of a second. Background writes are therefore limited to a rate that is still far above the
+//! average need.
 //!
-//! RocksDB writes sorted files in the background. After an error, such as a full disk, it retries, and on success clears the error;
-//! a writer may never see it. No synced data are lost. But a disk that has failed once cannot be trusted, so RocksDB's counter of
-//! such failures, which never decreases, is checked after every durable write, before its messages are released. It is also checked
-//! regularly without writes, because a write that waits for a flush during such a recovery may wait for ever.
+//! RocksDB writes SST files in the background. After an error, such as a full disk, it retries and clears the error on
+//! success, so a writer may never see the error. No synced data is lost, but a disk that has failed once cannot be
+//! trusted. RocksDB's counter of background errors, which never decreases, is therefore checked after every durable
+//! write, before the messages of that write are released. The counter is also polled, because a write that waits for a
+//! flush during such a recovery may block forever.
 //!
-//! All databases of the process share these threads, so there must be enough for all: otherwise the journal's files would wait for
-//! a long compaction of the state.
+//! All databases of the process share one thread pool. The pool must be large enough that the journal's flushes never
+//! wait for a long compaction of the state.
 
 use rocksdb::{DB, Env, Options, properties};
+use thiserror::Error;
 
-/// Bytes that flushes and compactions of a database may write in a second. In the journal nearly all of them are flushes, which write
-/// each byte once.
+/// RocksDB's background writes have failed, or their status is unknown.
+#[derive(Debug, Error)]
+pub(crate) enum BackgroundError {
+    #[error(
+        "RocksDB failed {count} times to write files in the background; see the file LOG in the same directory for the cause"
+    )]
+    WritesFailed { count: u64 },
+    #[error("RocksDB does not report whether its background writes succeed")]
+    StatusUnavailable,
+    #[error(transparent)]
+    Rocks(#[from] rocksdb::Error),
+}
+
+/// The rate limit for the flushes and compactions of one database. In the journal, nearly all of these writes are
+/// flushes, which write each byte once.
 const BYTES_PER_SECOND: i64 = 128 << 20;
 /// Refill interval of the rate limiter, in microseconds.
 const SHARE_MICROS: i64 = 20_000;
-/// One request in this number is served before those of a higher priority, so that compactions continue during flushes.
+/// One in this many low-priority requests is served before the high-priority ones, so that flushes do not starve
+/// compactions.
 const FAIRNESS: i32 = 10;
 
-/// Fits into a processor's own cache. With RocksDB's default of 1 MiB, copying large values into files takes several times as long.
+/// The size of the write buffer of a file, chosen to fit into a CPU cache. With RocksDB's default of 1 MiB, copying
+/// large values into files takes several times as long.
 const FILE_BUFFER: u64 = 64 << 10;
 
-/// Threads for compactions, and as many for flushes and removals. The journal needs one of each, the state one, and one more while all of
-/// it is compacted on demand.
+/// The size of each of the two thread pools: one for compactions, and one for flushes and file deletions. In each pool
+/// the journal needs one thread, the state needs one, and a manual compaction of the state needs one more.
 const THREADS: i32 = 3;
 
 /// Sets the options that journal and state share.
@@ -40,29 +59,24 @@ pub(crate) fn set_common_options(options: &mut Options) {
     limit_writes(options);
 }
 
-/// Limits the bytes that flushes and compactions write in a second, and leaves the deletion of files to RocksDB's own threads.
+/// Limits the write rate of flushes and compactions, and moves the deletion of files to RocksDB's background threads.
 fn limit_writes(options: &mut Options) {
     options.set_ratelimiter(BYTES_PER_SECOND, SHARE_MICROS, FAIRNESS);
     options.set_writable_file_max_buffer_size(FILE_BUFFER);
     options.set_avoid_unnecessary_blocking_io(true);
-    // There always is a default environment.
+    // Getting the default environment does not fail.
     if let Ok(mut environment) = Env::new() {
         environment.set_background_threads(THREADS);
         environment.set_high_priority_background_threads(THREADS);
     }
 }
 
-/// Whether every background write of this process has succeeded.
-///
-/// # Errors
-/// A sentence, from the first failure on.
-pub(crate) fn sound(db: &DB) -> Result<(), String> {
-    match db.property_int_value(properties::BACKGROUND_ERRORS) {
-        Ok(Some(0)) => Ok(()),
-        Ok(Some(count)) => Err(format!(
-            "RocksDB failed {count} times to write files in the background; the file LOG beside them says why"
-        )),
-        Ok(None) => Err("RocksDB does not say whether its background writes succeed".to_owned()),
-        Err(error) => Err(error.to_string()),
+/// Checks that every background write of this process has succeeded. After the first failure, this always returns an
+/// error.
+pub(crate) fn sound(db: &DB) -> Result<(), BackgroundError> {
+    match db.property_int_value(properties::BACKGROUND_ERRORS)? {
+        Some(0) => Ok(()),
+        Some(count) => Err(BackgroundError::WritesFailed { count }),
+        None => Err(BackgroundError::StatusUnavailable),
     }
 }

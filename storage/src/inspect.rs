@@ -1,4 +1,5 @@
-//! The inspection of a stopped node's data folder: reads all of it, changes nothing, and gives a verdict.
+//! Offline inspection of a stopped node's data directory. An inspection reads all data, changes nothing, and reports
+//! whether the node can use the directory.
 //!
 //! The journal is checked first. If it is damaged, promises or votes may be lost, and the node must not vote (A6). If only the state is damaged,
 //! the node may still vote and fetches a snapshot from a peer, because the state contains no promises.
@@ -22,82 +23,82 @@ use crate::store::{
 };
 use crate::tables::{RocksTables, TablesError};
 
-/// The content of a data folder, and a verdict.
+/// The result of inspecting a data directory.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Inspection {
     /// The data folder.
     pub dir: PathBuf,
-    /// Bytes of all files in it.
+    /// The total size of its files, in bytes.
     pub bytes: u64,
-    /// Bytes that are free on its disk for this user.
+    /// The free space on its disk that is available to this user, in bytes.
     pub free_bytes: u64,
-    /// The journal.
+    /// The report on the journal.
     pub journal: JournalFindings,
-    /// The state.
+    /// The report on the state.
     pub state: StateFindings,
     /// The owner of the state, if it is known.
     pub owner: Option<Identity>,
-    /// The state belongs to another node than the journal.
+    /// Whether the state belongs to a different node than the journal.
     pub foreign: bool,
     /// The slot of the last installed snapshot; 0 if there was none.
     pub installed: Slot,
-    /// Files and folders beside journal and state.
+    /// The files and directories other than the journal and the state.
     pub leftovers: Vec<Leftover>,
-    /// The verdict.
+    /// The overall result.
     pub verdict: Verdict,
 }
 
-/// Another file or folder than journal and state.
+/// An entry of a data directory other than the journal and the state.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Leftover {
-    /// Its name in the data folder.
+    /// The name of the file or directory.
     pub name: String,
-    /// Its meaning.
+    /// A description of its purpose.
     pub what: &'static str,
 }
 
-/// The permitted use of a data folder.
+/// The condition of a data directory, which determines whether its node may vote.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Verdict {
     /// No damage.
     Healthy,
-    /// The state is damaged, the journal is not.
+    /// The state is damaged, but the journal is intact. The node may vote, and must fetch a snapshot.
     FetchState,
-    /// The journal is damaged (A6).
+    /// The journal is damaged, so the node must not vote (A6).
     MustNotVote,
-    /// A newer build wrote it.
+    /// A newer build wrote the directory.
     NewerBuild,
 }
 
 /// A data folder cannot be inspected.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 pub enum InspectError {
-    /// It does not exist.
-    #[error("{} holds no data folder: there is neither a journal nor a state in it", dir.display())]
+    /// The directory does not exist, or has neither a journal nor a state.
+    #[error("{} is not a data folder: it contains neither a journal nor a state", dir.display())]
     Missing {
         /// The folder.
         dir: PathBuf,
     },
-    /// Its creation was interrupted.
+    /// The creation of the directory was interrupted.
     #[error("{}", interrupted(dir))]
     HalfMade {
         /// The folder.
         dir: PathBuf,
     },
-    /// A node runs on it.
-    #[error("{} is in use by {}: stop it first, a node checks its own disk while it runs", dir.display(), holder.map_or("another process".to_owned(), |pid| format!("process {pid}")))]
+    /// A running node has locked the directory.
+    #[error("{} is in use by {}: stop that process first. A running node checks its own disk", dir.display(), holder.map_or("another process".to_owned(), |pid| format!("process {pid}")))]
     InUse {
         /// The folder.
         dir: PathBuf,
-        /// The process, if it is known.
+        /// The id of the process that holds the lock, if it is known.
         holder: Option<u32>,
     },
-    /// The system denies access.
+    /// A file or directory cannot be read.
     #[error("{} cannot be read: {reason}", path.display())]
     Unreadable {
-        /// Which file or folder.
+        /// The file or directory.
         path: PathBuf,
-        /// The system's error.
+        /// The I/O error.
         reason: String,
     },
 }
@@ -107,17 +108,18 @@ pub enum InspectError {
 pub struct Looked {
     /// The part that is being read.
     pub part: &'static str,
-    /// Bytes read in it.
+    /// The number of bytes read from that part so far.
     pub bytes: u64,
-    /// Size of its files: approximately the bytes to read.
+    /// The size of that part's files, which is approximately the number of bytes to read.
     pub of: u64,
 }
 
 impl Inspection {
-    /// Reads the complete data folder `dir`. `looked` regularly gets the progress.
+    /// Inspects the whole data directory `dir`, and calls `looked` regularly with the progress.
     ///
     /// # Errors
-    /// [`InspectError`] if there is no verdict; damage of the data is part of the result instead.
+    /// Returns an [`InspectError`] if the inspection cannot run. Damaged data is not an error: it is reported in the
+    /// result.
     pub fn of(dir: &Path, looked: &mut dyn FnMut(Looked)) -> Result<Inspection, InspectError> {
         let (journal, state) = (journal_dir(dir), state_dir(dir));
         if Store::found(dir) == Content::HalfMade {
@@ -126,7 +128,7 @@ impl Inspection {
         if !journal.exists() && !state.exists() {
             return Err(InspectError::Missing { dir: dir.to_owned() });
         }
-        // Held to the end, so that no node starts meanwhile.
+        // The locks are held until the end, so that no node starts during the inspection.
         let _locks = [hold(dir, &journal)?, hold(dir, &state)?];
         let (journal_bytes, state_bytes) = (size(&journal)?, size(&state)?);
         let mut inspection = Inspection {
@@ -145,8 +147,8 @@ impl Inspection {
         inspection.compare();
         if let Some(why) = journal_condemned(dir) {
             inspection.journal.faults.push(format!(
-                "it was condemned while the node ran ({why}). An old copy stays one. If it was found damaged, and this is the only fault \
-                 of the journal that is listed here, all of it reads well now; find the cause of the earlier fault first, and remove {} \
+                "the journal was marked as unusable while the node ran ({why}). An outdated copy must never be used. If the reason was damage, and no other \
+                 journal error is listed here, the whole journal is readable again: find the cause of the earlier error, then remove {} \
                  before the node starts",
                 dir.join(JOURNAL_CONDEMNED).display()
             ));
@@ -158,7 +160,7 @@ impl Inspection {
     fn look_at_state(&mut self, dir: &Path, read: &mut dyn FnMut(u64)) {
         // RocksDB creates a missing folder, even for reading.
         let what = if !dir.exists() {
-            "there is none".to_owned()
+            "the state is missing".to_owned()
         } else if !dir.join("CURRENT").exists() {
             "the file CURRENT is missing".to_owned()
         } else {
@@ -173,7 +175,7 @@ impl Inspection {
     fn look_at_tables(&mut self, tables: &RocksTables, read: &mut dyn FnMut(u64)) {
         self.state = StateFindings::gather(tables, read);
         if let Ok(why) = fs::read_to_string(self.dir.join(CONDEMNED)) {
-            let fault = format!("the node has decided to fetch it again: {why}");
+            let fault = format!("the node has marked the state for replacement by a snapshot: {why}");
             self.state.faults.push(fault);
         }
         if let Err(error) = self.look_at_marks(tables) {
@@ -188,14 +190,14 @@ impl Inspection {
             && let Some(what) = foreign(tables, expected)?
         {
             self.foreign = true;
-            self.state
-                .faults
-                .push(format!("it belongs to another node than the journal: {what}"));
+            self.state.faults.push(format!(
+                "the state belongs to a different node than the journal: {what}"
+            ));
         }
         Ok(())
     }
 
-    /// Whether journal and state fit together.
+    /// Checks that the journal and the state are consistent with each other.
     fn compare(&mut self) {
         let journal = &mut self.journal;
         if journal.identity.is_none() {
@@ -219,7 +221,7 @@ impl Inspection {
             && progress.applied < journal.trimmed
         {
             self.state.faults.push(format!(
-                "it has applied only up to slot {}, but the journal begins behind slot {}",
+                "the state has applied only up to slot {}, but the journal begins after slot {}",
                 progress.applied, journal.trimmed
             ));
         }
@@ -238,8 +240,8 @@ impl Inspection {
     }
 }
 
-/// Takes the lock of a RocksDB folder, which detects a running node and prevents a start. The lock belongs to the
-/// process, and ends with the open file.
+/// Locks a RocksDB directory, which detects a running node and prevents a node from starting. The lock belongs to the
+/// process, and is released when the returned file is closed.
 pub(crate) fn hold(dir: &Path, folder: &Path) -> Result<Option<File>, InspectError> {
     let path = folder.join("LOCK");
     let unreadable = |error: std::io::Error| InspectError::Unreadable {
@@ -263,7 +265,7 @@ pub(crate) fn hold(dir: &Path, folder: &Path) -> Result<Option<File>, InspectErr
     }
 }
 
-/// Number of bytes between two calls of `looked`.
+/// The number of bytes read between two progress reports.
 const STRIDE: u64 = 8 << 20;
 
 fn counter<'l>(part: &'static str, of: u64, looked: &'l mut dyn FnMut(Looked)) -> impl FnMut(u64) + use<'l> {
@@ -290,12 +292,13 @@ fn entries(dir: &Path) -> Result<Vec<fs::DirEntry>, InspectError> {
     }
 }
 
-/// Size of all files in a folder; 0 if it does not exist. `lost+found` is not included, because only root may read it.
+/// Returns the total size of the files in a directory, or 0 if it does not exist. Skips `lost+found`, which only root
+/// may read.
 fn size(dir: &Path) -> Result<u64, InspectError> {
     size_once(dir, &mut HashSet::new())
 }
 
-/// A file of values has two names, and counts at the first that is `seen`.
+/// Counts each hard-linked file only once, because the journal and the state both link to the value log files.
 fn size_once(dir: &Path, seen: &mut HashSet<(u64, u64)>) -> Result<u64, InspectError> {
     let mut bytes = 0;
     for entry in entries(dir)? {
@@ -334,25 +337,25 @@ fn leftovers(dir: &Path) -> Result<Vec<Leftover>, InspectError> {
         .filter(|name| name != "journal" && name != "state")
         .map(|name| {
             let what = if is_own(name.as_ref()) {
-                "the file system's own"
+                "created by the file system"
             } else if name == "incoming" {
                 "a snapshot that was being fetched; the next start installs it if it is complete, and removes it otherwise"
             } else if name == MAKING {
                 "left over from the creation of the folder; the next start removes it"
             } else if name == CONDEMNED {
-                "makes the next start fetch the state again"
+                "makes the next start replace the state with a snapshot"
             } else if name == JOURNAL_CONDEMNED {
-                "describes the fault that was found in the journal while the node ran"
+                "describes the error that was found in the journal while the node ran"
             } else if ["founded.toml", "join.toml", "restored.toml"].contains(&name.as_str()) {
                 "the first configuration of the cluster"
             } else if name == "peers.toml" {
                 "the wire versions of other nodes"
             } else if name == "tenants.txt" {
-                "the keyspaces that have had an authority of their own for clients"
+                "the keyspaces that have had their own client CA"
             } else if name == "keyspaces" {
                 "the other keyspaces"
             } else if name.starts_with("state") {
-                "a state that was set aside; remove it once the cause of the damage is known"
+                "a damaged state that was moved aside; remove it once the cause of the damage is known"
             } else {
                 "not part of a data folder"
             };

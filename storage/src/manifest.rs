@@ -1,12 +1,14 @@
 //! The check of RocksDB's `MANIFEST` before RocksDB reads it.
 //!
-//! The file `CURRENT` names the present `MANIFEST`, which lists the sorted files. RocksDB reads it as a log, and some flipped bits
-//! make that reading endless: a record whose type changes to one of recycled files is refused but not skipped. A node that hangs at
-//! its start reports nothing. So every record is checked here first, and a damaged file is reported.
+//! The file `CURRENT` names the current `MANIFEST`, which lists the SST files. RocksDB reads the `MANIFEST` as a log,
+//! and certain flipped bits make it loop forever: a record whose type changes to a type for recycled files is rejected
+//! but not skipped. A node that hangs at startup reports nothing, so every record is checked here first, and a damaged
+//! file is reported.
 //!
-//! RocksDB appends to a `MANIFEST` and syncs it before it relies on it, so a crash leaves at most the last change incomplete, with any of its
-//! pages. That is a valid end: nothing depends on that change, as long as all files of earlier changes exist. RocksDB treats some such ends as
-//! damage, so they are cut off before it reads the file. An inspection, which must not change the file, gives RocksDB a [`StandIn`].
+//! RocksDB appends to a `MANIFEST` and syncs it before relying on it. A crash therefore leaves at most the last change
+//! incomplete, with any subset of its pages. Such a tail is valid, because nothing depends on that change as long as
+//! all files of earlier changes exist. RocksDB treats some of these tails as damage, so they are truncated before it
+//! reads the file. An inspection must not modify the file, so it gives RocksDB a [`ShadowDirectory`].
 
 use std::fs::{self, DirBuilder};
 use std::io::{Error, ErrorKind};
@@ -21,7 +23,7 @@ use crate::records::{self, At, FIRST, FULL, LAST, LooseEnd, MIDDLE};
 pub(crate) enum Fault {
     /// A file is damaged.
     Damaged(String),
-    /// The system denies access.
+    /// A file cannot be read.
     Unreadable(Error),
 }
 
@@ -31,7 +33,8 @@ impl From<Error> for Fault {
     }
 }
 
-/// Fails if the `MANIFEST` of the RocksDB folder `dir` is missing, or damaged anywhere except in an incomplete end, which is cut off.
+/// Checks the `MANIFEST` of the RocksDB directory `dir`, and truncates an incomplete tail. Fails if the file is
+/// missing, or damaged anywhere else.
 pub(crate) fn mend(dir: &Path) -> Result<(), Fault> {
     match check(dir)? {
         Some(loose) => loose.cut().map_err(Fault::Unreadable),
@@ -39,7 +42,8 @@ pub(crate) fn mend(dir: &Path) -> Result<(), Fault> {
     }
 }
 
-/// Fails if the `MANIFEST` of the RocksDB folder `dir` is missing, or damaged anywhere except in an incomplete end, which is returned.
+/// Checks the `MANIFEST` of the RocksDB directory `dir`, and returns its incomplete tail, if any. Fails if the file is
+/// missing, or damaged anywhere else.
 fn check(dir: &Path) -> Result<Option<LooseEnd>, Fault> {
     let current = read(dir, "CURRENT")?;
     let Some(name) = named(&current) else {
@@ -51,22 +55,23 @@ fn check(dir: &Path) -> Result<Option<LooseEnd>, Fault> {
     let bytes = read(dir, name)?;
     let end = verify(&bytes).map_err(|at| {
         Fault::Damaged(format!(
-            "the file {name} ({} bytes) has a bad record at byte {at}, which is not a torn end",
+            "the file {name} ({} bytes) has a bad record at byte {at}, which is not a torn last write",
             bytes.len()
         ))
     })?;
     Ok(LooseEnd::behind(&dir.join(name), end, bytes.len()))
 }
 
-/// A folder for reading with RocksDB without changes: the folder itself, or a temporary one with links to its files and a copy of
-/// the `MANIFEST` without its incomplete end.
+/// A directory that RocksDB can open read-only. It is the original directory, unless the `MANIFEST` has an incomplete
+/// tail. In that case it is a temporary directory with links to the original files and a truncated copy of the
+/// `MANIFEST`.
 pub(crate) struct StandIn {
     place: PathBuf,
     made: bool,
 }
 
 impl StandIn {
-    /// For the RocksDB folder `dir`, whose `MANIFEST` is refused as by [`mend`].
+    /// Creates the shadow of the RocksDB directory `dir`. Fails in the same cases as [`repair`].
     pub(crate) fn of(dir: &Path) -> Result<StandIn, Fault> {
         static MADE: AtomicU64 = AtomicU64::new(0);
         let Some(loose) = check(dir)? else {
@@ -97,7 +102,7 @@ impl StandIn {
         Ok(())
     }
 
-    /// The folder to open.
+    /// Returns the path that RocksDB should open.
     pub(crate) fn place(&self) -> &Path {
         &self.place
     }
@@ -106,7 +111,8 @@ impl StandIn {
 impl Drop for StandIn {
     fn drop(&mut self) {
         if self.made {
-            // It has only links and one small file, and the system cleans temporary folders.
+            // An error is ignored: the directory has only links and one small file, and the system cleans up temporary
+            // directories.
             let _ = fs::remove_dir_all(&self.place);
         }
     }
@@ -119,14 +125,14 @@ fn read(dir: &Path, name: &str) -> Result<Vec<u8>, Fault> {
     })
 }
 
-/// The name of the present file.
+/// Returns the name of the `MANIFEST`, given the content of `CURRENT`.
 fn named(current: &[u8]) -> Option<&str> {
     let name = std::str::from_utf8(current.strip_suffix(b"\n")?).ok()?;
     let number = name.strip_prefix("MANIFEST-")?;
     (!number.is_empty() && number.bytes().all(|digit| digit.is_ascii_digit())).then_some(name)
 }
 
-/// The end of the last complete change, or the position of the damage.
+/// Returns the offset of the end of the last complete change, or the offset of the damage.
 fn verify(bytes: &[u8]) -> Result<usize, usize> {
     let (mut at, mut begun, mut end) = (0, false, 0);
     loop {
@@ -154,8 +160,8 @@ fn verify(bytes: &[u8]) -> Result<usize, usize> {
 mod tests {
     use super::*;
 
-    /// One change in one record, one that begins in one block, fills the next and ends in a third, one in one. Three bytes at the end
-    /// of the first block are filler.
+    /// Three changes: one in a single record, one that spans three blocks, and another in a single record. The last
+    /// three bytes of the first block are padding.
     const CHANGES: [(u8, usize); 5] = [(FULL, 90), (FIRST, 32_661), (MIDDLE, 32_761), (LAST, 40), (FULL, 70)];
 
     fn put(dir: &Path, current: &[u8], manifest: &[u8]) {
@@ -188,7 +194,7 @@ mod tests {
         assert_eq!(verify(&reserved), Ok(bytes.len()));
     }
 
-    /// The power fails while the last change is written: of its two pages the disk has one.
+    /// Simulates a power failure during the last change, of whose two pages only one reaches the disk.
     #[test]
     fn a_last_change_that_lacks_a_page_is_cut_off_and_one_that_others_follow_is_damage() {
         let changes = [(FULL, 4000), (FULL, 300), (FULL, 60)];
@@ -232,7 +238,7 @@ mod tests {
             (vec![FIRST, FULL], 1),
             (vec![FIRST, FIRST], 1),
             (vec![FIRST, MIDDLE, LAST, MIDDLE], 3),
-            // Of recycled files, of compressed ones, of files with time stamps; and an unknown one.
+            // Record types for recycled files, compressed files and files with timestamps, and an unknown type.
             (vec![FULL, 5], 1),
             (vec![5], 0),
             (vec![8], 0),
@@ -252,7 +258,7 @@ mod tests {
         assert_eq!(fault(dir.path()), "the file CURRENT is missing");
         let (bytes, _) = records::file_of(&CHANGES);
         put(dir.path(), b"MANIFEST-000007\n", &bytes);
-        check(dir.path()).expect("a whole folder");
+        check(dir.path()).expect("an intact folder");
         for current in [
             &b""[..],
             b"MANIFEST-000007",
@@ -272,7 +278,7 @@ mod tests {
         assert_eq!(
             fault(dir.path()),
             format!(
-                "the file MANIFEST-000007 ({} bytes) has a bad record at byte 97, which is not a torn end",
+                "the file MANIFEST-000007 ({} bytes) has a bad record at byte 97, which is not a torn last write",
                 bad.len()
             )
         );

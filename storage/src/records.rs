@@ -1,17 +1,19 @@
 //! The records of RocksDB's own logs: its write-ahead log and its `MANIFEST` have the same format.
 //!
-//! Blocks of 32 KiB; records of checksum (4 bytes, masked CRC-32C of type and data), length (2), type (1) and data, all
-//! little-endian; a record does not cross blocks; fewer than 7 bytes at the end of a block are filler. One write is one record
-//! ([`FULL`]), or several: [`FIRST`], [`MIDDLE`] and [`LAST`].
+//! A file consists of blocks of 32 KiB. A record has a checksum (4 bytes, masked CRC-32C of type and data), a length (2
+//! bytes), a type (1 byte) and data, all little-endian. A record does not cross a block boundary, and fewer than 7
+//! bytes at the end of a block are padding. One write is one [`FULL`] record, or a sequence of [`FIRST`], [`MIDDLE`]
+//! and [`LAST`] records.
 //!
 //! RocksDB has more types, mostly for recycled or compressed log files, which are not used here.
 //!
-//! When the power fails during a write, the disk may have any of the new pages, and the others read as zeros. RocksDB treats that as
-//! damage, unless only the end of the file is missing. Here it is distinguished from damage, because a write begins only after the
-//! previous one is synced: so such a gap is in the last write, and no later write is readable.
+//! When the power fails during a write, any subset of the new pages may reach the disk, and the other pages read as
+//! zeros. RocksDB treats that as damage, unless only the end of the file is missing. This module can tell it from
+//! damage, because a write begins only after the previous one is synced: the gap must be in the last write, with no
+//! readable write after it.
 //!
-//! Zeros may have been written ahead of the log's end. So a write that was interrupted by a crash may end anywhere within its record, with
-//! nothing but zeros behind it.
+//! The log may be preallocated with zeros. A write that a crash interrupted may therefore end anywhere within its
+//! record, followed only by zeros.
 
 use std::fs::File;
 use std::io;
@@ -30,29 +32,30 @@ const HEADER: usize = 7;
 /// The size that a disk writes atomically; a page has several of them.
 const SECTOR: usize = 512;
 
-/// The content at an offset of a file.
+/// What a file contains at a given offset.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum At<'b> {
     /// A complete record.
     Record {
-        /// Its type.
+        /// The record type.
         kind: u8,
-        /// Its data.
+        /// The record's payload.
         data: &'b [u8],
-        /// The offset of the next one.
+        /// The offset of the next record.
         next: usize,
     },
-    /// The end of a block; the next record begins here.
+    /// Padding at the end of a block, with the offset of the next record.
     Filler(usize),
     /// The file ends here, or within an incomplete record, or in reserved space.
     End,
     /// A record with missing sectors and no later write: an incomplete last write.
     Torn,
-    /// Damage.
+    /// A damaged record.
     Bad,
 }
 
-/// The content at `at`, where a record should begin. An end is valid only if no readable record follows.
+/// Parses the record that should begin at offset `at`. The file counts as ending there only if no readable record
+/// follows.
 pub(crate) fn at(bytes: &[u8], at: usize) -> At<'_> {
     let last = || (at + 1..bytes.len()).all(|later| !begins(bytes, later));
     match look(bytes, at) {
@@ -100,13 +103,13 @@ fn look(bytes: &[u8], at: usize) -> Look<'_> {
     }
 }
 
-/// Whether a write begins here.
+/// Returns whether a valid first record of a write begins at offset `at`.
 fn begins(bytes: &[u8], at: usize) -> bool {
     let kind = bytes.get(at + HEADER - 1).copied().unwrap_or(0);
     (kind == FULL || kind == FIRST) && matches!(look(bytes, at), Look::Record(..))
 }
 
-/// Whether a sector of the record at `at` is missing, or its end.
+/// Returns whether the record at `at` lacks a sector or its end.
 fn lacks_bytes(bytes: &[u8], at: usize) -> bool {
     let length = match bytes.get(at + 4..at + 6) {
         Some(&[low, high]) => usize::from(u16::from_le_bytes([low, high])),
@@ -123,17 +126,17 @@ fn lacks_bytes(bytes: &[u8], at: usize) -> bool {
     end < bytes.len() && written(&bytes[at..]) < end - at
 }
 
-/// The least length of the records of a write of this many bytes.
+/// Returns the minimum total length of the records for a write of `data` bytes.
 pub(crate) fn length(data: usize) -> usize {
     data + HEADER * data.div_ceil(BLOCK)
 }
 
-/// The length without zeros at the end.
+/// Returns the length of `bytes` without trailing zeros.
 pub(crate) fn written(bytes: &[u8]) -> usize {
     bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1)
 }
 
-/// The incomplete end of a file: the power failed, or the process was killed, before it was written. Nothing depends on it.
+/// The incomplete tail of a file, left by a power failure or a killed process. Nothing depends on it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct LooseEnd {
     pub(crate) file: PathBuf,
@@ -144,7 +147,7 @@ pub(crate) struct LooseEnd {
 }
 
 impl LooseEnd {
-    /// The end of `file`, which has `bytes`, after `from`; `None` if it is empty.
+    /// Returns the tail after offset `from` of a file whose length is `bytes`, or `None` if that tail is empty.
     pub(crate) fn behind(file: &Path, from: usize, bytes: usize) -> Option<LooseEnd> {
         (from < bytes).then(|| LooseEnd {
             file: file.to_owned(),
@@ -153,7 +156,8 @@ impl LooseEnd {
         })
     }
 
-    /// Cuts it off durably, before RocksDB treats it as damage. Fails if a process has the folder open.
+    /// Truncates the tail durably, so that RocksDB does not treat it as damage. Fails if a process has the directory
+    /// open.
     pub(crate) fn cut(&self) -> io::Result<()> {
         let lock = self.file.with_file_name("LOCK");
         // RocksDB takes the same lock later, so this one must be released by then.
@@ -164,13 +168,13 @@ impl LooseEnd {
         file.sync_all()?;
         tracing::warn!(
             file = %self.file.display(), bytes = self.bytes,
-            "the last record of this file is incomplete, and no message depends on it: it is cut off"
+            "truncated an incomplete, unacknowledged record at the end of the file"
         );
         Ok(())
     }
 }
 
-/// Checksums are stored like this because the checksum of data that contains checksums is weak.
+/// Masks a checksum as RocksDB does, because the CRC of data that contains CRCs is weak.
 fn mask(checksum: u32) -> u32 {
     checksum.rotate_right(15).wrapping_add(0xa282_ead8)
 }
@@ -203,7 +207,8 @@ pub(crate) fn every_flip_is_noticed(records: &[(u8, usize)], verify: impl Fn(&[u
         let start = starts.iter().rfind(|start| **start <= at);
         let start = *start.expect("the first begins at 0");
         if starts.last() == Some(&start) && (4..6).contains(&(at - start)) {
-            // By its length the last record may then look cut off; whether it was ever whole cannot be seen here.
+            // A flipped length can make the last record look truncated, which this check cannot tell from an incomplete
+            // write.
             continue;
         }
         for bit in 0..8 {

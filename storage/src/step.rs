@@ -1,14 +1,17 @@
-//! Steps of writing, at which a test may stop the process.
+//! Named points between disk operations, at which a test can crash the process.
 //!
-//! A crash between any two steps must lose no acknowledged write. Random kills rarely hit short steps, so tests name them. Only test code can
-//! set a watcher, with [`watch`], not a variable, flag or setting. In a node each batch costs one read from memory.
+//! A crash at any of these points must lose no acknowledged write. Random kills rarely hit short windows, so tests
+//! select the points by name. Only code can install an observer, with [`set_observer`]; no environment variable, flag
+//! or setting does. In a node, the cost is one memory read for each batch.
 
 use std::sync::OnceLock;
+
+//ALIAS pub use crate::deprecated::step::*;
 
 /// A point between two changes on the disk.
 #[derive(Copy, Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Step {
-    /// A new data folder is written, but its parts are not renamed.
+    /// A new data directory is written, but its parts are not yet renamed into place.
     Made,
     /// The state of a new data folder is renamed, the journal is not.
     StateNamed,
@@ -16,7 +19,7 @@ pub enum Step {
     JournalNamed,
     /// The journal is about to write and sync a batch.
     Commit,
-    /// The entries of a batch are durable in a file of values, and RocksDB has not heard of them.
+    /// The entries of a batch are durable in the value log, but not yet recorded in RocksDB.
     Appended,
     /// The batch is durable, but not reported.
     Synced,
@@ -34,34 +37,34 @@ pub enum Step {
     Apply,
     /// The changes are collected, and about to be written to the tables.
     TableWrite,
-    /// The changes are in the tables, but no client is answered.
+    /// The changes are in the tables, but no client has a reply yet.
     TableWritten,
     /// The tables are about to be made durable.
     Flush,
     /// The tables are durable, but the core is not notified.
     Flushed,
-    /// No row refers to some files of values any more, but this is not durable.
+    /// No row refers to some value log files any more, but that change is not durable.
     Moved,
-    /// The state has removed its name of a file of values.
+    /// The state has removed its link to a value log file.
     Unlinked,
-    /// A file with rows of a peer's state is written, and more are to come.
+    /// One file with rows of a snapshot is written, and more follow.
     RowsWritten,
-    /// All rows of a peer's state are in tables, and these are not synced.
+    /// All rows of a snapshot are in the new tables, which are not synced.
     Built,
     /// The tables are complete and synced, but not renamed.
     BuiltSynced,
-    /// They are renamed: the next start installs them.
+    /// The tables are renamed, so the next start installs them.
     Staged,
-    /// A staged state is about to replace the present one.
+    /// A staged state is about to replace the current one.
     Exchange,
-    /// It has replaced it, but this is not synced.
+    /// The staged state has replaced the current one, but the rename is not synced.
     Exchanged,
-    /// It has replaced it durably, and the old state still exists.
+    /// The replacement is durable, and the old state still exists.
     Installed,
 }
 
 impl Step {
-    /// All steps.
+    /// All crash points.
     pub const ALL: [Step; 25] = [
         Step::Made,
         Step::StateNamed,
@@ -93,15 +96,19 @@ impl Step {
 
 static WATCHER: OnceLock<fn(Step)> = OnceLock::new();
 
-/// Reports every step of every store in this process to `watcher`, on the thread of the step. For tests.
+/// Installs a function that is called at every crash point of every store in this process, on the thread that reaches
+/// the point. For tests.
 ///
 /// # Panics
-/// If there is a watcher already.
+/// Panics if an observer is already installed.
 pub fn watch(watcher: fn(Step)) {
-    assert!(WATCHER.set(watcher).is_ok(), "a process has one watcher of steps");
+    assert!(
+        WATCHER.set(watcher).is_ok(),
+        "a crash point observer is already installed"
+    );
 }
 
-/// Reports a step.
+/// Reports a crash point to the observer, if there is one.
 pub(crate) fn reached(step: Step) {
     if let Some(watcher) = WATCHER.get() {
         watcher(step);

@@ -1,6 +1,6 @@
-//! A remaining disk of a cluster that lost too many others: reads all of it, and changes nothing.
+//! Read-only access to a surviving disk of a cluster that has lost its quorum, for disaster recovery.
 //!
-//! The decision about each slot, and the report, are not here.
+//! The caller decides which value to recover for each slot, and writes the report.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -25,33 +25,33 @@ pub struct Survivor {
     _locks: [Option<File>; 2],
 }
 
-/// A data folder cannot be used.
+/// A data directory cannot be used for recovery.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 pub enum SurvivorError {
-    /// It cannot be read.
+    /// The directory cannot be inspected.
     #[error(transparent)]
     Inspect(#[from] InspectError),
-    /// A newer build wrote it.
+    /// A newer build wrote the directory.
     #[error("{} was written by a newer build: use that build", dir.display())]
     Newer {
         /// The folder.
         dir: PathBuf,
     },
-    /// Nothing in its journal is readable.
-    #[error("the journal in {} cannot be used: {what}. Leave this folder out", dir.display())]
+    /// Nothing in the journal is readable.
+    #[error("the journal in {} cannot be used: {what}. Omit this folder", dir.display())]
     Silent {
         /// The folder.
         dir: PathBuf,
-        /// Its fault.
+        /// A description of the error.
         what: String,
     },
 }
 
 impl Survivor {
-    /// Reads the complete data folder `dir`. `looked` regularly gets the progress.
+    /// Inspects and locks the data directory `dir`, and calls `looked` regularly with the progress.
     ///
     /// # Errors
-    /// [`SurvivorError`].
+    /// Returns a [`RecoveredDiskError`] if the directory is in use or unreadable, or a newer build wrote it.
     pub fn open(dir: &Path, looked: &mut dyn FnMut(Looked)) -> Result<Survivor, SurvivorError> {
         let inspection = Inspection::of(dir, looked)?;
         if inspection.verdict == Verdict::NewerBuild {
@@ -81,25 +81,25 @@ impl Survivor {
         })
     }
 
-    /// The owner of the disk.
+    /// Returns the owner of the disk.
     #[must_use]
     pub fn identity(&self) -> &Identity {
         &self.identity
     }
 
-    /// The content of the disk.
+    /// Returns the result of inspecting the disk.
     #[must_use]
     pub fn inspection(&self) -> &Inspection {
         &self.inspection
     }
 
-    /// The highest promised ballot in the journal.
+    /// Returns the highest promised ballot in the journal.
     #[must_use]
     pub fn promised(&self) -> Ballot {
         self.inspection.journal.promised
     }
 
-    /// The applied slot of the state; 0 if there is no undamaged one.
+    /// Returns the applied slot of the state, or 0 if the state is missing or damaged.
     #[must_use]
     pub fn applied(&self) -> Slot {
         match (&self.state, self.inspection.state.progress) {
@@ -108,44 +108,46 @@ impl Survivor {
         }
     }
 
-    /// Every slot up to here is known to be chosen, and its value in the journal is the chosen one.
+    /// Returns the end of the chosen prefix: every slot up to it is known to be chosen, and its entry in the journal is
+    /// the chosen value.
     #[must_use]
     pub fn chosen(&self) -> Slot {
         self.inspection.journal.chosen.max(self.applied())
     }
 
-    /// The highest slot on the disk.
+    /// Returns the highest slot on the disk.
     #[must_use]
     pub fn last(&self) -> Slot {
         self.inspection.journal.last.max(self.chosen())
     }
 
-    /// The newer configurations of journal and state (R2); `None` if there was no change.
+    /// Returns the configurations of the journal or of the state, whichever are newer (R2). Returns `None` if there was
+    /// no configuration change.
     ///
     /// # Errors
-    /// [`TablesError`] if the state cannot be read.
+    /// Returns a [`TablesError`] if the state cannot be read.
     pub fn configurations(&self) -> Result<Option<Configurations>, TablesError> {
         let state = self.state.as_ref().map(|state| governance::frozen(&state.freeze()));
         let known = [self.journal.configurations(), state.transpose()?.flatten()];
         Ok(known.into_iter().flatten().reduce(Configurations::newer))
     }
 
-    /// Whether the journal is undamaged, so that the node could vote (A6).
+    /// Returns whether the journal is undamaged, so that the node could vote (A6).
     #[must_use]
     pub fn is_whole(&self) -> bool {
         self.inspection.journal.faults.is_empty()
     }
 
-    /// The journal's entry of a slot, if it can be read.
+    /// Returns the journal's entry of a slot, if it can be read.
     #[must_use]
     pub fn entry(&self, slot: Slot) -> Option<Logged> {
         self.journal.entry(slot)
     }
 
-    /// The state, for copying; `None` if there is no undamaged one.
+    /// Returns a snapshot source for the state, or `None` if the state is missing or damaged.
     ///
     /// # Errors
-    /// [`TablesError`] if it cannot be read.
+    /// Returns a [`TablesError`] if it cannot be read.
     pub fn source(&self, origin: Origin) -> Result<Option<Source<FrozenRocks<'_>>>, TablesError> {
         let Some(state) = &self.state else {
             return Ok(None);

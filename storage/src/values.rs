@@ -1,15 +1,16 @@
-//! Files of values: a large value is written once, for journal and state together.
+//! The value log: files in which a large value is written once, and shared by the journal and the state.
 //!
 //! ```text
-//! journal/000007.values ─┬─ one file ◀── the journal appends commits with large values; its rows name their places
-//! state/000007.values   ─┘  (hard link) ◀── the state's rows name the places of the values in them
+//! journal/000007.values ─┬─ one file ◀── the journal appends commits with large values; its rows point to them
+//! state/000007.values   ─┘  (hard link) ◀── the state's rows point to the values in those commits
 //! ```
 //!
-//! Each of the two removes its own name of a file when it needs the file no more, and the file system frees it with the last name. So
-//! both folders are complete by themselves: a state can be replaced, set aside or read without its journal.
+//! The journal and the state each remove their own link to a file when they no longer need it, and the file system
+//! frees the file with the last link. Both directories are therefore self-contained: a state can be replaced, moved
+//! aside or read without its journal.
 //!
-//! The state only *may* refer to a file. Where it cannot, because a value came with a snapshot or the file system has no hard links, it
-//! stores the value in an ordinary row.
+//! The state does not have to use the value log. If a value came from a snapshot, or the file system has no hard links,
+//! the state stores the value in an ordinary row.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -23,7 +24,7 @@ use paxos::Slot;
 
 use crate::tables::Source;
 
-/// Some bytes of a file of values.
+/// A byte range in a value log file.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Place {
     pub(crate) file: u64,
@@ -38,7 +39,7 @@ impl Place {
         bytes.extend_from_slice(&self.length.to_le_bytes());
     }
 
-    /// The place at the beginning of `bytes`, and the rest of them.
+    /// Decodes the location at the start of `bytes`. Returns it with the remaining bytes.
     pub(crate) fn decode(bytes: &[u8]) -> Option<(Place, &[u8])> {
         let (file, rest) = bytes.split_first_chunk()?;
         let (offset, rest) = rest.split_first_chunk()?;
@@ -51,18 +52,20 @@ impl Place {
         Some((place, rest))
     }
 
-    /// The offset behind the last byte.
+    /// Returns the offset after the last byte.
     pub(crate) fn end(self) -> u64 {
         u64::from(self.offset) + u64::from(self.length)
     }
 }
 
-/// A file of values cannot be read.
-#[derive(Debug)]
+/// A value log file cannot be read.
+#[derive(Debug, thiserror::Error)]
 pub(crate) enum Fault {
-    /// It is missing, or lacks bytes that it once had.
+    /// The file is missing or truncated.
+    #[error("{0}")]
     Damaged(String),
-    /// The system's error, which may pass.
+    /// An I/O error, which may be transient.
+    #[error("{0}")]
     Unreadable(String),
 }
 
@@ -77,12 +80,12 @@ impl Fault {
     }
 }
 
-/// The name of the file with this number.
+/// Returns the name of the file with this number.
 pub(crate) fn name(file: u64) -> String {
     format!("{file:06}.values")
 }
 
-/// The numbers of the files in a folder.
+/// Returns the numbers of the files in a folder.
 pub(crate) fn list(dir: &Path) -> io::Result<Vec<u64>> {
     let mut files = Vec::new();
     for entry in fs::read_dir(dir)? {
@@ -104,7 +107,8 @@ pub(crate) fn check_length(dir: &Path, file: u64, length: u64) -> Result<(), Fau
     }
 }
 
-/// Reads places in the files of a folder. Only the last file stays open, so that many keyspaces need few descriptors.
+/// Reads byte ranges from the value log files of a directory. Only the last file stays open, so that many keyspaces
+/// need few file descriptors.
 pub(crate) struct PlaceReader<'d> {
     dir: &'d Path,
     open: Option<(u64, File)>,
@@ -120,7 +124,7 @@ impl<'d> PlaceReader<'d> {
         }
     }
 
-    /// `head`, followed by the bytes at `place`.
+    /// Returns `head` followed by the bytes at `place`.
     pub(crate) fn read(&mut self, head: &[u8], place: Place) -> Result<&[u8], Fault> {
         let failed = |error| Fault::of(place.file, &error);
         let (_, file) = match self.open.take().filter(|(number, _)| *number == place.file) {
@@ -138,18 +142,18 @@ impl<'d> PlaceReader<'d> {
     }
 }
 
-/// What a journal tells its state about its files of values.
+/// The information about the value log that a journal shares with its state.
 #[derive(Debug)]
 pub(crate) struct JournalFiles {
     /// The journal's folder.
     pub(crate) dir: PathBuf,
-    /// Values from this size on are large.
+    /// The minimum size of a value that goes to the value log.
     pub(crate) large_bytes: usize,
-    /// Whether the journal may write such files.
+    /// Whether the value log is enabled.
     allowed: AtomicBool,
-    /// The journal has removed its names of all files with lower numbers.
+    /// The journal has removed its links to all files with numbers below this one.
     oldest: AtomicU64,
-    /// The durable batches with large values that this process has written, until they are trimmed.
+    /// The locations of the durable batches with large values that this process has written and not yet trimmed.
     batches: Mutex<BTreeMap<Slot, Place>>,
 }
 
@@ -172,12 +176,12 @@ impl JournalFiles {
         self.allowed.load(Ordering::Relaxed)
     }
 
-    /// Whether the journal may still have this file, so that later slots may add to what the state needs of it.
+    /// Returns whether the journal may still link to this file, in which case later slots may add references to it.
     pub(crate) fn holds(&self, file: u64) -> bool {
         file >= self.oldest.load(Ordering::Acquire)
     }
 
-    /// A slot has a new entry, whose batch is at `place` if it has large values.
+    /// Records new entries. Each slot comes with the location of its batch if that has large values.
     pub(crate) fn enter(&self, entries: impl Iterator<Item = (Slot, Option<Place>)>) {
         let mut batches = self.batches();
         for (slot, place) in entries {
@@ -188,15 +192,16 @@ impl JournalFiles {
         }
     }
 
-    /// Slots up to `to` are trimmed, and the files before `oldest` are removed.
+    /// Records that the slots up to `to` are trimmed, and that the files before `oldest` are deleted.
     pub(crate) fn trim(&self, to: Slot, oldest: u64) {
         let mut batches = self.batches();
         *batches = batches.split_off(&to.next());
         self.oldest.store(oldest, Ordering::Release);
     }
 
-    /// The place of a value of a slot that is being applied. C2: the journal's entry of that slot is the chosen one, and durable.
-    pub(crate) fn place(&self, source: Source, length: usize) -> Option<Place> {
+    /// Returns the location of a value in the slot that is being applied. C2: the journal's entry for that slot is the
+    /// chosen one, and is durable.
+    pub(crate) fn locate(&self, source: Source, length: usize) -> Option<Place> {
         let batch = *self.batches().get(&source.slot)?;
         let place = Place {
             file: batch.file,
@@ -211,32 +216,30 @@ impl JournalFiles {
     }
 }
 
-/// Mutants for the rules of these files; the tests of `storage` kill them.
+/// Mutants for the rules of the value log. The tests of this crate kill them.
 #[allow(
     unreachable_pub,
     unused_imports,
-    reason = "the macro is made for the mutants of whole crates"
+    reason = "the macro is designed for the mutants of whole crates"
 )]
-pub(crate) mod slip {
+pub(crate) mod mutant {
     paxos::mutants! {
-        Slip:
-        /// A start reads only the entries that have rows.
+        ValueLogMutant:
+        /// Recovery reads only the entries that have rows in RocksDB.
         EndUnread = "end-unread", "A11";
-        /// A commit counts although its other changes have not reached RocksDB.
+        /// Recovery accepts a commit although its other changes have not reached RocksDB.
         HalfTaken = "half-taken", "A11";
-        /// A start accepts a file that ends before its synced mark.
+        /// Recovery accepts a file that ends before its synced mark.
         MarkIgnored = "mark-ignored", "A12";
-        /// An unreadable commit passes for an incomplete one, although another follows.
+        /// Recovery treats an unreadable commit as a torn write, although another commit follows it.
         LaterIgnored = "later-ignored", "A12";
         /// The state removes a file while its flushed rows refer to it.
         RemovedUnflushed = "removed-unflushed", "C6";
         /// The state removes a file while a reader sees rows that refer to it.
         RemovedUnderReader = "removed-under-reader", "C6";
-        /// A value is served without a look at its checksum.
+        /// A value is served without verifying its checksum.
         ValueUnchecked = "value-unchecked", "C7";
     }
-
-    pub(crate) use mutated as slips;
 }
 
 #[cfg(test)]

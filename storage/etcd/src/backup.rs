@@ -11,7 +11,7 @@ use crate::page::{BRANCH, HEADER, LEAF, Meta, Page, Row, is_magic, u64_at};
 
 /// Length of the checksum at the end.
 pub(crate) const SUM: u64 = 32;
-/// The largest page size of any machine.
+/// The largest page size on any platform.
 const LARGEST_PAGE: usize = 64 << 10;
 /// Size of reads for the checksum.
 const READ: usize = 1 << 20;
@@ -19,7 +19,7 @@ const READ: usize = 1 << 20;
 const DEEPEST: u32 = 64;
 /// Maximum length of a key with its value.
 const LONGEST: u64 = 1 << 30;
-/// Length of a bucket's header, which the only page of a small bucket follows.
+/// The length of a bucket's header. A small bucket's only page is stored inline after it.
 const BUCKET: usize = 16;
 
 /// Magic bytes of compression tools.
@@ -33,13 +33,13 @@ const COMPRESSED: [(&[u8], &str); 4] = [
 /// How to treat the checksum at the end.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
 pub enum Sum {
-    /// It must exist and match.
+    /// The checksum must exist and match.
     Checked,
-    /// It may be wrong or missing: the file was not made by `etcdctl snapshot save`.
+    /// The checksum may be wrong or missing, because `etcdctl snapshot save` did not create the file.
     Skipped,
 }
 
-/// An open file with a valid beginning and the right length.
+/// An open backup file with a valid meta page and the right length.
 #[derive(Debug)]
 pub struct Backup {
     file: File,
@@ -50,17 +50,18 @@ pub struct Backup {
 pub(crate) type TakeRow<'t> = dyn FnMut(&[u8], &[u8]) -> Result<(), Fault> + 't;
 
 impl Backup {
-    /// Opens a file and reads it to its end, unless the checksum is skipped. `progress` gets the number of read bytes, and the total.
+    /// Opens a backup, and verifies its checksum unless that is skipped. Calls `progress` with the number of bytes read
+    /// and the total.
     ///
     /// # Errors
-    /// [`Fault`].
+    /// Returns an [`EtcdBackupError`] if the file cannot be read, or is not an intact etcd backup.
     pub fn open(path: &Path, sum: Sum, progress: &mut dyn FnMut(u64, u64)) -> Result<Backup, Fault> {
         let file = File::open(path)?;
         let len = file.metadata()?.len();
         let meta = beginning(&file, len)?;
         let end = meta.pages.checked_mul(meta.page_size);
         let end = end.filter(|end| *end < u64::MAX - SUM);
-        let end = end.ok_or_else(|| Fault::damaged("it claims more pages than there can be"))?;
+        let end = end.ok_or_else(|| Fault::damaged("its page count is too large"))?;
         let whole = end + SUM;
         if len < whole && len != end {
             return Err(Fault::Truncated {
@@ -79,13 +80,13 @@ impl Backup {
         Ok(Backup { file, meta })
     }
 
-    /// Size of all pages: approximately the length of the file.
+    /// Returns the size of all pages: approximately the length of the file.
     #[must_use]
     pub fn bytes(&self) -> u64 {
         self.meta.pages * self.meta.page_size
     }
 
-    /// Shows the rows of a bucket in the order of their keys; none if there is no such bucket.
+    /// Visits the rows of a bucket in key order. A missing bucket has no rows.
     pub(crate) fn rows(&self, bucket: &str, take: &mut TakeRow<'_>) -> Result<(), Fault> {
         let mut found = None;
         let mut find = |row: &Row<'_>| {
@@ -96,7 +97,7 @@ impl Backup {
         };
         Walk::new(self, &mut find).page(self.meta.root, 0)?;
         let Some(bucket) = found else { return Ok(()) };
-        let root = u64_at(&bucket, 0).ok_or_else(|| Fault::damaged("a bucket is not whole"))?;
+        let root = u64_at(&bucket, 0).ok_or_else(|| Fault::damaged("a bucket is truncated"))?;
         let mut pass = |row: &Row<'_>| take(row.key, row.value);
         let mut walk = Walk::new(self, &mut pass);
         match bucket.get(BUCKET..) {
@@ -105,7 +106,7 @@ impl Backup {
         }
     }
 
-    /// A page with its overflow pages.
+    /// Reads a page with its overflow pages.
     fn read(&self, id: u64) -> Result<Vec<u8>, Fault> {
         let Meta { page_size, pages, .. } = self.meta;
         if id < 2 || id >= pages {
@@ -127,7 +128,7 @@ impl Backup {
     }
 }
 
-/// The newer one of the two meta pages.
+/// Reads the two meta pages, and returns the newer valid one.
 fn beginning(file: &File, len: u64) -> Result<Meta, Fault> {
     let mut start = vec![0; len.min(2 * LARGEST_PAGE as u64) as usize];
     file.read_exact_at(&mut start, 0)?;
@@ -165,12 +166,12 @@ fn check(file: &File, end: u64, progress: &mut dyn FnMut(u64, u64)) -> Result<()
     let mut said = [0; SUM as usize];
     file.read_exact_at(&mut said, end)?;
     if sum.finish().as_ref() != said {
-        return Err(Fault::damaged("its checksum is not that of its bytes"));
+        return Err(Fault::damaged("its checksum does not match its content"));
     }
     Ok(())
 }
 
-/// An iteration through a tree, from left to right.
+/// An in-order traversal of a tree of pages.
 struct Walk<'w> {
     backup: &'w Backup,
     take: &'w mut dyn FnMut(&Row<'_>) -> Result<(), Fault>,

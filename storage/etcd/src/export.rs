@@ -13,7 +13,7 @@ use crate::rows::{AUTH, COMPACTED, ENABLED, INDEX, KEY, LEASE, META, REVISION, R
 use crate::sorter::{Sorted, Sorter, SpaceCheck};
 use crate::tree::{Bucket, Pages};
 
-/// The buckets, in the order of their names. Rows are sorted by the index of their bucket here, and then by key.
+/// The buckets, sorted by name. Rows are sorted by their bucket's index in this list, and then by key.
 const BUCKETS: [&str; 6] = [AUTH, ROLES, USERS, KEY, LEASE, META];
 
 const PUT: u8 = 0;
@@ -26,7 +26,7 @@ pub struct Export {
 }
 
 impl Export {
-    /// Sorts in `dir`, with about `limit` bytes of memory.
+    /// Creates an export that sorts in `dir`, using about `limit` bytes of memory.
     #[must_use]
     pub fn new(dir: &Path, limit: usize) -> Export {
         Export {
@@ -34,7 +34,7 @@ impl Export {
         }
     }
 
-    /// Has it ask `space_check` before it writes.
+    /// Makes the export call `space_check` before each write to a temporary file.
     #[must_use]
     pub fn with_space_check(self, space_check: SpaceCheck) -> Export {
         let sorter = self.sorter.with_space_check(space_check);
@@ -44,10 +44,10 @@ impl Export {
     /// Adds a version of a key, put in `kv.mod_revision`.
     ///
     /// # Errors
-    /// If the disk is full or fails, as in all following methods.
+    /// Returns the I/O error if a temporary file cannot be written. The same holds for all following methods.
     pub fn put(&mut self, kv: &KeyValue) -> io::Result<()> {
         let mut value = vec![PUT];
-        kv.encode(&mut value).expect("a vector grows");
+        kv.encode(&mut value).expect("writing to a vector does not fail");
         self.change(kv.mod_revision, &kv.key, &value)
     }
 
@@ -58,11 +58,11 @@ impl Export {
             ..KeyValue::default()
         };
         let mut value = vec![DELETED];
-        deleted.encode(&mut value).expect("a vector grows");
+        deleted.encode(&mut value).expect("writing to a vector does not fail");
         self.change(revision, &deleted.key, &value)
     }
 
-    /// Sets the store's revision, if no key was changed in it.
+    /// Raises the store's revision to `revision`, in which no key was changed.
     pub fn bump(&mut self, revision: i64) -> io::Result<()> {
         self.change(revision, b"", &[BUMPED])
     }
@@ -73,30 +73,31 @@ impl Export {
         COMPACTED.iter().try_for_each(|key| self.row(META, key, &value))
     }
 
-    /// Sets whether users are switched on, and the number of changes of users and roles.
+    /// Sets whether authentication is enabled, and the auth revision.
     pub fn auth(&mut self, enabled: bool, revision: u64) -> io::Result<()> {
         self.row(AUTH, ENABLED, &[u8::from(enabled)])?;
         self.row(AUTH, REVISION, &revision.to_be_bytes())
     }
 
-    /// A role.
+    /// Adds a role.
     pub fn role(&mut self, role: &Role) -> io::Result<()> {
         self.row(ROLES, &role.name, &role.encode_to_vec())
     }
 
-    /// A user.
+    /// Adds a user.
     pub fn user(&mut self, user: &User) -> io::Result<()> {
         self.row(USERS, &user.name, &user.encode_to_vec())
     }
 
-    /// A lease.
+    /// Adds a lease.
     pub fn lease(&mut self, lease: &Lease) -> io::Result<()> {
         self.row(LEASE, &lease.id.to_be_bytes(), &lease.encode_to_vec())
     }
 
-    /// Prepares the file: its length and its first pages are then known.
+    /// Computes the layout of the file, so that its length and its meta pages are known.
     pub fn finish(mut self) -> io::Result<Laid> {
-        // `etcdutl snapshot restore` writes its own number there, and without the bucket it ends without an error message.
+        // `etcdutl snapshot restore` overwrites this index. If the bucket is missing, it exits without an error
+        // message.
         self.row(META, INDEX, &1_u64.to_be_bytes())?;
         let sorted = self.sorter.finish()?;
         let mut nowhere = io::sink();
@@ -120,7 +121,7 @@ impl Export {
     }
 }
 
-/// A file that is ready to be written.
+/// A backup whose layout is computed, ready to be written.
 pub struct Laid {
     sorted: Sorted,
     root: u64,
@@ -128,9 +129,9 @@ pub struct Laid {
 }
 
 impl Laid {
-    /// Bytes of the file.
+    /// Returns the length of the file, in bytes.
     #[must_use]
-    #[expect(clippy::len_without_is_empty, reason = "it never is")]
+    #[expect(clippy::len_without_is_empty, reason = "a backup is never empty")]
     pub fn len(&self) -> u64 {
         self.pages * PAGE as u64 + SUM
     }
@@ -138,7 +139,7 @@ impl Laid {
     /// Writes the whole file, from its first byte to its last.
     ///
     /// # Errors
-    /// Those of `out`, or if the disk fails.
+    /// Returns the I/O error if `out` fails, or a temporary file cannot be read.
     pub fn write(&self, out: &mut dyn Write) -> io::Result<()> {
         let mut out = Summing {
             out,
@@ -166,7 +167,7 @@ impl Laid {
     }
 }
 
-/// Writes all buckets and the root page; returns its number.
+/// Writes all buckets and the root page. Returns the number of the root page.
 fn lay(sorted: &Sorted, pages: &mut Pages<'_>) -> io::Result<u64> {
     let mut rows = sorted.rows()?;
     let (mut buckets, mut revisions) = (Vec::new(), Revisions::default());
@@ -196,7 +197,7 @@ struct Revisions {
 }
 
 impl Revisions {
-    /// A change in the file's format.
+    /// Converts a change to a row in the file's format.
     fn row(&mut self, key: &[u8], mut value: Vec<u8>) -> (Vec<u8>, Vec<u8>) {
         let revision = *key.first_chunk().expect("it begins with a revision");
         if revision != self.last {
@@ -209,7 +210,7 @@ impl Revisions {
     }
 }
 
-/// Computes the checksum of all bytes that it passes on.
+/// A writer that computes the checksum of all bytes written.
 struct Summing<'o> {
     out: &'o mut dyn Write,
     sum: Context,
@@ -232,22 +233,22 @@ mod tests {
     use super::*;
     use crate::{Backup, Sum};
 
-    /// Without it etcd does not restore a file, and gives no reason.
+    /// Without the bucket `meta`, etcd fails to restore a file and gives no reason.
     #[test]
     fn a_store_that_was_never_compacted_has_the_bucket_meta_all_the_same() {
         let dir = tempfile::tempdir().expect("a folder");
         let laid = Export::new(dir.path(), 1 << 20).finish().expect("an empty store");
         let path = dir.path().join("empty.db");
         let mut file = std::fs::File::create(&path).expect("a file");
-        laid.write(&mut file).expect("there is room");
-        let backup = Backup::open(&path, Sum::Checked, &mut |_, _| ()).expect("it is whole");
+        laid.write(&mut file).expect("enough disk space");
+        let backup = Backup::open(&path, Sum::Checked, &mut |_, _| ()).expect("an intact backup");
         let mut rows = 0;
         backup
             .rows(META, &mut |_, _| {
                 rows += 1;
                 Ok(())
             })
-            .expect("it is sound");
+            .expect("a valid bucket");
         assert_eq!(rows, 1);
     }
 }

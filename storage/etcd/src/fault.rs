@@ -1,53 +1,53 @@
-//! Faults of a file.
+//! Errors of reading a backup.
 
 use thiserror::Error;
 
-/// The fault of a file that should be an etcd backup.
+/// A file cannot be read as an etcd backup.
 #[derive(Debug, Error)]
 pub enum Fault {
-    /// It is empty.
+    /// The file is empty.
     #[error("it is empty: save it again")]
     Empty,
-    /// It is compressed.
+    /// The file is compressed.
     #[error("it is compressed with {with}: decompress it first")]
     Compressed {
-        /// The tool.
+        /// The compression tool.
         with: &'static str,
     },
-    /// It is no backup.
-    #[error("it is no etcd backup")]
+    /// The file is not an etcd backup.
+    #[error("it is not an etcd backup")]
     Stranger,
-    /// It ends too early.
-    #[error("it is cut off: {bytes} of {expected} bytes are there. Save or copy it again")]
+    /// The file is truncated.
+    #[error("it is cut off after {bytes} of {expected} bytes. Save or copy it again")]
     Truncated {
-        /// Its length.
+        /// The actual length.
         bytes: u64,
-        /// Its expected length.
+        /// The expected length.
         expected: u64,
     },
-    /// It has bytes after its end.
-    #[error("it goes on after its end at byte {end}: something was appended to it")]
+    /// The file has extra bytes after its end.
+    #[error("it continues after its end at byte {end}: something was appended to it")]
     Longer {
-        /// Where it should end.
+        /// The offset at which the file should end.
         end: u64,
     },
-    /// It has no checksum.
+    /// The file has no checksum.
     #[error(
-        "it has no checksum at its end. If it is the `db` of a data folder, copied while that etcd stood still, convert it with \
-         `synod snapshot convert --skip-hash-check`; writes that were only in etcd's log are missing in it. If it comes from `etcdctl \
+        "it has no checksum at its end. If it is the `db` of a data folder, copied while that etcd was stopped, convert it with \
+         `synod snapshot convert --skip-hash-check`; writes that were only in etcd's log are missing from it. If it comes from `etcdctl \
          snapshot save`, its end is cut off: save or copy it again"
     )]
     Unsummed,
-    /// It is damaged.
+    /// The file is damaged.
     #[error("it is damaged: {what}")]
     Damaged {
-        /// The damage.
+        /// A description of the damage.
         what: String,
     },
-    /// An error of the disk.
+    /// The file cannot be read.
     #[error(transparent)]
     Disk(#[from] std::io::Error),
-    /// The caller has stopped reading.
+    /// The caller's callback has stopped the read, for this reason.
     #[error("{0}")]
     Refused(String),
 }

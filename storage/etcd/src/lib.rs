@@ -4,19 +4,19 @@
 //! end, so no database is needed, and memory does not grow with the file.
 //!
 //! ```text
-//! FILE ─▶ Backup: pages, sum ─▶ messages: changes, leases, users, roles
-//! messages in any order ─▶ Export ─▶ Sorter (runs on the disk) ─▶ Laid: tree ─▶ FILE, or a stream
+//! FILE ─▶ Backup: pages, checksum ─▶ messages: changes, leases, users, roles
+//! messages in any order ─▶ BackupExporter ─▶ ExternalSorter ─▶ PreparedBackup ─▶ FILE, or a stream
 //! ```
 //!
 //! | module | content |
 //! |---|---|
 //! | [`Backup`] | opens and checks a file, and reads the rows of a bucket |
 //! | [`Export`], [`Laid`] | collects a store's content in any order, and writes the file; its length is known before its first byte |
-//! | [`Sorter`] | rows in the order of their keys, in bounded memory |
+//! | [`Sorter`] | sorts rows by key, in bounded memory |
 //! | [`messages`] | the content of rows |
-//! | `page`, `tree`, `rows` | the bytes of pages; pages from sorted rows; the keys of rows |
+//! | `page`, `tree`, `rows` | the page format; building pages from sorted rows; the row format |
 //!
-//! Not here: anything of Synod's own state or files.
+//! This crate knows nothing about Synod's own state or files.
 
 mod backup;
 mod export;

@@ -14,13 +14,13 @@ pub struct KeyValue {
     /// The revision of this value.
     #[prost(int64, tag = "3")]
     pub mod_revision: i64,
-    /// The number of its versions since its creation, from 1.
+    /// The number of puts since the key was created, starting at 1.
     #[prost(int64, tag = "4")]
     pub version: i64,
     /// The value.
     #[prost(bytes = "vec", tag = "5")]
     pub value: Vec<u8>,
-    /// Its lease, or 0.
+    /// The lease that the key is attached to, or 0.
     #[prost(int64, tag = "6")]
     pub lease: i64,
 }
@@ -28,13 +28,13 @@ pub struct KeyValue {
 /// A lease.
 #[derive(Copy, Clone, PartialEq, Message)]
 pub struct Lease {
-    /// Its id.
+    /// The lease id.
     #[prost(int64, tag = "1")]
     pub id: i64,
-    /// Its time to live, in seconds.
+    /// The time to live, in seconds.
     #[prost(int64, tag = "2")]
     pub ttl: i64,
-    /// Its remaining time at etcd's last checkpoint; mostly 0.
+    /// The remaining time at etcd's last lease checkpoint; usually 0.
     #[prost(int64, tag = "3")]
     pub remaining_ttl: i64,
 }
@@ -48,7 +48,7 @@ pub struct User {
     /// The bcrypt hash of the password.
     #[prost(bytes = "vec", tag = "2")]
     pub password: Vec<u8>,
-    /// Roles granted, ascending.
+    /// The granted roles, sorted.
     #[prost(string, repeated, tag = "3")]
     pub roles: Vec<String>,
     /// How the user logs in.
@@ -59,7 +59,7 @@ pub struct User {
 /// How a user logs in.
 #[derive(Copy, Clone, PartialEq, Message)]
 pub struct UserOptions {
-    /// Only with a certificate.
+    /// Whether the user can log in only with a certificate.
     #[prost(bool, tag = "1")]
     pub no_password: bool,
 }
@@ -70,12 +70,12 @@ pub struct Role {
     /// The name.
     #[prost(bytes = "vec", tag = "1")]
     pub name: Vec<u8>,
-    /// Its rights, ascending by key.
+    /// The role's permissions, sorted by key.
     #[prost(message, repeated, tag = "2")]
     pub permissions: Vec<Permission>,
 }
 
-/// A right to a range of keys.
+/// A permission for a range of keys.
 #[derive(Clone, PartialEq, Message)]
 pub struct Permission {
     /// 0: read, 1: write, 2: both.
@@ -84,7 +84,7 @@ pub struct Permission {
     /// The key, or the first of the range.
     #[prost(bytes = "vec", tag = "2")]
     pub key: Vec<u8>,
-    /// Empty: one key. A zero byte: every key from `key` on. Otherwise the first key beyond the range.
+    /// The exclusive end of the range. An empty end selects only `key`, and a zero byte selects all keys from `key` on.
     #[prost(bytes = "vec", tag = "3")]
     pub range_end: Vec<u8>,
 }

@@ -1,4 +1,4 @@
-//! The bytes of pages: bbolt's layout, version 2. Numbers are little-endian.
+//! The page format of bbolt, version 2. Numbers are little-endian.
 //!
 //! ```text
 //! page:           id 8 | kind 2 | count 2 | overflow 4 | elements | keys and values
@@ -40,7 +40,7 @@ pub(crate) struct Meta {
 }
 
 impl Meta {
-    /// The whole page.
+    /// Encodes the meta page with this id.
     pub(crate) fn encode(&self, id: u64) -> [u8; PAGE] {
         let mut page = [0; PAGE];
         page[..HEADER].copy_from_slice(&header(id, META, 0, 0));
@@ -71,12 +71,12 @@ impl Meta {
     }
 }
 
-/// Whether a page begins like a meta page, valid or not.
+/// Returns whether a page begins like a meta page, valid or not.
 pub(crate) fn is_magic(page: &[u8]) -> bool {
     u32_at(page, HEADER) == Some(MAGIC)
 }
 
-/// The first 16 bytes of a page.
+/// Returns the first 16 bytes of a page.
 pub(crate) fn header(id: u64, kind: u16, count: u16, overflow: u32) -> [u8; HEADER] {
     let mut bytes = [0; HEADER];
     bytes[..8].copy_from_slice(&id.to_le_bytes());
@@ -110,7 +110,7 @@ impl<'p> Page<'p> {
         u32_at(self.0, 12).unwrap_or(0)
     }
 
-    /// `None` if it is outside of the page.
+    /// Returns the element of a leaf at `index`, or `None` if it extends beyond the page.
     pub(crate) fn row(self, index: usize) -> Option<Row<'p>> {
         let element = self.0.get(HEADER + index * ELEMENT..)?;
         let number = |at| u32_at(element, at).map(|number| number as usize);
@@ -123,7 +123,7 @@ impl<'p> Page<'p> {
         })
     }
 
-    /// The child page of an element of a branch.
+    /// Returns the child page of an element of a branch.
     pub(crate) fn child(self, index: usize) -> Option<u64> {
         u64_at(self.0, HEADER + index * ELEMENT + 8)
     }

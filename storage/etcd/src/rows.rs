@@ -31,7 +31,7 @@ const REVISION_BYTES: usize = 17;
 /// A change of one key.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Change {
-    /// It was put.
+    /// The key was put.
     Put(KeyValue),
     /// The key was deleted.
     Deleted(Vec<u8>),
@@ -40,10 +40,11 @@ pub enum Change {
 }
 
 impl Backup {
-    /// The revision at which the store was compacted; 0: never.
+    /// Returns the revision at which the store was compacted, or 0 if it never was.
     ///
     /// # Errors
-    /// [`Fault`], as in all following methods.
+    /// Returns an [`EtcdBackupError`] if the file cannot be read or is damaged. The same holds for all following
+    /// methods.
     pub fn compacted(&self) -> Result<i64, Fault> {
         let mut compacted = 0;
         self.rows(META, &mut |key, value| {
@@ -55,7 +56,7 @@ impl Backup {
         Ok(compacted)
     }
 
-    /// Whether clients must log in, and how often users and roles were changed.
+    /// Returns whether authentication is enabled, and the auth revision.
     pub fn auth(&self) -> Result<(bool, u64), Fault> {
         let (mut enabled, mut revision) = (false, 1);
         self.rows(AUTH, &mut |key, value| {
@@ -72,22 +73,22 @@ impl Backup {
         Ok((enabled, revision))
     }
 
-    /// Shows all roles.
+    /// Visits all roles.
     pub fn roles(&self, take: &mut dyn FnMut(Role) -> Result<(), Fault>) -> Result<(), Fault> {
         self.messages(ROLES, take)
     }
 
-    /// Shows all users.
+    /// Visits all users.
     pub fn users(&self, take: &mut dyn FnMut(User) -> Result<(), Fault>) -> Result<(), Fault> {
         self.messages(USERS, take)
     }
 
-    /// Shows all leases, ascending by the bytes of their names.
+    /// Visits all leases, sorted by the bytes of their ids.
     pub fn leases(&self, take: &mut dyn FnMut(Lease) -> Result<(), Fault>) -> Result<(), Fault> {
         self.messages(LEASE, take)
     }
 
-    /// The raised alarms.
+    /// Returns the raised alarms.
     pub fn alarms(&self) -> Result<Vec<Alarm>, Fault> {
         let mut alarms = Vec::new();
         self.rows(ALARM, &mut |key, _| {
@@ -97,7 +98,7 @@ impl Backup {
         Ok(alarms)
     }
 
-    /// Shows every stored change with its revision, the oldest first.
+    /// Visits every stored change with its revision, oldest first.
     pub fn changes(&self, take: &mut dyn FnMut(i64, Change) -> Result<(), Fault>) -> Result<(), Fault> {
         self.rows(KEY, &mut |key, value| {
             let (revision, deleted) = revision(key)?;
@@ -125,7 +126,7 @@ impl Backup {
     }
 }
 
-/// The key of a change, or the value of a compaction.
+/// Encodes a revision, as it appears in the key of a change and in the value of a compaction row.
 pub(crate) fn revision_key(revision: i64, place: u64, deleted: bool) -> Vec<u8> {
     let mut key = Vec::with_capacity(REVISION_BYTES + 1);
     key.extend_from_slice(&revision.to_be_bytes());
@@ -137,7 +138,7 @@ pub(crate) fn revision_key(revision: i64, place: u64, deleted: bool) -> Vec<u8> 
     key
 }
 
-/// The revision in such a key, and whether it is a deletion's.
+/// Decodes the result of [`revision_key`]. Returns the revision, and whether it is marked as a deletion.
 fn revision(key: &[u8]) -> Result<(i64, bool), Fault> {
     let (main, rest) = key.split_first_chunk().ok_or_else(|| unknown(KEY, key))?;
     let deleted = match rest {
@@ -153,8 +154,5 @@ fn revision(key: &[u8]) -> Result<(i64, bool), Fault> {
 }
 
 fn unknown(bucket: &str, key: &[u8]) -> Fault {
-    Fault::damaged(format!(
-        "the row \"{}\" of \"{bucket}\" makes no sense",
-        key.escape_ascii()
-    ))
+    Fault::damaged(format!("the row \"{}\" of \"{bucket}\" is invalid", key.escape_ascii()))
 }

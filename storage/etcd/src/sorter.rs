@@ -1,7 +1,8 @@
-//! Sorts rows by their keys, in bounded memory.
+//! An external merge sort of rows by key, in bounded memory.
 //!
-//! Rows are collected up to a limit, sorted, and written to a file without a name: a run. Many short runs are merged into a long one.
-//! Each reading of the rows merges all runs. The system removes the files when the process ends for any reason.
+//! Rows are collected up to a memory limit, sorted, and written to an anonymous temporary file, called a run. Many
+//! short runs are merged into a longer one, and each read of the result merges all remaining runs. The system removes
+//! the files when the process exits for any reason.
 
 use std::cmp::{Ordering, Reverse};
 use std::collections::BinaryHeap;
@@ -11,24 +12,24 @@ use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// Number of runs of one length that are merged into a longer one.
+/// The number of runs on one level that are merged into one run on the next level.
 const MERGED: usize = 64;
 /// Size of the read buffer of a run.
 const READ: usize = 64 << 10;
 /// Memory overhead of a row.
 const OVERHEAD: usize = size_of::<Place>();
 
-/// Asked before so many bytes are written to a run; its error ends the sort.
+/// A callback that is called with the size of each write to a run. An error aborts the sort.
 pub type SpaceCheck = Arc<dyn Fn(u64) -> io::Result<()> + Send + Sync>;
 
-/// Accepts rows in any order. Of two rows with the same key the later one counts.
+/// Accepts rows in any order. If two rows have the same key, the later one wins.
 pub struct Sorter {
     dir: PathBuf,
     space_check: SpaceCheck,
     limit: usize,
     bytes: Vec<u8>,
     places: Vec<Place>,
-    /// Runs by their length, the shortest first; the oldest of a length first.
+    /// The runs by level, shortest first, and within a level oldest first.
     runs: Vec<Vec<File>>,
 }
 
@@ -53,16 +54,16 @@ impl Sorter {
         }
     }
 
-    /// Has it ask `space_check` before it writes.
+    /// Makes the sorter call `space_check` before each write to a run.
     #[must_use]
     pub fn with_space_check(self, space_check: SpaceCheck) -> Sorter {
         Sorter { space_check, ..self }
     }
 
-    /// Takes a row.
+    /// Adds a row.
     ///
     /// # Errors
-    /// If the disk is full or broken.
+    /// Returns the I/O error if a run cannot be written.
     pub fn put(&mut self, key: &[u8], value: &[u8]) -> io::Result<()> {
         let used = self.bytes.len() + self.places.len() * OVERHEAD;
         if used + key.len() + value.len() > self.limit && !self.places.is_empty() {
@@ -78,10 +79,10 @@ impl Sorter {
         Ok(())
     }
 
-    /// All rows, sorted.
+    /// Returns all rows, sorted.
     ///
     /// # Errors
-    /// If the disk is full or broken.
+    /// Returns the I/O error if a run cannot be written.
     pub fn finish(mut self) -> io::Result<Sorted> {
         if !self.places.is_empty() {
             self.spill()?;
@@ -131,7 +132,7 @@ fn length(bytes: &[u8]) -> io::Result<u32> {
     u32::try_from(bytes.len()).map_err(|_| io::Error::other("a key or value is longer than 4 GiB"))
 }
 
-/// A run that is written: each row with the lengths of key and value before it.
+/// Writes a run. Each row is preceded by the lengths of its key and value.
 struct Run(BufWriter<CheckedFile>);
 
 struct CheckedFile {
@@ -170,15 +171,15 @@ impl Run {
 
 /// Sorted rows, which can be read repeatedly.
 pub struct Sorted {
-    /// The oldest first.
+    /// The runs, oldest first.
     runs: Vec<File>,
 }
 
 impl Sorted {
-    /// The rows, from the first on.
+    /// Returns a reader that starts at the first row.
     ///
     /// # Errors
-    /// If the disk is broken.
+    /// Returns the I/O error if a run cannot be read.
     pub fn rows(&self) -> io::Result<Merge<'_>> {
         let readers = self.runs.iter().map(|run| BufReader::with_capacity(READ, At(run, 0)));
         let mut merge = Merge {
@@ -192,7 +193,7 @@ impl Sorted {
     }
 }
 
-/// A position in a shared file.
+/// Reads a shared file at its own offset.
 struct At<'f>(&'f File, u64);
 
 impl Read for At<'_> {
@@ -203,7 +204,7 @@ impl Read for At<'_> {
     }
 }
 
-/// All runs at once.
+/// Reads all runs merged in key order.
 pub struct Merge<'s> {
     runs: Vec<BufReader<At<'s>>>,
     heads: BinaryHeap<Reverse<Head>>,
@@ -241,7 +242,7 @@ impl Merge<'_> {
     /// The next row; `None` after the last one.
     ///
     /// # Errors
-    /// If the disk is broken.
+    /// Returns the I/O error if a run cannot be read.
     #[expect(
         clippy::should_implement_trait,
         reason = "an iterator's errors are easily overlooked"
@@ -284,7 +285,7 @@ mod tests {
     use super::*;
 
     proptest! {
-        /// With so little memory that there are runs of several lengths.
+        /// Uses so little memory that there are runs on several levels.
         #[test]
         fn rows_come_sorted_and_the_later_of_two_counts(
             rows in prop::collection::vec((prop::collection::vec(0u8..4, 0..4), any::<u16>()), 0..600),
@@ -294,10 +295,10 @@ mod tests {
             let mut sorter = Sorter::new(dir.path(), limit);
             let mut expected = BTreeMap::new();
             for (key, value) in rows {
-                sorter.put(&key, &value.to_le_bytes()).expect("room");
+                sorter.put(&key, &value.to_le_bytes()).expect("enough disk space");
                 expected.insert(key, value.to_le_bytes().to_vec());
             }
-            let sorted = sorter.finish().expect("room");
+            let sorted = sorter.finish().expect("enough disk space");
             for _ in 0..2 {
                 let (mut found, mut merge) = (Vec::new(), sorted.rows().expect("readable"));
                 while let Some(row) = merge.next().expect("readable") {

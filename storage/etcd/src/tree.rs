@@ -4,19 +4,19 @@ use std::io::{self, Write};
 
 use crate::page::{BRANCH, BUCKET, ELEMENT, HEADER, LEAF, PAGE, header};
 
-/// The pages after the first two.
+/// Writes the pages that follow the two meta pages.
 pub(crate) struct Pages<'o> {
     out: &'o mut dyn Write,
     /// The number of the next page.
     pub(crate) next: u64,
 }
 
-/// An element of a page: its own bytes without the offset, and the data at the offset.
+/// An element of a leaf or branch page.
 struct Element {
-    /// For a row: its flags.
+    /// The flags of a leaf element, or `None` for a branch element.
     flags: Option<u32>,
     key: Vec<u8>,
-    /// For a row its value, for a branch the child's number.
+    /// The value of a leaf element, or the child's page number for a branch element.
     rest: Vec<u8>,
 }
 
@@ -29,7 +29,7 @@ impl Element {
         }
     }
 
-    /// The data after the elements.
+    /// Returns the size of the element's data, which is stored after all element headers.
     fn data(&self) -> usize {
         self.key.len() + self.flags.map_or(0, |_| self.rest.len())
     }
@@ -89,7 +89,7 @@ impl<'o> Pages<'o> {
 pub(crate) struct Bucket {
     leaf: Vec<Element>,
     leaf_bytes: usize,
-    /// Pages without a branch yet, the leaves first.
+    /// For each level, starting with the leaves: the pages that have no parent yet.
     levels: Vec<Vec<Element>>,
 }
 
@@ -105,7 +105,7 @@ impl Bucket {
         Ok(())
     }
 
-    /// The first page of the bucket, which must have a row.
+    /// Writes the remaining pages, and returns the bucket's root page. The bucket must have a row.
     pub(crate) fn finish(mut self, pages: &mut Pages<'_>) -> io::Result<u64> {
         self.finish_leaf(pages)?;
         let mut level = 0;
@@ -141,7 +141,7 @@ impl Bucket {
             key: first,
             rest: page.to_le_bytes().to_vec(),
         });
-        // Two remain for the last branch: etcd panics when it empties the only child of a branch.
+        // Keep two elements for the last branch, because etcd panics when it empties the only child of a branch.
         let fitting = fitting(waiting);
         if waiting.len() < fitting + 2 {
             return Ok(());
@@ -157,7 +157,7 @@ impl Bucket {
     }
 }
 
-/// The number of first elements that fit into a page; at least two.
+/// Returns how many of the leading elements fit into a page, but at least two.
 fn fitting(elements: &[Element]) -> usize {
     let mut bytes = HEADER;
     let fits = |element: &&Element| {

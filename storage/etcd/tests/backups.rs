@@ -240,7 +240,7 @@ fn stores() -> impl Strategy<Value = Store> {
     )
 }
 
-/// The pages of a file: number, kind, elements, and how many pages they take.
+/// Returns the pages of a file: number, kind, elements, and how many pages they take.
 fn pages(bytes: &[u8]) -> Vec<(usize, u8, u16, usize)> {
     let (mut found, mut at) = (Vec::new(), 0);
     while (at + 1) * 4096 <= bytes.len() {
@@ -260,7 +260,7 @@ proptest! {
     fn a_written_store_is_read_unchanged(store in stores(), limit in 1000usize..1_000_000) {
         let dir = tempfile::tempdir().expect("a folder");
         let path = dir.path().join("a.db");
-        write(&store, &path, limit).expect("room");
+        write(&store, &path, limit).expect("enough disk space");
         prop_assert_eq!(read(&path, Sum::Checked).expect("what was written"), store);
         // etcd panics when it empties the only child of a branch.
         let bytes = fs::read(&path).expect("a file");
@@ -280,7 +280,7 @@ fn a_large_tree_has_branches_of_branches_and_every_row() {
         auth: (false, 1),
         ..Store::default()
     };
-    write(&store, &path, 1 << 20).expect("room");
+    write(&store, &path, 1 << 20).expect("enough disk space");
     assert!(read(&path, Sum::Checked).expect("what was written") == store);
     let branches = pages(&fs::read(&path).expect("a file"));
     let branches = branches.iter().filter(|(_, kind, ..)| *kind == 1).count();
@@ -293,7 +293,7 @@ fn small(path: &Path) -> Vec<u8> {
         auth: (false, 1),
         ..Store::default()
     };
-    write(&store, path, 1000).expect("room");
+    write(&store, path, 1000).expect("enough disk space");
     fs::read(path).expect("a file")
 }
 
@@ -305,14 +305,15 @@ fn every_flipped_byte_and_every_missing_one_is_noticed() {
     let file = File::options().write(true).open(&path).expect("a file");
     let refused = || open(&path, Sum::Checked).is_err();
     for (at, byte) in whole.iter().enumerate() {
-        file.write_all_at(&[byte ^ 1 << (at % 8)], at as u64).expect("room");
-        assert!(refused(), "byte {at} is another one");
-        file.write_all_at(&[*byte], at as u64).expect("room");
+        file.write_all_at(&[byte ^ 1 << (at % 8)], at as u64)
+            .expect("enough disk space");
+        assert!(refused(), "byte {at} is flipped");
+        file.write_all_at(&[*byte], at as u64).expect("enough disk space");
     }
-    assert!(!refused(), "it is whole again");
+    assert!(!refused(), "the file is intact again");
     for len in (0..whole.len()).rev() {
         file.set_len(len as u64).expect("a file");
-        assert!(refused(), "it ends behind {len} bytes");
+        assert!(refused(), "the file ends after {len} bytes");
     }
 }
 
@@ -324,10 +325,10 @@ fn without_its_sum_a_damaged_file_is_an_error_or_another_store_but_no_panic() {
     let file = File::options().write(true).open(&path).expect("a file");
     for (at, byte) in whole.iter().enumerate() {
         for damage in [0xff, byte ^ 1] {
-            file.write_all_at(&[damage], at as u64).expect("room");
+            file.write_all_at(&[damage], at as u64).expect("enough disk space");
             let _ = read(&path, Sum::Skipped);
         }
-        file.write_all_at(&[*byte], at as u64).expect("room");
+        file.write_all_at(&[*byte], at as u64).expect("enough disk space");
     }
 }
 
@@ -340,19 +341,19 @@ fn each_fault_has_its_own_sentence() {
     let cases: [(Vec<u8>, &str); 8] = [
         (Vec::new(), "it is empty"),
         (vec![0x1f, 0x8b, 8, 0], "compressed with gzip"),
-        (b"once upon a time".to_vec(), "no etcd backup"),
-        (whole[..9000].to_vec(), "it is cut off: 9000 of"),
+        (b"once upon a time".to_vec(), "not an etcd backup"),
+        (whole[..9000].to_vec(), "it is cut off after 9000 of"),
         ([&whole[..], b"x"].concat(), "something was appended"),
         (body.to_vec(), "it has no checksum"),
         ([body, &[0; 8192]].concat(), "it has no checksum"),
-        ([body, &[7; 32]].concat(), "its checksum is not that of its bytes"),
+        ([body, &[7; 32]].concat(), "its checksum does not match its content"),
     ];
     for (bytes, sentence) in cases {
-        fs::write(&path, bytes).expect("room");
+        fs::write(&path, bytes).expect("enough disk space");
         let fault = open(&path, Sum::Checked).expect_err(sentence).to_string();
         assert!(fault.contains(sentence), "{fault}");
     }
-    fs::write(&path, [body, &[0; 8192]].concat()).expect("room");
+    fs::write(&path, [body, &[0; 8192]].concat()).expect("enough disk space");
     let store = read(&path, Sum::Skipped).expect("the db of a data folder");
     assert_eq!(store.changes.len(), 2);
 }
@@ -367,7 +368,7 @@ fn pages_of_64_kib_are_read() {
         auth: (true, 3),
         ..Store::default()
     };
-    write(&store, &path, 1 << 20).expect("room");
+    write(&store, &path, 1 << 20).expect("enough disk space");
     let small = fs::read(&path).expect("a file");
     // The same pages, further apart.
     let count = small.len() / 4096;
@@ -385,10 +386,10 @@ fn pages_of_64_kib_are_read() {
     }
     let sum = digest(&SHA256, &large);
     large.extend_from_slice(sum.as_ref());
-    fs::write(&path, &large).expect("room");
+    fs::write(&path, &large).expect("enough disk space");
     assert!(read(&path, Sum::Checked).expect("a backup") == store);
     // The second meta page is found without the first.
     large[16] = 0;
-    fs::write(&path, &large).expect("room");
+    fs::write(&path, &large).expect("enough disk space");
     assert!(read(&path, Sum::Skipped).expect("a backup") == store);
 }

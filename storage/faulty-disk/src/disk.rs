@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::time::SystemTime;
 
-use crate::faults::{Effect, Faults};
-use crate::file::{Fate, File, Kept};
-use crate::names::{Names, Number, ROOT};
+use crate::faults::{FaultEffect, FaultInjector};
+use crate::file::{File, SurvivingWrites, WriteOutcome};
+use crate::names::{InodeNumber, Namespace, ROOT};
 use crate::random::Random;
 
 /// Error numbers of Linux.
@@ -17,44 +17,44 @@ pub(crate) const EISDIR: i32 = 21;
 pub(crate) const ENOSPC: i32 = 28;
 pub(crate) const ENOTEMPTY: i32 = 39;
 
-/// The error number of a failed operation.
-pub(crate) type Done<T> = Result<T, i32>;
+/// The result of an operation, with an error number on failure.
+pub(crate) type FsResult<T> = Result<T, i32>;
 
-/// A file or a folder.
-pub(crate) struct Node {
-    /// `None`: a folder.
+/// A file or a directory.
+pub(crate) struct Inode {
+    /// The content of a file, or `None` for a directory.
     pub(crate) file: Option<File>,
     pub(crate) mode: u16,
     pub(crate) changed: SystemTime,
-    /// Its path at its creation or last rename, for the rules.
+    /// The path at creation or at the last rename, against which fault rules are matched.
     path: String,
     open: u32,
 }
 
 /// The whole disk.
 pub(crate) struct Disk {
-    nodes: BTreeMap<Number, Node>,
-    names: Names,
-    next: Number,
+    nodes: BTreeMap<InodeNumber, Inode>,
+    names: Namespace,
+    next: InodeNumber,
     /// Its capacity in bytes.
     space: u64,
-    pub(crate) faults: Faults,
+    pub(crate) faults: FaultInjector,
 }
 
-/// The unsynced data that a crash removes.
+/// Which unsynced data a crash loses.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Crash {
-    /// All of it.
+pub(crate) enum CrashMode {
+    /// All unsynced data is lost.
     Everything,
-    /// The end: the first writes of each file stay, the next one may be torn; of the names the first changes stay.
+    /// Each file keeps its first writes, and the next write may be torn. The first changes of names survive.
     Tail(u64),
-    /// Any pages, in any order; of the names the first changes stay.
+    /// Any subset of pages survives. The first changes of names survive.
     Scattered(u64),
 }
 
 /// The losses of a crash.
 #[derive(Copy, Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Losses {
+pub(crate) struct CrashLosses {
     pub(crate) writes: usize,
     pub(crate) torn: usize,
     pub(crate) bytes: usize,
@@ -65,51 +65,51 @@ impl Disk {
     pub(crate) fn new(space: u64) -> Disk {
         let mut disk = Disk {
             nodes: BTreeMap::new(),
-            names: Names::new(),
+            names: Namespace::new(),
             next: ROOT,
             space,
-            faults: Faults::default(),
+            faults: FaultInjector::default(),
         };
         disk.add_node(None, 0o755, String::new());
         disk
     }
 
-    pub(crate) fn node(&self, number: Number) -> Done<&Node> {
+    pub(crate) fn node(&self, number: InodeNumber) -> FsResult<&Inode> {
         self.nodes.get(&number).ok_or(ENOENT)
     }
 
-    pub(crate) fn find(&self, folder: Number, name: &OsStr) -> Done<Number> {
-        self.names.find(folder, name).ok_or(ENOENT)
+    pub(crate) fn find(&self, directory: InodeNumber, name: &OsStr) -> FsResult<InodeNumber> {
+        self.names.find(directory, name).ok_or(ENOENT)
     }
 
-    pub(crate) fn list(&self, folder: Number) -> Done<Vec<(Number, bool, &OsStr)>> {
-        let names = self.names.list(folder).ok_or(ENOTDIR)?;
-        let is_folder = |number| self.nodes.get(number).is_none_or(|node| node.file.is_none());
+    pub(crate) fn list(&self, directory: InodeNumber) -> FsResult<Vec<(InodeNumber, bool, &OsStr)>> {
+        let names = self.names.list(directory).ok_or(ENOTDIR)?;
+        let is_directory = |number| self.nodes.get(number).is_none_or(|node| node.file.is_none());
         Ok(names
             .iter()
-            .map(|(name, number)| (*number, is_folder(number), name.as_os_str()))
+            .map(|(name, number)| (*number, is_directory(number), name.as_os_str()))
             .collect())
     }
 
-    pub(crate) fn path(&self, number: Number) -> String {
+    pub(crate) fn path(&self, number: InodeNumber) -> String {
         self.nodes.get(&number).map_or(String::new(), |node| node.path.clone())
     }
 
-    /// The path of a name, for the rules.
-    pub(crate) fn path_of(&self, folder: Number, name: &OsStr) -> String {
-        let parent = self.path(folder);
+    /// Returns the path of a directory entry, for matching fault rules.
+    pub(crate) fn path_of(&self, directory: InodeNumber, name: &OsStr) -> String {
+        let parent = self.path(directory);
         let slash = if parent.is_empty() { "" } else { "/" };
         format!("{parent}{slash}{}", name.to_string_lossy())
     }
 
-    /// The file, folder or path that an operator names.
-    pub(crate) fn by_path(&self, path: &str) -> Option<Number> {
+    /// Looks up the file or directory at a path that a command names.
+    pub(crate) fn by_path(&self, path: &str) -> Option<InodeNumber> {
         path.split('/')
             .filter(|part| !part.is_empty())
-            .try_fold(ROOT, |folder, name| self.names.find(folder, OsStr::new(name)))
+            .try_fold(ROOT, |directory, name| self.names.find(directory, OsStr::new(name)))
     }
 
-    /// The size of all files.
+    /// Returns the size of all files.
     pub(crate) fn used(&self) -> u64 {
         self.nodes
             .values()
@@ -126,49 +126,60 @@ impl Disk {
         self.space = bytes;
     }
 
-    pub(crate) fn make(&mut self, folder: Number, name: &OsStr, mode: u16, is_folder: bool) -> Done<Number> {
-        if self.find(folder, name).is_ok() {
+    pub(crate) fn make(
+        &mut self,
+        directory: InodeNumber,
+        name: &OsStr,
+        mode: u16,
+        is_directory: bool,
+    ) -> FsResult<InodeNumber> {
+        if self.find(directory, name).is_ok() {
             return Err(EEXIST);
         }
         if self.used() >= self.space {
             return Err(ENOSPC);
         }
-        let path = self.path_of(folder, name);
-        let number = self.add_node((!is_folder).then(File::default), mode, path);
-        if is_folder {
-            self.names.add_folder(number);
+        let path = self.path_of(directory, name);
+        let number = self.add_node((!is_directory).then(File::default), mode, path);
+        if is_directory {
+            self.names.add_directory(number);
         }
-        self.names.set(&[(folder, name, Some(number))]);
+        self.names.set(&[(directory, name, Some(number))]);
         Ok(number)
     }
 
-    /// Gives a file another name; the rules go on seeing the first.
-    pub(crate) fn link(&mut self, number: Number, folder: Number, name: &OsStr) -> Done<()> {
-        if self.find(folder, name).is_ok() {
+    /// Creates a hard link. Fault rules still match the file's first path.
+    pub(crate) fn link(&mut self, number: InodeNumber, directory: InodeNumber, name: &OsStr) -> FsResult<()> {
+        if self.find(directory, name).is_ok() {
             return Err(EEXIST);
         }
-        self.names.set(&[(folder, name, Some(number))]);
+        self.names.set(&[(directory, name, Some(number))]);
         Ok(())
     }
 
-    /// How many names a file has.
-    pub(crate) fn names_of(&self, number: Number) -> u32 {
+    /// Returns how many names a file has.
+    pub(crate) fn names_of(&self, number: InodeNumber) -> u32 {
         self.names.count(number) as u32
     }
 
-    pub(crate) fn remove(&mut self, folder: Number, name: &OsStr, is_folder: bool) -> Done<()> {
-        let number = self.find(folder, name)?;
-        match (self.names.list(number), is_folder) {
+    pub(crate) fn remove(&mut self, directory: InodeNumber, name: &OsStr, is_directory: bool) -> FsResult<()> {
+        let number = self.find(directory, name)?;
+        match (self.names.list(number), is_directory) {
             (Some(_), false) => return Err(EISDIR),
             (None, true) => return Err(ENOTDIR),
             (Some(names), true) if !names.is_empty() => return Err(ENOTEMPTY),
             _ => {}
         }
-        self.names.set(&[(folder, name, None)]);
+        self.names.set(&[(directory, name, None)]);
         Ok(())
     }
 
-    pub(crate) fn rename(&mut self, from: (Number, &OsStr), to: (Number, &OsStr), exchange: bool) -> Done<()> {
+    pub(crate) fn rename(
+        &mut self,
+        from: (InodeNumber, &OsStr),
+        to: (InodeNumber, &OsStr),
+        exchange: bool,
+    ) -> FsResult<()> {
         let number = self.find(from.0, from.1)?;
         let replaced = self.find(to.0, to.1).ok();
         let path = self.path_of(to.0, to.1);
@@ -189,8 +200,8 @@ impl Disk {
         Ok(())
     }
 
-    /// A write without enough space fails, and leaves the file unchanged.
-    pub(crate) fn write(&mut self, number: Number, offset: u64, data: &[u8]) -> Done<()> {
+    /// Returns a write without enough space fails, and leaves the file unchanged.
+    pub(crate) fn write(&mut self, number: InodeNumber, offset: u64, data: &[u8]) -> FsResult<()> {
         let end = offset + data.len() as u64;
         let grows = end.saturating_sub(self.file(number)?.size() as u64);
         if grows > 0 && self.used() + grows > self.space {
@@ -200,7 +211,7 @@ impl Disk {
         Ok(())
     }
 
-    pub(crate) fn set_size(&mut self, number: Number, size: u64) -> Done<()> {
+    pub(crate) fn set_size(&mut self, number: InodeNumber, size: u64) -> FsResult<()> {
         let grows = size.saturating_sub(self.file(number)?.size() as u64);
         if grows > 0 && self.used() + grows > self.space {
             return Err(ENOSPC);
@@ -209,35 +220,35 @@ impl Disk {
         Ok(())
     }
 
-    pub(crate) fn set_mode(&mut self, number: Number, mode: u16) {
+    pub(crate) fn set_mode(&mut self, number: InodeNumber, mode: u16) {
         if let Some(node) = self.nodes.get_mut(&number) {
             node.mode = mode;
         }
     }
 
-    pub(crate) fn sync(&mut self, number: Number) -> Done<()> {
+    pub(crate) fn sync(&mut self, number: InodeNumber) -> FsResult<()> {
         let node = self.nodes.get_mut(&number).ok_or(ENOENT)?;
         match &mut node.file {
             Some(file) => file.sync(),
             None => {
                 self.names.sync(number);
-                self.sweep();
+                self.drop_unreachable();
             }
         }
         Ok(())
     }
 
-    pub(crate) fn opened(&mut self, number: Number) {
+    pub(crate) fn opened(&mut self, number: InodeNumber) {
         if let Some(node) = self.nodes.get_mut(&number) {
             node.open += 1;
         }
     }
 
-    pub(crate) fn closed(&mut self, number: Number) {
+    pub(crate) fn closed(&mut self, number: InodeNumber) {
         if let Some(node) = self.nodes.get_mut(&number) {
             node.open = node.open.saturating_sub(1);
         }
-        self.sweep();
+        self.drop_unreachable();
     }
 
     pub(crate) fn flip(&mut self, path: &str, offset: usize, bit: u8) -> bool {
@@ -246,45 +257,45 @@ impl Disk {
         file.is_some_and(|file| file.flip(offset, bit))
     }
 
-    /// Simulates the return of power: unsynced data are lost, as far as `crash` selects. Faults stay active.
-    pub(crate) fn forget(&mut self, crash: Crash) -> Losses {
+    /// Simulates a restart after a power failure: drops the unsynced data that `crash` selects. Faults stay active.
+    pub(crate) fn forget(&mut self, crash: CrashMode) -> CrashLosses {
         let mut random = match crash {
-            Crash::Everything => Random(0),
-            Crash::Tail(seed) | Crash::Scattered(seed) => Random(seed),
+            CrashMode::Everything => Random(0),
+            CrashMode::Tail(seed) | CrashMode::Scattered(seed) => Random(seed),
         };
         let names = self.names.unsynced();
         let kept = match crash {
-            Crash::Everything => 0,
-            Crash::Tail(_) | Crash::Scattered(_) => random.below(names + 1),
+            CrashMode::Everything => 0,
+            CrashMode::Tail(_) | CrashMode::Scattered(_) => random.below(names + 1),
         };
         self.names.forget(kept);
-        let mut losses = Losses {
+        let mut losses = CrashLosses {
             names: names - kept,
-            ..Losses::default()
+            ..CrashLosses::default()
         };
         for node in self.nodes.values_mut() {
             node.open = 0;
             let Some(file) = &mut node.file else { continue };
-            if let Crash::Scattered(_) = crash {
+            if let CrashMode::Scattered(_) = crash {
                 let (pages, bytes) = file.scatter(&mut random);
                 losses.writes += pages;
                 losses.bytes += bytes;
             } else {
-                let kept = fates(&file.unsynced(), crash, &mut random, &mut losses);
+                let kept = surviving_writes(&file.unsynced(), crash, &mut random, &mut losses);
                 file.forget(&kept);
             }
         }
-        self.sweep();
+        self.drop_unreachable();
         losses
     }
 
-    fn file(&mut self, number: Number) -> Done<&mut File> {
+    fn file(&mut self, number: InodeNumber) -> FsResult<&mut File> {
         let node = self.nodes.get_mut(&number).ok_or(ENOENT)?;
         node.changed = SystemTime::now();
         node.file.as_mut().ok_or(EISDIR)
     }
 
-    fn set_path(&mut self, number: Number, path: &str) {
+    fn set_path(&mut self, number: InodeNumber, path: &str) {
         if let Some(node) = self.nodes.get_mut(&number) {
             node.path = path.to_owned();
         }
@@ -296,10 +307,10 @@ impl Disk {
         }
     }
 
-    fn add_node(&mut self, file: Option<File>, mode: u16, path: String) -> Number {
+    fn add_node(&mut self, file: Option<File>, mode: u16, path: String) -> InodeNumber {
         let number = self.next;
         self.next += 1;
-        let node = Node {
+        let node = Inode {
             file,
             mode,
             changed: SystemTime::now(),
@@ -311,7 +322,7 @@ impl Disk {
     }
 
     /// Drops files that have no name, will have none after a crash, and are not open.
-    fn sweep(&mut self) {
+    fn drop_unreachable(&mut self) {
         let reachable = self.names.reachable();
         self.nodes
             .retain(|number, node| node.open > 0 || reachable.contains(number));
@@ -319,25 +330,30 @@ impl Disk {
     }
 }
 
-/// The effect of a crash on a file's unsynced writes.
-fn fates(unsynced: &[usize], crash: Crash, random: &mut Random, losses: &mut Losses) -> Kept {
+/// Returns the effect of a crash on a file's unsynced writes.
+fn surviving_writes(
+    unsynced: &[usize],
+    crash: CrashMode,
+    random: &mut Random,
+    losses: &mut CrashLosses,
+) -> SurvivingWrites {
     let all = unsynced.len();
     let kept = match crash {
-        Crash::Everything | Crash::Scattered(_) => Kept::Nothing,
-        Crash::Tail(_) => {
+        CrashMode::Everything | CrashMode::Scattered(_) => SurvivingWrites::Nothing,
+        CrashMode::Tail(_) => {
             let whole = random.below(all + 1);
-            let fate = |(index, length): (usize, &usize)| match index {
-                _ if index < whole => Fate::Done,
-                _ if index == whole && random.below(2) == 0 => Fate::Torn(random.below(*length + 1)),
-                _ => Fate::Lost,
+            let outcome = |(index, length): (usize, &usize)| match index {
+                _ if index < whole => WriteOutcome::Complete,
+                _ if index == whole && random.below(2) == 0 => WriteOutcome::Torn(random.below(*length + 1)),
+                _ => WriteOutcome::Lost,
             };
-            Kept::Each(unsynced.iter().enumerate().map(fate).collect())
+            SurvivingWrites::Each(unsynced.iter().enumerate().map(outcome).collect())
         }
     };
     for (index, length) in unsynced.iter().enumerate() {
         match &kept {
-            Kept::Each(fates) if fates[index] == Fate::Done => {}
-            Kept::Each(fates) if fates[index] != Fate::Lost => losses.torn += 1,
+            SurvivingWrites::Each(outcomes) if outcomes[index] == WriteOutcome::Complete => {}
+            SurvivingWrites::Each(outcomes) if outcomes[index] != WriteOutcome::Lost => losses.torn += 1,
             _ => {
                 losses.writes += 1;
                 losses.bytes += length;
@@ -348,11 +364,11 @@ fn fates(unsynced: &[usize], crash: Crash, random: &mut Random, losses: &mut Los
 }
 
 /// Applies the faults to an operation; `Ok(true)`: execute it, `Ok(false)`: only report success.
-pub(crate) fn verdict(effect: Option<Effect>) -> Done<bool> {
+pub(crate) fn should_execute(effect: Option<FaultEffect>) -> FsResult<bool> {
     match effect {
-        Some(Effect::Fail(error)) => Err(error),
-        Some(Effect::Lie) => Ok(false),
-        Some(Effect::Delay(_)) | None => Ok(true),
+        Some(FaultEffect::Fail(error)) => Err(error),
+        Some(FaultEffect::Lie) => Ok(false),
+        Some(FaultEffect::Delay(_)) | None => Ok(true),
     }
 }
 
@@ -367,15 +383,15 @@ mod tests {
     #[test]
     fn what_was_synced_survives_a_crash_and_the_rest_does_not() {
         let mut disk = Disk::new(1 << 20);
-        let folder = disk.make(ROOT, name("journal"), 0o755, true).expect("made");
-        let log = disk.make(folder, name("1.log"), 0o644, false).expect("made");
+        let directory = disk.make(ROOT, name("journal"), 0o755, true).expect("made");
+        let log = disk.make(directory, name("1.log"), 0o644, false).expect("made");
         disk.sync(ROOT).expect("synced");
-        disk.sync(folder).expect("synced");
+        disk.sync(directory).expect("synced");
         disk.write(log, 0, b"kept").expect("written");
         disk.sync(log).expect("synced");
         disk.write(log, 4, b" lost").expect("written");
-        disk.make(folder, name("2.log"), 0o644, false).expect("made");
-        let losses = disk.forget(Crash::Everything);
+        disk.make(directory, name("2.log"), 0o644, false).expect("made");
+        let losses = disk.forget(CrashMode::Everything);
         assert_eq!((losses.writes, losses.bytes, losses.names), (1, 5, 1));
         assert_eq!(disk.by_path("journal/2.log"), None);
         let log = disk.by_path("journal/1.log").expect("it is there");
@@ -399,7 +415,7 @@ mod tests {
     }
 
     #[test]
-    fn exchanged_folders_take_their_paths_along() {
+    fn exchanged_directories_take_their_paths_along() {
         let mut disk = Disk::new(1 << 20);
         let state = disk.make(ROOT, name("state"), 0o755, true).expect("made");
         let incoming = disk.make(ROOT, name("incoming"), 0o755, true).expect("made");

@@ -4,25 +4,25 @@ use std::time::Duration;
 
 /// The operations that can fail.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Deed {
+pub(crate) enum FsOp {
     /// Reading a file.
     Read,
     /// Writing a file, or changing its size.
     Write,
-    /// Syncing a file or a folder.
+    /// Syncing a file or a directory.
     Sync,
     /// Creating, renaming or removing a name.
     Name,
 }
 
-impl Deed {
-    /// Its name in commands.
-    pub(crate) fn named(name: &str) -> Option<Deed> {
+impl FsOp {
+    /// Parses the name of an operation in a command.
+    pub(crate) fn named(name: &str) -> Option<FsOp> {
         Some(match name {
-            "read" => Deed::Read,
-            "write" => Deed::Write,
-            "sync" => Deed::Sync,
-            "name" => Deed::Name,
+            "read" => FsOp::Read,
+            "write" => FsOp::Write,
+            "sync" => FsOp::Sync,
+            "name" => FsOp::Name,
             _ => return None,
         })
     }
@@ -30,34 +30,34 @@ impl Deed {
 
 /// The effect of a fault.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Effect {
-    /// It fails with this number of an error.
+pub(crate) enum FaultEffect {
+    /// The operation fails with this error number.
     Fail(i32),
-    /// It takes longer by this time.
+    /// The operation is delayed by this time.
     Delay(Duration),
-    /// It reports success and does nothing.
+    /// The operation reports success, but does nothing.
     Lie,
 }
 
 /// A rule for a fault.
 #[derive(Clone, Debug)]
-pub(crate) struct Rule {
+pub(crate) struct FaultRule {
     /// The operation.
-    pub(crate) deed: Deed,
+    pub(crate) op: FsOp,
     /// The pattern of the path: parts in this order, with `*` between them; empty matches any.
     pub(crate) path: String,
     /// Number of matching operations to skip.
     pub(crate) skip: u64,
-    /// Number of times that it applies.
+    /// The number of times that the rule applies.
     pub(crate) times: u64,
-    /// Its effect.
-    pub(crate) effect: Effect,
+    /// What happens to a matching operation.
+    pub(crate) effect: FaultEffect,
 }
 
 /// All active faults.
 #[derive(Debug, Default)]
-pub(crate) struct Faults {
-    rules: Vec<Rule>,
+pub(crate) struct FaultInjector {
+    rules: Vec<FaultRule>,
     /// Number of further changes before the power is cut.
     countdown: Option<u64>,
     cut: bool,
@@ -70,8 +70,8 @@ pub(crate) struct Faults {
 /// The error of a disk without power: EIO.
 pub(crate) const NO_POWER: i32 = 5;
 
-impl Faults {
-    pub(crate) fn add(&mut self, rule: Rule) {
+impl FaultInjector {
+    pub(crate) fn add(&mut self, rule: FaultRule) {
         self.rules.push(rule);
     }
 
@@ -84,9 +84,11 @@ impl Faults {
         self.cut
     }
 
-    /// Whether any operation is delayed.
+    /// Returns whether any operation is delayed.
     pub(crate) fn delays(&self) -> bool {
-        self.rules.iter().any(|rule| matches!(rule.effect, Effect::Delay(_)))
+        self.rules
+            .iter()
+            .any(|rule| matches!(rule.effect, FaultEffect::Delay(_)))
     }
 
     /// Removes all faults.
@@ -96,9 +98,9 @@ impl Faults {
         self.cut = false;
     }
 
-    /// The fault of this operation, if there is one.
-    pub(crate) fn meet(&mut self, deed: Deed, path: &str) -> Option<Effect> {
-        if deed != Deed::Read {
+    /// Records an operation, and returns the fault to inject into it, if any.
+    pub(crate) fn inject(&mut self, op: FsOp, path: &str) -> Option<FaultEffect> {
+        if op != FsOp::Read {
             self.changes += 1;
             if let Some(left) = &mut self.countdown {
                 if *left == 0 {
@@ -108,10 +110,10 @@ impl Faults {
             }
         }
         if self.cut {
-            return Some(Effect::Fail(NO_POWER));
+            return Some(FaultEffect::Fail(NO_POWER));
         }
         for rule in &mut self.rules {
-            if rule.deed != deed || !matches(&rule.path, path) {
+            if rule.op != op || !matches(&rule.path, path) {
                 continue;
             }
             if rule.skip > 0 {
@@ -126,7 +128,7 @@ impl Faults {
     }
 }
 
-/// Whether the path contains the parts of a pattern in order.
+/// Returns whether the path contains the parts of a pattern in order.
 fn matches(pattern: &str, path: &str) -> bool {
     let mut rest = path;
     pattern.split('*').all(|part| match rest.find(part) {
@@ -156,30 +158,30 @@ mod tests {
     }
 
     #[test]
-    fn a_rule_strikes_as_often_as_it_says_and_only_its_files() {
-        let mut faults = Faults::default();
-        faults.add(Rule {
-            deed: Deed::Sync,
+    fn a_rule_applies_as_often_as_configured_and_only_to_its_files() {
+        let mut faults = FaultInjector::default();
+        faults.add(FaultRule {
+            op: FsOp::Sync,
             path: "journal/".to_owned(),
             skip: 1,
             times: 2,
-            effect: Effect::Lie,
+            effect: FaultEffect::Lie,
         });
-        let mut meet = |path| faults.meet(Deed::Sync, path);
-        assert_eq!(meet("state/1.sst"), None);
-        let met: Vec<bool> = (0..5).map(|_| meet("journal/1.log").is_some()).collect();
-        assert_eq!(met, [false, true, true, false, false]);
+        let mut inject = |path| faults.inject(FsOp::Sync, path);
+        assert_eq!(inject("state/1.sst"), None);
+        let injected: Vec<bool> = (0..5).map(|_| inject("journal/1.log").is_some()).collect();
+        assert_eq!(injected, [false, true, true, false, false]);
         assert_eq!(faults.struck, 2);
     }
 
     #[test]
     fn without_power_nothing_works_until_it_is_back() {
-        let mut faults = Faults::default();
+        let mut faults = FaultInjector::default();
         faults.cut_after(2);
-        let met =
-            [Deed::Write, Deed::Read, Deed::Sync, Deed::Name, Deed::Read].map(|deed| faults.meet(deed, "x").is_some());
-        assert_eq!(met, [false, false, false, true, true]);
+        let injected =
+            [FsOp::Write, FsOp::Read, FsOp::Sync, FsOp::Name, FsOp::Read].map(|op| faults.inject(op, "x").is_some());
+        assert_eq!(injected, [false, false, false, true, true]);
         faults.heal();
-        assert_eq!(faults.meet(Deed::Write, "x"), None);
+        assert_eq!(faults.inject(FsOp::Write, "x"), None);
     }
 }

@@ -3,51 +3,51 @@
 use crate::random::Random;
 
 /// The unit that a system writes to a disk atomically.
-const PAGE: usize = 4096;
+const PAGE_SIZE: usize = 4096;
 
 /// The content that processes see, with an undo log to the content on disk.
 #[derive(Debug, Default)]
 pub(crate) struct File {
     bytes: Vec<u8>,
-    unsynced: Vec<Change>,
+    unsynced: Vec<UndoRecord>,
 }
 
 /// One unsynced change: its undo data, and the written range.
 #[derive(Debug)]
-struct Change {
+struct UndoRecord {
     size_before: usize,
     offset: usize,
     before: Vec<u8>,
-    written: Written,
+    written: ChangeKind,
 }
 
 #[derive(Debug)]
-enum Written {
+enum ChangeKind {
     Bytes(usize),
     Size(usize),
 }
 
-/// A change that can be done again.
-enum Redo {
+/// A change that can be replayed.
+enum RedoRecord {
     Bytes(usize, Vec<u8>),
     Size(usize),
 }
 
 /// The unsynced changes that survive a crash, oldest first.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) enum Kept {
-    /// None of them.
+pub(crate) enum SurvivingWrites {
+    /// No change survives.
     Nothing,
-    /// For each one: all of it, nothing, or only its first bytes.
-    Each(Vec<Fate>),
+    /// For each change: whether it survives completely, partly or not at all.
+    Each(Vec<WriteOutcome>),
 }
 
 /// The effect of a crash on one unsynced write.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Fate {
-    Done,
+pub(crate) enum WriteOutcome {
+    Complete,
     Lost,
-    /// Only this number of first bytes; a change of size is done or lost, never torn.
+    /// Only this many leading bytes survive. A change of size is never torn.
     Torn(usize),
 }
 
@@ -62,9 +62,9 @@ impl File {
 
     /// Unsynced changes: the length of each in bytes, oldest first.
     pub(crate) fn unsynced(&self) -> Vec<usize> {
-        let length = |change: &Change| match change.written {
-            Written::Bytes(length) => length,
-            Written::Size(_) => 0,
+        let length = |change: &UndoRecord| match change.written {
+            ChangeKind::Bytes(length) => length,
+            ChangeKind::Size(_) => 0,
         };
         self.unsynced.iter().map(length).collect()
     }
@@ -72,11 +72,11 @@ impl File {
     pub(crate) fn write(&mut self, offset: usize, data: &[u8]) {
         let (size_before, end) = (self.bytes.len(), offset + data.len());
         let before = self.bytes[offset.min(size_before)..end.min(size_before)].to_vec();
-        self.unsynced.push(Change {
+        self.unsynced.push(UndoRecord {
             size_before,
             offset,
             before,
-            written: Written::Bytes(data.len()),
+            written: ChangeKind::Bytes(data.len()),
         });
         self.put(offset, data);
     }
@@ -87,11 +87,11 @@ impl File {
             return;
         }
         let offset = size.min(size_before);
-        self.unsynced.push(Change {
+        self.unsynced.push(UndoRecord {
             size_before,
             offset,
             before: self.bytes[offset..].to_vec(),
-            written: Written::Size(size),
+            written: ChangeKind::Size(size),
         });
         self.bytes.resize(size, 0);
     }
@@ -101,39 +101,41 @@ impl File {
         self.unsynced.clear();
     }
 
-    /// A crash: all unsynced changes are undone, and the surviving ones are done again.
-    pub(crate) fn forget(&mut self, kept: &Kept) {
+    /// Simulates a crash: undoes all unsynced changes, and replays the surviving ones.
+    pub(crate) fn forget(&mut self, kept: &SurvivingWrites) {
         let mut redos = Vec::new();
         while let Some(change) = self.unsynced.pop() {
             redos.push(match change.written {
-                Written::Bytes(length) => Redo::Bytes(
+                ChangeKind::Bytes(length) => RedoRecord::Bytes(
                     change.offset,
                     self.bytes[change.offset..change.offset + length].to_vec(),
                 ),
-                Written::Size(size) => Redo::Size(size),
+                ChangeKind::Size(size) => RedoRecord::Size(size),
             });
             self.bytes.resize(change.size_before, 0);
             self.bytes[change.offset.min(change.size_before)..][..change.before.len()].copy_from_slice(&change.before);
         }
-        let Kept::Each(fates) = kept else { return };
-        for (redo, fate) in redos.into_iter().rev().zip(fates) {
-            match (redo, fate) {
-                (_, Fate::Lost) | (Redo::Size(_), Fate::Torn(_)) => {}
-                (Redo::Size(size), Fate::Done) => self.bytes.resize(size, 0),
-                (Redo::Bytes(offset, data), Fate::Done) => self.put(offset, &data),
-                (Redo::Bytes(offset, data), Fate::Torn(length)) => self.put(offset, &data[..*length.min(&data.len())]),
+        let SurvivingWrites::Each(outcomes) = kept else { return };
+        for (redo, outcome) in redos.into_iter().rev().zip(outcomes) {
+            match (redo, outcome) {
+                (_, WriteOutcome::Lost) | (RedoRecord::Size(_), WriteOutcome::Torn(_)) => {}
+                (RedoRecord::Size(size), WriteOutcome::Complete) => self.bytes.resize(size, 0),
+                (RedoRecord::Bytes(offset, data), WriteOutcome::Complete) => self.put(offset, &data),
+                (RedoRecord::Bytes(offset, data), WriteOutcome::Torn(length)) => {
+                    self.put(offset, &data[..*length.min(&data.len())])
+                }
             }
         }
     }
 
-    /// A crash: of the pages changed since the last sync, the disk has some with the changes and others without. The new size may
+    /// Simulates a crash in which a random subset of the pages changed since the last sync survives. The new size may
     /// survive without its pages, which then read as zeros. Returns the numbers of lost pages and bytes.
     pub(crate) fn scatter(&mut self, random: &mut Random) -> (usize, usize) {
         if self.unsynced.is_empty() {
             return (0, 0);
         }
         let now = self.bytes.clone();
-        self.forget(&Kept::Nothing);
+        self.forget(&SurvivingWrites::Nothing);
         let synced = std::mem::take(&mut self.bytes);
         if now.len() < synced.len() {
             // Truncating a file is one change, done or not.
@@ -147,13 +149,13 @@ impl File {
             1 => now.len(),
             _ => {
                 let size = synced.len() + random.below(now.len() - synced.len() + 1);
-                size.next_multiple_of(PAGE).min(now.len())
+                size.next_multiple_of(PAGE_SIZE).min(now.len())
             }
         };
         self.bytes = synced.clone();
         self.bytes.resize(size, 0);
         let mut lost = (0, 0);
-        for from in (0..now.len()).step_by(PAGE) {
+        for from in (0..now.len()).step_by(PAGE_SIZE) {
             let changed = page(&now, from);
             if changed == page(&synced, from) {
                 continue;
@@ -191,9 +193,9 @@ impl File {
     }
 }
 
-/// The existing part of a page.
+/// Returns the existing part of a page.
 fn page(bytes: &[u8], from: usize) -> &[u8] {
-    &bytes[from.min(bytes.len())..(from + PAGE).min(bytes.len())]
+    &bytes[from.min(bytes.len())..(from + PAGE_SIZE).min(bytes.len())]
 }
 
 #[cfg(test)]
@@ -213,9 +215,9 @@ mod tests {
     }
 
     #[test]
-    fn a_crash_takes_what_was_not_synced() {
+    fn a_crash_loses_unsynced_changes() {
         let mut file = file();
-        file.forget(&Kept::Nothing);
+        file.forget(&SurvivingWrites::Nothing);
         assert_eq!(file.bytes(), b"synced");
         assert!(file.unsynced().is_empty());
     }
@@ -223,22 +225,32 @@ mod tests {
     #[test]
     fn a_crash_may_leave_the_first_changes_and_tear_the_next() {
         let mut whole = file();
-        whole.forget(&Kept::Each(vec![Fate::Done; 4]));
+        whole.forget(&SurvivingWrites::Each(vec![WriteOutcome::Complete; 4]));
         assert_eq!(whole.bytes(), b"SYNctwo");
         let mut torn = file();
-        torn.forget(&Kept::Each(vec![Fate::Done, Fate::Torn(2), Fate::Lost, Fate::Lost]));
+        torn.forget(&SurvivingWrites::Each(vec![
+            WriteOutcome::Complete,
+            WriteOutcome::Torn(2),
+            WriteOutcome::Lost,
+            WriteOutcome::Lost,
+        ]));
         assert_eq!(torn.bytes(), b"SYnced one");
     }
 
     #[test]
     fn a_crash_may_leave_a_later_change_without_an_earlier_one() {
         let mut file = file();
-        file.forget(&Kept::Each(vec![Fate::Lost, Fate::Lost, Fate::Lost, Fate::Done]));
+        file.forget(&SurvivingWrites::Each(vec![
+            WriteOutcome::Lost,
+            WriteOutcome::Lost,
+            WriteOutcome::Lost,
+            WriteOutcome::Complete,
+        ]));
         assert_eq!(file.bytes(), b"synctwo");
         let mut gap = File::default();
         gap.write(0, b"ab");
         gap.write(2, b"cd");
-        gap.forget(&Kept::Each(vec![Fate::Lost, Fate::Done]));
+        gap.forget(&SurvivingWrites::Each(vec![WriteOutcome::Lost, WriteOutcome::Complete]));
         assert_eq!(gap.bytes(), b"\0\0cd", "what was never written reads as zeros");
     }
 

@@ -1,26 +1,26 @@
-//! A disk for tests: it forgets unsynced data in a crash, and fails on command.
+//! A disk for tests that loses unsynced data in a crash, and fails on command.
 //!
-//! After a kill of a process, the kernel still has all its writes, synced or not. This file system is in the memory of a
-//! separate process, which survives the process under test, and records for every byte and every name whether it was
-//! synced. The command `forget` drops unsynced data: all of it, or a part, as on a real disk. Other commands make
-//! operations fail, slow or falsely successful (`--help`).
+//! After a process is killed, the kernel still has all its writes, synced or not. This file system lives in the memory
+//! of a separate process, which survives the process under test, and records for every byte and every name whether it
+//! was synced. The command `forget` drops all or part of the unsynced data, as a real disk would. Other commands make
+//! operations fail, slow down or falsely report success (`--help`).
 //!
 //! | module | content |
 //! |---|---|
 //! | `file`, `names` | contents and names, with undo logs back to the last sync |
 //! | `disk` | both together, capacity, crashes |
 //! | `faults` | kinds and times of faults |
-//! | `orders` | the lines on standard input |
+//! | `commands` | the commands on standard input |
 //! | `mount` | the kernel's requests |
 //!
-//! Not here: permissions, links, times other than the last change. Linux, as root.
+//! Permissions and timestamps other than the last change are not modelled. Mounting requires Linux and root.
 
+mod commands;
 mod disk;
 mod faults;
 mod file;
 mod mount;
 mod names;
-mod orders;
 mod random;
 
 use std::io::{BufRead, Write, stdin, stdout};
@@ -29,35 +29,35 @@ use std::process::ExitCode;
 use fuser::{Config, MountOption, Session};
 
 use disk::Disk;
-use mount::{Mounted, Shared};
+use mount::{FuseFileSystem, SharedDisk};
 
 /// Default capacity.
-const SPACE: u64 = 16 << 30;
+const DEFAULT_CAPACITY: u64 = 16 << 30;
 
 fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
-    let (folder, space) = match arguments.as_slice() {
-        [folder] if !folder.starts_with('-') => (folder, Some(SPACE)),
-        [folder, space] => (folder, space.parse().ok()),
+    let (directory, space) = match arguments.as_slice() {
+        [directory] if !directory.starts_with('-') => (directory, Some(DEFAULT_CAPACITY)),
+        [directory, space] => (directory, space.parse().ok()),
         _ => {
-            println!("{}", orders::HELP);
+            println!("{}", commands::HELP);
             return ExitCode::from(2);
         }
     };
     let Some(space) = space else {
-        eprintln!("faulty-disk: the room must be a number of bytes");
+        eprintln!("faulty-disk: the capacity must be a number of bytes");
         return ExitCode::from(2);
     };
-    match serve(folder, Shared::new(Disk::new(space))) {
+    match serve(directory, SharedDisk::new(Disk::new(space))) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            eprintln!("faulty-disk: {folder}: {error}");
+            eprintln!("faulty-disk: {directory}: {error}");
             ExitCode::FAILURE
         }
     }
 }
 
-fn serve(folder: &str, shared: Shared) -> std::io::Result<()> {
+fn serve(directory: &str, shared: SharedDisk) -> std::io::Result<()> {
     let mut config = Config::default();
     config.mount_options = vec![
         MountOption::FSName("faulty-disk".to_owned()),
@@ -65,12 +65,12 @@ fn serve(folder: &str, shared: Shared) -> std::io::Result<()> {
         MountOption::RW,
     ];
     config.n_threads = Some(2);
-    let session = Session::new(Mounted(shared.clone()), folder, &config)?.spawn()?;
+    let session = Session::new(FuseFileSystem(shared.clone()), directory, &config)?.spawn()?;
     let mut out = stdout();
     writeln!(out, "ready")?;
     out.flush()?;
     for line in stdin().lock().lines() {
-        let answer = orders::obey(&line?, &mut shared.lock());
+        let answer = commands::handle_command(&line?, &mut shared.lock());
         shared.wake();
         writeln!(out, "{answer}")?;
         out.flush()?;

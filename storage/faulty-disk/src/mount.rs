@@ -13,20 +13,20 @@ use fuser::{
     ReplyWrite, Request, WriteFlags,
 };
 
-use crate::disk::{Disk, Done, verdict};
-use crate::faults::{Deed, Effect};
+use crate::disk::{Disk, FsResult, should_execute};
+use crate::faults::{FaultEffect, FsOp};
 
-/// Validity of answers in the kernel's caches: none.
-const AT_ONCE: Duration = Duration::ZERO;
-const BLOCK: u32 = 4096;
+/// How long the kernel may cache responses: not at all.
+const CACHE_TTL: Duration = Duration::ZERO;
+const BLOCK_SIZE: u32 = 4096;
 
-/// The disk, shared by the kernel's requests and the orders.
+/// The disk, shared by the threads for the kernel's requests and for commands.
 #[derive(Clone)]
-pub(crate) struct Shared(Arc<(Mutex<Disk>, Condvar)>);
+pub(crate) struct SharedDisk(Arc<(Mutex<Disk>, Condvar)>);
 
-impl Shared {
-    pub(crate) fn new(disk: Disk) -> Shared {
-        Shared(Arc::new((Mutex::new(disk), Condvar::new())))
+impl SharedDisk {
+    pub(crate) fn new(disk: Disk) -> SharedDisk {
+        SharedDisk(Arc::new((Mutex::new(disk), Condvar::new())))
     }
 
     pub(crate) fn lock(&self) -> MutexGuard<'_, Disk> {
@@ -38,8 +38,8 @@ impl Shared {
         self.0.1.notify_all();
     }
 
-    /// Waits, until all delays are removed.
-    fn linger(&self, delay: Duration) {
+    /// Sleeps for `delay`, or until all delay rules are removed.
+    fn sleep_unless_healed(&self, delay: Duration) {
         let waited = self
             .0
             .1
@@ -48,20 +48,23 @@ impl Shared {
     }
 
     /// Runs an operation that may be delayed, without blocking others.
-    fn act(&self, deed: Deed, path: &str, then: impl FnOnce(&mut Disk, Done<bool>) + Send + 'static) {
+    fn run_op(&self, op: FsOp, path: &str, then: impl FnOnce(&mut Disk, FsResult<bool>) + Send + 'static) {
         let mut disk = self.lock();
-        let effect = disk.faults.meet(deed, path);
-        let Some(Effect::Delay(delay)) = effect else {
-            return then(&mut disk, verdict(effect));
+        let effect = disk.faults.inject(op, path);
+        let Some(FaultEffect::Delay(delay)) = effect else {
+            return then(&mut disk, should_execute(effect));
         };
         drop(disk);
         let shared = self.clone();
         std::thread::spawn(move || {
-            shared.linger(delay);
+            shared.sleep_unless_healed(delay);
             let mut disk = shared.lock();
             // The power may have been cut meanwhile.
-            let lost = disk.faults.is_cut().then_some(Effect::Fail(crate::faults::NO_POWER));
-            then(&mut disk, verdict(lost));
+            let lost = disk
+                .faults
+                .is_cut()
+                .then_some(FaultEffect::Fail(crate::faults::NO_POWER));
+            then(&mut disk, should_execute(lost));
         });
     }
 }
@@ -70,7 +73,7 @@ fn errno(error: i32) -> Errno {
     Errno::from_i32(error)
 }
 
-fn attributes(disk: &Disk, number: u64) -> Done<FileAttr> {
+fn attributes(disk: &Disk, number: u64) -> FsResult<FileAttr> {
     let node = disk.node(number)?;
     let size = node.file.as_ref().map_or(0, |file| file.size() as u64);
     Ok(FileAttr {
@@ -95,51 +98,51 @@ fn attributes(disk: &Disk, number: u64) -> Done<FileAttr> {
         uid: 0,
         gid: 0,
         rdev: 0,
-        blksize: BLOCK,
+        blksize: BLOCK_SIZE,
         flags: 0,
     })
 }
 
-fn empty(reply: ReplyEmpty, done: Done<()>) {
+fn empty(reply: ReplyEmpty, done: FsResult<()>) {
     match done {
         Ok(()) => reply.ok(),
         Err(error) => reply.error(errno(error)),
     }
 }
 
-/// The file system for the kernel.
-pub(crate) struct Mounted(pub(crate) Shared);
+/// The FUSE file system.
+pub(crate) struct FuseFileSystem(pub(crate) SharedDisk);
 
-impl Mounted {
+impl FuseFileSystem {
     fn sync(&self, number: u64, reply: ReplyEmpty) {
         let path = self.0.lock().path(number);
-        self.0.act(Deed::Sync, &path, move |disk, verdict| {
+        self.0.run_op(FsOp::Sync, &path, move |disk, should_execute| {
             empty(
                 reply,
-                verdict.and_then(|really| if really { disk.sync(number) } else { Ok(()) }),
+                should_execute.and_then(|really| if really { disk.sync(number) } else { Ok(()) }),
             );
         });
     }
 
-    fn name(&self, path: String, reply: ReplyEmpty, change: impl FnOnce(&mut Disk) -> Done<()> + Send + 'static) {
-        self.0.act(Deed::Name, &path, move |disk, verdict| {
-            empty(reply, verdict.and_then(|_| change(disk)));
+    fn name(&self, path: String, reply: ReplyEmpty, change: impl FnOnce(&mut Disk) -> FsResult<()> + Send + 'static) {
+        self.0.run_op(FsOp::Name, &path, move |disk, should_execute| {
+            empty(reply, should_execute.and_then(|_| change(disk)));
         });
     }
 }
 
-impl Filesystem for Mounted {
+impl Filesystem for FuseFileSystem {
     fn lookup(&self, _: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEntry) {
         let disk = self.0.lock();
         match disk.find(parent.0, name).and_then(|number| attributes(&disk, number)) {
-            Ok(attributes) => reply.entry(&AT_ONCE, &attributes, Generation(0)),
+            Ok(attributes) => reply.entry(&CACHE_TTL, &attributes, Generation(0)),
             Err(error) => reply.error(errno(error)),
         }
     }
 
     fn getattr(&self, _: &Request, ino: INodeNo, _: Option<FileHandle>, reply: ReplyAttr) {
         match attributes(&self.0.lock(), ino.0) {
-            Ok(attributes) => reply.attr(&AT_ONCE, &attributes),
+            Ok(attributes) => reply.attr(&CACHE_TTL, &attributes),
             Err(error) => reply.error(errno(error)),
         }
     }
@@ -163,8 +166,8 @@ impl Filesystem for Mounted {
         reply: ReplyAttr,
     ) {
         let path = self.0.lock().path(ino.0);
-        let change = move |disk: &mut Disk, verdict: Done<bool>| {
-            let done = verdict.and_then(|_| {
+        let change = move |disk: &mut Disk, should_execute: FsResult<bool>| {
+            let done = should_execute.and_then(|_| {
                 if let Some(mode) = mode {
                     disk.set_mode(ino.0, (mode & 0o7777) as u16);
                 }
@@ -174,12 +177,12 @@ impl Filesystem for Mounted {
                 attributes(disk, ino.0)
             });
             match done {
-                Ok(attributes) => reply.attr(&AT_ONCE, &attributes),
+                Ok(attributes) => reply.attr(&CACHE_TTL, &attributes),
                 Err(error) => reply.error(errno(error)),
             }
         };
         if size.is_some() {
-            self.0.act(Deed::Write, &path, change);
+            self.0.run_op(FsOp::Write, &path, change);
         } else {
             change(&mut self.0.lock(), Ok(true));
         }
@@ -187,12 +190,12 @@ impl Filesystem for Mounted {
 
     fn mkdir(&self, _: &Request, parent: INodeNo, name: &OsStr, mode: u32, _: u32, reply: ReplyEntry) {
         let (path, name) = (self.0.lock().path_of(parent.0, name), name.to_owned());
-        self.0.act(Deed::Name, &path, move |disk, verdict| {
-            let made = verdict
+        self.0.run_op(FsOp::Name, &path, move |disk, should_execute| {
+            let made = should_execute
                 .and_then(|_| disk.make(parent.0, &name, (mode & 0o7777) as u16, true))
                 .and_then(|number| attributes(disk, number));
             match made {
-                Ok(attributes) => reply.entry(&AT_ONCE, &attributes, Generation(0)),
+                Ok(attributes) => reply.entry(&CACHE_TTL, &attributes, Generation(0)),
                 Err(error) => reply.error(errno(error)),
             }
         });
@@ -210,10 +213,10 @@ impl Filesystem for Mounted {
 
     fn link(&self, _: &Request, ino: INodeNo, parent: INodeNo, name: &OsStr, reply: ReplyEntry) {
         let (path, name) = (self.0.lock().path_of(parent.0, name), name.to_owned());
-        self.0.act(Deed::Name, &path, move |disk, verdict| {
-            let linked = verdict.and_then(|_| disk.link(ino.0, parent.0, &name));
+        self.0.run_op(FsOp::Name, &path, move |disk, should_execute| {
+            let linked = should_execute.and_then(|_| disk.link(ino.0, parent.0, &name));
             match linked.and_then(|()| attributes(disk, ino.0)) {
-                Ok(attributes) => reply.entry(&AT_ONCE, &attributes, Generation(0)),
+                Ok(attributes) => reply.entry(&CACHE_TTL, &attributes, Generation(0)),
                 Err(error) => reply.error(errno(error)),
             }
         });
@@ -254,8 +257,8 @@ impl Filesystem for Mounted {
 
     fn create(&self, _: &Request, parent: INodeNo, name: &OsStr, mode: u32, _: u32, _: i32, reply: ReplyCreate) {
         let (path, name) = (self.0.lock().path_of(parent.0, name), name.to_owned());
-        self.0.act(Deed::Name, &path, move |disk, verdict| {
-            let made = verdict
+        self.0.run_op(FsOp::Name, &path, move |disk, should_execute| {
+            let made = should_execute
                 .and_then(|_| disk.make(parent.0, &name, (mode & 0o7777) as u16, false))
                 .and_then(|number| attributes(disk, number));
             match made {
@@ -263,7 +266,7 @@ impl Filesystem for Mounted {
                     disk.opened(attributes.ino.0);
                     let handle = FileHandle(attributes.ino.0);
                     reply.created(
-                        &AT_ONCE,
+                        &CACHE_TTL,
                         &attributes,
                         Generation(0),
                         handle,
@@ -287,8 +290,8 @@ impl Filesystem for Mounted {
         reply: ReplyData,
     ) {
         let path = self.0.lock().path(ino.0);
-        self.0.act(Deed::Read, &path, move |disk, verdict| {
-            match verdict.and_then(|_| disk.node(ino.0)) {
+        self.0.run_op(FsOp::Read, &path, move |disk, should_execute| {
+            match should_execute.and_then(|_| disk.node(ino.0)) {
                 Ok(node) => {
                     let bytes = node.file.as_ref().map_or(&[][..], |file| file.bytes());
                     let begin = (offset as usize).min(bytes.len());
@@ -313,8 +316,8 @@ impl Filesystem for Mounted {
         reply: ReplyWrite,
     ) {
         let (path, data) = (self.0.lock().path(ino.0), data.to_vec());
-        self.0.act(Deed::Write, &path, move |disk, verdict| {
-            match verdict.and_then(|_| disk.write(ino.0, offset, &data)) {
+        self.0.run_op(FsOp::Write, &path, move |disk, should_execute| {
+            match should_execute.and_then(|_| disk.write(ino.0, offset, &data)) {
                 Ok(()) => reply.written(data.len() as u32),
                 Err(error) => reply.error(errno(error)),
             }
@@ -354,8 +357,8 @@ impl Filesystem for Mounted {
             Err(error) => return reply.error(errno(error)),
         };
         let dots = [(ino.0, true, OsStr::new(".")), (ino.0, true, OsStr::new(".."))];
-        for (index, (number, folder, name)) in dots.into_iter().chain(names).enumerate().skip(offset as usize) {
-            let kind = if folder {
+        for (index, (number, directory, name)) in dots.into_iter().chain(names).enumerate().skip(offset as usize) {
+            let kind = if directory {
                 FileType::Directory
             } else {
                 FileType::RegularFile
@@ -369,9 +372,9 @@ impl Filesystem for Mounted {
 
     fn statfs(&self, _: &Request, _: INodeNo, reply: ReplyStatfs) {
         let disk = self.0.lock();
-        let block = u64::from(BLOCK);
+        let block = u64::from(BLOCK_SIZE);
         let (all, free) = (disk.space() / block, disk.space().saturating_sub(disk.used()) / block);
-        reply.statfs(all, free, free, 1 << 20, 1 << 20, BLOCK, 255, BLOCK);
+        reply.statfs(all, free, free, 1 << 20, 1 << 20, BLOCK_SIZE, 255, BLOCK_SIZE);
     }
 
     /// Space is not reserved: a file uses only its size.
@@ -386,12 +389,12 @@ impl Filesystem for Mounted {
         reply: ReplyEmpty,
     ) {
         let path = self.0.lock().path(ino.0);
-        self.0.act(Deed::Write, &path, move |disk, verdict| {
+        self.0.run_op(FsOp::Write, &path, move |disk, should_execute| {
             let grow = |disk: &mut Disk| match mode {
                 0 if offset + length > attributes(disk, ino.0)?.size => disk.set_size(ino.0, offset + length),
                 _ => Ok(()),
             };
-            empty(reply, verdict.and_then(|_| grow(disk)));
+            empty(reply, should_execute.and_then(|_| grow(disk)));
         });
     }
 }

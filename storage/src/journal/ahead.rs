@@ -1,10 +1,11 @@
-//! Zeros ahead of the log's end, so that most syncs only write data.
+//! Preallocates the write-ahead log with zeros, so that most syncs write only data and no metadata.
 //!
-//! RocksDB appends to its log. After each write that makes a file longer, a sync has to make the new length durable, too: ext4 writes
-//! a transaction of its own journal for it, and the sync takes three times as long. Therefore zeros are appended to the newest log file from
-//! time to time. RocksDB keeps its own position, and writes over them.
+//! RocksDB appends to its log. After a write that extends a file, the sync must also make the new length durable. ext4
+//! commits a transaction of its own journal for that, and the sync takes three times as long. Zeros are therefore
+//! appended to the newest log file from time to time. RocksDB tracks its own write position, and overwrites them.
 //!
-//! RocksDB cuts off the remaining zeros when it closes the file. After a crash they are the end of the log (`tail`).
+//! RocksDB truncates the remaining zeros when it closes the file. After a crash, they count as the end of the log (see
+//! `tail`).
 
 use std::fs::File;
 use std::io::{self, Write as _};
@@ -13,31 +14,32 @@ use std::path::{Path, PathBuf};
 use super::tail::log_files;
 use crate::records;
 
-/// The zeros are enough for this number of commits like the last one.
+/// One preallocation covers this many commits of the size of the last one.
 const COMMITS: usize = 32;
 
-/// Bounds for the number of zeros.
+/// The bounds for the size of one preallocation.
 const FEW: usize = 16 << 10;
 const MANY: usize = 256 << 10;
 
-/// After a larger commit there are none: they would cost more than they save.
+/// Larger commits trigger no preallocation, because it would cost more than it saves.
 const LARGE: usize = 64 << 10;
 
-/// The zeros ahead of the end of a file.
+/// Tracks the preallocated space at the end of a file.
 pub(super) struct Zeros {
-    /// The next ones are due after this many bytes.
+    /// The number of bytes that can be written before the next preallocation.
     left: usize,
 }
 
 impl Default for Zeros {
-    /// A file that is hardly written needs none.
+    /// Delays the first preallocation, because a file that is rarely written needs none.
     fn default() -> Zeros {
         Zeros { left: FEW }
     }
 }
 
 impl Zeros {
-    /// Notes a commit of this many bytes; returns how many zeros to append if two more like it might not fit.
+    /// Records a commit of `bytes`. Returns the number of zeros to append if two more commits of that size might not
+    /// fit.
     pub(super) fn due(&mut self, bytes: usize) -> Option<usize> {
         self.left = self.left.saturating_sub(bytes);
         let zeros = (self.left < 2 * bytes && bytes <= LARGE).then(|| (bytes * COMMITS).clamp(FEW, MANY))?;
@@ -46,7 +48,7 @@ impl Zeros {
     }
 }
 
-/// The zeros in the newest log file; used only by the journal's thread.
+/// Preallocates space in the newest log file. Only the journal thread uses it.
 pub(super) struct Ahead {
     dir: PathBuf,
     zeros: Zeros,
@@ -60,17 +62,17 @@ impl Ahead {
         }
     }
 
-    /// Notes a commit of this many bytes, and appends the zeros that are due. RocksDB may have begun a new log file meanwhile; it gets its
-    /// zeros when those of the old one would have been used up.
+    /// Records a commit of `bytes`, and appends zeros if needed. If RocksDB has started a new log file, that file is
+    /// first extended when the space in the old one would have run out.
     ///
-    /// A5: a failure is as final as that of a commit.
+    /// A5: a failure here is fatal, like a failed commit.
     pub(super) fn committed(&mut self, bytes: usize) -> io::Result<()> {
         let zeros = self.zeros.due(records::length(bytes));
         zeros.map_or(Ok(()), |zeros| extend(&self.dir, zeros))
     }
 }
 
-/// Appending never writes over data, even if RocksDB writes at the same time.
+/// Appends zeros to the newest log file. Appending never overwrites data, even if RocksDB writes concurrently.
 fn extend(dir: &Path, zeros: usize) -> io::Result<()> {
     let files = log_files(dir)?;
     let newest = files.last().ok_or(io::ErrorKind::NotFound)?;
@@ -131,7 +133,7 @@ mod tests {
         }
         let bytes = newest(crashed.path());
         assert!(records::written(&bytes) < bytes.len());
-        let found = tail::check(crashed.path()).expect("a whole log");
+        let found = tail::check(crashed.path()).expect("an intact log");
         assert_eq!((found.torn, &found.loose), (0, &None));
         assert_eq!(open(crashed.path()).marks().expect("marks").promised, promise(1000));
         drop(engine);

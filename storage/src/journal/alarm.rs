@@ -9,12 +9,12 @@ use super::engine::Engine;
 use super::error::JournalError;
 use super::queue::Queue;
 
-/// Interval of checks of the engine's background threads.
+/// How often the watchdog checks the engine's background threads.
 const EVERY: Duration = Duration::from_secs(1);
 
 type Failed = Box<dyn FnOnce(JournalError) + Send>;
 
-/// Raised at most once; after it, the journal reports nothing more.
+/// Reports the journal's failure at most once. After that, the journal reports nothing else.
 pub(super) struct Alarm {
     queue: Arc<Queue>,
     failed: Mutex<Option<Failed>>,
@@ -28,7 +28,7 @@ impl Alarm {
         }
     }
 
-    /// The journal failed for good.
+    /// Reports that the journal has failed permanently.
     pub(super) fn raise(&self, error: JournalError) {
         let mut failed = self.lock();
         if let Some(failed) = failed.take() {
@@ -37,7 +37,8 @@ impl Alarm {
         }
     }
 
-    /// Calls `then` unless the alarm was raised, and prevents an alarm meanwhile. Returns whether `then` was called.
+    /// Calls `then` unless a failure was reported, and blocks failure reports during the call. Returns whether `then`
+    /// was called.
     pub(super) fn unless_raised(&self, then: impl FnOnce()) -> bool {
         let failed = self.lock();
         let well = failed.is_some();
@@ -54,8 +55,8 @@ impl Alarm {
 
 /// A thread that checks the engine's background threads while the journal's thread is blocked in a write.
 ///
-/// When its memtables are full, RocksDB makes a write wait for a flush. If writing a file fails and RocksDB then recovers, the
-/// flush waits for the write and the write for the flush, for ever, so the journal's thread cannot report the failure.
+/// When its memtables are full, RocksDB blocks a write until a flush completes. If writing a file fails and RocksDB
+/// then recovers, the flush and the write deadlock, so the journal thread cannot report the failure.
 pub(super) struct Watch {
     stop: Option<SyncSender<()>>,
     thread: Option<JoinHandle<()>>,
@@ -66,8 +67,8 @@ impl Watch {
         let (stop, stopped) = sync_channel::<()>(1);
         let work = move || {
             while let Err(RecvTimeoutError::Timeout) = stopped.recv_timeout(EVERY) {
-                if let Err(reason) = engine.sound() {
-                    return alarm.raise(JournalError::Write(reason));
+                if let Err(error) = engine.sound() {
+                    return alarm.raise(JournalError::Write(error.to_string()));
                 }
             }
         };
@@ -85,7 +86,7 @@ impl Drop for Watch {
     fn drop(&mut self) {
         drop(self.stop.take());
         if let Some(thread) = self.thread.take() {
-            // A panic has ended the process already.
+            // A panic in that thread would already have terminated the process.
             let _ = thread.join();
         }
     }

@@ -1,11 +1,13 @@
 //! The applied mark: the last slot whose effects a client of this node may have seen.
 //!
-//! The journal hears that a slot is chosen only with its next write, and the state is flushed seldom. So after a kill neither knows of
-//! the last slots that were applied, although the journal has their chosen values (C2). The file `APPLIED` names the last of them, so
-//! that the node applies them again without a quorum.
+//! The journal records that a slot is chosen only with its next write, and the state is flushed rarely. After the
+//! process is killed, neither of them knows that the last slots were applied, although the journal has their chosen
+//! values (C2). The file `APPLIED` stores the last applied slot, so that the node can apply those slots again without a
+//! quorum.
 //!
-//! It is written before the slots are applied, and never synced: after a kill it is exact, after a power failure it is a lower bound.
-//! It counts only beside the journal of the process that wrote it. A mark that is missing or damaged says nothing, and is no fault.
+//! The mark is written before the slots are applied, and is never synced. It is exact after a kill, and a lower bound
+//! after a power failure. It is valid only together with the journal of the process that wrote it. A missing or damaged
+//! mark is ignored.
 //!
 //! ```text
 //! process u64 | slot u64 | crc32c u32 of both, little-endian
@@ -30,25 +32,25 @@ pub struct AppliedMark {
 }
 
 impl AppliedMark {
-    /// Records that every slot up to here is chosen, and durable in the journal.
+    /// Records that every slot up to `slot` is chosen, and durable in the journal.
     ///
     /// # Errors
-    /// The system's error; the mark is a lower bound then.
+    /// Returns the I/O error. The stored mark is still a valid lower bound.
     pub fn raise(&mut self, slot: Slot) -> io::Result<()> {
-        // Slots that are applied again do not lower it.
+        // Replaying earlier slots must not lower the mark.
         self.slot = self.slot.max(slot);
         self.file.write_all_at(&encode(self.process, self.slot), 0)
     }
 }
 
 impl Journal {
-    /// Extends the chosen prefix of `recovered` over the slots that the last process has applied. Must come before
+    /// Extends the chosen prefix of `recovered` over the slots that the previous process applied. Must be called before
     /// [`Journal::begin_process`].
     ///
     /// # Errors
-    /// [`OpenError`] if the journal cannot be read.
+    /// Returns an [`OpenError`] if the journal cannot be read.
     pub fn recall_applied(&self, recovered: &mut Recovered) -> Result<(), OpenError> {
-        let last = self.engine.marks().map_err(|reason| self.unreadable(reason))?.process;
+        let last = self.engine.marks().map_err(|error| self.engine_error(&error))?.process;
         let mark = fs::read(self.place.join(FILE)).ok();
         if let Some((process, slot)) = mark.as_deref().and_then(decode)
             && process == last
@@ -59,10 +61,11 @@ impl Journal {
         Ok(())
     }
 
-    /// Opens the mark for the process with this number, at the chosen prefix with which that begins.
+    /// Opens the mark for the given process number, and initialises it to `chosen`, the chosen prefix at the start of
+    /// that process.
     ///
     /// # Errors
-    /// The system's error.
+    /// Returns the I/O error.
     pub fn applied_mark(&self, process: u64, chosen: Slot) -> io::Result<AppliedMark> {
         let mut options = File::options();
         let file = options.write(true).create(true).truncate(false);
@@ -74,7 +77,8 @@ impl Journal {
     }
 }
 
-/// The journal has an entry in every slot from the chosen prefix up to this one. So no earlier process has applied a later slot (C2).
+/// Returns the last slot of the contiguous entries that follow the chosen prefix. No earlier process can have applied a
+/// later slot (C2).
 #[must_use]
 pub fn last_without_gap(recovered: &Recovered) -> Slot {
     let slots = recovered.log.iter().map(|(slot, _)| *slot);

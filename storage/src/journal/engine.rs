@@ -1,48 +1,94 @@
 //! The journal's interface to a storage engine.
 
+use std::io;
 use std::ops::ControlFlow;
 
 use paxos::{Ballot, Configurations, Extent, Logged, MemberId, Slot};
+use thiserror::Error;
 
-/// Ordered durable storage for log entries and some marks. Errors are sentences from the engine.
-pub(super) trait Engine: Send + Sync + 'static {
-    /// The last committed marks.
-    fn marks(&self) -> Result<Marks, String>;
+use crate::background::BackgroundError;
+use crate::values::Fault;
 
-    /// Shows the entries of the slots from `from` to `to`, both included, in slot order.
-    fn scan(&self, from: Slot, to: Slot, visit: &mut dyn FnMut(Slot, &[u8]) -> ControlFlow<()>) -> Result<(), String>;
-
-    /// Makes all changes durable, atomically, after all earlier commits. After it has returned, a journal without these
-    /// changes is detected at the next opening (A6).
-    fn commit(&self, changes: &Changes) -> Result<(), String>;
-
-    /// Releases the disk space of slots up to `to`, which a commit has trimmed; best effort.
-    fn reclaim(&self, to: Slot) -> Result<(), String>;
-
-    /// Does work for which no answer waits; called after every commit and, with `last`, at the end.
-    fn settle(&self, last: bool) -> Result<(), String>;
-
-    /// Approximate size on disk.
-    fn size(&self) -> u64;
-
-    /// Whether all writes of the engine's background threads have succeeded. Never waits for the disk.
-    fn sound(&self) -> Result<(), String>;
+/// An operation of the storage engine failed.
+#[derive(Debug, Error)]
+pub(super) enum EngineError {
+    #[error(transparent)]
+    Rocks(#[from] rocksdb::Error),
+    #[error(transparent)]
+    Background(#[from] BackgroundError),
+    /// A file outside RocksDB cannot be written.
+    #[error("{target}: {error}")]
+    Io { target: &'static str, error: io::Error },
+    /// A value log file cannot be read.
+    #[error(transparent)]
+    ValueLog(#[from] Fault),
+    /// A row passed RocksDB's checksum, but cannot be decoded.
+    #[error("invalid row \"{}\": {reason}", key.escape_ascii())]
+    InvalidRow { key: Vec<u8>, reason: String },
 }
 
-/// The marks of the journal.
+impl EngineError {
+    pub(super) fn invalid_row(key: &[u8], reason: impl ToString) -> EngineError {
+        EngineError::InvalidRow {
+            key: key.to_vec(),
+            reason: reason.to_string(),
+        }
+    }
+
+    /// Returns whether stored data is missing or fails a checksum, so that a retry cannot succeed.
+    pub(super) fn is_corruption(&self) -> bool {
+        match self {
+            EngineError::Rocks(error) => error.kind() == rocksdb::ErrorKind::Corruption,
+            EngineError::ValueLog(error) => matches!(error, Fault::Damaged(_)),
+            EngineError::Background(_) | EngineError::Io { .. } | EngineError::InvalidRow { .. } => false,
+        }
+    }
+}
+
+/// Ordered, durable storage for log entries and the journal's metadata.
+pub(super) trait Engine: Send + Sync + 'static {
+    /// Returns the last committed metadata.
+    fn marks(&self) -> Result<Marks, EngineError>;
+
+    /// Visits the entries of the slots `from..=to` in slot order.
+    fn scan(
+        &self,
+        from: Slot,
+        to: Slot,
+        visit: &mut dyn FnMut(Slot, &[u8]) -> ControlFlow<()>,
+    ) -> Result<(), EngineError>;
+
+    /// Makes all changes durable, atomically and after all earlier commits. Once this returns, opening the journal
+    /// detects the loss of these changes (A6).
+    fn commit(&self, changes: &Changes) -> Result<(), EngineError>;
+
+    /// Releases the disk space of slots up to `to`, which a commit has trimmed; best effort.
+    fn reclaim(&self, to: Slot) -> Result<(), EngineError>;
+
+    /// Does deferred work that no message waits for. Called after every commit, and with `last` set at shutdown.
+    fn settle(&self, last: bool) -> Result<(), EngineError>;
+
+    /// Returns the approximate size on disk.
+    fn size(&self) -> u64;
+
+    /// Checks that all writes of the engine's background threads have succeeded. Never waits for the disk.
+    fn sound(&self) -> Result<(), EngineError>;
+}
+
+/// Everything that the journal stores besides log entries.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub(super) struct Marks {
     /// The highest ballot promised.
     pub(super) promised: Ballot,
-    /// Every slot up to here is chosen, and its entry is the chosen value.
+    /// The end of the chosen prefix: the entry of every slot up to this one is its chosen value.
     pub(super) chosen: Slot,
-    /// Every slot up to here is trimmed.
+    /// The last trimmed slot.
     pub(super) trimmed: Slot,
     /// The configurations, if there was a change.
     pub(super) configurations: Option<Configurations>,
-    /// A10: the known extents of others' disks.
+    /// A10: the known watermarks of the other members' disks.
     pub(super) heard: Vec<(MemberId, Extent)>,
-    /// The newest process of this node (X1); 0 if none was numbered.
+    /// The newest process number of this node (X1), or 0 if none was assigned.
     pub(super) process: u64,
 }
 
@@ -51,21 +97,21 @@ pub(super) struct Marks {
 pub(super) struct Changes {
     /// Entries, in order; later ones replace earlier ones.
     pub(super) entries: Vec<(Slot, Logged)>,
-    /// New values of the marks that move.
+    /// The new promised ballot, if it changed.
     pub(super) promised: Option<Ballot>,
     pub(super) chosen: Option<Slot>,
     /// The configurations, if they changed.
     pub(super) configurations: Option<Configurations>,
-    /// The known extents of others' disks, if they changed.
+    /// The known watermarks of the other members' disks, if they changed.
     pub(super) heard: Option<Vec<(MemberId, Extent)>>,
-    /// Entries up to here are removed.
+    /// The last slot to trim.
     pub(super) trimmed: Option<Slot>,
     /// The number of a new process.
     pub(super) process: Option<u64>,
 }
 
 impl Changes {
-    /// Whether nothing changes but entries and the chosen prefix.
+    /// Returns whether only entries and the chosen prefix change.
     pub(super) fn are_entries(&self) -> bool {
         matches!(
             self,
@@ -81,7 +127,7 @@ impl Changes {
         )
     }
 
-    /// Bytes of the values in all entries.
+    /// Returns the bytes of the values in all entries.
     pub(super) fn entry_bytes(&self) -> usize {
         self.entries.iter().map(|(_, logged)| logged.value().size()).sum()
     }

@@ -1,16 +1,27 @@
-//! The bytes of one slot.
+//! The encoding of a journal entry.
 //!
-//! Entries carry a checksum of slot and content: so reading an entry detects a disk that returns another slot's
-//! block, or an old one, independent of the engine's checks.
+//! Each entry has a checksum of its slot number and content. A read therefore detects a disk that returns a stale block
+//! or the block of another slot, independently of the engine's checks.
 
 use bytes::{Bytes, BytesMut};
 use paxos::{Logged, Pieces, Slot};
 
 use crate::values::Place;
 
+/// A stored entry is damaged.
+#[derive(PartialEq, Eq, Debug, thiserror::Error)]
+pub(super) enum EntryError {
+    #[error("the entry has only {length} bytes, too few for a checksum")]
+    TooShort { length: usize },
+    #[error("checksum mismatch: computed {computed:08x}, stored {stored:08x}")]
+    ChecksumMismatch { computed: u32, stored: u32 },
+    #[error("{0}")]
+    Undecodable(String),
+}
+
 const CHECKSUM: usize = 4;
 
-/// Stands behind the checksum of a row that only names a place; no entry begins with it.
+/// The tag after the checksum of a row that only points into the value log. No entry begins with this byte.
 const PLACE: u8 = 0xfe;
 
 /// Encodes a slot's entry to `bytes`, whose memory is reused for all entries.
@@ -22,7 +33,7 @@ pub(super) fn encode(slot: Slot, logged: &Logged, bytes: &mut BytesMut) {
     head.copy_from_slice(&checksum(slot, content).to_le_bytes());
 }
 
-/// A slot's entry without a copy of a large batch: the checksum, and the pieces of the rest.
+/// Encodes a slot's entry without copying a large batch. Returns the checksum and the remaining bytes in pieces.
 pub(super) fn pieces(slot: Slot, logged: &Logged) -> ([u8; CHECKSUM], Vec<Bytes>) {
     let Pieces { mut before, last } = logged.pieces();
     before.extend(Some(last).filter(|last| !last.is_empty()));
@@ -32,32 +43,33 @@ pub(super) fn pieces(slot: Slot, logged: &Logged) -> ([u8; CHECKSUM], Vec<Bytes>
     (sum.to_le_bytes(), before)
 }
 
-/// The decoded entry of a slot.
-pub(super) fn decode(slot: Slot, bytes: &[u8]) -> Result<Logged, String> {
-    Logged::decode(Bytes::copy_from_slice(checked(slot, bytes)?)).map_err(|error| error.to_string())
+/// Verifies and decodes a slot's entry.
+pub(super) fn decode(slot: Slot, bytes: &[u8]) -> Result<Logged, EntryError> {
+    Logged::decode(Bytes::copy_from_slice(checked(slot, bytes)?))
+        .map_err(|error| EntryError::Undecodable(error.to_string()))
 }
 
-/// The content of a slot's bytes, if their checksum is right.
-pub(super) fn checked(slot: Slot, bytes: &[u8]) -> Result<&[u8], String> {
+/// Verifies the checksum of a slot's entry, and returns the bytes after it.
+pub(super) fn checked(slot: Slot, bytes: &[u8]) -> Result<&[u8], EntryError> {
     let Some((stored, content)) = bytes.split_first_chunk::<CHECKSUM>() else {
-        return Err(format!("it has {} bytes, fewer than its checksum", bytes.len()));
+        return Err(EntryError::TooShort { length: bytes.len() });
     };
     let stored = u32::from_le_bytes(*stored);
-    let found = checksum(slot, content);
-    if stored != found {
-        return Err(format!("its checksum is {found:08x}, but {stored:08x} was stored"));
+    let computed = checksum(slot, content);
+    if stored != computed {
+        return Err(EntryError::ChecksumMismatch { computed, stored });
     }
     Ok(content)
 }
 
-/// The row of an entry that is in a file of values.
+/// Encodes the row for an entry that is stored in the value log.
 pub(super) fn encode_place(slot: Slot, place: Place) -> Vec<u8> {
     let mut content = vec![PLACE];
     place.encode(&mut content);
     [&checksum(slot, &content).to_le_bytes()[..], &content].concat()
 }
 
-/// The place that a row names, if it is an undamaged row of that kind.
+/// Returns the value log location in a row, or `None` if the row is not a valid pointer.
 pub(super) fn decode_place(slot: Slot, row: &[u8]) -> Option<Place> {
     let (place, _) = Place::decode(row.get(CHECKSUM..)?.strip_prefix(&[PLACE])?)?;
     checked(slot, row).is_ok().then_some(place)

@@ -5,10 +5,10 @@ use std::path::PathBuf;
 use paxos::{Slot, Write};
 use thiserror::Error;
 
-/// The journal has failed for good (A5): writes that were not reported as durable may or may not be on the disk.
+/// The journal has failed permanently (A5). Writes that were not reported as durable may or may not be on the disk.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 pub enum JournalError {
-    /// The disk, or the engine on it.
+    /// The disk or the storage engine failed.
     #[error("a write to the journal failed, so nothing more may be written: {0}")]
     Write(String),
     /// The journal's thread broke an invariant.
@@ -21,19 +21,19 @@ pub enum JournalError {
     Closed,
 }
 
-/// Writes were not queued.
+/// The submitted writes were not queued.
 #[derive(Clone, PartialEq, Debug, Error)]
 pub enum SubmitError {
     /// Too many writes wait for the disk.
     #[error(
-        "{queued_writes} writes with {queued_bytes} bytes wait for the disk already: it hangs, or is far too slow. Repair the disk, then start the node again"
+        "{queued_writes} writes with {queued_bytes} bytes are already queued: the disk hangs or is far too slow. Repair the disk, then start the node again"
     )]
     Full {
         /// The writes that were not queued.
         writes: Vec<Write>,
         /// The number of waiting writes.
         queued_writes: usize,
-        /// Their size in bytes.
+        /// The total size of the queued writes, in bytes.
         queued_bytes: usize,
     },
     /// The journal failed earlier.
@@ -41,24 +41,24 @@ pub enum SubmitError {
     Failed(#[from] JournalError),
 }
 
-/// Chosen values cannot be read back.
+/// Chosen values cannot be read from the journal.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 pub enum LoadError {
     /// A slot is missing: it was trimmed, or never written.
     #[error("the journal has no slot {slot}")]
     Missing {
-        /// Which.
+        /// The missing slot.
         slot: Slot,
     },
     /// A slot's entry is damaged.
     #[error("slot {slot} of the journal is damaged: {reason}")]
     Damaged {
-        /// Which.
+        /// The damaged slot.
         slot: Slot,
-        /// What is wrong with it.
+        /// A description of the damage.
         reason: String,
     },
-    /// The engine cannot read.
+    /// The storage engine failed to read.
     #[error("the journal cannot be read: {0}")]
     Engine(String),
 }
@@ -66,25 +66,25 @@ pub enum LoadError {
 /// A journal cannot be opened or created.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 pub enum OpenError {
-    /// There is none.
-    #[error("{} holds no journal. A new node's is made by `synod start --bootstrap`; a node that lost its disk has forgotten what it promised and must not start again under its old identity: see docs/node-down.md, \"A node that must not vote\"", dir.display())]
+    /// The directory contains no journal.
+    #[error("{} holds no journal. For a new node, `synod start --bootstrap` creates one. A node that lost its disk has lost its promises and must not start again under its old identity: see docs/node-down.md, \"A node that must not vote\"", dir.display())]
     Missing {
         /// The folder.
         dir: PathBuf,
     },
     /// The folder is not empty.
-    #[error("{} is not empty: a new journal is made only in an empty folder", dir.display())]
+    #[error("{} is not empty: a new journal can only be created in an empty folder", dir.display())]
     NotEmpty {
         /// The folder.
         dir: PathBuf,
     },
-    /// Its creation was interrupted before any promise.
-    #[error("the journal in {} does not name its node: its creation was interrupted, or it has lost files. Only if this node has never run, remove the data folder and repeat its first start (--bootstrap or --join); otherwise see docs/node-down.md, \"A node that must not vote\"", dir.display())]
+    /// The creation of the journal was interrupted before any promise was made.
+    #[error("the journal in {} has no node identity: its creation was interrupted, or it has lost files. Only if this node has never run, remove the data folder and repeat its first start (--bootstrap or --join); otherwise see docs/node-down.md, \"A node that must not vote\"", dir.display())]
     Unfinished {
         /// The folder.
         dir: PathBuf,
     },
-    /// It belongs to another node.
+    /// The journal belongs to another node.
     #[error("the journal in {} is not this node's: {differences}. Either `data_dir` names another node's disk, or `node` another node: correct the setting, or mount the right disk", dir.display())]
     Foreign {
         /// The folder.
@@ -92,7 +92,7 @@ pub enum OpenError {
         /// Each field that differs, with both values.
         differences: String,
     },
-    /// A newer build wrote it.
+    /// A newer build wrote the journal.
     #[error("the journal in {} is in format {found}, and this build reads formats up to {known}: start a newer build", dir.display())]
     Newer {
         /// The folder.
@@ -102,28 +102,28 @@ pub enum OpenError {
         /// The newest format that this build reads.
         known: u32,
     },
-    /// A process has it open.
-    #[error("the journal in {} is in use by {}: only one process may have it open. Stop that one, or name another `data_dir`", dir.display(), holder.map_or("another process".to_owned(), |pid| format!("process {pid}")))]
+    /// Another process has the journal open.
+    #[error("the journal in {} is in use by {}: only one process may have it open. Stop that process, or set a different `data_dir`", dir.display(), holder.map_or("another process".to_owned(), |pid| format!("process {pid}")))]
     Locked {
         /// The folder.
         dir: PathBuf,
-        /// Which process, if that is known.
+        /// The id of that process, if it is known.
         holder: Option<u32>,
     },
-    /// A6: it is damaged, so the node must not vote.
-    #[error("the journal in {} is damaged, so this node must not vote: {what}. Nothing was changed. Leave the node stopped and keep the folder; `synod disk check {}` lists all that is wrong, and docs/node-down.md, \"A node that must not vote\", tells how it comes back", dir.display(), dir.parent().unwrap_or(dir).display())]
+    /// A6: the journal is damaged, so the node must not vote.
+    #[error("the journal in {} is damaged, so this node must not vote: {what}. Nothing was changed. Leave the node stopped and keep the folder; `synod disk check {}` lists all errors, and docs/node-down.md, \"A node that must not vote\", explains how to replace the node", dir.display(), dir.parent().unwrap_or(dir).display())]
     Damaged {
         /// The folder.
         dir: PathBuf,
         /// What is wrong, and where.
         what: String,
     },
-    /// The disk, or the engine on it.
+    /// The disk or the storage engine failed.
     #[error("the journal in {} cannot be opened: {reason}", dir.display())]
     Engine {
         /// The folder.
         dir: PathBuf,
-        /// What it says.
+        /// The underlying error.
         reason: String,
     },
 }

@@ -1,13 +1,14 @@
-//! The owner of a journal.
+//! The identity of the node that owns a journal.
 
 use paxos::ClusterId;
 use quorum::{Incarnation, NodeId};
 use serde::{Deserialize, Serialize};
 
-/// The newest layout of the journal. This build reads all earlier ones, converts those before 3 when it opens them, and writes 4 from the
-/// first file of values on.
+/// The newest journal format. This build reads all earlier formats, upgrades formats before 3 when it opens them, and
+/// writes format 4 from the first value log file on.
 ///
-/// 1: entries, marks, identity. 2: a synced mark beside them. 3: changes of configuration. 4: files of values.
+/// Format 1 has entries, metadata and the identity. Format 2 adds the synced mark, format 3 configuration changes, and
+/// format 4 the value log.
 pub const FORMAT: u32 = 4;
 
 /// A node of a cluster, with the incarnation of its disk (A6, A8).
@@ -19,7 +20,7 @@ pub struct Identity {
     pub cluster_id: ClusterId,
     /// The node.
     pub node: NodeId,
-    /// The incarnation of its disk.
+    /// The incarnation of the node's disk.
     pub incarnation: Incarnation,
 }
 
@@ -46,12 +47,12 @@ pub(super) struct Format(pub(super) u32);
 impl Format {
     /// The first format with a synced mark.
     pub(super) const SYNCED: Format = Format(2);
-    /// The format of a journal without files of values.
+    /// The format of a journal without a value log.
     pub(super) const PLAIN: Format = Format(3);
 }
 
 impl Identity {
-    /// The encoded identity, for the journal and the state.
+    /// Encodes the identity for the journal and the state.
     #[must_use]
     pub fn to_bytes(&self) -> Vec<u8> {
         self.encode(Format::PLAIN)
@@ -89,7 +90,7 @@ impl Identity {
         }
     }
 
-    /// Reads what [`Identity::to_bytes`] of this build or an older one wrote.
+    /// Decodes the output of [`Identity::to_bytes`] from this build or an older one.
     #[must_use]
     pub fn from_bytes(bytes: &[u8]) -> Option<Identity> {
         match Identity::decode(bytes) {
@@ -98,7 +99,8 @@ impl Identity {
         }
     }
 
-    /// The fields in which this identity from a disk differs from the expected one; `None` if there are none.
+    /// Describes the fields in which this stored identity differs from the expected one. Returns `None` if they are
+    /// equal.
     #[must_use]
     pub fn differences(&self, expected: &Identity) -> Option<String> {
         let fields = [

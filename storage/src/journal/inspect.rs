@@ -1,4 +1,4 @@
-//! The inspection of a stopped node's journal: reads all of it and changes nothing.
+//! Offline inspection of a stopped node's journal. It reads the whole journal and changes nothing.
 
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
@@ -13,48 +13,48 @@ use super::rows::{read_marks, scan_entries};
 use super::value_log::{Recovered, Unindexed};
 use super::{entry, synced, tail};
 
-/// The content of a journal.
+/// The result of inspecting a journal.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct JournalFindings {
-    /// Its owner, if it is readable.
+    /// The node that owns the journal, if its identity is readable.
     pub identity: Option<Identity>,
-    /// Its format.
+    /// The journal's format version.
     pub format: Option<u32>,
     /// The highest ballot promised.
     pub promised: Ballot,
-    /// Every slot up to here was recorded as chosen.
+    /// The end of the recorded chosen prefix.
     pub chosen: Slot,
-    /// Every slot up to here is trimmed.
+    /// The last trimmed slot.
     pub trimmed: Slot,
-    /// The extents of others' disks that this node knew (A10).
+    /// The watermarks of the other members' disks that this node knew (A10).
     pub heard: Vec<(MemberId, Extent)>,
-    /// Ranges of existing slots without gaps.
+    /// The contiguous ranges of existing slots.
     runs: Vec<(Slot, Slot)>,
     /// The highest existing slot.
     pub last: Slot,
     /// Number of undamaged entries.
     pub entries: u64,
-    /// Their bytes.
+    /// The total size of the undamaged entries, in bytes.
     pub bytes: u64,
-    /// RocksDB's log files.
+    /// The number of RocksDB's log files.
     pub log_files: u64,
-    /// Their bytes.
+    /// The total size of the log files, in bytes.
     pub log_bytes: u64,
     /// Bytes of incomplete records at the end of log files: a write that was never acknowledged, or reserved space.
     pub torn_bytes: u64,
-    /// The number of the last existing change.
+    /// The sequence number of the last existing change.
     pub last_change: u64,
-    /// The number of the last change that is known to have been durable.
+    /// The sequence number of the last change that is known to have been durable.
     pub synced: Option<u64>,
-    /// All damage, as sentences; an empty list means an undamaged journal.
+    /// A description of each error found. The list is empty if the journal is undamaged.
     pub faults: Vec<String>,
-    /// Further remarks for operators.
+    /// Further notes for the administrator.
     pub notes: Vec<String>,
-    /// A newer build wrote it, so it cannot be checked.
+    /// Whether a newer build wrote the journal, so that it cannot be checked.
     pub newer: bool,
 }
 
-/// A stopped node's journal, for reading single slots.
+/// Read-only access to single slots of a stopped node's journal.
 pub(crate) struct JournalView {
     db: Looking,
     dir: PathBuf,
@@ -62,13 +62,10 @@ pub(crate) struct JournalView {
 }
 
 impl JournalView {
-    /// Opens the journal in `dir`; changes nothing.
-    ///
-    /// # Errors
-    /// [`OpenError`].
+    /// Opens the journal in `dir` read-only.
     pub(crate) fn open(dir: &Path) -> Result<JournalView, OpenError> {
         let db = open_to_look(dir)?;
-        // The inspection lists these faults.
+        // Errors are ignored here, because the inspection reports them.
         let unindexed = read_identity(&db, dir).and_then(|(identity, _)| unindexed(&db, dir, &identity));
         Ok(JournalView {
             db,
@@ -77,48 +74,49 @@ impl JournalView {
         })
     }
 
-    /// Whose journal it is.
+    /// Returns the identity of the node that owns the journal.
     pub(crate) fn owner(&self) -> Result<Identity, OpenError> {
         read_identity(&self.db, &self.dir).map(|(owner, _)| owner)
     }
 
-    /// The configurations that govern the log, if the journal was told of a change (R2) and that can be read.
+    /// Returns the log's configurations, if the journal has recorded a change (R2) and the record is readable.
     pub(crate) fn configurations(&self) -> Option<Configurations> {
         read_marks(&self.db, Slot::ZERO).ok()?.configurations
     }
 
-    /// The entry of a slot, if it exists and is undamaged.
+    /// Returns the entry of a slot, if it exists and is undamaged.
     pub(crate) fn entry(&self, slot: Slot) -> Option<Logged> {
         let mut found = None;
         let scanned = scan_entries((&self.db, &self.dir, &self.unindexed), slot, slot, &mut |_, bytes| {
             found = entry::decode(slot, bytes).ok();
             ControlFlow::Break(())
         });
-        // The inspection has listed unreadable entries.
+        // The inspection has already reported unreadable entries.
         scanned.ok().and(found)
     }
 }
 
-/// The commits that only a file of values has.
+/// Returns the commits that are in the value log but not yet in RocksDB.
 fn unindexed(db: &Looking, dir: &Path, identity: &Identity) -> Result<Unindexed, OpenError> {
     let found = Recovered::read(db, dir, synced::owner(identity))?;
     Ok(found.map(|found| found.unindexed).unwrap_or_default())
 }
 
-/// Maximum number of separate ranges. Above the chosen prefix there may be gaps, but not more than the slots of the window.
+/// The maximum number of slot ranges to track. Gaps occur only above the chosen prefix, so their number is bounded by
+/// the window of open slots.
 const RUNS: usize = 1 << 16;
 
-/// Maximum number of listed faults of single slots; further ones are only counted.
+/// The maximum number of damaged slots to list. Further ones are only counted.
 const LISTED: u64 = 10;
 
 impl JournalFindings {
-    /// Reads the complete journal in `dir`. `read` gets the numbers of read bytes.
+    /// Inspects the whole journal in `dir`, and calls `read` with the size of each read.
     pub(crate) fn gather(dir: &Path, read: &mut dyn FnMut(u64)) -> JournalFindings {
         let mut findings = JournalFindings::default();
         if let Err(error) = findings.look(dir, read) {
             findings.newer = matches!(error, OpenError::Newer { .. });
             findings.faults.push(match error {
-                // The report adds the rest of the sentence.
+                // Only the detail is kept, because the printed report adds the context.
                 OpenError::Damaged { what, .. } => what,
                 error => error.to_string(),
             });
@@ -126,7 +124,7 @@ impl JournalFindings {
         findings
     }
 
-    /// The end of the range of slots that begins after `base`.
+    /// Returns the last slot of the contiguous range that begins after `base`.
     #[must_use]
     pub fn reaches(&self, base: Slot) -> Slot {
         let next = base.next();
@@ -158,7 +156,7 @@ impl JournalFindings {
             self.synced = Some(number);
             if alone {
                 self.notes.push(format!(
-                    "one of the two cells of {} cannot be read; the next write makes it new",
+                    "one of the two cells of {} cannot be read; the next write repairs it",
                     synced::FILE
                 ));
             }
@@ -179,7 +177,7 @@ impl JournalFindings {
             }
             found => found?,
         };
-        let marks = read_marks(&db, unindexed.chosen).map_err(engine)?;
+        let marks = read_marks(&db, unindexed.chosen).map_err(|error| engine(error.to_string()))?;
         (self.promised, self.chosen, self.trimmed) = (marks.promised, marks.chosen, marks.trimmed);
         self.heard = marks.heard;
         self.look_at_entries((&db, dir, &unindexed), read);
@@ -212,7 +210,7 @@ impl JournalFindings {
         if let Err(reason) = scanned {
             let behind = self.last.max(self.trimmed);
             self.faults
-                .push(format!("what follows slot {behind} cannot be read: {reason}"));
+                .push(format!("the entries after slot {behind} cannot be read: {reason}"));
         }
     }
 }

@@ -31,23 +31,23 @@ impl Metrics {
         Ok(Metrics {
             sync_seconds: histogram(
                 "synod_journal_sync_seconds",
-                "How long making one batch of writes durable takes.",
+                "Time to make one batch of writes durable.",
                 seconds,
             )?,
             batch_writes: histogram(
                 "synod_journal_batch_writes",
-                "Writes that share one sync.",
+                "Number of writes per sync.",
                 exponential_buckets(1.0, 2.0, 14)?,
             )?,
             batch_bytes: histogram(
                 "synod_journal_batch_bytes",
-                "Bytes that share one sync.",
+                "Number of bytes per sync.",
                 exponential_buckets(256.0, 4.0, 10)?,
             )?,
-            queue_bytes: gauge("synod_journal_queue_bytes", "Bytes that wait for the disk.")?,
+            queue_bytes: gauge("synod_journal_queue_bytes", "Size of the queued writes, in bytes.")?,
             trimmed: gauge(
                 "synod_journal_trimmed_slot",
-                "Every slot up to here is gone from the journal.",
+                "Last slot that was trimmed from the journal.",
             )?,
             log_entries: gauge(
                 "synod_journal_log_entries",

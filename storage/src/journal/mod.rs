@@ -1,28 +1,28 @@
 //! The journal: promises, votes and chosen values, durable before any message that depends on them is sent.
 //!
-//! The core sends [`Write`]s: records, and the messages that may be sent once the records are on the disk (A3). One
-//! thread takes all queued writes, makes them durable with *one* sync, passes the messages to the transport and
-//! reports the last write; writes are queued in order, so that report covers all earlier ones (A4). During a sync the
-//! next writes are queued, so a slower disk gets larger batches.
+//! The core sends [`Write`]s, which consist of records and of the messages that may be sent once the records are on the
+//! disk (A3). One thread takes all queued writes, makes them durable with *one* sync (group commit), passes the
+//! messages to the transport, and reports the last write. Writes are queued in order, so that report covers all earlier
+//! writes (A4). New writes queue up during a sync, so a slower disk gets larger batches.
 //!
-//! The first failure is final (A5): no later message is released, every later [`submit`](Journal::submit) is refused,
-//! and the process must exit. A journal that may be damaged is not opened (A6); only an incomplete last write is
+//! The first failure is fatal (A5): no later message is released, every later [`submit`](Journal::submit) is rejected,
+//! and the process must exit. A journal that may be damaged is not opened (A6). Only an incomplete last write is
 //! tolerated, because it was never acknowledged.
 //!
 //! | file | content |
 //! |---|---|
-//! | `queue` | writes that wait, within a bound of count and bytes |
+//! | `queue` | queued writes, bounded in count and size |
 //! | `writer` | the thread: drain, encode, commit, release, report, trim |
-//! | `entry` | the bytes of one slot, with a checksum of their own |
+//! | `entry` | the encoding of an entry, with its own checksum |
 //! | `engine` | the interface to a storage engine |
 //! | `rocks` | its implementation with RocksDB |
-//! | `value_log` | commits with large values, which go to [files of values](crate::values) instead (A11, A12) |
-//! | `tail`, `synced` | checks before RocksDB opens its files: its log, and the required end of the log (A6) |
+//! | `value_log` | commits with large values, which go to the [value log](crate::values) instead (A11, A12) |
+//! | `tail`, `synced` | checks that RocksDB's log is intact and complete, before RocksDB opens it (A6) |
 //! | `applied` | the last slot that was applied, for the next start |
 //! | `identity` | the owner of a journal |
 //! | `inspect` | the inspection of a stopped node's journal |
 //!
-//! Not here: decisions about ballots, which are only stored; the core decides which slots to trim and to load.
+//! The journal only stores ballots and makes no protocol decisions. The core decides which slots to trim and to load.
 
 mod ahead;
 mod alarm;
@@ -47,6 +47,8 @@ pub use applied::{AppliedMark, last_without_gap};
 pub use error::{JournalError, LoadError, OpenError, SubmitError};
 pub use identity::{FORMAT, Identity};
 pub use inspect::JournalFindings;
+
+//ALIAS pub use crate::deprecated::journal::*;
 pub(crate) use inspect::JournalView;
 
 use std::ops::ControlFlow;
@@ -59,7 +61,7 @@ use paxos::{Configurations, Envelope, Logged, Recovered, Slot, Value, Write, Wri
 use prometheus::Registry;
 
 use alarm::Watch;
-use engine::{Changes, Engine};
+use engine::{Changes, Engine, EngineError};
 use metrics::Metrics;
 pub(crate) use opening::holder;
 use queue::Queue;
@@ -70,20 +72,21 @@ use crate::values::JournalFiles;
 /// Options of the journal.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
 pub struct JournalSettings {
-    /// Approximate size of a memtable before it is written to a sorted file: half of it if most entries are trimmed by then,
-    /// three times as much if not. A journal with few entries is written earlier.
+    /// The nominal size at which a memtable is flushed to an SST file. The flush happens at half this size if most
+    /// entries are already trimmed, and at three times this size if not. A journal with few entries is flushed earlier.
     pub memtable_bytes: usize,
-    /// Rows from this size on are in separate blob files, so that compactions do not write them again.
+    /// Rows of at least this size are stored in blob files, so that compactions do not rewrite them.
     pub large_entry_bytes: usize,
-    /// Values from this size on are in files of values, once those are [allowed](Journal::allow_value_files).
+    /// Values of at least this size are stored in the value log, once that is [enabled](Journal::allow_value_files).
     pub large_value_bytes: usize,
-    /// A new file of values begins beyond this size.
+    /// The size after which a new value log file is started.
     pub value_file_bytes: u32,
     /// Disk space that the log reserves at once.
     pub log_block_bytes: u64,
-    /// Maximum number of writes that wait for the disk.
+    /// The maximum number of queued writes.
     pub max_queued_writes: usize,
-    /// Maximum size of writes that wait for the disk; a single write may be larger. The core must stay below it (E6), otherwise the node ends.
+    /// The maximum total size of queued writes; a single write may be larger. The core must stay below this limit (E6),
+    /// or the node exits.
     pub max_queued_bytes: usize,
     /// For tests: an additional delay for each sync, to simulate a slower disk.
     pub sync_delay: Duration,
@@ -104,17 +107,18 @@ impl Default for JournalSettings {
     }
 }
 
-/// The receivers of the journal's results. All run on the journal's thread, so slow ones delay the next sync.
+/// Callbacks for the journal's results. They run on the journal thread, so a slow callback delays the next sync.
 pub struct Hooks {
-    /// The messages of completed writes, in order. Called before `persisted`.
+    /// Receives the messages of completed writes, in order. Called before `persisted`.
     pub release: Box<dyn FnMut(Vec<Envelope>) + Send>,
-    /// This write and all earlier ones are durable, and their messages are released.
+    /// Reports that this write and all earlier ones are durable, and that their messages are released.
     pub persisted: Box<dyn FnMut(WriteId) + Send>,
-    /// A5: the journal failed for good; the process must exit. Called at most once, and no other receiver is called after it.
+    /// A5: reports that the journal has failed permanently, so the process must exit. Called at most once, and no other
+    /// callback follows it.
     pub failed: Box<dyn FnOnce(JournalError) + Send>,
 }
 
-/// The journal of one node. Dropping it completes queued writes and ends its threads.
+/// The journal of one node. Dropping it completes the queued writes and stops its threads.
 pub struct Journal {
     place: PathBuf,
     engine: Arc<dyn Engine>,
@@ -125,14 +129,14 @@ pub struct Journal {
     _watch: Watch,
 }
 
-/// Timeout of a failed journal for its thread, which RocksDB may block for ever.
+/// How long dropping a failed journal waits for the journal thread, which RocksDB may block forever.
 const GOODBYE: Duration = Duration::from_secs(1);
 
 impl Journal {
     /// Creates an empty journal in `dir`, which must be empty or not exist, and closes it.
     ///
     /// # Errors
-    /// [`OpenError`]; the content of the folder is unchanged.
+    /// Returns an [`OpenError`], and leaves the directory unchanged.
     pub fn create(dir: &Path, identity: &Identity) -> Result<(), OpenError> {
         RocksEngine::create(dir, identity)
     }
@@ -140,7 +144,7 @@ impl Journal {
     /// Opens the journal in `dir` if it is undamaged and belongs to `expected`.
     ///
     /// # Errors
-    /// [`OpenError`]. A damaged journal is not changed.
+    /// Returns an [`OpenError`]. A damaged journal is not changed.
     pub fn open(
         dir: &Path,
         expected: &Identity,
@@ -156,9 +160,9 @@ impl Journal {
         let files = engine.files();
         let engine: Arc<dyn Engine> = Arc::new(engine);
         let queue = Arc::new(Queue::new(settings.max_queued_writes, settings.max_queued_bytes));
-        let marks = engine.marks().map_err(|reason| OpenError::Engine {
+        let marks = engine.marks().map_err(|error| OpenError::Engine {
             dir: dir.to_owned(),
-            reason,
+            reason: error.to_string(),
         })?;
         let no_thread = |error: std::io::Error| OpenError::Engine {
             dir: dir.to_owned(),
@@ -184,48 +188,51 @@ impl Journal {
         })
     }
 
-    /// From now on, large values go to files of values. Builds that do not know those refuse the journal after the first one.
+    /// Enables the value log for large values. Builds without value log support refuse to open the journal once it has
+    /// a value log file.
     pub fn allow_value_files(&self) {
         self.files.allow();
     }
 
-    /// Whether files of values are allowed; in a journal that has had one, they always are.
+    /// Returns whether the value log is enabled. It always is in a journal that has had a value log file.
     #[must_use]
     pub fn allows_value_files(&self) -> bool {
         self.files.are_allowed()
     }
 
-    /// What the state may know of the files of values.
+    /// Returns the information about the value log that is shared with the state.
     pub(crate) fn files(&self) -> Arc<JournalFiles> {
         Arc::clone(&self.files)
     }
 
-    /// [`Journal::recover_beside`] for a state machine without an installed snapshot, which has applied every slot up to `applied`.
+    /// Like [`Journal::recover_with_snapshot`], for a state machine without an installed snapshot that has applied
+    /// every slot up to `applied`.
     ///
     /// # Errors
-    /// [`OpenError::Damaged`], naming the slot that is missing or does not read.
+    /// Returns [`OpenError::Damaged`] with the slot that is missing or unreadable.
     pub fn recover(&self, applied: Slot) -> Result<Recovered, OpenError> {
         self.recover_beside(applied, Slot::ZERO)
     }
 
-    /// The content of the journal, for a state machine that has durably applied every slot up to `applied`, of which
-    /// those up to `installed` came with a peer's snapshot (C3).
+    /// Reads the journal for a state machine that has durably applied every slot up to `applied`. The slots up to
+    /// `installed` came from a peer's snapshot (C3).
     ///
-    /// Every slot above the trimmed prefix and up to the chosen prefix must exist, except those of the snapshot. A slot that this node has
-    /// applied itself was durable here before, so the journal must reach at least to `applied`: this detects a lost end (A6).
+    /// Every slot above the trimmed prefix and up to the chosen prefix must exist, except those covered by the
+    /// snapshot. A slot that this node applied itself was durable in the journal first, so the journal must reach at
+    /// least `applied`. This check detects a lost tail (A6).
     ///
-    /// The journal is trimmed to `installed`: its entries up to there are useless, and may contain values that were never
-    /// chosen. Later entries and the promise stay (A7). A state that is *older* than the beginning of the journal is
-    /// accepted, because a state can be fetched again, promises cannot.
+    /// The journal is trimmed to `installed`, because the entries up to that slot are obsolete and may contain values
+    /// that were never chosen. Later entries and the promise are kept (A7). A state that is *older* than the start of
+    /// the journal is accepted, because a state can be fetched again, while promises cannot.
     ///
     /// # Errors
-    /// [`OpenError::Damaged`], naming the slot that is missing or does not read.
+    /// Returns [`OpenError::Damaged`] with the slot that is missing or unreadable.
     pub fn recover_beside(&self, applied: Slot, installed: Slot) -> Result<Recovered, OpenError> {
         assert!(
             installed <= applied,
             "C3: a state that was installed at slot {installed} has applied only up to slot {applied}"
         );
-        let marks = self.engine.marks().map_err(|reason| self.unreadable(reason))?;
+        let marks = self.engine.marks().map_err(|error| self.engine_error(&error))?;
         let trimmed = marks.trimmed.max(installed);
         let chosen = marks.chosen.max(applied);
         let (log, log_bytes) = self.scan_log(trimmed, applied, chosen)?;
@@ -245,7 +252,8 @@ impl Journal {
         })
     }
 
-    /// The entries above both `trimmed` and `applied`, and the size of those between the two. Those from `trimmed` to `chosen` must exist.
+    /// Returns the entries above both `trimmed` and `applied`, and the total size of the entries between those two
+    /// slots. Fails if an entry between `trimmed` and `chosen` is missing.
     fn scan_log(&self, trimmed: Slot, applied: Slot, chosen: Slot) -> Result<(Vec<(Slot, Logged)>, u64), OpenError> {
         let mut next = trimmed.next();
         let mut log = Vec::new();
@@ -270,7 +278,7 @@ impl Journal {
                 }
                 ControlFlow::Continue(())
             })
-            .map_err(|reason| self.unreadable(reason))?;
+            .map_err(|error| self.engine_error(&error))?;
         if let Some(fault) = fault {
             return Err(self.damaged(fault));
         }
@@ -283,75 +291,73 @@ impl Journal {
         Ok((log, log_bytes))
     }
 
-    /// X1: gives the new process of this node a number above all earlier ones of this journal, and not below `least`. The number
-    /// is durable when this returns. Must come before the first write.
+    /// X1: assigns this process a number that is higher than all earlier ones in this journal, and at least `least`.
+    /// The number is durable when this returns. Must be called before the first write.
     ///
     /// # Errors
-    /// [`OpenError`] if the journal cannot be read or written.
+    /// Returns an [`OpenError`] if the journal cannot be read or written.
     pub fn begin_process(&self, least: u64) -> Result<u64, OpenError> {
-        let marks = self.engine.marks().map_err(|reason| self.unreadable(reason))?;
+        let marks = self.engine.marks().map_err(|error| self.engine_error(&error))?;
         let process = least.max(marks.process + 1);
         let changes = Changes {
             process: Some(process),
             ..Changes::default()
         };
-        let unwritten = |reason| OpenError::Engine {
-            dir: self.place.clone(),
-            reason,
-        };
-        self.engine.commit(&changes).map_err(unwritten)?;
+        self.engine
+            .commit(&changes)
+            .map_err(|error| self.engine_error(&error))?;
         Ok(process)
     }
 
-    /// Every slot up to here is trimmed.
+    /// Returns the last trimmed slot.
     ///
     /// # Errors
-    /// [`OpenError`] if the journal cannot be read.
+    /// Returns an [`OpenError`] if the journal cannot be read.
     pub fn trimmed(&self) -> Result<Slot, OpenError> {
-        let marks = self.engine.marks().map_err(|reason| self.unreadable(reason))?;
+        let marks = self.engine.marks().map_err(|error| self.engine_error(&error))?;
         Ok(marks.trimmed)
     }
 
-    /// The configurations that the journal knows of; `None` if there was no change.
+    /// Returns the configurations in the journal, or `None` if the first configuration was never changed.
     ///
     /// # Errors
-    /// [`OpenError::Damaged`].
+    /// Returns [`OpenError::Engine`] if the journal cannot be read.
     pub fn configurations(&self) -> Result<Option<Configurations>, OpenError> {
-        let marks = self.engine.marks().map_err(|reason| self.unreadable(reason))?;
+        let marks = self.engine.marks().map_err(|error| self.engine_error(&error))?;
         Ok(marks.configurations)
     }
 
     /// Queues writes, which must be numbered in the order in which they are submitted. Never blocks on the disk.
     ///
     /// # Errors
-    /// [`SubmitError`]; then none of them is queued.
+    /// Returns a [`SubmitError`], in which case none of the writes is queued.
     pub fn submit(&self, writes: Vec<Write>) -> Result<(), SubmitError> {
         self.queue.push(writes)
     }
 
-    /// Waits until all submitted writes and trims are done and reported, or the journal has failed. Later writes are from another
-    /// replica, and numbered from the beginning.
+    /// Waits until all submitted writes and trims are completed and reported, or the journal has failed. Write ids
+    /// restart afterwards, so that a new replica can use the journal.
     pub fn rest(&self) {
         // The channel closes if the journal fails, which was already reported.
-        let _ = self.queue.rest().recv();
+        let _ = self.queue.notify_when_idle().recv();
     }
 
-    /// Bytes of writes that wait for the disk.
+    /// Returns the total size of the queued writes, in bytes.
     #[must_use]
     pub fn queued_bytes(&self) -> usize {
         self.queue.bytes()
     }
 
-    /// Trims every slot up to `to`, perhaps much later, when it is efficient.
+    /// Requests that every slot up to `to` is trimmed. The journal may defer the trim to batch it with later ones.
     pub fn trim(&self, to: Slot) {
         self.queue.trim(to);
     }
 
-    /// The chosen values of consecutive slots from `from` on: up to `to`, as many as fit into `max_bytes`, but at least one. Works from any
-    /// thread. Request only slots that are known to be chosen.
+    /// Loads the chosen values of the slots `from..=to`: as many as fit into `max_bytes`, but at least one. May be
+    /// called from any thread. The caller must request only slots that it knows to be chosen.
     ///
     /// # Errors
-    /// [`LoadError`] with the missing or unreadable slot.
+    /// Returns a [`LoadError`] with the missing or unreadable slot.
     pub fn load(&self, from: Slot, to: Slot, max_bytes: usize) -> Result<Vec<Value>, LoadError> {
         let mut values = Vec::new();
         let mut bytes = 0;
@@ -371,17 +377,19 @@ impl Journal {
                         }
                         values.push(value);
                     }
-                    Err(reason) => {
-                        ended = Err(LoadError::Damaged { slot, reason });
+                    Err(error) => {
+                        ended = Err(LoadError::Damaged {
+                            slot,
+                            reason: error.to_string(),
+                        });
                         return ControlFlow::Break(());
                     }
                 }
                 next = slot.next();
                 ControlFlow::Continue(())
             })
-            .map_err(|reason| match reason {
-                // RocksDB detects wrong checksums, and its errors begin with their kind.
-                reason if reason.starts_with("Corruption") => LoadError::Damaged { slot: next, reason },
+            .map_err(|error| match error.to_string() {
+                reason if error.is_corruption() => LoadError::Damaged { slot: next, reason },
                 reason => LoadError::Engine(reason),
             })?;
         ended?;
@@ -398,10 +406,10 @@ impl Journal {
         }
     }
 
-    fn unreadable(&self, reason: String) -> OpenError {
+    fn engine_error(&self, error: &EngineError) -> OpenError {
         OpenError::Engine {
             dir: self.place.clone(),
-            reason,
+            reason: error.to_string(),
         }
     }
 }
@@ -413,7 +421,7 @@ impl Drop for Journal {
         let mut failed_since = None;
         while !writer.is_finished() {
             if self.queue.failed() && failed_since.get_or_insert_with(Instant::now).elapsed() > GOODBYE {
-                // A5: the process must end without waiting for a disk.
+                // A5: the process must be able to exit even if the disk hangs.
                 return;
             }
             std::thread::sleep(Duration::from_millis(1));

@@ -1,37 +1,37 @@
-//! The part of the memtable that is still needed, to flush it when that writes least.
+//! Decides when to flush the memtable, so that a flush writes as little as possible.
 //!
-//! Entries are trimmed soon after they were written, and those trimmed before the flush are never written to a sorted file. So a
-//! large memtable is flushed right after a trim, when little of it is needed, or when it is full. While the whole journal is small, flushes
-//! and their compactions cost little, and they come early to save memory.
+//! Entries are trimmed soon after they are written, and an entry that is trimmed before the flush never reaches an SST
+//! file. A large memtable is therefore flushed right after a trim, when little of it is live, or when it is full. While
+//! the whole journal is small, flushes and compactions are cheap, so the memtable is flushed early to save memory.
 
 use std::collections::VecDeque;
 
 use paxos::Slot;
 
-/// Distance between marks in bytes.
+/// The number of bytes between two checkpoints.
 const APART: u64 = 1 << 20;
 
-/// A memtable is flushed if at most this part of it is needed.
+/// A memtable is flushed if at most `1 / LIVE_DIVISOR` of it is live.
 const PART: u64 = 3;
 
-/// A journal that needs no more than this …
+/// A journal with at most this many live bytes counts as small.
 const SMALL: u64 = 24 << 20;
-/// … is flushed after so many bytes.
+/// A small journal is flushed after this many bytes were written.
 const EARLY: u64 = 3 << 20;
 
-/// The size of the written entries, by slot.
+/// Tracks the size of written entries by slot, to estimate how much of the memtable is live.
 #[derive(Debug, Default)]
 pub(super) struct Needed {
-    /// The total size so far.
+    /// The total number of bytes written.
     written: u64,
-    /// The total size when [`Needed::is_early`] last said so.
+    /// The value of `written` at the last early flush.
     flushed: u64,
-    /// The total size up to certain slots, oldest first.
+    /// Pairs of a slot and the total number of bytes written up to that slot, oldest first.
     marks: VecDeque<(Slot, u64)>,
 }
 
 impl Needed {
-    /// An entry is written.
+    /// Records a written entry.
     pub(super) fn add(&mut self, slot: Slot, bytes: usize) {
         let begun = self.written;
         self.written += bytes as u64;
@@ -44,8 +44,8 @@ impl Needed {
         }
     }
 
-    /// Whether to flush now, because the journal is small.
-    pub(super) fn is_early(&mut self) -> bool {
+    /// Returns whether to flush now because the journal is small.
+    pub(super) fn should_flush_early(&mut self) -> bool {
         let trimmed = self.marks.front().map_or(0, |(_, written)| *written);
         let is_early = self.written >= self.flushed + EARLY && self.written - trimmed <= SMALL;
         if is_early {
@@ -54,7 +54,7 @@ impl Needed {
         is_early
     }
 
-    /// Entries up to `slot` are trimmed. Returns whether to flush a memtable of this size now.
+    /// Records that the entries up to `slot` are trimmed. Returns whether to flush a memtable of the given size now.
     pub(super) fn trim(&mut self, slot: Slot, memtable: u64) -> bool {
         while self.marks.len() > 1 && self.marks[1].0 <= slot {
             self.marks.pop_front();
@@ -90,7 +90,7 @@ mod tests {
         for slot in 1..=60 {
             needed.add(Slot(slot), 1 << 20);
             needed.trim(Slot(if slot < 55 { 0 } else { 50 }), 0);
-            flushed.extend(needed.is_early().then_some(slot));
+            flushed.extend(needed.should_flush_early().then_some(slot));
         }
         assert_eq!(flushed, [3, 6, 9, 12, 15, 18, 21, 24, 55, 58]);
     }

@@ -1,4 +1,4 @@
-//! What is checked before and while a journal is opened (A6): each refusal has its reason.
+//! The checks before and while a journal is opened (A6).
 
 use std::fs;
 use std::ops::Deref;
@@ -16,10 +16,10 @@ use super::synced;
 use crate::manifest;
 use crate::manifest::StandIn;
 
-/// RocksDB's errors for a lock that another process holds, or this one.
+/// Fragments of RocksDB's error messages for a lock held by another process, and by this process.
 const LOCK_CONFLICTS: [&str; 2] = ["While lock file", "lock hold by current process"];
 
-/// A6: the reason to refuse a journal with a damaged `MANIFEST`, which RocksDB might read for ever.
+/// A6: converts a failed `MANIFEST` check into an [`OpenError`]. RocksDB might loop forever on a damaged `MANIFEST`.
 pub(super) fn unsound(dir: &Path, fault: manifest::Fault) -> OpenError {
     let dir = dir.to_owned();
     match fault {
@@ -45,7 +45,7 @@ impl Deref for Looking {
     }
 }
 
-/// Opens a journal read-only, without the incomplete ends of its files.
+/// Opens a journal read-only, ignoring the incomplete tails of its files.
 pub(super) fn open_to_look(dir: &Path) -> Result<Looking, OpenError> {
     let place = StandIn::of(dir).map_err(|fault| unsound(dir, fault))?;
     let mut options = options(JournalSettings::default());
@@ -55,7 +55,7 @@ pub(super) fn open_to_look(dir: &Path) -> Result<Looking, OpenError> {
     Ok(Looking { db, _place: place })
 }
 
-/// The owner and the format of the journal.
+/// Reads the owner and the format of the journal.
 pub(super) fn read_identity(db: &DB, dir: &Path) -> Result<(Identity, Format), OpenError> {
     let identity = db.get(IDENTITY).map_err(|error| refusal(dir, &error))?;
     let dir = dir.to_owned();
@@ -76,7 +76,7 @@ pub(super) fn read_identity(db: &DB, dir: &Path) -> Result<(Identity, Format), O
     }
 }
 
-/// Refuses a folder that is no journal.
+/// Checks that the directory contains a journal.
 pub(super) fn present(dir: &Path) -> Result<(), OpenError> {
     let has_current = dir.join("CURRENT").try_exists().map_err(|error| OpenError::Engine {
         dir: dir.to_owned(),
@@ -85,7 +85,7 @@ pub(super) fn present(dir: &Path) -> Result<(), OpenError> {
     if has_current {
         return Ok(());
     }
-    // A folder with other content was a journal once.
+    // A non-empty directory without `CURRENT` is a journal that has lost that file.
     let empty = fs::read_dir(dir).map_or(true, |mut files| files.next().is_none());
     Err(if empty {
         OpenError::Missing { dir: dir.to_owned() }
@@ -97,7 +97,7 @@ pub(super) fn present(dir: &Path) -> Result<(), OpenError> {
     })
 }
 
-/// Refuses a journal with another owner than `expected`, or in an unknown format.
+/// Checks that the journal belongs to `expected` and has a known format. Returns the format.
 pub(super) fn identify(db: &DB, dir: &Path, expected: &Identity) -> Result<Format, OpenError> {
     let (found, format) = read_identity(db, dir)?;
     match found.differences(expected) {
@@ -109,7 +109,8 @@ pub(super) fn identify(db: &DB, dir: &Path, expected: &Identity) -> Result<Forma
     }
 }
 
-/// A6: refuses a journal that ends at change `last` if later changes were durable, or if the synced mark is missing.
+/// A6: checks the journal's last sequence number, `last`, against the synced mark. Fails if later changes were durable,
+/// or if the mark is missing.
 pub(super) fn judge(
     dir: &Path,
     format: Format,
@@ -123,8 +124,8 @@ pub(super) fn judge(
     let what = match mark.of(owner, synced::FILE) {
         Ok((number, _)) if number <= last => return Ok(()),
         Ok((number, _)) => format!(
-            "its end is missing: it was durable up to change {number}, and now ends at change {last}; {} acknowledged \
-             changes are gone",
+            "the end of the journal is missing: it was durable up to change {number}, and now ends at change {last}; {} acknowledged \
+             changes are lost",
             number - last
         ),
         Err(what) => what,
@@ -135,7 +136,7 @@ pub(super) fn judge(
     })
 }
 
-/// Classifies RocksDB's errors of opening a folder.
+/// Classifies an error that RocksDB returns when it opens a directory.
 pub(super) fn refusal(dir: &Path, error: &rocksdb::Error) -> OpenError {
     let reason = error.to_string();
     let dir = dir.to_owned();
@@ -152,7 +153,7 @@ pub(super) fn refusal(dir: &Path, error: &rocksdb::Error) -> OpenError {
     }
 }
 
-/// The process with a lock on this file, if the system reports it.
+/// Returns the id of the process that holds a lock on this file, if the system reports it.
 pub(crate) fn holder(file: &Path) -> Option<u32> {
     let file = fs::metadata(file).ok()?;
     let (major, minor) = (rustix::fs::major(file.dev()), rustix::fs::minor(file.dev()));

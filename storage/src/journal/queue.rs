@@ -1,4 +1,4 @@
-//! Writes that wait for the disk.
+//! The queue of writes for the journal thread.
 
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::sync::{Condvar, Mutex, MutexGuard};
@@ -7,10 +7,11 @@ use paxos::{Slot, Write};
 
 use super::error::{JournalError, SubmitError};
 
-/// Maximum size of a commit, except for the last write: the engine copies the bytes several times.
+/// The maximum size of a commit, not counting its last write. The limit exists because the engine copies the bytes
+/// several times.
 const COMMIT_BYTES: usize = 32 << 20;
 
-/// A bounded queue between the core's thread and the journal's.
+/// A bounded queue between the core's thread and the journal thread.
 pub(super) struct Queue {
     waiting: Mutex<Waiting>,
     arrived: Condvar,
@@ -23,25 +24,26 @@ struct Waiting {
     writes: Vec<Write>,
     bytes: usize,
     trim: Slot,
-    /// Trims with the next commit, even if it is only a few slots.
+    /// Whether to trim with the next commit, even if only a few slots can be trimmed.
     at_once: bool,
-    /// A caller waits until the queue is done.
+    /// Notifies a caller that waits for the queue to drain.
     resting: Option<SyncSender<()>>,
     ended: Option<JournalError>,
 }
 
-/// The work that the journal's thread takes at once.
+/// The work that the journal thread takes from the queue in one go.
 #[derive(Debug)]
 pub(super) struct Work {
     pub(super) writes: Vec<Write>,
     pub(super) bytes: usize,
-    /// Everything up to here may be trimmed.
+    /// The last slot that may be trimmed.
     pub(super) trim: Slot,
-    /// Trim now, even if it is only a few slots.
+    /// Whether to trim now, even if only a few slots can be trimmed.
     pub(super) at_once: bool,
-    /// Notified when this is done: the queue was empty then, and the next writes are from another replica.
+    /// Notified when this work is done. The queue was empty when the work was taken, and later writes come from a new
+    /// replica.
     pub(super) rested: Option<SyncSender<()>>,
-    /// No work follows.
+    /// Whether the queue is closed and no work follows.
     pub(super) last: bool,
 }
 
@@ -92,7 +94,8 @@ impl Queue {
         self.trim(to);
     }
 
-    /// Waits until there are writes, or more than `trim` slots to trim, or no work follows; takes everything up to the maximum size of a commit.
+    /// Blocks until there are writes, a trim beyond slot `trim` is requested, or the queue is closed. Takes as many
+    /// writes as fit into one commit.
     pub(super) fn take(&self, trim: Slot) -> Work {
         let mut waiting = self.lock();
         let idle = |waiting: &Waiting| waiting.writes.is_empty() && waiting.trim <= trim && waiting.resting.is_none();
@@ -122,8 +125,8 @@ impl Queue {
         }
     }
 
-    /// The returned channel is notified when all waiting work is done, or closes if the journal fails.
-    pub(super) fn rest(&self) -> Receiver<()> {
+    /// Returns a channel that is notified when all queued work is done, or is closed if the journal fails.
+    pub(super) fn notify_when_idle(&self) -> Receiver<()> {
         let (rested, done) = sync_channel(1);
         let mut waiting = self.lock();
         if waiting.ended.is_none() {
@@ -134,13 +137,13 @@ impl Queue {
         done
     }
 
-    /// Accepts no more writes; waiting ones are still done.
+    /// Rejects further writes. Queued writes are still completed.
     pub(super) fn close(&self) {
         self.lock().ended.get_or_insert(JournalError::Closed);
         self.arrived.notify_one();
     }
 
-    /// A5: accepts no more writes, and drops waiting ones.
+    /// A5: rejects further writes, and drops the queued ones.
     pub(super) fn poison(&self, error: JournalError) {
         let mut waiting = self.lock();
         waiting.ended = Some(error);
@@ -149,7 +152,7 @@ impl Queue {
         waiting.resting = None;
     }
 
-    /// Whether it ended because the journal failed.
+    /// Returns whether the queue was closed by a failure of the journal.
     pub(super) fn failed(&self) -> bool {
         !matches!(self.lock().ended, None | Some(JournalError::Closed))
     }

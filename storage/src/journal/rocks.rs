@@ -1,15 +1,17 @@
 //! RocksDB as the journal's engine.
 //!
-//! One column family with the entries and a few marks (`rows`). A commit is one synced write batch, and is then recorded in the
-//! synced mark. One with large values goes to a file of values instead (`value_log`).
+//! One column family holds the entries and the metadata (`rows`). A commit is one synced write batch, which is then
+//! recorded in the synced mark. A commit with large values goes to the value log instead (`value_log`).
 //!
-//! RocksDB has four modes to recover its log. The default (point in time) silently drops everything after the first bad record, and
-//! another mode skips bad records: both could lose promises. Absolute consistency refuses every log with an incomplete end, which is
-//! normal after a crash. The remaining mode tolerates a damaged tail, but also treats a wrong length in the last block as the end. This
-//! mode is used here, and before RocksDB opens a file, checks make sure that the part it will drop is an incomplete end (`tail`), and
-//! that the end is not too early (`synced`). The list of sorted files is checked as well, because RocksDB might read a damaged one for
-//! ever (`manifest`). A damaged journal is not changed. An incomplete last write is cut off first, because RocksDB would treat its
-//! remains after a power cut as damage.
+//! RocksDB has four modes for recovering its log. The default (point in time) silently drops everything after the first
+//! bad record, and another mode skips bad records; both could lose promises. Absolute consistency rejects every log
+//! with an incomplete tail, which is normal after a crash. The journal uses the remaining mode, which tolerates a
+//! damaged tail, but also treats a wrong length in the last block as the end of the log.
+//!
+//! Three checks therefore run before RocksDB opens the files. `tail` checks that RocksDB will drop only an incomplete
+//! last write, `synced` checks that the log does not end too early, and `manifest` checks the list of SST files, on
+//! which RocksDB might otherwise loop forever. A damaged journal is not modified. An incomplete last write is truncated
+//! first, because after a power failure RocksDB would treat its remains as damage.
 
 use std::fs::{self, File};
 use std::ops::ControlFlow;
@@ -24,7 +26,7 @@ use rocksdb::{
 };
 
 use super::ahead::Ahead;
-use super::engine::{Changes, Engine, Marks};
+use super::engine::{Changes, Engine, EngineError, Marks};
 use super::error::OpenError;
 use super::identity::{FORMAT, Format, Identity};
 use super::needed::Needed;
@@ -41,7 +43,7 @@ use crate::{background, manifest};
 const ENTRY_BYTES: usize = 96;
 /// Maximum size of the reused buffer.
 const SCRATCH_BYTES: usize = 4 << 20;
-/// A memtable with many needed entries grows to this multiple of its size before it is flushed.
+/// A memtable with many live entries grows to this multiple of its nominal size before it is flushed.
 const PATIENCE: usize = 3;
 
 pub(super) struct RocksEngine {
@@ -51,24 +53,25 @@ pub(super) struct RocksEngine {
     mark: Mutex<SyncedMark>,
     /// Memory for encoding; used only by the journal's thread.
     scratch: Mutex<Scratch>,
-    /// Size from which on a memtable is flushed if little of it is needed.
+    /// The minimum size at which a memtable with few live entries is flushed.
     worthwhile: u64,
     identity: Identity,
     files: Arc<JournalFiles>,
     file_bytes: u32,
-    /// The size of the files of values.
+    /// The total size of the value log files.
     filed: AtomicU64,
-    /// Readers take this before they look at RocksDB, and the journal's thread clears it after it has written there.
+    /// The commits that are only in the value log. Readers copy this before they read RocksDB, and the journal thread
+    /// clears it after writing the rows to RocksDB.
     unindexed: Mutex<Unindexed>,
 }
 
-/// The data of the journal's thread.
+/// The state that only the journal thread uses.
 struct Scratch {
     /// The reused buffer for entries.
     entry: BytesMut,
     needed: Needed,
     ahead: Ahead,
-    /// From the first large value on.
+    /// The value log, or `None` until the first large value is written.
     values: Option<ValueLog>,
 }
 
@@ -130,8 +133,9 @@ impl RocksEngine {
         let mut options = options(settings);
         options.create_if_missing(false);
         if !reached || tail.loose.is_some() || ValueLog::is_in(dir) {
-            // The log files alone are not enough, or must be shortened, or files of values must be checked against RocksDB's rows. Open the
-            // journal read-only first, so that a damaged one is not changed.
+            // Either the log files do not reach the synced mark, or a log file must be truncated, or the value log must
+            // be checked against RocksDB's rows. Open the journal read-only first, so that a damaged one is not
+            // modified.
             let db = open_to_look(dir)?;
             let format = identify(&db, dir, expected)?;
             judge(dir, format, &mark, owner, db.latest_sequence_number())?;
@@ -168,21 +172,21 @@ impl RocksEngine {
             filed: AtomicU64::new(0),
             unindexed: Mutex::default(),
         };
-        engine.resume(format, found).map_err(|reason| OpenError::Engine {
+        engine.resume(format, found).map_err(|error| OpenError::Engine {
             dir: dir.to_owned(),
-            reason,
+            reason: error.to_string(),
         })?;
         Ok(engine)
     }
 
-    /// Converts a journal in an old format, or continues with the files of values of one in the newest.
-    fn resume(&self, format: Format, found: Option<Recovered>) -> Result<(), String> {
+    /// Upgrades a journal in an old format, and reopens the value log if the journal has one.
+    fn resume(&self, format: Format, found: Option<Recovered>) -> Result<(), EngineError> {
         if format < Format::PLAIN {
             let mut batch = WriteBatch::default();
             batch.put(IDENTITY, self.identity.to_bytes());
             self.write(batch)?;
             let (dir, from, to) = (self.files.dir.display(), format.0, Format::PLAIN.0);
-            tracing::info!(%dir, from, to, "the journal is in this build's format now");
+            tracing::info!(%dir, from, to, "journal format upgraded");
         }
         let Some(found) = found else { return Ok(()) };
         *lock(&self.unindexed) = found.unindexed.clone();
@@ -194,13 +198,13 @@ impl RocksEngine {
         Ok(())
     }
 
-    /// What the state may know of the files of values.
+    /// Returns the information about the value log that is shared with the state.
     pub(super) fn files(&self) -> Arc<JournalFiles> {
         Arc::clone(&self.files)
     }
 
-    /// Makes the entries durable in a file of values, if one of them has a large value.
-    fn append(&self, changes: &Changes, values: &mut Option<ValueLog>) -> Result<Option<Appended>, String> {
+    /// Appends the entries durably to the value log, if one of them has a large value.
+    fn append(&self, changes: &Changes, values: &mut Option<ValueLog>) -> Result<Option<Appended>, EngineError> {
         let is_large = |(_, logged): &(Slot, _)| large_batch(logged, self.files.large_bytes).is_some();
         if !self.files.are_allowed() || !changes.entries.iter().any(is_large) {
             return Ok(None);
@@ -216,8 +220,8 @@ impl RocksEngine {
         Ok(Some(appended))
     }
 
-    /// From here on, builds without files of values refuse the journal.
-    fn begin_files(&self) -> Result<ValueLog, String> {
+    /// Creates the value log. From here on, builds without value log support refuse to open the journal.
+    fn begin_files(&self) -> Result<ValueLog, EngineError> {
         let owner = synced::owner(&self.identity);
         let mut values = ValueLog::begin(self.files(), self.file_bytes, owner).map_err(of_files)?;
         let mut batch = WriteBatch::default();
@@ -227,8 +231,14 @@ impl RocksEngine {
         Ok(values)
     }
 
-    /// Commits to RocksDB: the rows of all entries that are only in a file of values, then `entries`, and the marks of `changes`.
-    fn commit_rows(&self, entries: &[(Slot, Logged)], changes: &Changes, scratch: &mut Scratch) -> Result<(), String> {
+    /// Commits to RocksDB the pointers to all entries that are only in the value log, then `entries` and the metadata
+    /// in `changes`.
+    fn commit_rows(
+        &self,
+        entries: &[(Slot, Logged)],
+        changes: &Changes,
+        scratch: &mut Scratch,
+    ) -> Result<(), EngineError> {
         let unindexed = lock(&self.unindexed).clone();
         let bytes: usize = entries.iter().map(|(_, logged)| logged.value().size()).sum();
         let rows = entries.len() + unindexed.entries.len();
@@ -256,10 +266,13 @@ impl RocksEngine {
         self.write(batch)?;
         *lock(&self.unindexed) = Unindexed::default();
         let zeros = scratch.ahead.committed(bytes);
-        zeros.map_err(|error| format!("zeros ahead of the log's end: {error}"))
+        zeros.map_err(|error| EngineError::Io {
+            target: "preallocation of the write-ahead log",
+            error,
+        })
     }
 
-    /// Tells the state where the batches of these entries are.
+    /// Publishes the value log locations of these entries' batches to the state.
     fn show_places(&self, changes: &Changes, appended: Option<&Appended>) {
         let places = appended.map_or(&[][..], Appended::entries);
         self.files
@@ -277,36 +290,41 @@ impl RocksEngine {
             }));
     }
 
-    /// Makes a batch durable, and then updates the synced mark. A5: a failure of the engine's background threads is final, too.
-    fn write(&self, batch: WriteBatch) -> Result<(), String> {
-        self.db
-            .write_opt(batch, &self.synced)
-            .map_err(|error| error.to_string())?;
+    /// Makes a batch durable, and then updates the synced mark. A5: a failure of the engine's background threads is
+    /// also fatal.
+    fn write(&self, batch: WriteBatch) -> Result<(), EngineError> {
+        self.db.write_opt(batch, &self.synced)?;
         background::sound(&self.db)?;
         self.with_mark(|mark| mark.raise(self.db.latest_sequence_number()))
     }
 
-    /// Has the memtable written in the background, unless that would wait for another.
-    fn begin_flush(&self) -> Result<(), String> {
+    /// Starts a background flush of the memtable, unless another flush is still running.
+    fn begin_flush(&self) -> Result<(), EngineError> {
         if self.property("rocksdb.num-immutable-mem-table") > 0 {
             return Ok(());
         }
         let mut options = FlushOptions::default();
         options.set_wait(false);
-        self.db.flush_opt(&options).map_err(|error| error.to_string())
+        self.db.flush_opt(&options).map_err(EngineError::from)
     }
 
     fn property(&self, name: &str) -> u64 {
         self.db.property_int_value(name).ok().flatten().unwrap_or(0)
     }
 
-    fn with_mark(&self, change: impl FnOnce(&mut SyncedMark) -> std::io::Result<()>) -> Result<(), String> {
-        change(&mut lock(&self.mark)).map_err(|error| format!("{}: {error}", synced::FILE))
+    fn with_mark(&self, change: impl FnOnce(&mut SyncedMark) -> std::io::Result<()>) -> Result<(), EngineError> {
+        change(&mut lock(&self.mark)).map_err(|error| EngineError::Io {
+            target: synced::FILE,
+            error,
+        })
     }
 }
 
-fn of_files(error: std::io::Error) -> String {
-    format!("a file of values: {error}")
+fn of_files(error: std::io::Error) -> EngineError {
+    EngineError::Io {
+        target: "value log",
+        error,
+    }
 }
 
 fn lock<T>(own: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -315,17 +333,22 @@ fn lock<T>(own: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl Engine for RocksEngine {
-    fn marks(&self) -> Result<Marks, String> {
+    fn marks(&self) -> Result<Marks, EngineError> {
         let unindexed = lock(&self.unindexed).chosen;
         read_marks(&self.db, unindexed)
     }
 
-    fn scan(&self, from: Slot, to: Slot, visit: &mut dyn FnMut(Slot, &[u8]) -> ControlFlow<()>) -> Result<(), String> {
+    fn scan(
+        &self,
+        from: Slot,
+        to: Slot,
+        visit: &mut dyn FnMut(Slot, &[u8]) -> ControlFlow<()>,
+    ) -> Result<(), EngineError> {
         let unindexed = lock(&self.unindexed).clone();
         scan_entries((&self.db, &self.files.dir, &unindexed), from, to, visit)
     }
 
-    fn commit(&self, changes: &Changes) -> Result<(), String> {
+    fn commit(&self, changes: &Changes) -> Result<(), EngineError> {
         let scratch = &mut *lock(&self.scratch);
         let appended = self.append(changes, &mut scratch.values)?;
         match &appended {
@@ -341,26 +364,24 @@ impl Engine for RocksEngine {
         Ok(())
     }
 
-    fn settle(&self, last: bool) -> Result<(), String> {
+    fn settle(&self, last: bool) -> Result<(), EngineError> {
         let scratch = &mut *lock(&self.scratch);
         if let Some(values) = &mut scratch.values {
             values.settle(last).map_err(of_files)?;
         }
-        if scratch.needed.is_early() {
+        if scratch.needed.should_flush_early() {
             self.begin_flush()?;
         }
         self.with_mark(|mark| mark.settle(last))
     }
 
-    /// Drops files with only trimmed slots. This may make older entries of trimmed slots visible again; reads never
-    /// go below the trimmed mark, and the next call drops these, too.
-    fn reclaim(&self, to: Slot) -> Result<(), String> {
+    /// Deletes the files that contain only trimmed slots. This may make older entries of trimmed slots visible again.
+    /// That is harmless, because reads never go below the trimmed slot, and the next call deletes those entries too.
+    fn reclaim(&self, to: Slot) -> Result<(), EngineError> {
         if let Some(values) = &mut lock(&self.scratch).values {
             values.reclaim(to).map_err(of_files)?;
         }
-        self.db
-            .delete_file_in_range(log_key(Slot::ZERO), log_key(to))
-            .map_err(|error| error.to_string())?;
+        self.db.delete_file_in_range(log_key(Slot::ZERO), log_key(to))?;
         let memtable = self.property("rocksdb.cur-size-active-mem-table");
         let little = lock(&self.scratch).needed.trim(to, memtable);
         if little && memtable >= self.worthwhile {
@@ -376,8 +397,8 @@ impl Engine for RocksEngine {
             + self.filed.load(Ordering::Relaxed)
     }
 
-    fn sound(&self) -> Result<(), String> {
-        background::sound(&self.db)
+    fn sound(&self) -> Result<(), EngineError> {
+        Ok(background::sound(&self.db)?)
     }
 }
 
@@ -394,17 +415,18 @@ pub(super) fn options(settings: JournalSettings) -> Options {
     let mut options = Options::default();
     background::set_common_options(&mut options);
     options.set_block_based_table_factory(&blocks);
-    // A6: the default drops everything behind a bad record in the middle of the log, which forgets promises.
+    // A6: the default mode drops everything after a bad record in the middle of the log, which would lose promises.
     options.set_wal_recovery_mode(DBRecoveryMode::TolerateCorruptedTailRecords);
     options.set_track_and_verify_wals_in_manifest(true);
     options.set_paranoid_checks(true);
     options.set_write_buffer_size(settings.memtable_bytes * PATIENCE);
     options.set_max_write_buffer_number(2);
-    // With a single column family it limits nothing but the size of reserved blocks.
+    // With a single column family, this option limits only the size of preallocated blocks.
     options.set_max_total_wal_size(settings.log_block_bytes);
     // Entries are trimmed soon, mostly before they are compacted.
     options.set_compression_type(DBCompressionType::None);
-    // Without this and `bytes_per_sync`, the sync of a new log file waits until the whole sorted file of the old one is on the disk.
+    // Without this option and `bytes_per_sync`, syncing a new log file waits until the whole SST file for the old log
+    // is on the disk.
     options.set_wal_bytes_per_sync(1 << 20);
     // Compactions rewrite only the references to large entries.
     options.set_enable_blob_files(true);
@@ -434,7 +456,8 @@ mod tests {
         let settings = JournalSettings::default();
         let engine = RocksEngine::open(dir.path(), &identity, settings).expect("a fresh journal");
         let mut batches = 0;
-        // Lengths that end all over a block, and beyond it; headers of batches fall on borders of blocks.
+        // The lengths vary so that records end at many offsets of a block or cross into the next, and some batch
+        // headers span a block boundary.
         for slot in 1..3000 {
             let command = Command {
                 id: CommandId {

@@ -1,4 +1,5 @@
-//! The rows of the journal: the entries under `log/` and the slot as a big-endian number, and a few keys for the rest.
+//! The journal's rows in RocksDB. An entry's key is `log/` followed by its slot as a big-endian number. A few fixed
+//! keys hold the metadata.
 
 use std::ops::ControlFlow;
 use std::path::Path;
@@ -7,7 +8,7 @@ use paxos::{Ballot, Configurations, Extent, MemberId, Slot};
 use quorum::NodeId;
 use rocksdb::{DB, ReadOptions, WriteBatch};
 
-use super::engine::{Changes, Marks};
+use super::engine::{Changes, EngineError, Marks};
 use super::entry;
 use super::value_log::Unindexed;
 use crate::values::{Fault, Place, PlaceReader};
@@ -35,7 +36,7 @@ fn slot_of(key: &[u8]) -> Option<Slot> {
     Some(Slot(u64::from_be_bytes(key.strip_prefix(LOG)?.try_into().ok()?)))
 }
 
-/// Adds the marks that change, and removes trimmed entries.
+/// Adds the changed metadata to the batch, and deletes trimmed entries.
 pub(super) fn put_marks(batch: &mut WriteBatch, changes: &Changes) {
     if let Some(ballot) = changes.promised {
         let mut bytes = [0; 16];
@@ -61,16 +62,17 @@ pub(super) fn put_marks(batch: &mut WriteBatch, changes: &Changes) {
     }
 }
 
-/// The marks; the chosen prefix is at least that of the `unindexed` commits.
-pub(super) fn read_marks(db: &DB, unindexed: Slot) -> Result<Marks, String> {
-    let promised = match db.get(PROMISED).map_err(|error| error.to_string())? {
+/// Reads the metadata. `unindexed` is the chosen prefix of the commits that are only in the value log, and is a lower
+/// bound for the result's.
+pub(super) fn read_marks(db: &DB, unindexed: Slot) -> Result<Marks, EngineError> {
+    let promised = match db.get(PROMISED)? {
         None => Ballot::ZERO,
         Some(bytes) => match bytes.split_first_chunk::<8>() {
             Some((round, leader)) if leader.len() == 8 => Ballot {
                 round: u64::from_be_bytes(*round),
                 leader: NodeId(leader.iter().fold(0, |number, byte| number << 8 | u64::from(*byte))),
             },
-            _ => return Err(format!("\"promised\" holds {bytes:?}, which is not a ballot")),
+            _ => return Err(EngineError::invalid_row(PROMISED, format!("{bytes:?} is not a ballot"))),
         },
     };
     let slot = |key| number(db, key).map(|number| Slot(number.unwrap_or(0)));
@@ -79,50 +81,47 @@ pub(super) fn read_marks(db: &DB, unindexed: Slot) -> Result<Marks, String> {
         chosen: slot(CHOSEN)?.max(unindexed),
         trimmed: slot(TRIMMED)?,
         configurations: configurations(db)?,
-        heard: heard(db)?,
+        heard: read_peer_watermarks(db)?,
         process: number(db, PROCESS)?.unwrap_or(0),
     })
 }
 
-/// The configurations, whose bytes RocksDB has checked (A6); `None` if there was no change.
-fn configurations(db: &DB) -> Result<Option<Configurations>, String> {
-    let Some(bytes) = db.get(CONFIGURATIONS).map_err(|error| error.to_string())? else {
+/// Reads the configurations, whose checksum RocksDB has verified (A6). Returns `None` if there was no configuration
+/// change.
+fn configurations(db: &DB) -> Result<Option<Configurations>, EngineError> {
+    let Some(bytes) = db.get(CONFIGURATIONS)? else {
         return Ok(None);
     };
     let decoded = Configurations::decode(bytes.into());
     decoded
         .map(Some)
-        .map_err(|error| format!("\"configurations\": {error}"))
+        .map_err(|error| EngineError::invalid_row(CONFIGURATIONS, error))
 }
 
-/// The extents of others' disks; empty if they were never recorded (A10).
-fn heard(db: &DB) -> Result<Vec<(MemberId, Extent)>, String> {
-    let bytes = db.get(HEARD).map_err(|error| error.to_string())?;
+/// Reads the watermarks of the other members' disks. The list is empty if they were never recorded (A10).
+fn read_peer_watermarks(db: &DB) -> Result<Vec<(MemberId, Extent)>, EngineError> {
+    let bytes = db.get(HEARD)?;
     let decoded = bytes.map_or(Ok(Vec::new()), |bytes| Extent::decode_all(bytes.into()));
-    decoded.map_err(|error| format!("\"heard\": {error}"))
+    decoded.map_err(|error| EngineError::invalid_row(HEARD, error))
 }
 
-fn number(db: &DB, key: &[u8]) -> Result<Option<u64>, String> {
-    match db.get(key).map_err(|error| error.to_string())? {
+fn number(db: &DB, key: &[u8]) -> Result<Option<u64>, EngineError> {
+    match db.get(key)? {
         None => Ok(None),
         Some(bytes) => match bytes.as_slice().try_into() {
             Ok(bytes) => Ok(Some(u64::from_be_bytes(bytes))),
-            Err(_) => Err(format!(
-                "\"{}\" holds {bytes:?}, which is not a number",
-                key.escape_ascii()
-            )),
+            Err(_) => Err(EngineError::invalid_row(key, format!("{bytes:?} is not a number"))),
         },
     }
 }
 
-/// Shows the entries from `from` to `to`, wherever they are: in rows, or in the files of values of the journal's folder `dir`. The text of an
-/// error begins with `Corruption` if it is damage, as RocksDB's do.
+/// Visits the entries of the slots `from..=to`, whether they are stored in rows or in the value log in `dir`.
 pub(super) fn scan_entries(
     (db, dir, unindexed): (&DB, &Path, &Unindexed),
     from: Slot,
     to: Slot,
     visit: &mut dyn FnMut(Slot, &[u8]) -> ControlFlow<()>,
-) -> Result<(), String> {
+) -> Result<(), EngineError> {
     let mut options = ReadOptions::default();
     options.set_iterate_upper_bound(LOG_END);
     options.fill_cache(false);
@@ -133,11 +132,10 @@ pub(super) fn scan_entries(
     loop {
         let row = match cursor.item() {
             Some((key, row)) => {
-                let slot =
-                    slot_of(key).ok_or_else(|| format!("\"{}\" is not the key of a slot", key.escape_ascii()))?;
+                let slot = slot_of(key).ok_or_else(|| EngineError::invalid_row(key, "the key has no slot number"))?;
                 Some((slot, row))
             }
-            None => cursor.status().map(|()| None).map_err(|error| error.to_string())?,
+            None => cursor.status().map(|()| None)?,
         };
         let (slot, kept) = match (
             newer.next_if(|(slot, _)| row.is_none_or(|(older, _)| **slot <= older)),
@@ -157,10 +155,9 @@ pub(super) fn scan_entries(
             Kept::InRow(row) => row,
             Kept::InFile(place) => match files.read(&[], place) {
                 Ok(bytes) => bytes,
-                // It was trimmed during this scan, and its file removed.
+                // The entry was trimmed during this scan, and its file was deleted.
                 Err(Fault::Damaged(_)) if number(db, TRIMMED)? >= Some(slot.0) => return Ok(()),
-                Err(Fault::Damaged(what)) => return Err(format!("Corruption: {what}")),
-                Err(Fault::Unreadable(reason)) => return Err(reason),
+                Err(error) => return Err(error.into()),
             },
         };
         if visit(slot, bytes).is_break() {

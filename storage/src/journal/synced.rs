@@ -1,18 +1,19 @@
 //! The synced mark: the last durable change of the journal (A6).
 //!
-//! A log file that was truncated exactly between two records looks complete; so does an old copy of a log file or a
-//! manifest. Therefore the end of the acknowledged journal is stored a second time: after every sync, and before the
-//! dependent messages are released, the number of the last change is written to the file `SYNCED`. At the next start the
-//! journal must contain at least this change.
+//! A log file that was truncated exactly between two records looks complete, and so does an old copy of a log file or a
+//! manifest. The end of the acknowledged journal is therefore stored a second time. After every sync, and before the
+//! dependent messages are released, the sequence number of the last change is written to the file `SYNCED`. At the next
+//! start, the journal must contain at least this change.
 //!
-//! The number is written without a sync: after a kill of the process the system still has it, so the mark is exact; after a
-//! power failure the disk has an earlier number, which is a lower bound. When no write waits, the file is synced from time to
-//! time, so that the bound is not much lower. It is never too high, because it is written after the sync that it reports.
+//! The number is written without a sync. If the process is killed, the page cache still has the number, so the mark is
+//! exact. After a power failure, the disk has an earlier number, which is a lower bound. When no write is queued, the
+//! file is synced from time to time to keep that bound tight. The mark is never too high, because it is written after
+//! the sync that it reports.
 //!
-//! The files of values have a mark of the same kind (`value_log`).
+//! The value log has a mark of the same kind (`value_log`).
 //!
-//! Two cells, each at the beginning of its own page, are written alternately: if a write of one is interrupted, the other
-//! still has the previous number.
+//! The file has two cells, each at the start of its own page, which are written alternately. If the write of one cell
+//! is interrupted, the other cell still has the previous number.
 //!
 //! ```text
 //! cell = magic "SYNCED" | layout u16 | owner u32 | number u64 | crc32c u32 of all before, little-endian
@@ -32,12 +33,12 @@ pub(super) const FILE: &str = "SYNCED";
 const MAGIC: &[u8; 6] = b"SYNCED";
 const LAYOUT: u16 = 1;
 const CELL: usize = 24;
-/// Offset of the second cell: an interrupted write cannot damage both pages.
+/// The offset of the second cell. It is on a separate page, so that an interrupted write cannot damage both cells.
 const STRIDE: u64 = 4096;
 const CELLS: u64 = 2;
 
-/// Maximum age of the mark on disk while the journal is written; one more sync in this time costs little. On an idle
-/// system the kernel writes it back.
+/// How often the mark is synced while the journal is being written. One extra sync per interval is cheap. On an idle
+/// system, the kernel writes the mark back.
 const SETTLE_EVERY: Duration = Duration::from_secs(5);
 
 /// The open file, written only by the journal's thread.
@@ -51,7 +52,7 @@ pub(super) struct SyncedMark {
     settled_number: u64,
 }
 
-/// The mark in a journal's folder.
+/// The result of reading a mark file.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum MarkFile {
     /// There is no such file.
@@ -60,18 +61,18 @@ pub(super) enum MarkFile {
     Unreadable,
     /// The higher of the readable cells.
     Mark {
-        /// The owner of the mark: [`owner`].
+        /// The hash of the owner's identity; see [`owner`].
         owner: u32,
         /// Every change up to this one was durable.
         number: u64,
         /// The cell with this number.
         cell: u64,
-        /// The other cell cannot be read, so the mark may be one step too low.
+        /// Whether the other cell is unreadable, in which case the mark may be one step too low.
         alone: bool,
     },
 }
 
-/// A hash of an identity, to detect a mark copied from another node.
+/// Returns a hash of an identity, to detect a mark copied from another node.
 pub(super) fn owner(identity: &Identity) -> u32 {
     let numbers = [identity.cluster_id.0, identity.node.0, identity.incarnation.0];
     numbers
@@ -80,21 +81,22 @@ pub(super) fn owner(identity: &Identity) -> u32 {
 }
 
 impl MarkFile {
-    /// The number and its cell; or, as a sentence, why the file with this name shows nothing about the journal of this owner.
+    /// Returns the number and the cell that holds it. If the mark is missing, damaged or not owned by `expected`,
+    /// returns a description that names `file`.
     pub(super) fn of(&self, expected: u32, file: &str) -> Result<(u64, u64), String> {
         let fault = match *self {
             MarkFile::Mark {
                 owner, number, cell, ..
             } if owner == expected => return Ok((number, cell)),
             MarkFile::Mark { .. } => "was copied from another node's journal",
-            MarkFile::Missing => "is missing, so it cannot show that its end is there",
-            MarkFile::Unreadable => "is damaged, so it cannot show that its end is there",
+            MarkFile::Missing => "is missing, so the journal's completeness cannot be verified",
+            MarkFile::Unreadable => "is damaged, so the journal's completeness cannot be verified",
         };
         Err(format!("the file {file} {fault}"))
     }
 }
 
-/// Reads the mark in this file, and changes nothing.
+/// Reads the mark file without modifying it.
 pub(super) fn read(path: &Path) -> io::Result<MarkFile> {
     let bytes = match fs::read(path) {
         Ok(bytes) => bytes,
@@ -153,7 +155,7 @@ impl SyncedMark {
         Ok(SyncedMark::over(file, owner, number, 0))
     }
 
-    /// Continues with the mark from [`read`], for the journal's present end.
+    /// Reopens the mark that [`read`] found, and raises it to `number`, the current end of the journal.
     pub(super) fn open(path: &Path, owner: u32, found: u64, cell: u64, number: u64) -> io::Result<SyncedMark> {
         assert!(
             number >= found,
@@ -181,7 +183,7 @@ impl SyncedMark {
     pub(super) fn raise(&mut self, number: u64) -> io::Result<()> {
         assert!(
             number >= self.number,
-            "A6: the mark {} of what is durable was to be lowered to {number}",
+            "A6: the synced mark {} must not be lowered to {number}",
             self.number
         );
         if number == self.number {
@@ -194,7 +196,7 @@ impl SyncedMark {
         Ok(())
     }
 
-    /// Syncs the file if it is due, or at the end in any case.
+    /// Syncs the file if the sync interval has passed, or unconditionally if `last` is set.
     pub(super) fn settle(&mut self, last: bool) -> io::Result<()> {
         let due = last || self.settled.elapsed() >= SETTLE_EVERY;
         if due && self.number > self.settled_number {
@@ -251,7 +253,7 @@ mod tests {
                 let mut flipped = whole.clone();
                 flipped[at] ^= 1 << bit;
                 fs::write(dir.path().join(FILE), &flipped).expect("a writable file");
-                seen.push(number(dir.path()).expect("the other cell is whole"));
+                seen.push(number(dir.path()).expect("the other cell is intact"));
                 flipped[(at + STRIDE as usize) % (2 * STRIDE as usize)] ^= 1 << bit;
                 fs::write(dir.path().join(FILE), &flipped).expect("a writable file");
                 assert_eq!(

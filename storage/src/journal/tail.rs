@@ -1,12 +1,14 @@
 //! The check of RocksDB's log files before RocksDB opens them (A6).
 //!
-//! RocksDB treats a record that reaches beyond the end of the file as an incomplete last write. So it silently drops acknowledged
-//! records after a damaged length in the last 32 KiB, or after a run of zeros. This check accepts an incomplete end only if no
-//! readable record follows. Every commit is one synced batch, so a crash leaves at most one batch incomplete, at the end of the
-//! newest file. The disk may have any pages of that batch, which RocksDB would refuse; so it is cut off first.
+//! RocksDB treats a record that extends beyond the end of the file as an incomplete last write. It therefore silently
+//! drops acknowledged records that follow a damaged length in the last 32 KiB, or a run of zeros. This check accepts an
+//! incomplete tail only if no readable record follows it. Every commit is one synced batch, so a crash leaves at most
+//! one incomplete batch, at the end of the newest file. Any subset of that batch's pages may be on the disk. RocksDB
+//! would reject that, so the batch is truncated first.
 //!
-//! This check cannot detect a truncation exactly between two records, nor a synced last batch that lost its pages later. The synced
-//! mark (`synced`) detects both: it is compared with the last change found here before anything is cut off.
+//! This check cannot detect a truncation exactly between two records, or a synced last batch that lost its pages later.
+//! The synced mark (`synced`) detects both: it is compared with the last change found here before anything is
+//! truncated.
 //!
 //! `records` describes the file format. A write batch begins with the number of its first change (8 bytes) and their count (4).
 
@@ -16,24 +18,24 @@ use std::path::{Path, PathBuf};
 use super::error::OpenError;
 use crate::records::{self, At, FIRST, FULL, LAST, LooseEnd, MIDDLE};
 
-/// The content of the log files of a folder.
+/// A summary of all log files in a directory.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct Tail {
     /// The number of files.
     pub(super) files: u64,
-    /// Their bytes.
+    /// The total size of the files, in bytes.
     pub(super) bytes: u64,
-    /// Complete write batches in them.
+    /// The number of complete write batches.
     pub(super) batches: u64,
     /// Bytes of incomplete last batches: they were never acknowledged.
     pub(super) torn: u64,
     /// The number of the last change in a complete batch; 0 if there is none.
     pub(super) last: u64,
-    /// The incomplete end of the newest file.
+    /// The incomplete tail of the newest file.
     pub(super) loose: Option<LooseEnd>,
 }
 
-/// Fails if a log file in `dir` is damaged anywhere except in an incomplete end, or if there is none.
+/// Fails if `dir` has no log file, or if a log file is damaged anywhere except in an incomplete tail.
 pub(super) fn check(dir: &Path) -> Result<Tail, OpenError> {
     let failed = |error: std::io::Error| OpenError::Engine {
         dir: dir.to_owned(),
@@ -51,14 +53,14 @@ pub(super) fn check(dir: &Path) -> Result<Tail, OpenError> {
         let content = verify(&bytes, is_newest).map_err(|at| {
             let file = path.file_name().unwrap_or_default().display();
             damaged(format!(
-                "the log file {file} ({} bytes) has a bad record at byte {at}, which is not a torn end",
+                "the log file {file} ({} bytes) has a bad record at byte {at}, which is not a torn last write",
                 bytes.len()
             ))
         })?;
         tail.files += 1;
         tail.bytes += bytes.len() as u64;
         tail.batches += content.batches;
-        // RocksDB skips zeros that were written ahead.
+        // RocksDB skips preallocated zeros.
         let written = records::written(&bytes).max(content.end);
         tail.torn += (written - content.end) as u64;
         tail.last = tail.last.max(content.last);
@@ -72,7 +74,7 @@ pub(super) fn check(dir: &Path) -> Result<Tail, OpenError> {
     Ok(tail)
 }
 
-/// The log files of a folder, oldest first: RocksDB numbers them.
+/// Returns the log files of a directory, oldest first.
 pub(super) fn log_files(dir: &Path) -> std::io::Result<Vec<PathBuf>> {
     let mut files = Vec::new();
     for file in fs::read_dir(dir)? {
@@ -86,20 +88,20 @@ pub(super) fn log_files(dir: &Path) -> std::io::Result<Vec<PathBuf>> {
     Ok(files.into_iter().map(|(_, path)| path).collect())
 }
 
-/// The content of one log file.
+/// A summary of one log file.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 struct Content {
-    /// Whole write batches.
+    /// The number of complete write batches.
     batches: u64,
-    /// The number of the last change in them.
+    /// The sequence number of the last change in a complete batch.
     last: u64,
-    /// Where the last of them ends.
+    /// The offset of the end of the last complete batch.
     end: usize,
     /// The beginning of a batch that is not complete yet.
     begun: Option<Vec<u8>>,
 }
 
-/// Bytes at the beginning of a batch: number and count.
+/// The length of a batch header, which holds the first sequence number and the number of changes.
 const BATCH_HEADER: usize = 12;
 
 impl Content {
@@ -126,8 +128,8 @@ impl Content {
     }
 }
 
-/// Returns the content, or the position of the damage if it is not an incomplete end. Only in the newest file may the last batch lack
-/// pages, because a new file is created after the previous one is synced.
+/// Returns a summary of the file, or the offset of any damage other than an incomplete tail. Only the last batch of the
+/// newest file may lack pages, because a new file is created after the previous one is synced.
 fn verify(bytes: &[u8], is_newest: bool) -> Result<Content, usize> {
     let mut content = Content::default();
     let mut at = 0;
@@ -152,7 +154,7 @@ fn verify(bytes: &[u8], is_newest: bool) -> Result<Content, usize> {
 mod tests {
     use super::*;
 
-    /// A log file of records with these lengths, and where each begins.
+    /// Returns a log file with records of these lengths, and the offset of each record.
     fn log(lengths: &[usize]) -> (Vec<u8>, Vec<usize>) {
         let batches: Vec<_> = lengths.iter().map(|length| (FULL, *length)).collect();
         records::file_of(&batches)
@@ -206,7 +208,7 @@ mod tests {
         let (followed, _) = records::file_of(&followed);
         let pages: Vec<usize> = (0..whole.len()).step_by(4096).collect();
         for missing in 1..1u32 << pages.len() {
-            // Each page by itself, all from one on, and some of all other sets.
+            // Test each single page, each suffix of pages, and a sample of the other subsets.
             if missing.count_ones() > 1 && !(missing + 1).is_power_of_two() && missing % 4099 != 0 {
                 continue;
             }

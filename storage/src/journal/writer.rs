@@ -8,15 +8,16 @@ use paxos::{Logged, Record, Slot, Write, WriteId};
 
 use super::Hooks;
 use super::alarm::Alarm;
-use super::engine::{Changes, Engine, Marks};
+use super::engine::{Changes, Engine, EngineError, Marks};
 use super::error::JournalError;
 use super::metrics::Metrics;
 use super::queue::{Queue, Work};
 use crate::step::{Step, reached};
 
-/// Trimming a range costs about the same for any length, so it is done for at least this number of slots …
+/// The number of trimmable slots that triggers a trim. Trims are batched, because deleting a range costs about the same
+/// for any length.
 const TRIM_SLOTS: u64 = 10_000;
-/// … or after this number of written bytes.
+/// The number of written bytes that triggers a trim, even of fewer slots.
 const TRIM_BYTES: usize = 4 << 20;
 /// Number of commits between two updates of the engine's size, which needs a lock.
 const SIZE_EVERY: u64 = 256;
@@ -96,8 +97,8 @@ impl Writer {
             } = self.queue.take(asked);
             asked = trim;
             let (changes, messages, newest) = self.gather(writes, trim, at_once);
-            if let Err(reason) = self.commit(&changes, bytes) {
-                return alarm.raise(JournalError::Write(reason));
+            if let Err(error) = self.commit(&changes, bytes) {
+                return alarm.raise(JournalError::Write(error.to_string()));
             }
             // A3: the messages are released only now, and before the write is reported.
             let said = alarm.unless_raised(|| {
@@ -113,13 +114,13 @@ impl Writer {
             if !said {
                 return;
             }
-            if let Err(reason) = self.tidy(&changes, last) {
-                return alarm.raise(JournalError::Write(reason));
+            if let Err(error) = self.tidy(&changes, last) {
+                return alarm.raise(JournalError::Write(error.to_string()));
             }
             self.metrics.queue_bytes.set(self.queue.bytes() as i64);
             if let Some(rested) = rested {
                 self.last_write = WriteId::default();
-                // The caller may have given up.
+                // The caller may have stopped waiting.
                 let _ = rested.send(());
             }
             if last {
@@ -128,8 +129,8 @@ impl Writer {
         }
     }
 
-    /// Work for which no message waits.
-    fn tidy(&self, changes: &Changes, last: bool) -> Result<(), String> {
+    /// Does the deferred work that no message waits for.
+    fn tidy(&self, changes: &Changes, last: bool) -> Result<(), EngineError> {
         if changes.trimmed.is_some() {
             reached(Step::Reclaim);
             self.engine.reclaim(self.marks.trimmed)?;
@@ -168,7 +169,7 @@ impl Writer {
         self.bytes_since_trim += changes.entry_bytes();
         let slots = trim.0.saturating_sub(self.marks.trimmed.0);
         if slots >= TRIM_SLOTS || (slots > 0 && (at_once || self.bytes_since_trim >= TRIM_BYTES)) {
-            // A7: only chosen slots are trimmed, whether or not the mark has caught up.
+            // A7: only chosen slots are trimmed, so the recorded chosen prefix can be raised to the trimmed slot.
             if trim > self.marks.chosen {
                 self.marks.chosen = trim;
                 changes.chosen = Some(trim);
@@ -185,7 +186,7 @@ impl Writer {
             Record::Promised(ballot) => {
                 assert!(
                     ballot >= self.marks.promised,
-                    "A1: a promise of ballot {ballot} was to replace one of ballot {}",
+                    "A1: a promise of ballot {ballot} must not replace one of ballot {}",
                     self.marks.promised
                 );
                 self.promise(ballot, changes);
@@ -217,15 +218,15 @@ impl Writer {
     fn enter(&mut self, slot: Slot, logged: Logged, changes: &mut Changes) {
         assert!(
             slot > self.marks.trimmed,
-            "A7: slot {slot} was to be written, but everything up to {} is trimmed",
+            "A7: slot {slot} must not be written, because everything up to {} is trimmed",
             self.marks.trimmed
         );
         self.last_slot = self.last_slot.max(slot);
         changes.entries.push((slot, logged));
     }
 
-    /// One durable write for all drained writes; none if they have no records.
-    fn commit(&mut self, changes: &Changes, bytes: usize) -> Result<(), String> {
+    /// Commits the changes of all drained writes with one sync. Does nothing if they have no records.
+    fn commit(&mut self, changes: &Changes, bytes: usize) -> Result<(), EngineError> {
         if *changes == Changes::default() {
             return Ok(());
         }
@@ -272,27 +273,34 @@ mod tests {
         committed: Mutex<Vec<Changes>>,
     }
 
+    fn io_error(message: &str) -> EngineError {
+        EngineError::Io {
+            target: "test disk",
+            error: std::io::Error::other(message),
+        }
+    }
+
     impl Engine for FullDisk {
-        fn marks(&self) -> Result<Marks, String> {
+        fn marks(&self) -> Result<Marks, EngineError> {
             Ok(Marks::default())
         }
 
-        fn scan(&self, _: Slot, _: Slot, _: &mut dyn FnMut(Slot, &[u8]) -> ControlFlow<()>) -> Result<(), String> {
+        fn scan(&self, _: Slot, _: Slot, _: &mut dyn FnMut(Slot, &[u8]) -> ControlFlow<()>) -> Result<(), EngineError> {
             Ok(())
         }
 
-        fn commit(&self, changes: &Changes) -> Result<(), String> {
+        fn commit(&self, changes: &Changes) -> Result<(), EngineError> {
             let mut left = self.commits_left.lock().expect("no other thread");
-            *left = left.checked_sub(1).ok_or("no space left on device")?;
+            *left = left.checked_sub(1).ok_or_else(|| io_error("no space left on device"))?;
             self.committed.lock().expect("no other thread").push(changes.clone());
             Ok(())
         }
 
-        fn reclaim(&self, _: Slot) -> Result<(), String> {
+        fn reclaim(&self, _: Slot) -> Result<(), EngineError> {
             Ok(())
         }
 
-        fn settle(&self, _: bool) -> Result<(), String> {
+        fn settle(&self, _: bool) -> Result<(), EngineError> {
             Ok(())
         }
 
@@ -300,12 +308,12 @@ mod tests {
             0
         }
 
-        fn sound(&self) -> Result<(), String> {
+        fn sound(&self) -> Result<(), EngineError> {
             Ok(())
         }
     }
 
-    /// A vote, and the message that depends on it.
+    /// Returns a vote, and the message that depends on it.
     fn vote(id: u64) -> Write {
         let ballot = Ballot {
             round: 1,
@@ -346,9 +354,9 @@ mod tests {
         let failed = said.clone();
         let (sent, released) = sync_channel(100);
         let hooks = Hooks {
-            release: Box::new(move |envelopes| sent.send(envelopes.len()).expect("the test listens")),
-            persisted: Box::new(move |id| said.send(Ok(id)).expect("the test listens")),
-            failed: Box::new(move |error| failed.send(Err(error)).expect("the test listens")),
+            release: Box::new(move |envelopes| sent.send(envelopes.len()).expect("the receiver is alive")),
+            persisted: Box::new(move |id| said.send(Ok(id)).expect("the receiver is alive")),
+            failed: Box::new(move |error| failed.send(Err(error)).expect("the receiver is alive")),
         };
         let metrics = Metrics::register(&Registry::new()).expect("an empty registry");
         let disk: Arc<dyn Engine> = engine.clone();
@@ -366,22 +374,22 @@ mod tests {
             assert_eq!(heard.recv(), Ok(Ok(WriteId(id))));
         }
         queue.push(vec![vote(3)]).expect("an empty queue");
-        let error = JournalError::Write("no space left on device".to_owned());
+        let error = JournalError::Write("test disk: no space left on device".to_owned());
         assert_eq!(heard.recv(), Ok(Err(error.clone())));
         // There is space again, but the failure is final (A5): nothing more is written, released or reported.
         *engine.commits_left.lock().expect("no other thread") = 10;
         assert_eq!(queue.push(vec![vote(4)]), Err(super::super::SubmitError::Failed(error)));
-        thread.join().expect("it ended by itself");
-        assert!(heard.recv().is_err(), "nothing is said afterwards");
+        thread.join().expect("the thread exits");
+        assert!(heard.recv().is_err(), "nothing is reported afterwards");
         assert_eq!(
             released.iter().collect::<Vec<_>>(),
             [1, 1],
-            "A3: the message of the lost write stays"
+            "A3: the message of the lost write is not released"
         );
         assert_eq!(engine.committed.lock().expect("no other thread").len(), 2);
     }
 
-    /// A disk whose writes block for ever after a failure, as may happen with RocksDB.
+    /// A disk whose writes block forever after a failure, as may happen with RocksDB.
     struct StuckDisk {
         failed: std::sync::Barrier,
         stuck: std::sync::Barrier,
@@ -389,26 +397,26 @@ mod tests {
     }
 
     impl Engine for StuckDisk {
-        fn marks(&self) -> Result<Marks, String> {
+        fn marks(&self) -> Result<Marks, EngineError> {
             Ok(Marks::default())
         }
 
-        fn scan(&self, _: Slot, _: Slot, _: &mut dyn FnMut(Slot, &[u8]) -> ControlFlow<()>) -> Result<(), String> {
+        fn scan(&self, _: Slot, _: Slot, _: &mut dyn FnMut(Slot, &[u8]) -> ControlFlow<()>) -> Result<(), EngineError> {
             Ok(())
         }
 
-        fn commit(&self, _: &Changes) -> Result<(), String> {
+        fn commit(&self, _: &Changes) -> Result<(), EngineError> {
             self.sound.store(false, std::sync::atomic::Ordering::SeqCst);
             self.failed.wait();
             self.stuck.wait();
             Ok(())
         }
 
-        fn reclaim(&self, _: Slot) -> Result<(), String> {
+        fn reclaim(&self, _: Slot) -> Result<(), EngineError> {
             Ok(())
         }
 
-        fn settle(&self, _: bool) -> Result<(), String> {
+        fn settle(&self, _: bool) -> Result<(), EngineError> {
             Ok(())
         }
 
@@ -416,10 +424,10 @@ mod tests {
             0
         }
 
-        fn sound(&self) -> Result<(), String> {
+        fn sound(&self) -> Result<(), EngineError> {
             match self.sound.load(std::sync::atomic::Ordering::SeqCst) {
                 true => Ok(()),
-                false => Err("a file could not be written".to_owned()),
+                false => Err(io_error("a file could not be written")),
             }
         }
     }
@@ -436,8 +444,8 @@ mod tests {
         let failed = said.clone();
         let hooks = Hooks {
             release: Box::new(|_| panic!("A3: the write is not durable")),
-            persisted: Box::new(move |id| said.send(Ok(id)).expect("the test listens")),
-            failed: Box::new(move |error| failed.send(Err(error)).expect("the test listens")),
+            persisted: Box::new(move |id| said.send(Ok(id)).expect("the receiver is alive")),
+            failed: Box::new(move |error| failed.send(Err(error)).expect("the receiver is alive")),
         };
         let metrics = Metrics::register(&Registry::new()).expect("an empty registry");
         let disk: Arc<dyn Engine> = engine.clone();
@@ -453,14 +461,14 @@ mod tests {
         let watch = super::super::alarm::Watch::start(disk, alarm).expect("a thread");
         queue.push(vec![vote(1)]).expect("an empty queue");
         engine.failed.wait();
-        let error = JournalError::Write("a file could not be written".to_owned());
-        assert_eq!(heard.recv(), Ok(Err(error.clone())), "while the write is held up");
+        let error = JournalError::Write("test disk: a file could not be written".to_owned());
+        assert_eq!(heard.recv(), Ok(Err(error.clone())), "while the write is blocked");
         assert_eq!(queue.push(vec![vote(2)]), Err(super::super::SubmitError::Failed(error)));
-        // It returns later, and reports nothing.
+        // The blocked write returns later, and must report nothing.
         engine.stuck.wait();
-        thread.join().expect("it ended by itself");
+        thread.join().expect("the thread exits");
         drop(watch);
-        assert!(heard.recv().is_err(), "nothing is said afterwards");
+        assert!(heard.recv().is_err(), "nothing is reported afterwards");
     }
 
     #[test]
@@ -476,7 +484,7 @@ mod tests {
         let (said, heard) = sync_channel(100);
         let hooks = Hooks {
             release: Box::new(|_| {}),
-            persisted: Box::new(move |id| said.send(id).expect("the test listens")),
+            persisted: Box::new(move |id| said.send(id).expect("the receiver is alive")),
             failed: Box::new(|error| panic!("{error}")),
         };
         let metrics = Metrics::register(&Registry::new()).expect("an empty registry");
@@ -485,7 +493,7 @@ mod tests {
             .expect("a thread")
             .0
             .join()
-            .expect("it ended by itself");
+            .expect("the thread exits");
         assert_eq!(heard.iter().collect::<Vec<_>>(), [WriteId(80)]);
         let committed = engine.committed.lock().expect("no other thread");
         assert_eq!((committed.len(), committed[0].entries.len()), (1, 80));

@@ -1,7 +1,7 @@
 //! Raised alarms: part of the replicated state, as in etcd.
 //!
-//! While an alarm is raised, every node refuses requests that would make the problem worse, until the alarm is
-//! cleared. The alarm of a node's own disk is not included.
+//! While an alarm is raised, every node rejects the requests that would make the problem worse. A node's local alarm
+//! about its own disk is not part of this state.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ use crate::tables::{TableBatch, Tables, TablesError};
 /// The order of the variants is part of the encoding.
 #[derive(Copy, Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub enum Alarm {
-    /// There is no room: requests that add data are refused, deletions are allowed.
+    /// Space has run out: requests that add data are rejected, and deletions are allowed.
     NoSpace,
     /// Members have different data: all writes are refused, reads are allowed.
     Corrupt,
@@ -34,22 +34,22 @@ pub struct Alarms(pub BTreeSet<(Alarm, u64)>);
 /// Raises or disarms an alarm.
 #[derive(Copy, Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct AlarmChange {
-    /// Whether it is raised.
+    /// Whether to raise the alarm (`true`) or disarm it.
     pub raise: bool,
-    /// Which.
+    /// The kind of alarm.
     pub alarm: Alarm,
-    /// The affected member; 0: none in particular.
+    /// The affected member, or 0 for no particular member.
     pub member: u64,
 }
 
 impl Alarms {
-    /// Whether an alarm of this kind is raised, for any member.
+    /// Returns whether an alarm of this kind is raised, for any member.
     #[must_use]
     pub fn has(&self, alarm: Alarm) -> bool {
         self.0.iter().any(|(raised, _)| *raised == alarm)
     }
 
-    /// Why a command may not be done.
+    /// Returns the error with which the raised alarms reject this command, if they do.
     pub(super) fn objection(&self, command: &Command) -> Option<KvError> {
         if self.0.is_empty() {
             return None;
@@ -81,7 +81,8 @@ impl Alarms {
 }
 
 impl Command {
-    /// Whether a client's command could add a key or a lease, which is refused while there is no room.
+    /// Returns whether a client's command could add a key or a lease. Such commands are rejected during a `NOSPACE`
+    /// alarm.
     #[must_use]
     pub fn adds(&self) -> bool {
         match self {
@@ -93,7 +94,7 @@ impl Command {
     }
 }
 
-/// Whether either branch could put a key.
+/// Returns whether either branch could put a key.
 fn adds(txn: &Txn) -> bool {
     txn.success.iter().chain(&txn.failure).any(|op| match op {
         Op::Put(_) => true,
@@ -102,10 +103,10 @@ fn adds(txn: &Txn) -> bool {
     })
 }
 
-/// The first byte of the row.
+/// The format version, which is the first byte of the row.
 const FORMAT: u8 = 1;
 
-/// The alarms, and whether they are in the tables yet.
+/// The alarms, and whether they have changes that are not in the tables yet.
 #[derive(Default)]
 pub(super) struct Raised {
     pub(super) alarms: Arc<Alarms>,
@@ -113,13 +114,13 @@ pub(super) struct Raised {
 }
 
 impl Raised {
-    /// The content of the tables.
+    /// Loads the alarms from the tables.
     pub(super) fn load(tables: &impl Tables) -> Result<Raised, TablesError> {
         let Some(row) = tables.get(keys::ALARMS)? else {
             return Ok(Raised::default());
         };
         let alarms = decode(&row).ok_or_else(|| TablesError::Damaged {
-            what: "the row of alarms holds none".to_owned(),
+            what: "the row of alarms is invalid".to_owned(),
         })?;
         Ok(Raised {
             alarms: Arc::new(alarms),
@@ -145,14 +146,14 @@ pub(super) fn decode(row: &[u8]) -> Option<Alarms> {
     postcard::from_bytes(row.strip_prefix(&[FORMAT])?).ok()
 }
 
-/// Whether the row of alarms is valid; `true` for all others.
+/// Returns `false` if this is the row of alarms and it is invalid.
 #[cfg(feature = "rocks")]
 pub(super) fn is_sound(table_key: &[u8], value: &[u8]) -> bool {
     table_key != keys::ALARMS || decode(value).is_some()
 }
 
 impl<T: Tables> Machine<T> {
-    /// The answer contains whether anything changed.
+    /// Applies a change of the alarms. The reply states whether anything changed.
     pub(super) fn change_alarm(&mut self, change: AlarmChange) -> Reply {
         let AlarmChange { raise, alarm, member } = change;
         let alarms = &mut Arc::make_mut(&mut self.raised.alarms).0;
@@ -169,7 +170,7 @@ impl<T: Tables> Machine<T> {
 }
 
 impl<T: Tables> Reader<T> {
-    /// The raised alarms at the applied slot, or a later one.
+    /// Returns the raised alarms at the applied slot, or a later one.
     #[must_use]
     pub fn alarms(&self) -> Arc<Alarms> {
         self.shared().alarms()

@@ -21,13 +21,13 @@ use super::heads::{Head, Heads};
 use super::keys;
 use super::keyspaces::Known;
 use super::leases::Leases;
+use super::mutant::{StorageMutant, mutated};
 use super::pending::{Large, Pending};
 use super::progress::{LEN, Progress, Shared};
 use super::reader::{Flusher, Reader};
 use super::record::Record;
 use super::reply::{Applied, Revision};
 use super::sessions::{Sessions, Turn};
-use super::slip::{Slip, slips};
 use super::sweeper::Sweeper;
 use super::view::{Values, View};
 use super::write::Write;
@@ -39,7 +39,7 @@ pub struct Machine<T: Tables> {
     pub(super) shared: Arc<Shared<T>>,
     pub(super) heads: Heads,
     pub(super) pending: Pending,
-    /// Keys of `pending` that were created or deleted.
+    /// The keys that the versions in `pending` create or delete.
     changed: Vec<Change>,
     pub(super) revision: i64,
     pub(super) compacted: i64,
@@ -58,33 +58,34 @@ pub struct Machine<T: Tables> {
     broken: Option<ApplyError>,
 }
 
-/// An entry cannot be applied; the node must stop, because otherwise its state would differ from its peers'.
+/// An entry cannot be applied. The node must stop, because its state would otherwise diverge from its peers'.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 pub enum ApplyError {
     /// The tables failed.
     #[error(transparent)]
     Tables(#[from] TablesError),
-    /// A newer build proposed it.
+    /// A newer build proposed a command that this build does not understand.
     #[error("slot {slot} cannot be applied: {reason}. Upgrade this node to the build of the other members")]
     Newer {
-        /// Which slot.
+        /// The slot of the entry.
         slot: Slot,
-        /// The unknown part.
+        /// The reason why the command cannot be decoded.
         reason: Undecodable,
     },
 }
 
-/// Default size of the cache for heads of recently used keys.
+/// The default size of the cache for the metadata of recently used keys.
 pub const HEAD_CACHE_BYTES: usize = 32 << 20;
 
-/// Approximate size of a table batch, which is written at the end of an entry.
+/// The size at which pending changes are written to the tables. A batch always ends at an entry boundary.
 const BATCH_BYTES: usize = 4 << 20;
 
 impl<T: Tables> Machine<T> {
-    /// Opens the state machine in these tables; `head_cache_bytes` is the size of the cache for the numbers of recently used keys.
+    /// Opens the state machine on these tables. `head_cache_bytes` is the size of the cache for the metadata of
+    /// recently used keys.
     ///
     /// # Errors
-    /// [`TablesError`] if the tables cannot be read, or are invalid.
+    /// Returns a [`TablesError`] if the tables cannot be read, or are invalid.
     pub fn open(tables: T, head_cache_bytes: usize) -> Result<Machine<T>, TablesError> {
         let (shared, progress) = Shared::open(tables)?;
         let users = Users::load(&shared.tables)?;
@@ -119,50 +120,52 @@ impl<T: Tables> Machine<T> {
         })
     }
 
-    /// Sets the first configuration of the log. Call this before a change of it is applied (R2).
+    /// Sets the first configuration of the log. Must be called before a configuration change is applied (R2).
     pub fn found(&mut self, genesis: Configuration) {
         self.governance.genesis = Some(genesis);
     }
 
-    /// The configurations at the applied slot; `None` as long as there was no change of the first one.
+    /// Returns the configurations at the applied slot, or `None` if the first configuration was never changed.
     #[must_use]
     pub fn configurations(&self) -> Option<&Configurations> {
         self.governance.configurations()
     }
 
-    /// The newest process of a node with applied commands; 0 if there was none. The node's next one must have a higher number (X1).
+    /// Returns the newest process number of `node` with an applied command, or 0 if there is none. The node's next
+    /// process must have a higher number (X1).
     #[must_use]
     pub fn newest_process(&self, node: NodeId) -> u64 {
         self.sessions.newest(node)
     }
 
-    /// A reader for any thread.
+    /// Returns a reader that any thread can use.
     #[must_use]
     pub fn reader(&self) -> Reader<T> {
         Reader::new(Arc::clone(&self.shared))
     }
 
-    /// A handle that makes changes durable, for any thread.
+    /// Returns a handle with which any thread can make the changes durable.
     #[must_use]
     pub fn flusher(&self) -> Flusher<T> {
         Flusher::new(Arc::clone(&self.shared))
     }
 
-    /// The sweeper that removes compacted versions from the tables, for any thread; there must be only one.
+    /// Returns the garbage collector, which removes compacted versions from the tables and can run on any thread. There
+    /// must be only one.
     ///
     /// # Errors
-    /// [`TablesError`] if the progress of an earlier sweeper cannot be read.
+    /// Returns a [`TablesError`] if the progress of an earlier garbage collector cannot be read.
     pub fn sweeper(&self) -> Result<Sweeper<T>, TablesError> {
         Sweeper::open(Arc::clone(&self.shared))
     }
 
-    /// The tables underneath.
+    /// Returns the underlying tables.
     #[must_use]
     pub fn tables(&self) -> &T {
         &self.shared.tables
     }
 
-    /// The progress of the state machine.
+    /// Returns the progress of the state machine.
     #[must_use]
     pub fn progress(&self) -> Progress {
         Progress {
@@ -175,15 +178,15 @@ impl<T: Tables> Machine<T> {
 
     /// Applies chosen entries, which must follow the applied ones without a gap (C2).
     ///
-    /// The changes of many entries are written to the tables in one batch with the applied slot. After that they are
-    /// visible to readers, and `answer` is called in order with the results of the commands that `wanted` selects.
-    /// Others cost less, because data only for their replies are not read.
+    /// The changes of many entries are written to the tables in one batch, together with the applied slot. They are
+    /// then visible to readers, and `answer` is called in order with the results of the commands that `wanted` selects.
+    /// The other commands are cheaper to apply, because data that only their replies need is not read.
     ///
     /// # Errors
-    /// [`ApplyError`]: all later calls fail with the same error. Answered commands are applied.
+    /// Returns an [`ApplyError`], and so do all later calls. The commands that were passed to `answer` are applied.
     ///
     /// # Panics
-    /// If a slot is missing or repeated.
+    /// Panics if a slot is missing or repeated.
     pub fn apply<'e>(
         &mut self,
         entries: impl IntoIterator<Item = &'e Entry>,
@@ -245,7 +248,7 @@ impl<T: Tables> Machine<T> {
         if let Value::Reconfigure(change) = &entry.value
             && let Some(epoch) = self.governance.take(slot, change)
         {
-            // The digest shows nodes with other results.
+            // Including the change in the digest exposes a node that reaches a different result.
             self.digest.number(epoch.0);
             self.digest.number(change.configuration.fingerprint());
         }
@@ -254,9 +257,10 @@ impl<T: Tables> Machine<T> {
             for command in batch.iter() {
                 let wants = wanted(command.id);
                 let result = match (self.sessions.take(command.id), Command::decode(&command.payload)) {
-                    // X1: no client gets this answer, because it got one when the command took effect.
+                    // X1: no client sees this result, because the client got its response when the command first took
+                    // effect.
                     (Turn::Closed, _) => Err(KvError::TooLate),
-                    (Turn::First, Ok(command)) => Write::new(self, finder, wants).command(command)?,
+                    (Turn::First, Ok(command)) => Write::new(self, finder, wants).execute(command)?,
                     (Turn::First, Err(Undecodable::Malformed)) => Err(KvError::Malformed),
                     (Turn::First, Err(reason @ Undecodable::Newer(_))) => {
                         return Err(ApplyError::Newer { slot, reason });
@@ -278,17 +282,19 @@ impl<T: Tables> Machine<T> {
         Ok(())
     }
 
-    /// C2: changes and applied slot are in one batch. D9: the keys are removed from the cache before readers see the changes.
+    /// Writes the pending changes to the tables. C2: the changes and the applied slot are in one batch. D9: changed
+    /// keys are removed from the read cache before readers see the changes.
     fn write_pending(&mut self) -> Result<(), TablesError> {
         let progress = self.progress();
         let bytes = self.pending.bytes();
         for (key, revision) in self.pending.changes() {
-            if !slips(Slip::ChangeUnforgotten) {
+            if !mutated(StorageMutant::ChangeUnforgotten) {
                 self.shared.newest.forget(key, revision);
             }
         }
         let mut batch = self.shared.tables.batch(self.pending.row_bytes() + 64);
-        // A copy gets its keys without events or counts: watches and census read them from the tables.
+        // A copy receives its keys without events or counts, so watches and the key count index must read them from the
+        // tables.
         let opened = std::mem::take(&mut self.copying.opening);
         let mut changes = self.shared.feed.collect().filter(|_| !opened);
         self.pending.drain_into(&mut batch, changes.as_mut());
@@ -314,13 +320,14 @@ impl<T: Tables> Machine<T> {
         self.shared.show_keyspaces(&self.known.keyspaces);
         self.shared.show_leaves(&self.absent.leaves);
         self.shared.publish(progress, bytes);
-        // After the revision: a client that is let in must not see the store empty.
+        // Publish this after the revision, so that a client that is admitted to the opened copy never sees an empty
+        // store.
         self.shared.show_copied(self.copying.copied.as_ref());
         self.shared.feed.tell(before.0, progress.revision.0, changes);
         Ok(())
     }
 
-    /// The row with the progress, in the oldest layout that has everything in this state.
+    /// Encodes the progress row in the oldest format that supports everything in this state.
     fn encode(&self, progress: Progress) -> [u8; LEN] {
         if self.copying.copied.is_some() || self.known.is_tuned() || self.absent.ever() {
             progress.encode_with_copy()
@@ -333,7 +340,7 @@ impl<T: Tables> Machine<T> {
         }
     }
 
-    /// Compacts the store at `revision`. Each node's own sweeper removes the old versions later.
+    /// Compacts the store at `revision`. Each node's garbage collector removes the old versions later.
     pub(super) fn compact(&mut self, revision: i64) -> Result<(), KvError> {
         if revision <= self.compacted {
             return Err(KvError::Compacted);
@@ -346,29 +353,29 @@ impl<T: Tables> Machine<T> {
         Ok(())
     }
 
-    /// The view of commands at revision `now`: the tables, and the pending versions.
+    /// Returns the view that commands have at revision `now`, which combines the tables and the pending versions.
     pub(super) fn view(&self, now: i64) -> View<'_, T> {
         View::new(&self.shared.tables, Some(&self.pending), now)
             .with_census(&self.shared.census)
             .with_changed(&self.changed)
     }
 
-    /// The newest version's numbers, from the cache if possible.
+    /// Returns the metadata of a key's newest version, from the cache if possible.
     pub(super) fn head(&self, key: &[u8], finder: &mut Finder<'_>) -> Result<Option<Head>, TablesError> {
         if let Some(head) = self.heads.find(key) {
             return Ok(head);
         }
         let mut head = None;
         self.view(i64::MAX)
-            .look_up(key, i64::MAX, Values::Unneeded, finder, &mut |found| {
+            .look_up(key, i64::MAX, Values::Unneeded, finder, &mut |kv| {
                 head = Some(Head {
-                    create_revision: found.create_revision,
-                    version: found.version,
-                    lease: found.lease,
+                    create_revision: kv.create_revision,
+                    version: kv.version,
+                    lease: kv.lease,
                 });
                 std::ops::ControlFlow::Break(())
             })?;
-        // Not cached here, because mostly a change follows, which caches the new head.
+        // The result is not cached here, because a change usually follows and caches the new metadata.
         Ok(head)
     }
 
@@ -376,7 +383,7 @@ impl<T: Tables> Machine<T> {
     pub(super) fn add_version(&mut self, key: &Bytes, revision: i64, mut record: Record<'_>) {
         let (mut large, mut copied) = (None, 0);
         if let Record::Put { value, .. } = &mut record {
-            large = self.large(value);
+            large = self.as_large_value(value);
             if large.is_some() {
                 *value = &[];
             }
@@ -391,8 +398,8 @@ impl<T: Tables> Machine<T> {
         self.pending.add(key, revision, bytes, large);
     }
 
-    /// This value, if it is large and a part of the batch that is being applied.
-    fn large(&self, value: &[u8]) -> Option<Large> {
+    /// Returns `value` with its position in the log, if it is large and part of the batch that is being applied.
+    fn as_large_value(&self, value: &[u8]) -> Option<Large> {
         let offset = value.as_ptr().addr().checked_sub(self.batch.as_ptr().addr())?;
         let is_large = value.len() >= self.shared.tables.large_bytes() && offset + value.len() <= self.batch.len();
         is_large.then(|| Large {
@@ -404,8 +411,9 @@ impl<T: Tables> Machine<T> {
         })
     }
 
-    /// Gives `key`, which was attached to the lease `before`, a new version in `revision`; all changes of keys are made here.
-    pub(super) fn record(&mut self, key: &Bytes, revision: i64, record: Record<'_>, before: i64) {
+    /// Gives `key` a new version in `revision`. `before` is the lease that the key was attached to. All changes of keys
+    /// go through this function.
+    pub(super) fn record_change(&mut self, key: &Bytes, revision: i64, record: Record<'_>, before: i64) {
         self.add_version(key, revision, record);
         let head = match record {
             Record::Deleted => None,

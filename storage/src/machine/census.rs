@@ -1,23 +1,25 @@
-//! Counts the keys of a range without reading all of them.
+//! An in-memory index that counts the keys of a range without reading all of them.
 //!
-//! Every page of a large range includes the count of its keys. So the keys are divided into *stretches* of some hundred, and the number
-//! of keys in each is kept in memory: the applier records every created and deleted key before readers see the change. The count of a
-//! range is the sum of its complete stretches, and only the keys before the first and after the last of them are counted in the tables.
+//! Every page of a large range includes the total number of keys. The keys are therefore divided into *segments* of a
+//! few hundred, and the number of keys in each segment is kept in memory. The applier records every created and deleted
+//! key before readers see the change. The count of a range is the sum over the segments that it contains completely,
+//! plus the keys before the first and after the last of these segments, which are counted in the tables.
 //!
-//! Recent changes are kept as well, because all pages of a listing are read at the revision of the first page, and need the count of
-//! that revision.
+//! Recent changes are kept as well, because all pages of a listing are read at the revision of the first page, and need
+//! the count at that revision.
 //!
-//! Surveys and long reads run on threads with a low priority. Such a thread may get no processor for seconds while it holds the lock of
-//! the ledger. So the applier does not wait for that lock: it queues its changes, and the next thread with the lock enters them.
+//! The key counter and long reads run on low-priority threads, which may get no CPU for seconds while they hold the
+//! lock of the segment table. The applier therefore does not wait for that lock: it queues its changes, and the next
+//! thread that takes the lock applies them.
 //!
 //! ```text
-//! fences   ""        "d"       "k"       "q"                 count("f".."s") = look("f".."k") + 118 + look("q".."s")
+//! starts   ""       "d"       "k"       "q"                 count("f".."s") = scan("f".."k") + 118 + scan("q".."s")
 //! keys     | 97      | 130     | 118     | 75      |
 //! ```
 //!
-//! A [`Surveyor`](super::surveyor::Surveyor) divides stretches in the background: after a start all keys, and later stretches that
-//! have become too long. The count of a stretch is unknown before its survey, and ranges that contain such a stretch are counted
-//! in the tables. The census is not stored on disk.
+//! A [`KeyCounter`](super::KeyCounter) counts and splits segments in the background: all keys after a start, and later
+//! any segment that has grown too long. Until a segment is counted, ranges that contain it are counted in the tables.
+//! The index is not stored on disk.
 
 use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError, TryLockError};
@@ -26,20 +28,20 @@ use tracing::error;
 
 use super::span::Span;
 
-/// Number of keys in a new stretch.
+/// The number of keys in a new segment.
 pub(super) const STRETCH: u32 = if cfg!(test) { 3 } else { 128 };
 
-/// A stretch with more keys is divided.
+/// A segment with more keys than this is split.
 const LONGEST: u32 = 2 * STRETCH;
 
-/// Means an unknown number of keys.
+/// The placeholder count of a segment that has not been counted.
 const UNKNOWN: u32 = u32::MAX;
 
 /// Maximum number of recent changes, and maximum size of their keys.
 const RECENT: usize = if cfg!(test) { 24 } else { 16 << 10 };
 const RECENT_BYTES: usize = 4 << 20;
 
-/// Maximum number of queued changes. With more, the applier waits for the ledger.
+/// The maximum number of queued changes. Beyond it, the applier waits for the lock of the segment table.
 const NEWS: usize = if cfg!(test) { 8 } else { 256 << 10 };
 
 /// A created or deleted key.
@@ -56,11 +58,11 @@ impl Change {
     }
 }
 
-/// The number of keys from `from` on and before `to`.
+/// The number of keys in the range `from..to`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Tally {
     pub(super) from: Box<[u8]>,
-    /// `None`: there is no end.
+    /// The exclusive end of the range, or `None` if it is unbounded.
     pub(super) to: Option<Box<[u8]>>,
     pub(super) keys: i64,
 }
@@ -71,32 +73,32 @@ impl Tally {
     }
 }
 
-/// The result of a survey: the first keys of stretches, and the number of keys in each.
+/// The result of counting a range: the first key and the number of keys of each new segment.
 #[derive(Default, Debug)]
 pub(super) struct Survey {
-    /// The revision of the survey.
+    /// The revision at which the keys were counted.
     pub(super) revision: i64,
     pub(super) stretches: Vec<(Box<[u8]>, u32)>,
-    /// Where it stopped, if it did not reach the end of its part.
+    /// The key at which counting stopped, if it did not reach the end of the range.
     pub(super) rest: Option<Box<[u8]>>,
 }
 
-/// The part to survey: from the first key on, and before the second if there is one.
+/// A range to count: its first key, and its exclusive end if it has one.
 pub(super) type Errand = (Box<[u8]>, Option<Box<[u8]>>);
 
-/// The stretches, shared by all threads.
+/// The key count index, shared by all threads.
 pub(super) struct Census {
     ledger: Mutex<Ledger>,
-    /// Changes that are not in the ledger yet. This lock is held only for queueing.
+    /// The changes that are not in the segment table yet. This lock is held only briefly, to add or take changes.
     news: Mutex<Vec<Change>>,
 }
 
 struct Ledger {
-    /// First key of each stretch, ascending; the first is empty.
+    /// The first key of each segment, in ascending order. The first one is empty.
     fences: Vec<Box<[u8]>>,
-    /// The number of keys in each.
+    /// The number of keys in each segment.
     keys: Vec<u32>,
-    /// Some stretch is unknown or too long.
+    /// Whether some segment may need to be counted, split or merged.
     pressing: bool,
     /// Recent changes, oldest first.
     recent: VecDeque<Change>,
@@ -106,7 +108,7 @@ struct Ledger {
 }
 
 impl Census {
-    /// For a store at `revision` with unknown content, or an empty one.
+    /// Creates the index for a store at `revision`. Unless the store is `empty`, its keys are not counted yet.
     pub(super) fn new(revision: i64, empty: bool) -> Census {
         Census {
             news: Mutex::default(),
@@ -114,7 +116,7 @@ impl Census {
         }
     }
 
-    /// Begins again, for a store that has got keys at `revision` that were not noted.
+    /// Resets the index, because the store has received keys at `revision` that were not recorded.
     pub(super) fn lose(&self, revision: i64) {
         *self.ledger() = Ledger::new(revision, false);
     }
@@ -123,12 +125,12 @@ impl Census {
         self.news.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The ledger with all queued changes.
+    /// Locks the segment table, and applies the queued changes.
     fn ledger(&self) -> MutexGuard<'_, Ledger> {
         self.entered(self.ledger.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// The ledger with all queued changes, unless another thread holds the lock.
+    /// Locks the segment table and applies the queued changes, unless another thread holds the lock.
     fn free_ledger(&self) -> Option<MutexGuard<'_, Ledger>> {
         match self.ledger.try_lock() {
             Ok(ledger) => Some(self.entered(ledger)),
@@ -158,20 +160,20 @@ impl Census {
         }
     }
 
-    /// Counts the complete stretches of a span, at a revision that readers see. With `hurry` nothing is counted while another thread
-    /// holds the lock.
-    pub(super) fn tally(&self, span: Span<'_>, revision: i64, hurry: bool) -> Option<Tally> {
+    /// Counts the keys in the segments that lie completely within `span`, at a published revision. If `hurry` is set,
+    /// returns `None` instead of waiting for the lock.
+    pub(super) fn count_range(&self, span: Span<'_>, revision: i64, hurry: bool) -> Option<Tally> {
         let ledger = if hurry { self.free_ledger()? } else { self.ledger() };
-        ledger.tally(span, revision)
+        ledger.count_range(span, revision)
     }
 
-    /// Whether every stretch is counted.
+    /// Returns whether every segment is counted.
     pub(super) fn is_whole(&self) -> bool {
         !self.ledger().keys.contains(&UNKNOWN)
     }
 
-    /// The next part to survey.
-    pub(super) fn errand(&self) -> Option<Errand> {
+    /// Returns the next range to count.
+    pub(super) fn next_task(&self) -> Option<Errand> {
         let mut ledger = self.ledger();
         if !ledger.pressing {
             return None;
@@ -182,9 +184,9 @@ impl Census {
         at.map(|at| (ledger.fences[at].clone(), ledger.fences.get(at + 1).cloned()))
     }
 
-    /// Enters the result of a survey; returns false if there were too many changes meanwhile.
-    pub(super) fn take(&self, errand: &Errand, survey: Survey) -> bool {
-        self.ledger().take(errand, survey)
+    /// Stores the result of counting a range. Returns `false` if too many keys changed in the meantime.
+    pub(super) fn take(&self, task: &Errand, survey: Survey) -> bool {
+        self.ledger().take(task, survey)
     }
 }
 
@@ -200,7 +202,7 @@ impl Ledger {
         }
     }
 
-    /// The stretch that a key belongs to.
+    /// Returns the index of the segment that contains `key`.
     fn stretch(&self, key: &[u8]) -> usize {
         self.fences.partition_point(|fence| **fence <= *key) - 1
     }
@@ -224,19 +226,19 @@ impl Ledger {
         }
         let now = i64::from(*keys) + change.difference();
         *keys = u32::try_from(now).unwrap_or_else(|_| {
-            // No client's data depend on the census, so the node continues and counts again.
+            // No client data depends on this index, so the node continues and counts the segment again.
             error!(
                 keys = now,
                 revision = change.revision,
-                "the census has miscounted a stretch of keys"
+                "key count index is inconsistent, recounting the segment"
             );
             UNKNOWN
         });
-        // Empty stretches are merged together with other changes.
+        // An empty segment also needs attention, because it may be merged.
         self.pressing |= *keys > LONGEST || *keys == 0;
     }
 
-    fn tally(&self, span: Span<'_>, revision: i64) -> Option<Tally> {
+    fn count_range(&self, span: Span<'_>, revision: i64) -> Option<Tally> {
         if revision < self.since {
             return None;
         }
@@ -245,8 +247,8 @@ impl Ledger {
             Span::Between(from, end) => (from, Some(end)),
             Span::From(from) => (from, None),
         };
-        // The first stretch that is completely in the span, and the first one after it that is not. No key is empty, so none is
-        // before the shortest one.
+        // Find the first segment that is completely within the span, and the first later one that is not. Keys are
+        // never empty, so a span that starts at a zero byte includes the first segment.
         let from = if from == [0] { &[] } else { from };
         let first = self.fences.partition_point(|fence| **fence < *from);
         let behind = end.map_or(self.fences.len(), |end| self.stretch(end));
@@ -265,7 +267,7 @@ impl Ledger {
             to: self.fences.get(behind).cloned(),
             keys,
         };
-        // A reader's revision is never newer than the census.
+        // Undo the changes after `revision`. A reader's revision is never newer than the index.
         let later = self.recent.iter().rev().take_while(|change| change.revision > revision);
         tally.keys -= later
             .filter(|change| tally.covers(&change.key))
@@ -276,7 +278,7 @@ impl Ledger {
 
     fn take(&mut self, (from, to): &Errand, survey: Survey) -> bool {
         let at = self.stretch(from);
-        // There is only one surveyor, so the stretch still has the same limits.
+        // There is only one key counter, so the segment should still have the same bounds.
         let same = self.fences[at] == *from && self.fences.get(at + 1) == to.as_ref();
         if !same || survey.revision < self.since {
             return false;
@@ -291,7 +293,7 @@ impl Ledger {
         }
         self.fences.splice(at..=at, fences);
         self.keys.splice(at..=at, keys);
-        // Changes during the survey.
+        // Apply the changes that happened while the range was being counted.
         let later = self
             .recent
             .iter()
@@ -312,7 +314,7 @@ impl Ledger {
         true
     }
 
-    /// Merges neighbours that have become short, once there are many of them.
+    /// Merges adjacent short segments, once there are many of them.
     fn merge(&mut self) {
         let known = self.keys.iter().filter(|keys| **keys != UNKNOWN);
         let total: usize = known.map(|keys| *keys as usize).sum();
@@ -348,9 +350,13 @@ mod tests {
                 exists: true,
             }]);
         }
-        assert_eq!(census.tally(Span::From(b"\0"), 9, true), None);
+        assert_eq!(census.count_range(Span::From(b"\0"), 9, true), None);
         drop(counting);
-        let keys = |revision| census.tally(Span::From(b"\0"), revision, true).map(|tally| tally.keys);
+        let keys = |revision| {
+            census
+                .count_range(Span::From(b"\0"), revision, true)
+                .map(|tally| tally.keys)
+        };
         assert_eq!((keys(9), keys(5)), (Some(8), Some(4)));
     }
 }

@@ -29,19 +29,19 @@ pub enum Command {
     LeaseRevoke(LeaseRevoke),
     /// Ends expired leases.
     LeaseExpire(LeaseExpire),
-    /// A new leader measures the time of all leases from here on.
+    /// Records that a new leader measures the time of all leases from this slot on.
     LeaseTerm(LeaseTerm),
     /// Changes users and roles.
     Auth(AuthChange),
-    /// A command of a client that was logged in and allowed to send it.
+    /// A command of an authenticated client, with the auth revision under which it was authorised.
     Guarded(Guarded),
     /// Raises or disarms an alarm.
     Alarm(AlarmChange),
     /// Changes the list of keyspaces. Since format 4.
     Keyspace(KeyspaceChange),
-    /// Makes this store the copy of another one. Since format 5.
+    /// A step in copying another store into this one. Since format 5.
     Copy(CopyChange),
-    /// Changes the list of nodes that may stop. Since format 5.
+    /// Changes the list of maintenance permits. Since format 5.
     Leave(LeaveChange),
 }
 
@@ -50,16 +50,16 @@ pub enum Command {
 pub struct Put {
     /// The key; not empty.
     pub key: Bytes,
-    /// Its new value; empty if `ignore_value`.
+    /// The new value; empty if `ignore_value` is set.
     #[serde(deserialize_with = "super::encoding::shared")]
     pub value: Bytes,
-    /// The lease to attach the key to; 0: none.
+    /// The lease to attach the key to, or 0 for none.
     pub lease: i64,
     /// Whether the reply contains the previous version.
     pub prev_kv: bool,
-    /// Keep the present value; the key must exist.
+    /// Whether to keep the current value. The key must exist.
     pub ignore_value: bool,
-    /// Keep the present lease; the key must exist.
+    /// Whether to keep the current lease. The key must exist.
     pub ignore_lease: bool,
 }
 
@@ -68,7 +68,7 @@ pub struct Put {
 pub struct DeleteRange {
     /// The key, or the first key of the range; not empty.
     pub key: Bytes,
-    /// Empty: one key. A zero byte: every key from `key` on. Otherwise the first key beyond the range.
+    /// The exclusive end of the range. An empty end selects only `key`, and a zero byte selects all keys from `key` on.
     pub range_end: Bytes,
     /// Whether the reply contains the deleted keys.
     pub prev_kv: bool,
@@ -92,12 +92,12 @@ pub struct Compact {
     pub revision: i64,
 }
 
-/// Makes a lease.
+/// Grants a lease.
 #[derive(Copy, Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct LeaseGrant {
-    /// Its name; not 0.
+    /// The lease id; not 0.
     pub id: i64,
-    /// How many seconds it lasts without a keep-alive.
+    /// The number of seconds that the lease lasts without a keep-alive.
     pub ttl: i64,
 }
 
@@ -106,37 +106,37 @@ impl LeaseGrant {
     pub const MAX_TTL: i64 = 9_000_000_000;
 }
 
-/// Ends a lease before its time.
+/// Revokes a lease before it expires.
 #[derive(Copy, Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct LeaseRevoke {
-    /// Its name.
+    /// The lease id.
     pub id: i64,
 }
 
 /// Ends leases that have expired on the leader's clock.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct LeaseExpire {
-    /// The leader that proposes this: it has no effect if a later leader's term has begun (K4).
+    /// The term of the proposing leader. The command has no effect if a later leader's term has begun (K4).
     pub term: LeaseTerm,
-    /// Their ids, each with the slot of its grant, which excludes a later lease with the same id.
+    /// The lease ids, each with the slot of its grant, so that a later lease with the same id is not affected.
     pub leases: Vec<(i64, u64)>,
 }
 
-/// A leader that measures the time of leases, identified by its ballot.
+/// The term of the leader that measures the time of leases, identified by its ballot.
 #[derive(Copy, Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct LeaseTerm {
-    /// The round of its ballot.
+    /// The round of the ballot.
     pub round: u64,
-    /// Its node.
+    /// The node id of the leader.
     pub leader: u64,
 }
 
-/// A command that was allowed under a revision of the users.
+/// A command together with the auth revision under which it was authorised.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Guarded {
-    /// The revision of the users at the check: under another one the command has no effect.
+    /// The auth revision at the time of the check. The command has no effect under any other revision.
     pub auth: u64,
-    /// The command, encoded; not guarded itself.
+    /// The encoded command, which must not be guarded itself.
     #[serde(deserialize_with = "super::encoding::shared")]
     pub payload: Bytes,
 }
@@ -144,13 +144,13 @@ pub struct Guarded {
 /// One operation of a transaction. Each sees the changes of earlier ones.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Op {
-    /// Reads.
+    /// Reads a key or a range of keys.
     Range(Range),
     /// Sets a key.
     Put(Put),
     /// Deletes keys.
     DeleteRange(DeleteRange),
-    /// A transaction of its own.
+    /// A nested transaction.
     Txn(#[serde(deserialize_with = "nested")] Txn),
 }
 
@@ -159,11 +159,11 @@ pub enum Op {
 pub struct Range {
     /// The key, or the first key of the range; not empty.
     pub key: Bytes,
-    /// Empty: one key. A zero byte: every key from `key` on. Otherwise the first key beyond the range.
+    /// The exclusive end of the range. An empty end selects only `key`, and a zero byte selects all keys from `key` on.
     pub range_end: Bytes,
-    /// Maximum number of keys to return, after filters and sorting; 0 or less: all.
+    /// Maximum number of keys to return, after filters and sorting. A value of 0 or less means no limit.
     pub limit: i64,
-    /// The revision to read at; 0 or less: now.
+    /// The revision to read at. A value of 0 or less means the current revision.
     pub revision: i64,
     /// The order.
     pub sort_order: SortOrder,
@@ -173,13 +173,13 @@ pub struct Range {
     pub keys_only: bool,
     /// Return only the number of keys.
     pub count_only: bool,
-    /// Leave out keys last changed before this revision; 0: none.
+    /// Excludes keys last changed before this revision, unless it is 0.
     pub min_mod_revision: i64,
-    /// Leave out keys last changed after this revision; 0: none.
+    /// Excludes keys last changed after this revision, unless it is 0.
     pub max_mod_revision: i64,
-    /// Leave out keys created before this revision; 0: none.
+    /// Excludes keys created before this revision, unless it is 0.
     pub min_create_revision: i64,
-    /// Leave out keys created after this revision; 0: none.
+    /// Excludes keys created after this revision, unless it is 0.
     pub max_create_revision: i64,
 }
 
@@ -223,20 +223,20 @@ pub struct Compare {
     pub target: CompareTarget,
     /// The key, or the first key of the range; not empty.
     pub key: Bytes,
-    /// Empty: one key. A zero byte: every key from `key` on. Otherwise the first key beyond the range.
+    /// The exclusive end of the range. An empty end selects only `key`, and a zero byte selects all keys from `key` on.
     pub range_end: Bytes,
 }
 
 /// The required relation of the stored value to the operand.
 #[derive(Copy, Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum CompareResult {
-    /// Equal to it.
+    /// The stored value equals the operand.
     Equal,
-    /// Greater than it.
+    /// The stored value is greater than the operand.
     Greater,
-    /// Less than it.
+    /// The stored value is less than the operand.
     Less,
-    /// Different from it.
+    /// The stored value differs from the operand.
     NotEqual,
 }
 
@@ -256,7 +256,7 @@ pub enum CompareTarget {
 }
 
 impl Command {
-    /// Whether this is a client's command that needs rights. Commands that only nodes propose need none.
+    /// Returns whether this is a client's command that needs permissions. Commands that only nodes propose need none.
     pub(super) fn needs_guard(&self) -> bool {
         match self {
             Command::Put(_)
@@ -264,7 +264,7 @@ impl Command {
             | Command::LeaseRevoke(_)
             | Command::Auth(_)
             | Command::Alarm(_) => true,
-            // The canary changes nothing.
+            // A read-only transaction, such as the canary's, changes nothing.
             Command::Txn(txn) => !txn.is_read_only(),
             Command::Compact(_)
             | Command::LeaseGrant(_)
@@ -277,7 +277,7 @@ impl Command {
         }
     }
 
-    /// Size of keys and values in the command, with some bytes for each operation; for limits.
+    /// Returns the size that request limits apply to: the keys and values, plus an overhead for each operation.
     #[must_use]
     pub fn size(&self) -> usize {
         match self {
@@ -315,7 +315,7 @@ impl DeleteRange {
 }
 
 impl Txn {
-    /// Whether neither branch could change anything, so that the transaction need not go through the log.
+    /// Returns whether neither branch could change anything, so that the transaction need not go through the log.
     #[must_use]
     pub fn is_read_only(&self) -> bool {
         self.success.iter().chain(&self.failure).all(|op| match op {

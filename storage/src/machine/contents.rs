@@ -1,6 +1,7 @@
-//! The rows of a state in a general form, for conversions from and to other stores.
+//! The rows of a state in a portable form, for conversion from and to other stores.
 //!
-//! It excludes data with a meaning only in this cluster: configurations, sessions, and the leader's term for leases.
+//! This form excludes data that has a meaning only in this cluster: configurations, sessions, and the leader's term for
+//! leases.
 
 use std::borrow::Cow;
 
@@ -23,14 +24,14 @@ pub enum Content<'c> {
         key: Cow<'c, [u8]>,
         /// The revision.
         revision: i64,
-        /// `None` if it was deleted.
+        /// The key's data, or `None` if this version is a deletion.
         put: Option<Version<'c>>,
     },
     /// A lease.
     Lease {
-        /// Its id; not 0.
+        /// The lease id; not 0.
         id: i64,
-        /// Its time to live, in seconds.
+        /// The time to live, in seconds.
         ttl: i64,
     },
     /// The newest version of the key is attached to the lease.
@@ -40,11 +41,11 @@ pub enum Content<'c> {
         /// The key.
         key: Cow<'c, [u8]>,
     },
-    /// Whether users are switched on, and the number of changes of users and roles. It does not contain the signing secret.
+    /// The authentication status. It does not include the signing secret.
     Users {
-        /// Whether users are switched on.
+        /// Whether authentication is enabled.
         enabled: bool,
-        /// The number of changes, from 1.
+        /// The auth revision, which starts at 1.
         revision: u64,
     },
     /// A user, with the name.
@@ -55,27 +56,27 @@ pub enum Content<'c> {
     Alarms(usize),
 }
 
-/// A key that exists.
+/// The data of a version that is not a deletion.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
 pub struct Version<'c> {
-    /// Its create revision.
+    /// The revision in which the key was created.
     pub create_revision: i64,
-    /// The number of its versions since then, from 1.
+    /// The number of puts since the key was created, starting at 1.
     pub version: i64,
-    /// Its lease, or 0.
+    /// The lease that the key is attached to, or 0.
     pub lease: i64,
-    /// Its value.
+    /// The value.
     pub value: &'c [u8],
 }
 
 impl<'c> Content<'c> {
-    /// The content of a row; `None` if it has a meaning only in this cluster, or follows from other rows.
+    /// Decodes a row. Returns `None` if the row has a meaning only in this cluster, or can be derived from other rows.
     ///
     /// # Errors
-    /// [`TablesError`] if the row is invalid, or the state is an unfinished copy.
+    /// Returns a [`TablesError`] if the row is invalid, or the state is an unfinished copy.
     pub fn read(table_key: &'c [u8], value: &'c [u8]) -> Result<Option<Content<'c>>, TablesError> {
         let damaged = || TablesError::Damaged {
-            what: format!("the row \"{}\" makes no sense", table_key.escape_ascii()),
+            what: format!("the row \"{}\" is invalid", table_key.escape_ascii()),
         };
         let read = if table_key.starts_with(keys::BEGIN) {
             version(table_key, value)
@@ -92,9 +93,9 @@ impl<'c> Content<'c> {
         read.map(Some).ok_or_else(damaged)
     }
 
-    /// The row; `None` for alarms, which are not converted.
+    /// Encodes the row as a table key and a value. Returns `None` for alarms, which are not converted.
     ///
-    /// `born` is the slot of the state.
+    /// `born` is the slot of the state, which is recorded as the grant slot of a lease.
     #[must_use]
     pub fn row(&self, born: Slot) -> Option<(Vec<u8>, Vec<u8>)> {
         Some(match self {
@@ -132,7 +133,8 @@ impl<'c> Content<'c> {
     }
 }
 
-/// The row with the progress of a state. `plain`: it has neither leases nor users, so older builds can read it.
+/// Encodes the row with the progress of a state. Set `plain` if the state has neither leases nor users, so that older
+/// builds can read it.
 #[must_use]
 pub fn progress_row(progress: Progress, plain: bool) -> (Vec<u8>, Vec<u8>) {
     let row = if plain {

@@ -10,14 +10,14 @@ pub(crate) struct Digest(pub(crate) u64);
 const A: u64 = 0x9e37_79b9_7f4a_7c15;
 const B: u64 = 0xe703_7ed1_a0b4_28db;
 
-/// Both halves of a product, folded.
+/// Multiplies two numbers, and XORs both halves of the 128-bit product.
 fn fold(a: u64, b: u64) -> u64 {
     let product = u128::from(a) * u128::from(b);
     (product as u64) ^ (product >> 64) as u64
 }
 
 impl Digest {
-    /// Before the first slot.
+    /// The digest before the first slot.
     pub(crate) const START: Digest = Digest(0);
 
     /// Adds a number.
@@ -54,7 +54,7 @@ impl Digest {
     }
 }
 
-/// Bytes are added in chunks; the last one is shorter, perhaps empty, and filled with zeros.
+/// The number of bytes that are hashed at once. The last chunk is shorter, possibly empty, and padded with zeros.
 const CHUNK: usize = 16;
 
 fn mix(hash: u64, chunk: &[u8; CHUNK]) -> u64 {

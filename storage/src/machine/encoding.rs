@@ -12,7 +12,7 @@ use super::keyspaces::KeyspaceChange;
 /// that has the command, so that older builds stop only at unknown commands.
 pub const FORMAT: u8 = 5;
 
-/// The format of commands in all builds: puts, deletions, transactions.
+/// The format of the commands that all builds understand: puts, deletions and transactions.
 const FORMAT_1: u8 = 1;
 
 // The second byte of a payload: the index of the command's variant.
@@ -27,7 +27,7 @@ const GUARDED_TAG: u8 = 9;
 pub const MAX_DEPTH: usize = 256;
 
 impl Command {
-    /// The command as the payload of a log entry.
+    /// Returns the command as the payload of a log entry.
     #[must_use]
     pub fn encode(&self) -> Bytes {
         let mut payload = Vec::with_capacity(self.size() + 16);
@@ -37,10 +37,10 @@ impl Command {
             .into()
     }
 
-    /// Reads what [`Command::encode`] wrote. The values of puts share the memory of `payload`.
+    /// Decodes the output of [`Command::encode`]. The values of puts share the memory of `payload`.
     ///
     /// # Errors
-    /// [`Undecodable::Newer`] if a newer build wrote it, [`Undecodable::Malformed`] if it is invalid.
+    /// Returns [`Undecodable::Newer`] if a newer build wrote it, [`Undecodable::Malformed`] if it is invalid.
     pub fn decode(payload: &Bytes) -> Result<Command, Undecodable> {
         match Put::slice(payload) {
             Some(put) => Ok(Command::Put(put)),
@@ -53,8 +53,9 @@ impl Command {
         }
     }
 
-    /// Whether the command in `payload` counts against a keyspace's limit of writes: a put, a deletion, a compaction, or a transaction
-    /// other than the empty one of the canary. It reads only the first bytes, so every node can afford it for every command.
+    /// Returns whether the command in `payload` counts against a keyspace's write rate limit: a put, a deletion, a
+    /// compaction, or a transaction other than the canary's empty one. This reads only the first bytes, so every node
+    /// can call it forevery command.
     #[must_use]
     pub fn is_limited_write(payload: &[u8]) -> bool {
         let is_write = |payload: &[u8]| match payload {
@@ -81,7 +82,7 @@ impl Command {
         }
     }
 
-    /// The oldest format that has this command.
+    /// Returns the oldest format that has this command.
     fn format(&self) -> u8 {
         match self {
             Command::Put(_) | Command::DeleteRange(_) | Command::Txn(_) => FORMAT_1,
@@ -142,13 +143,14 @@ impl Put {
     }
 }
 
-/// Why a payload is not a command of this build.
+/// A payload cannot be decoded as a command of this build.
 #[derive(Copy, Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Undecodable {
-    /// A newer build wrote it: the node must stop, because skipping it would make its state differ from its peers'.
+    /// A newer build wrote the payload. The node must stop, because skipping the command would make its state diverge
+    /// from its peers'.
     #[error("the command is in format {0}, and this build reads formats up to {FORMAT}: a newer build proposed it")]
     Newer(u8),
-    /// It is invalid; every node gets the same result.
+    /// The payload is invalid. Every node gets the same result.
     #[error("the bytes are not a command")]
     Malformed,
 }
@@ -159,7 +161,8 @@ thread_local! {
     static PAYLOAD: RefCell<Bytes> = const { RefCell::new(Bytes::new()) };
 }
 
-/// Decodes bytes as a part of the payload, not as a copy: so the state finds a large value in the journal.
+/// Deserializes bytes as a slice of the payload instead of a copy, so that the state can locate a large value in the
+/// journal.
 pub(super) fn shared<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Bytes, D::Error> {
     let bytes = <&[u8]>::deserialize(deserializer)?;
     Ok(

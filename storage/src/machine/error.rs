@@ -2,14 +2,14 @@
 
 use thiserror::Error;
 
-/// A deterministic error of a request, equal on all nodes. Texts are etcd's where it has one, because clients
+/// A deterministic error of a request, equal on all nodes. The messages are etcd's where etcd has one, because clients
 /// recognise errors by their text.
 #[derive(Copy, Clone, PartialEq, Eq, Hash, Debug, Error)]
 pub enum KvError {
     /// A key is empty.
     #[error("etcdserver: key is not provided")]
     EmptyKey,
-    /// A put that keeps the value or the lease of a key that does not exist, or an operation of no kind.
+    /// A put that keeps the value or the lease of a key that does not exist, or an empty operation.
     #[error("etcdserver: key not found")]
     KeyNotFound,
     /// A put with `ignore_value` has a value.
@@ -45,25 +45,25 @@ pub enum KvError {
     /// The requested revision does not exist yet.
     #[error("etcdserver: mvcc: required revision is a future revision")]
     FutureRevision,
-    /// Users can be switched on only if the user root exists …
+    /// Authentication cannot be enabled, because the user `root` does not exist.
     #[error("etcdserver: root user does not exist")]
     NoRootUser,
-    /// … and has the role root.
+    /// Authentication cannot be enabled, because the user `root` lacks the role `root`.
     #[error("etcdserver: root user does not have root role")]
     NoRootRole,
-    /// A user without a name; also a client without a user.
+    /// The user name is empty, or the client is not authenticated.
     #[error("etcdserver: user name is empty")]
     EmptyUser,
-    /// There is a user of this name.
+    /// A user with this name already exists.
     #[error("etcdserver: user name already exists")]
     UserExists,
     /// There is no user of this name.
     #[error("etcdserver: user name not found")]
     UserNotFound,
-    /// A role without a name.
+    /// The role name is empty.
     #[error("etcdserver: role name is empty")]
     EmptyRole,
-    /// There is a role of this name.
+    /// A role with this name already exists.
     #[error("etcdserver: role name already exists")]
     RoleExists,
     /// There is no role of this name.
@@ -72,13 +72,13 @@ pub enum KvError {
     /// The user does not have the role to be revoked.
     #[error("etcdserver: role is not granted to the user")]
     RoleNotGranted,
-    /// The role does not have the right to be revoked.
+    /// The role does not have the permission to be revoked.
     #[error("etcdserver: permission is not granted to the role")]
     PermissionNotGranted,
-    /// No user could switch users off any more, or a range holds no key.
+    /// The change would leave no user who can disable authentication, or a permission's key range is empty.
     #[error("etcdserver: invalid auth management")]
     InvalidAuth,
-    /// The rights of users have changed since the command was allowed.
+    /// The auth revision has changed since the command was authorised.
     #[error("etcdserver: revision of auth store is old")]
     AuthMoved,
     /// The alarm NOSPACE is raised, and the command would add data.
@@ -96,10 +96,10 @@ pub enum KvError {
     /// This keyspace is deleted: all writes are refused.
     #[error("synod: this keyspace is deleted")]
     KeyspaceDeleted,
-    /// The members of this keyspace follow a newer configuration of the cluster already (S4).
+    /// The members of this keyspace already follow a newer configuration of the cluster (S4).
     #[error("synod: this keyspace follows a newer configuration of the cluster")]
     KeyspaceAhead,
-    /// The store is becoming a copy, and is not open yet (B5).
+    /// A copy into this store is in progress, and is not open yet (B5).
     #[error("synod: this keyspace is being restored from a backup")]
     Restoring,
     /// A copy cannot begin in a store with keys, leases, users or roles (B1).
@@ -111,8 +111,9 @@ pub enum KvError {
     /// An earlier step of the copy is missing (B3, B4).
     #[error("synod: a part of the backup has not arrived")]
     CopyIncomplete,
-    /// The command had no effect (X1): its node has started a later process, or its number is finished or too old. A client waits for
-    /// such an answer only if too many later commands were applied before, or if its node runs twice.
+    /// The command had no effect (X1), because its node has started a newer process, or its sequence number is already
+    /// finished or too old. A client receives this error only if too many later commands were applied first, or if its
+    /// node runs twice.
     #[error("synod: the command came too late to take effect")]
     TooLate,
     /// The payload of a log entry is not a command. No node proposes such a payload.

@@ -1,7 +1,7 @@
-//! Converts a state for a new cluster.
+//! Converts a state into the initial state of a new cluster.
 //!
-//! Every node of the new cluster converts the state separately, and all must get the same one. So the result depends only on the rows
-//! and on these options.
+//! Every node of the new cluster converts the state separately, and all must get the same result. The result therefore
+//! depends only on the rows and on these options.
 
 use std::borrow::Cow;
 
@@ -13,21 +13,22 @@ use super::progress::Progress;
 use super::{is_governance, is_lease_term, is_session, keys};
 use crate::tables::TablesError;
 
-/// Options of the conversion.
+/// Options for converting a state into the initial state of a new cluster.
 #[derive(Copy, Clone, Debug)]
 pub struct Founding {
-    /// Raises the revision by this number, for clients that have seen later revisions than the state has. Above 0, the store is
-    /// compacted at the new revision, so that clients that continue from an earlier one get an error.
+    /// The amount by which to raise the revision, for clients that have seen later revisions than the state has. If it
+    /// is above 0, the store is compacted at the new revision, so that clients that resume from an earlier revision get
+    /// an error.
     pub bump: i64,
-    /// Removes the signing secret: the new cluster makes its own.
+    /// The function that hashes the signing secret. The new cluster creates its own secret.
     pub seal: Seal,
 }
 
 impl Founding {
-    /// The value of a row in the new cluster; `None` if the row has no meaning there.
+    /// Returns the value that a row has in the new cluster, or `None` if the row has no meaning there.
     ///
     /// # Errors
-    /// [`TablesError`] if the row is invalid, or the state is an unfinished copy.
+    /// Returns a [`TablesError`] if the row is invalid, or the state is an unfinished copy.
     pub fn row<'v>(&self, table_key: &[u8], value: &'v [u8]) -> Result<Option<Cow<'v, [u8]>>, TablesError> {
         // The new cluster takes its members from its settings, and starts without other keyspaces.
         let strange = [is_governance, is_session, is_lease_term, is_keyspaces, is_leaves];

@@ -1,7 +1,7 @@
-//! The configurations that govern the log, at the applied slot: part of the replicated state (R2, C3).
+//! The log's configurations at the applied slot, which are part of the replicated state (R2, C3).
 //!
-//! The state machine only stores them. The core decides from the log whether a change takes effect, and starts with the
-//! stored configurations, also after the installation of a peer's snapshot.
+//! The state machine only stores them. The core decides from the log whether a change takes effect. It starts from the
+//! stored configurations, both after a restart and after installing a peer's snapshot.
 
 use paxos::{Change, Configurations, Slot};
 use quorum::{Configuration, Epoch};
@@ -9,18 +9,18 @@ use quorum::{Configuration, Epoch};
 use super::keys;
 use crate::tables::{Frozen, Step, TableBatch, Tables, TablesError};
 
-/// The configurations, and whether they are in the tables yet.
+/// The configurations, and whether they have changes that are not in the tables yet.
 #[derive(Default)]
 pub(super) struct Governance {
     /// The first configuration of the cluster, if it was set.
     pub(super) genesis: Option<Configuration>,
-    /// `None` as long as there was no change.
+    /// The configurations, or `None` if the first one was never changed.
     configurations: Option<Configurations>,
     unwritten: bool,
 }
 
 impl Governance {
-    /// The content of the tables.
+    /// Loads the configurations from the tables.
     pub(super) fn load(tables: &impl Tables) -> Result<Governance, TablesError> {
         let bytes = tables.get(keys::CONFIGURATIONS)?;
         Ok(Governance {
@@ -33,13 +33,13 @@ impl Governance {
         self.configurations.as_ref()
     }
 
-    /// The newest configuration, if the first one was set.
+    /// Returns the newest configuration, if the first one was set.
     pub(super) fn newest(&self) -> Option<&Configuration> {
         let changed = self.configurations.as_ref().map(Configurations::newest);
         changed.or(self.genesis.as_ref())
     }
 
-    /// Checks a change that is chosen in `slot`; returns the epoch of the configuration if it takes effect.
+    /// Applies a configuration change that was chosen in `slot`. Returns the new epoch if the change takes effect.
     pub(super) fn take(&mut self, slot: Slot, change: &Change) -> Option<Epoch> {
         let mut configurations = self.configurations.clone().unwrap_or_else(|| {
             let genesis = self.genesis.clone();
@@ -47,7 +47,7 @@ impl Governance {
                 panic!("R2: a change is chosen in slot {slot}, but the first configuration is unknown")
             }))
         });
-        // The core reports the reason for a void change to its origin.
+        // The error is dropped, because the core reports it to the node that proposed the change.
         configurations.take(slot, change).ok()?;
         self.configurations = Some(configurations);
         self.unwritten = true;
@@ -63,7 +63,7 @@ impl Governance {
     }
 }
 
-/// The configurations of a frozen state, if there was a change.
+/// Reads the configurations from a snapshot of the tables. Returns `None` if the first one was never changed.
 pub(crate) fn frozen(tables: &impl Frozen) -> Result<Option<Configurations>, TablesError> {
     let mut found = Ok(None);
     let behind = [keys::CONFIGURATIONS, &[0]].concat();
@@ -74,7 +74,7 @@ pub(crate) fn frozen(tables: &impl Frozen) -> Result<Option<Configurations>, Tab
     found
 }
 
-/// Whether a row contains the configurations, which have no meaning in another cluster.
+/// Returns whether a row contains the configurations, which have no meaning in another cluster.
 #[must_use]
 pub fn is_governance(table_key: &[u8]) -> bool {
     table_key == keys::CONFIGURATIONS

@@ -1,8 +1,9 @@
 //! A hash over all readable versions, for comparing nodes.
 //!
-//! It covers exactly the versions that compaction keeps up to some revision: two nodes whose stores were compacted at the same revision have the
-//! same hash, independent of sweeps, flushes and later entries. The running [`Progress::digest`](super::Progress)
-//! covers the applied *commands*; this hash covers the stored *data*, and so detects later changes of the tables.
+//! The hash covers exactly the versions that compaction keeps, up to some revision. Two nodes whose stores were
+//! compacted at the same revision therefore have the same hash, regardless of garbage collection, flushes and later
+//! entries. The running [`ApplyProgress::digest`](super::ApplyProgress) covers the applied *commands*, while this hash
+//! covers the stored *data*, so it also detects later corruption of the tables.
 
 use super::Leftovers;
 use super::digest::Digest;
@@ -22,17 +23,18 @@ const ROWS: u64 = 4096;
 pub struct Hash {
     /// The hash.
     pub hash: u32,
-    /// The last revision that it covers.
+    /// The last revision that the hash covers.
     pub revision: Revision,
-    /// The revision at which the store was compacted; -1: never. Hashes compare only if this is equal.
+    /// The revision at which the store was compacted, or -1 if it never was. Two hashes are comparable only if this is
+    /// equal.
     pub compacted: i64,
-    /// The store's revision when it was computed.
+    /// The store's revision when the hash was computed.
     pub now: Revision,
 }
 
-/// Hashes everything up to `revision`; 0 or less: up to now.
+/// Hashes all versions up to `revision`, or up to the current revision if `revision` is 0 or less.
 pub(super) fn hash<T: Tables>(tables: &T, revision: i64, wanted: Wanted<'_>) -> Result<Hash, ReadError> {
-    // A compaction meanwhile may already have removed versions.
+    // Read from a snapshot, because a concurrent compaction could remove versions.
     let frozen = tables.freeze();
     let progress = Progress::frozen(&frozen)?;
     let (now, compacted) = (progress.revision, progress.compacted);

@@ -1,9 +1,9 @@
-//! The newest version of recently used keys, so that a put need not read.
+//! A cache of the metadata of recently used keys, so that a put need not read the tables.
 
 use quick_cache::unsync::Cache;
 use quick_cache::{DefaultHashBuilder, Lifecycle, Weighter};
 
-/// The numbers of a key's newest version.
+/// The metadata of a key's newest version.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
 pub(super) struct Head {
     pub(super) create_revision: i64,
@@ -11,20 +11,21 @@ pub(super) struct Head {
     pub(super) lease: i64,
 }
 
-/// Heads of keys, `None` for keys that do not exist, within a bound of memory.
+/// A size-limited cache of key metadata. It stores `None` for keys that do not exist.
 pub(super) struct Heads {
     cache: Cache<Box<[u8]>, Option<Head>, Bytes, DefaultHashBuilder, Losses>,
-    /// The cache has every existing key, so that a missing one does not exist and need not be read from the tables.
+    /// Whether the cache has every existing key. If so, a key that is not cached does not exist, and need not be looked
+    /// up in the tables.
     whole: bool,
 }
 
-/// Longer keys are rare, and would displace many others.
+/// Longer keys are not cached, because they are rare and would evict many others.
 const LONGEST_KEY: usize = 1024;
 
 #[derive(Clone)]
 struct Bytes;
 
-/// Detects whether the cache has removed an entry.
+/// Detects whether the cache has evicted an entry.
 #[derive(Clone)]
 struct Losses;
 
@@ -42,13 +43,13 @@ impl Weighter<Box<[u8]>, Option<Head>> for Bytes {
     }
 }
 
-/// Memory of a head: the key, the entry and its share of the cache's tables.
+/// Returns the memory that an entry uses: the key, the metadata, and its share of the cache's own tables.
 fn weight(key: usize) -> u64 {
     key as u64 + 112
 }
 
 impl Heads {
-    /// A cache of about this size, for a store that is `new`, or may have keys already.
+    /// Creates a cache of about `bytes`. `new` is whether the store is known to have no keys.
     pub(super) fn new(bytes: usize, new: bool) -> Heads {
         Heads {
             cache: Cache::with(bytes as u64, Bytes, DefaultHashBuilder::default(), Losses),
@@ -56,18 +57,19 @@ impl Heads {
         }
     }
 
-    /// The head of a key, if it is known.
+    /// Returns the cached metadata of a key: `Some(None)` if the key is known not to exist, and `None` if that is
+    /// unknown.
     pub(super) fn find(&self, key: &[u8]) -> Option<Option<Head>> {
         self.cache.get(key).copied().or(self.whole.then_some(None))
     }
 
-    /// The store has got keys whose heads were not noted.
+    /// Clears the cache, because the store has received keys that were not recorded here.
     pub(super) fn lose(&mut self) {
         self.cache.clear();
         self.whole = false;
     }
 
-    /// Sets a key's head.
+    /// Records the metadata of a key.
     pub(super) fn note(&mut self, key: &[u8], head: Option<Head>) {
         if key.len() > LONGEST_KEY {
             self.whole = false;

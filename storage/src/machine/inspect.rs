@@ -12,28 +12,28 @@ use super::record::Record;
 use super::sessions::{self, is_session};
 use crate::tables::{Frozen, Step, Tables, TablesError};
 
-/// The content of tables.
+/// The result of inspecting a state.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct StateFindings {
     /// The progress of the state machine.
     pub progress: Option<Progress>,
-    /// Versions of keys.
+    /// The number of key versions.
     pub versions: u64,
-    /// Rows that are not versions: the state machine's own numbers.
+    /// The number of other rows, which hold the state machine's own data.
     pub own_rows: u64,
-    /// Bytes of all rows.
+    /// The total size of all rows, in bytes.
     pub bytes: u64,
-    /// Invalid rows, as sentences.
+    /// A description of each error found.
     pub faults: Vec<String>,
-    /// A newer build wrote it, so it cannot be checked.
+    /// Whether a newer build wrote the state, so that it cannot be checked.
     pub newer: bool,
 }
 
-/// Maximum number of listed faults; further ones are only counted.
+/// The maximum number of invalid rows to list. Further ones are only counted.
 const LISTED: u64 = 10;
 
 impl StateFindings {
-    /// Reads all of `tables`. `read` gets the numbers of read bytes.
+    /// Inspects all rows of `tables`, and calls `read` with the size of each.
     pub(crate) fn gather(tables: &impl Tables, read: &mut dyn FnMut(u64)) -> StateFindings {
         let mut findings = StateFindings::default();
         let failed = |error: TablesError| match error {
@@ -82,23 +82,23 @@ impl StateFindings {
     }
 }
 
-/// The result of one step.
+/// The result of one scrub step.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Stretch {
-    /// The next row; `None` if all rows are read.
+    /// The table key at which the next step starts, or `None` if all rows were read.
     pub next: Option<Vec<u8>>,
-    /// Bytes that were read.
+    /// The number of bytes read.
     pub bytes: u64,
-    /// The first invalid row, as a sentence.
+    /// A description of the first invalid row.
     pub fault: Option<String>,
 }
 
 impl<T: Tables> Reader<T> {
-    /// Reads about `max_bytes` of rows from `from` on, past all caches, and checks each: damage is found before the
+    /// Reads and checks about `max_bytes` of rows from `from` on, bypassing all caches. This finds damage before the
     /// data is needed.
     ///
     /// # Errors
-    /// [`TablesError`] if rows cannot be read, or are damaged.
+    /// Returns a [`TablesError`] if rows cannot be read, or are damaged.
     pub fn examine(&self, from: &[u8], max_bytes: u64) -> Result<Stretch, TablesError> {
         let mut stretch = Stretch::default();
         let mut key = Vec::new();
@@ -125,19 +125,20 @@ impl<T: Tables> Reader<T> {
     }
 }
 
-/// The highest revision that a version may have. `copy` is the row of a copy, whose versions come before it is open.
+/// Returns the highest revision that a version may have. `copy` is the progress row of a copy, whose versions are ahead
+/// of the store's revision until it opens.
 fn newest(progress: Progress, copy: Option<&[u8]>) -> i64 {
     let copied = copy.and_then(|row| copying::decode(row).ok());
     copied.map_or(0, |copied| copied.newest()).max(progress.revision.0)
 }
 
-/// Whether a row is a version of a key; an error if it is an invalid one.
+/// Checks a row, and returns whether it is a version of a key.
 fn row(table_key: &[u8], value: &[u8], newest: i64, key: &mut Vec<u8>) -> Result<bool, String> {
     if is_session(table_key) && !sessions::is_sound(value) {
         return Err("does not hold a session".to_owned());
     }
     if !leases::is_sound(table_key, value) {
-        return Err("does not hold what belongs to a lease".to_owned());
+        return Err("does not hold valid lease data".to_owned());
     }
     if !auth::is_sound(table_key, value) {
         return Err("does not hold a user or role".to_owned());
@@ -149,7 +150,7 @@ fn row(table_key: &[u8], value: &[u8], newest: i64, key: &mut Vec<u8>) -> Result
         return Err("does not hold keyspaces".to_owned());
     }
     if table_key == keys::LEAVES && super::absence::decode(value).is_none() {
-        return Err("does not hold leaves".to_owned());
+        return Err("does not hold maintenance permits".to_owned());
     }
     if table_key == keys::COPY && copying::decode(value).is_err() {
         return Err("does not hold the progress of a copy".to_owned());
@@ -160,7 +161,7 @@ fn row(table_key: &[u8], value: &[u8], newest: i64, key: &mut Vec<u8>) -> Result
     let revision = keys::parse(table_key, key).ok_or("is not the key of a version")?;
     let record = Record::decode(value).ok_or("does not hold a version")?;
     if revision < 1 || revision > newest {
-        return Err(format!("is of revision {revision}, but the newest is {newest}"));
+        return Err(format!("has revision {revision}, but the newest is {newest}"));
     }
     match record {
         Record::Put {
@@ -199,7 +200,7 @@ mod tests {
         }
         tables.write(batch).expect("memory");
         let all = StateFindings::gather(&tables, &mut |_| {});
-        let machine = super::super::Machine::open(tables, 0).expect("sound tables");
+        let machine = super::super::Machine::open(tables, 0).expect("valid tables");
         let (mut from, mut bytes, mut faults, mut stretches) = (Vec::new(), 0, Vec::new(), 0);
         loop {
             let stretch = machine.reader().examine(&from, 100).expect("memory");
@@ -214,7 +215,7 @@ mod tests {
         assert_eq!(bytes, all.bytes);
         assert!(stretches > 10, "{stretches}");
         assert!(
-            faults[0].contains("is of revision 102, but the newest is 100"),
+            faults[0].contains("has revision 102, but the newest is 100"),
             "{faults:?}"
         );
     }

@@ -1,77 +1,80 @@
 //! The table keys of versions and other rows.
 //!
-//! A version of a key is one table key: the letter `k`, the key with an end mark, and the revision of the change with
-//! all bits turned over, so that the newest version comes first. Table keys then sort by key, and within a key from new
-//! to old; the first table key at or after (key, revision) is the version that a reader at that revision sees.
+//! Each version of a key has its own table key: the letter `k`, the key with an end mark, and the revision of the
+//! change with all bits inverted, so that the newest version comes first. Table keys therefore sort by key, and within
+//! a key from new to old. The first table key at or after (key, revision) is the version that a reader at that revision
+//! sees.
 
 use crate::tables::SUFFIX;
 
 /// The progress of the state machine.
 pub(crate) const META: &[u8] = b"m";
-/// The configurations at the applied slot; no row as long as there was no change of the first one.
+/// The configurations at the applied slot. The row is absent until the first configuration is changed.
 pub(crate) const CONFIGURATIONS: &[u8] = b"c";
-/// The finished commands of each node: the letter `s`, and the node's number, the highest byte first.
+/// The prefix of sessions, which record each node's finished commands. It is followed by the big-endian node id.
 pub(super) const SESSIONS: &[u8] = b"s";
-/// After every session.
+/// The first key after all sessions.
 pub(super) const SESSIONS_END: &[u8] = b"t";
-/// Whether users are switched on; then, with the letters `u` and `r` and a name, users and roles.
+/// The authentication status. This is also the prefix of users (followed by `u` and the name) and roles (followed by
+/// `r` and the name).
 pub(super) const AUTH: &[u8] = b"a";
-/// After all users and roles.
+/// The first key after all users and roles.
 pub(super) const AUTH_END: &[u8] = b"b";
 /// Leases: the letter `d`, and the lease's id, big-endian.
 pub(super) const LEASES: &[u8] = b"d";
 /// The attached keys of leases: the letter `e`, the lease's id, and the key. Also the end of the range of leases.
 pub(super) const ATTACHED: &[u8] = b"e";
-/// After every key of a lease.
+/// The first key after all attached keys.
 const ATTACHED_END: &[u8] = b"f";
-/// The leader that measures the time of leases.
+/// The term of the leader that measures the time of leases.
 pub(super) const LEASE_TERM: &[u8] = b"r";
 /// The raised alarms; no row if there are none.
 pub(super) const ALARMS: &[u8] = b"g";
-/// The list of keyspaces; no row as long as there was none.
+/// The list of keyspaces. The row is absent until the first change of keyspaces.
 pub(super) const KEYSPACES: &[u8] = b"n";
-/// The progress of a copy; no row if this store is none.
+/// The progress of a copy. The row is absent if this store is not a copy.
 pub(super) const COPY: &[u8] = b"o";
-/// The nodes on leave; no row as long as there was none.
+/// The maintenance permits. The row is absent until the first permit is granted.
 pub(super) const LEAVES: &[u8] = b"p";
-/// The progress of this node's sweeper, a local row.
+/// The progress of this node's garbage collector. This row is local to the node.
 pub(super) const SWEPT: &[u8] = b"i/swept";
 
 const VERSIONS: u8 = b'k';
-/// After every version.
+/// The first key after all versions.
 pub(super) const END: &[u8] = b"l";
 
 /// A zero byte inside a key is followed by this, so that the end mark sorts before all longer keys.
 const ESCAPED_ZERO: u8 = 0xff;
 const END_MARK: [u8; 2] = [0, 1];
 
-/// The table key of a node's session.
+/// Returns the table key of a node's session.
 pub(super) fn session(node: u64) -> [u8; 9] {
     let mut table_key = [SESSIONS[0]; 9];
     table_key[1..].copy_from_slice(&node.to_be_bytes());
     table_key
 }
 
-/// The node of the session with this table key; `None` for other rows.
+/// Returns the node of the session with this table key; `None` for other rows.
 pub(super) fn session_node(table_key: &[u8]) -> Option<u64> {
     let node = table_key.strip_prefix(SESSIONS)?;
     Some(u64::from_be_bytes(node.try_into().ok()?))
 }
 
-/// The table key of a lease.
+/// Returns the table key of a lease.
 pub(super) fn lease(id: i64) -> [u8; 9] {
     let mut table_key = [LEASES[0]; 9];
     table_key[1..].copy_from_slice(&id.to_be_bytes());
     table_key
 }
 
-/// The lease with this table key; `None` for other rows.
+/// Returns the lease with this table key; `None` for other rows.
 pub(super) fn lease_id(table_key: &[u8]) -> Option<i64> {
     let id = table_key.strip_prefix(LEASES)?;
     Some(i64::from_be_bytes(id.try_into().ok()?))
 }
 
-/// The table key that attaches `key` to a lease; without a key, the beginning of their range.
+/// Returns the table key that attaches `key` to a lease. With an empty `key`, returns the prefix of the lease's
+/// attached keys.
 pub(super) fn attached(id: i64, key: &[u8]) -> Vec<u8> {
     let mut table_key = Vec::with_capacity(9 + key.len());
     table_key.extend_from_slice(ATTACHED);
@@ -80,7 +83,7 @@ pub(super) fn attached(id: i64, key: &[u8]) -> Vec<u8> {
     table_key
 }
 
-/// A table key after every key of a lease, and before those of the next.
+/// Returns a table key after every key of a lease, and before those of the next.
 pub(super) fn behind_attached(id: i64) -> Vec<u8> {
     match id.cast_unsigned().checked_add(1) {
         Some(next) => attached(next.cast_signed(), b""),
@@ -88,7 +91,7 @@ pub(super) fn behind_attached(id: i64) -> Vec<u8> {
     }
 }
 
-/// Appends the table keys' common part for all versions of `key`.
+/// Appends the prefix that the table keys of all versions of `key` share.
 pub(super) fn push_group(table_key: &mut Vec<u8>, key: &[u8]) {
     push_escaped(table_key, key);
     table_key.extend_from_slice(&END_MARK);
@@ -117,28 +120,28 @@ fn push_revision(table_key: &mut Vec<u8>, revision: i64) {
     table_key.extend_from_slice(&(!revision).to_be_bytes());
 }
 
-/// A table key at or below every version of every key from `key` on, and above every version of the keys before it.
+/// Returns a table key that sorts after all versions of smaller keys, and not after any version of `key`.
 pub(super) fn floor(key: &[u8]) -> Vec<u8> {
     let mut table_key = Vec::with_capacity(key.len() + 12);
     push_group(&mut table_key, key);
     table_key
 }
 
-/// A table key in the group of `table_key`, for the version seen at `revision`.
+/// Returns a table key in the group of `table_key`, for the version seen at `revision`.
 pub(super) fn at_revision(table_key: &[u8], revision: i64) -> Vec<u8> {
     let mut at = table_key[..table_key.len() - SUFFIX].to_vec();
     push_revision(&mut at, revision);
     at
 }
 
-/// A table key after every version in the group of `table_key`, and before the next group.
+/// Returns a table key after every version in the group of `table_key`, and before the next group.
 pub(super) fn behind_group(table_key: &[u8]) -> Vec<u8> {
     let mut behind = table_key[..table_key.len() - SUFFIX].to_vec();
     behind.extend_from_slice(&[0xff; SUFFIX + 1]);
     behind
 }
 
-/// The group and the revision of a version's table key; `None` for other rows.
+/// Returns the group and the revision of a version's table key; `None` for other rows.
 pub(super) fn split(table_key: &[u8]) -> Option<(&[u8], i64)> {
     let (group, suffix) = table_key.split_at_checked(table_key.len().checked_sub(SUFFIX)?)?;
     if group.first() != Some(&VERSIONS) {
@@ -150,7 +153,7 @@ pub(super) fn split(table_key: &[u8]) -> Option<(&[u8], i64)> {
 /// A table key before every version.
 pub(super) const BEGIN: &[u8] = &[VERSIONS];
 
-/// Whether a table key belongs to a version.
+/// Returns whether a table key belongs to a version.
 #[cfg(feature = "rocks")]
 pub(crate) fn is_version(table_key: &[u8]) -> bool {
     table_key.first() == Some(&VERSIONS)
@@ -184,7 +187,7 @@ mod tests {
         table_key
     }
 
-    /// Keys in which zeros, the escape byte and shared beginnings are common.
+    /// Generates keys in which zeros, the escape byte and shared prefixes are common.
     fn keys() -> impl Strategy<Value = Vec<u8>> {
         prop::collection::vec(prop::sample::select(vec![0u8, 1, 2, 0xfe, 0xff]), 1..6)
     }

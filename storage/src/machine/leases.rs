@@ -1,10 +1,11 @@
-//! Leases of clients, and their attached keys. (A leader's leases for reads are not part of the state.)
+//! Client leases and their attached keys. (A leader's read leases are not part of the state.)
 //!
-//! There is no clock here: a lease has a time to live, and ends by a command. The leader measures the time and proposes that
-//! command (`paxos::Lessor`); this file makes sure that only the newest leader can end a lease (K4).
+//! The state machine has no clock: a lease has a time to live, and ends through a command. The leader measures the time
+//! and proposes that command (`paxos::Lessor`). This module ensures that only the newest leader can expire a lease
+//! (K4).
 //!
-//! The leases are in memory, a few words each. Attached keys are separate rows, so that they need no memory, and the end of a
-//! lease reads only its own keys.
+//! The leases are kept in memory, at a few words each. Attached keys are separate rows, so that they need no memory,
+//! and ending a lease reads only its own keys.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -23,21 +24,21 @@ use super::record::Record;
 use super::reply::Reply;
 use crate::tables::{Step, TableBatch, Tables, TablesError};
 
-/// A lease that exists.
+/// An existing lease.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
 pub struct Lease {
-    /// Its id; not 0.
+    /// The lease id; not 0.
     pub id: i64,
-    /// Its time to live, in seconds.
+    /// The time to live, in seconds.
     pub ttl: i64,
-    /// The slot of its grant, which distinguishes it from an earlier lease with the same id.
+    /// The slot of the grant, which distinguishes this lease from an earlier one with the same id.
     pub born: Slot,
 }
 
-/// Changes of leases, for the lessor.
+/// A change of the leases, which is reported to the lessor.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
 pub enum LeaseNews {
-    /// There is a new one.
+    /// A lease was granted.
     Granted(Lease),
     /// The lease with this id has ended.
     Ended(i64),
@@ -45,30 +46,30 @@ pub enum LeaseNews {
     Term(Ballot),
 }
 
-/// All leases, and whether they are in the tables yet.
+/// All leases, and their changes that are not in the tables yet.
 #[derive(Default)]
 pub(super) struct Leases {
     all: BTreeMap<i64, Lease>,
-    /// The newest leader that measures the time.
+    /// The ballot of the newest leader that measures the time of leases.
     term: Ballot,
-    /// Whether there was any lease, alarm or keyspace: then the state stays in the format with leases.
+    /// Whether there ever was a lease, alarm or keyspace. If so, the state keeps the format with leases.
     pub(super) ever: bool,
     unwritten: BTreeSet<i64>,
     term_unwritten: bool,
-    /// Keys that were attached (or detached: false) since the last batch.
+    /// The keys that were attached (`true`) or detached (`false`) since the last batch.
     moved: BTreeMap<(i64, Bytes), bool>,
     news: Vec<LeaseNews>,
 }
 
 impl Leases {
-    /// The content of the tables.
+    /// Loads the leases from the tables.
     pub(super) fn load(tables: &impl Tables) -> Result<Leases, TablesError> {
         let mut leases = Leases {
             ever: progress::knows_leases(tables)?,
             ..Leases::default()
         };
         let damaged = |key: &[u8]| TablesError::Damaged {
-            what: format!("the row \"{}\" is no lease", key.escape_ascii()),
+            what: format!("the row \"{}\" is not a valid lease", key.escape_ascii()),
         };
         if let Some(bytes) = tables.get(keys::LEASE_TERM)? {
             leases.term = decode_term(&bytes).ok_or_else(|| damaged(keys::LEASE_TERM))?;
@@ -99,17 +100,17 @@ impl Leases {
         self.all.len() as u64
     }
 
-    /// Lets every lease begin with its full time.
+    /// Reports every lease as newly granted, so that it starts with its full time to live.
     pub(super) fn announce_all(&mut self) {
         self.news.extend(self.all.values().copied().map(LeaseNews::Granted));
     }
 
-    /// Removes the leases of a copy. Their keys stay attached.
+    /// Removes the leases that were copied from another store. Their keys stay attached.
     pub(super) fn drop_all(&mut self) {
         self.unwritten.extend(std::mem::take(&mut self.all).into_keys());
     }
 
-    /// Whether a key is attached to a lease that does not exist.
+    /// Returns whether a key is attached to a lease that does not exist.
     pub(super) fn has_orphans(&self, tables: &impl Tables) -> Result<bool, TablesError> {
         let mut ids: BTreeSet<i64> = self.moved.keys().map(|(id, _)| *id).collect();
         tables.scan(keys::ATTACHED, Some(&keys::behind_attached(-1)), &mut |table_key, _| {
@@ -127,7 +128,7 @@ impl Leases {
         Ok(false)
     }
 
-    /// Records that a key is attached to another lease; 0: to none.
+    /// Records that a key moves from the lease `before` to the lease `after`. The id 0 means no lease.
     pub(super) fn moves(&mut self, key: &Bytes, before: i64, after: i64) {
         if before == after {
             return;
@@ -161,7 +162,7 @@ impl Leases {
         }
     }
 
-    /// The keys of a lease, in order: those in the tables, with later changes.
+    /// Returns the keys attached to a lease, in order, including changes that are not in the tables yet.
     fn keys_of(&self, id: i64, tables: &impl Tables) -> Result<BTreeSet<Bytes>, TablesError> {
         let mut found = attached(tables, id)?;
         let moved = self.moved.range((id, Bytes::new())..);
@@ -176,7 +177,7 @@ impl Leases {
     }
 }
 
-/// The attached keys of a lease in the tables.
+/// Returns the attached keys of a lease in the tables.
 fn attached(tables: &impl Tables, id: i64) -> Result<BTreeSet<Bytes>, TablesError> {
     let from = keys::attached(id, b"");
     let to = keys::behind_attached(id);
@@ -189,13 +190,14 @@ fn attached(tables: &impl Tables, id: i64) -> Result<BTreeSet<Bytes>, TablesErro
 }
 
 impl<T: Tables> Machine<T> {
-    /// All leases at the applied slot whose time runs: none in a copy that is not open.
+    /// Returns all leases at the applied slot. Returns none in a copy that is not open, because their time does not run
+    /// yet.
     pub fn leases(&self) -> impl Iterator<Item = Lease> {
         let runs = !self.copying.is_closed();
         self.leases.all.values().copied().filter(move |_| runs)
     }
 
-    /// The changes of leases since the last call.
+    /// Returns the lease events since the last call.
     pub fn lease_news(&mut self) -> Vec<LeaseNews> {
         std::mem::take(&mut self.leases.news)
     }
@@ -216,7 +218,7 @@ impl<T: Tables> Machine<T> {
         Ok(Reply::LeaseGrant { id, ttl })
     }
 
-    /// Adds the leases of a copy. Their time does not run yet.
+    /// Adds leases that are copied from another store. Their time does not run yet.
     pub(super) fn adopt_leases(&mut self, leases: &[(i64, i64)]) -> Result<(), KvError> {
         if leases.iter().any(|(id, _)| *id == 0) {
             return Err(KvError::Malformed);
@@ -243,7 +245,7 @@ impl<T: Tables> Machine<T> {
         lease
     }
 
-    /// Ends a lease and deletes its keys in one revision; `false` if it does not exist.
+    /// Ends a lease and deletes its keys in one revision. Returns `false` if the lease does not exist.
     pub(super) fn end_lease(&mut self, id: i64) -> Result<bool, TablesError> {
         if !self.leases.exists(id) {
             return Ok(false);
@@ -252,7 +254,7 @@ impl<T: Tables> Machine<T> {
         let keys = self.leases.keys_of(id, &shared.tables)?;
         let revision = self.revision + 1;
         for key in &keys {
-            self.record(key, revision, Record::Deleted, id);
+            self.record_change(key, revision, Record::Deleted, id);
         }
         if !keys.is_empty() {
             self.revision = revision;
@@ -264,7 +266,7 @@ impl<T: Tables> Machine<T> {
         Ok(true)
     }
 
-    /// K4: ends expired leases, if the newest leader has proposed it, and the leases were not granted again since.
+    /// K4: ends the expired leases, if the newest leader proposed the command and they were not granted again since.
     pub(super) fn expire(&mut self, expire: &LeaseExpire) -> Result<Reply, TablesError> {
         let term = ballot(expire.term);
         let mut ended = 0;
@@ -279,7 +281,7 @@ impl<T: Tables> Machine<T> {
         Ok(Reply::LeaseExpire { ended })
     }
 
-    /// K3: a leader's term begins.
+    /// K3: records the start of a leader's term.
     pub(super) fn begin_term(&mut self, term: LeaseTerm) -> Reply {
         let term = ballot(term);
         if term > self.leases.term {
@@ -294,10 +296,10 @@ impl<T: Tables> Machine<T> {
 }
 
 impl<T: Tables> Reader<T> {
-    /// The keys that are attached to a lease, in order.
+    /// Returns the keys that are attached to a lease, in order.
     ///
     /// # Errors
-    /// [`TablesError`]: the node must stop.
+    /// Returns a [`TablesError`], after which the node must stop.
     pub fn lease_keys(&self, id: i64) -> Result<Vec<Bytes>, TablesError> {
         Ok(attached(self.tables(), id)?.into_iter().collect())
     }
@@ -341,13 +343,13 @@ fn decode_term(bytes: &[u8]) -> Option<Ballot> {
     })
 }
 
-/// Whether a row contains the leader's term for leases: ballots have no meaning in another cluster.
+/// Returns whether a row contains the leader's term for leases: ballots have no meaning in another cluster.
 #[must_use]
 pub fn is_lease_term(table_key: &[u8]) -> bool {
     table_key == keys::LEASE_TERM
 }
 
-/// Whether a row of leases is valid; `true` for all others.
+/// Returns `false` if this is a lease row and it is invalid.
 #[cfg(feature = "rocks")]
 pub(super) fn is_sound(table_key: &[u8], value: &[u8]) -> bool {
     match table_key {
@@ -409,14 +411,14 @@ mod tests {
     fn a_lease_takes_its_keys_along_in_one_revision() {
         let mut machine = Machine::open(MemoryTables::new(), 0).expect("empty tables");
         apply(&mut machine, &put("a", 0));
-        assert_eq!(format(&machine), 4, "builds that know no leases can go on with this");
+        assert_eq!(format(&machine), 4, "builds without leases can read this format");
         let grant = Command::LeaseGrant(LeaseGrant { id: -1, ttl: 5 });
         assert_eq!(
             apply(&mut machine, &grant).result,
             Ok(Reply::LeaseGrant { id: -1, ttl: 5 })
         );
         assert_eq!(apply(&mut machine, &grant).result, Err(KvError::LeaseExists));
-        assert_eq!(format(&machine), 5, "and not with this");
+        assert_eq!(format(&machine), 5, "builds without leases must reject this format");
         for (key, lease) in [("a", -1), ("b", -1), ("c", -1), ("c", 0), ("d", 0)] {
             apply(&mut machine, &put(key, lease));
         }

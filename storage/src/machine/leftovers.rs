@@ -1,19 +1,19 @@
-//! The versions that compaction drops.
+//! Decides which versions compaction drops.
 //!
-//! Compaction at a revision keeps, of each key, every later version and the one that a reader at the revision sees,
-//! except deletions. So reads at the revision and later give the same results as before. Other versions stay in the
-//! tables until a sweep removes them, and no result may depend on whether it did.
+//! Compaction at a revision keeps, for each key, every later version and the version that a reader at that revision
+//! sees, unless that one is a deletion. Reads at that revision and later therefore give the same results as before. The
+//! other versions stay in the tables until garbage collection removes them, and no result may depend on whether it has.
 //!
-//! Sweeps also keep the deletions of the revision itself, because a watch may begin there. These are not part of the state:
-//! snapshots and hashes exclude them, as in builds without watches, so that nodes of both kinds agree. On a node with a peer's
-//! snapshot, watches begin one revision later.
+//! Garbage collection also keeps the deletions in the compacted revision itself, because a watch may begin there. These
+//! are not part of the state: snapshots and hashes exclude them, as builds without watches do, so that nodes of both
+//! kinds agree. On a node that installed a peer's snapshot, watches can begin only one revision later.
 
 use super::keys;
 use super::record::Record;
 
-/// Classifies rows as kept or dropped; rows must be given in their order.
+/// Classifies rows as kept or dropped by compaction. Rows must be passed in table key order.
 ///
-/// Snapshots, hashes and comparisons of states skip dropped versions, because nodes sweep at different times.
+/// Snapshots, hashes and comparisons of states skip dropped versions, because nodes collect garbage at different times.
 #[derive(Clone, Debug)]
 pub struct Leftovers {
     compacted: i64,
@@ -21,10 +21,10 @@ pub struct Leftovers {
     group: Option<Vec<u8>>,
 }
 
-/// Counts existing keys; rows must be given in their order.
+/// Counts the keys that exist at the newest revision. Rows must be passed in table key order.
 #[derive(Clone, Debug)]
 pub struct KeyCount {
-    /// The rows of a store after a compaction at its end: one version of each existing key.
+    /// A filter that compacts at the newest revision, and so keeps one version of each existing key.
     leftovers: Leftovers,
     keys: u64,
 }
@@ -39,13 +39,13 @@ impl Default for KeyCount {
 }
 
 impl KeyCount {
-    /// Takes the next row.
+    /// Adds the next row.
     pub fn row(&mut self, table_key: &[u8], value: &[u8]) {
         let exists = keys::split(table_key).is_some() && !self.leftovers.drops(table_key, value);
         self.keys += u64::from(exists);
     }
 
-    /// Their number.
+    /// Returns the number of existing keys.
     #[must_use]
     pub fn keys(&self) -> u64 {
         self.keys
@@ -55,22 +55,24 @@ impl KeyCount {
 /// The effect of compaction on a row.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
 pub(super) enum Fate {
-    /// It stays, or is no version at all.
+    /// The row is kept, or is not a version.
     Kept,
-    /// A newer version hides it from every reader.
+    /// A newer version hides the row from every reader.
     Hidden,
-    /// It is a deletion, which is removed together with all versions that it hides, not before.
+    /// The row is a deletion, which must not be removed before the versions that it hides.
     Tombstone,
 }
 
 impl Leftovers {
-    /// For a store that is compacted at `compacted` (see [`Progress`](super::Progress)), from its first row on.
+    /// Creates a filter for a store that is compacted at `compacted` (see [`ApplyProgress`](super::ApplyProgress)),
+    /// starting at its first row.
     #[must_use]
     pub fn new(compacted: i64) -> Leftovers {
         Leftovers { compacted, group: None }
     }
 
-    /// Whether compaction drops this row. Rows come in the order of their table keys, newer versions of a key first.
+    /// Returns whether compaction drops this row. Rows come in the order of their table keys, newer versions of a key
+    /// first.
     pub fn drops(&mut self, table_key: &[u8], value: &[u8]) -> bool {
         self.fate(table_key, value) != Fate::Kept
     }
@@ -142,6 +144,6 @@ mod tests {
         );
         assert_eq!(fates(-1, &rows), [Kept; 10]);
         let mut leftovers = Leftovers::new(5);
-        assert!(!leftovers.drops(keys::META, b""), "what is no version is not touched");
+        assert!(!leftovers.drops(keys::META, b""), "rows other than versions are kept");
     }
 }

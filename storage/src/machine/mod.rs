@@ -4,36 +4,41 @@
 //! store, ranges, transactions with comparisons and nested operations, reads of the past. It is deterministic: the same
 //! entries give the same state, the same replies and the same digest on every node, independent of batches.
 //!
-//! * A **command** ([`Command`]) goes through the log; [`validate()`] refuses invalid ones before they are proposed.
-//! * [`Machine`] applies chosen entries. It is the only writer. Changes of many entries are collected (`pending`) and
-//!   written to the tables in one batch, together with the applied slot (C2). A put need not read, because the numbers
-//!   of recently used keys are kept in memory (`heads`).
-//! * Each **version** of a key is one table key, newest first (`keys`, `record`). Nothing is overwritten, so a reader at
-//!   a revision needs no lock and no snapshot: it looks for the newest version at or before its revision (`view`).
-//! * Recently read versions are cached (`newest`).
-//! * The keys of a range can be counted without reading all of them (`census`, [`Surveyor`]), because every page includes the count.
-//! * [`Reader`] reads from any thread, [`Flusher`] makes changes durable from any thread.
+//! * A **command** ([`Command`]) goes through the log. [`validate()`] rejects invalid commands before they are
+//!   proposed.
+//! * [`StateMachine`] applies chosen entries, and is the only writer. The changes of many entries are collected
+//!   (`pending`) and written to the tables in one batch, together with the applied slot (C2). A put need not read,
+//!   because the metadata of recently used keys is cached (`metadata_cache`).
+//! * Each **version** of a key is one table key, newest first (`keys`, `record`). Nothing is overwritten, so a reader
+//!   at a revision needs no lock and no snapshot: it looks up the newest version at or before its revision (`view`).
+//! * Recently read versions are cached (`read_cache`).
+//! * Every page of a range includes the total count, so keys can be counted without reading all of them
+//!   (`key_count_index`, [`KeyCounter`]).
+//! * [`Reader`] reads from any thread, and [`Flusher`] makes changes durable from any thread.
 //!
-//! A fault in a request ([`KvError`]) is part of the reply and the same on every node. A fault of the tables or a command
-//! from a newer build stops the node ([`ApplyError`]), because otherwise its state would differ from the others'.
+//! An error in a request ([`KvError`]) is part of the reply, and is the same on every node. A failure of the tables or
+//! a command from a newer build stops the node ([`ApplyError`]), because its state would otherwise diverge from the
+//! others'.
 //!
-//! The configurations that govern the log are part of the state (`governance`), so a node gets them with a peer's snapshot.
+//! The log's configurations are part of the state (`configurations`), so a node receives them with a peer's snapshot.
 //!
-//! Compaction is in two parts. A command compacts the store at a revision, on every node at the same slot. Each node's
-//! [`Sweeper`] removes the dropped versions ([`Leftovers`]) later; no answer, snapshot or hash depends on its progress.
+//! Compaction has two parts. A command compacts the store at a revision, at the same slot on every node. Each node's
+//! [`GarbageCollector`] later removes the dropped versions ([`CompactionFilter`]). No reply, snapshot or hash depends
+//! on its progress.
 //!
 //! The finished commands are part of the state as well (`sessions`): a command that is chosen twice takes effect once (X1).
 //!
-//! A [`watch::Hub`] reports changes to clients that watch.
+//! A [`watch::WatchHub`] delivers changes to watching clients.
 //!
 //! [`Content`] is the form of rows for conversions from and to other stores.
 //!
-//! Keys may be attached to a lease (`leases`), and are deleted at its end. Leases end, and alarms (`alarms`) are raised, only by
-//! commands: there are no clocks here, and no gRPC.
+//! Keys may be attached to a lease (`leases`), and are deleted when it ends. Only commands end leases and raise alarms
+//! (`alarms`): this module uses no clocks and no gRPC.
 //!
-//! An empty store can become the copy of a backup or of a live etcd, through its log (`copying`).
+//! A backup or a live etcd can be copied into an empty store through that store's log (`copying`).
 //!
-//! `keyspaces` lists the other keyspaces, each of which has its own state machine, and `absence` the nodes that may stop.
+//! `keyspaces` lists the other keyspaces, each of which has its own state machine. `maintenance` lists the nodes that
+//! may stop.
 
 mod absence;
 mod alarms;
@@ -56,6 +61,8 @@ pub(crate) mod keys;
 mod keyspaces;
 mod leases;
 mod leftovers;
+#[doc(hidden)]
+pub mod mutant;
 mod newest;
 mod pending;
 mod progress;
@@ -65,8 +72,6 @@ mod reader;
 mod record;
 mod reply;
 mod sessions;
-#[doc(hidden)]
-pub mod slip;
 mod span;
 mod surveyor;
 mod sweeper;
@@ -110,3 +115,11 @@ pub use surveyor::Surveyor;
 pub use sweeper::{Stride, Sweeper, Swept};
 pub use validate::{Limits, validate, validate_range, validate_txn};
 pub use view::{Found, Wanted};
+
+//ALIAS pub use crate::deprecated::machine::*;
+
+// TEMPORARY
+#[doc(hidden)]
+pub mod slip {
+    pub use super::mutant::{StorageMutant as Slip, *};
+}

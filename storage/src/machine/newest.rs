@@ -1,8 +1,10 @@
-//! A cache of the newest versions of keys that were read lately, so that a read of the same key need not search the tables.
+//! A cache of the newest versions of recently read keys, so that another read of the same key need not search the
+//! tables.
 //!
-//! D9: the cache agrees with the tables. The applier [removes](Newest::forget) the keys that change before any reader sees the change. A
-//! reader [adds](Newest::keep) a version only if no key in its part of the cache has changed since the revision of the read: such a
-//! change may not be in the tables yet, although its key was already removed from the cache.
+//! D9: the cache agrees with the tables. The applier [invalidates](ReadCache::invalidate) a changed key before any
+//! reader sees the change. A reader [inserts](ReadCache::insert) a version only if no key in the same shard has changed
+//! since the revision of the read, because such a change may have been invalidated already without being in the tables
+//! yet.
 
 use std::hash::BuildHasher;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -13,13 +15,13 @@ use quick_cache::{DefaultHashBuilder, Weighter};
 /// Size of the cache.
 const BYTES: u64 = 32 << 20;
 
-/// Number of parts with separate locks, as a power of two.
+/// The number of shards with separate locks; a power of two.
 const PARTS: usize = 16;
 
-/// Larger versions take less time to find than to send, and would displace many others.
+/// Larger versions are not cached, because they take less time to find than to send, and would evict many others.
 const LARGEST: usize = 16 << 10;
 
-/// The record of a version, and the revision that made it.
+/// The revision of a version, and its record.
 type Version = (i64, Arc<[u8]>);
 
 pub(super) struct Newest {
@@ -29,7 +31,7 @@ pub(super) struct Newest {
 
 struct Part {
     kept: Cache<Box<[u8]>, Version, Bytes>,
-    /// The last revision that changed one of its keys, whether readers see it yet or not.
+    /// The last revision that changed a key of this shard, even if readers do not see it yet.
     changed: i64,
 }
 
@@ -43,7 +45,7 @@ impl Weighter<Box<[u8]>, Version> for Bytes {
 }
 
 impl Newest {
-    /// An empty cache for a store at `revision`.
+    /// Returns an empty cache for a store at `revision`.
     pub(super) fn new(revision: i64) -> Newest {
         let part = || Part {
             kept: Cache::with_weighter(BYTES / PARTS as u64, Bytes),
@@ -60,13 +62,13 @@ impl Newest {
         self.parts[part].lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The version of a key that is seen at `revision`, which readers see already.
+    /// Returns the cached version of a key that is visible at `revision`, which must be published.
     pub(super) fn find(&self, key: &[u8], revision: i64) -> Option<Version> {
         let found = self.part(key).kept.get(key).cloned();
         found.filter(|(made, _)| *made <= revision)
     }
 
-    /// Adds the version that was the newest in the tables at `revision`, if it is still the newest of its key.
+    /// Caches the version that was the newest in the tables at `revision`, unless the key may have changed since.
     pub(super) fn keep(&self, key: &[u8], made: i64, record: &[u8], revision: i64) {
         if key.len() + record.len() > LARGEST {
             return;
@@ -77,7 +79,7 @@ impl Newest {
         }
     }
 
-    /// Removes a key that `revision` changes, before any reader sees that revision.
+    /// Removes a key that changes in `revision`. Must be called before any reader sees that revision.
     pub(super) fn forget(&self, key: &[u8], revision: i64) {
         let mut part = self.part(key);
         part.changed = part.changed.max(revision);

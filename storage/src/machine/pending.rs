@@ -18,15 +18,15 @@ pub(super) struct Pending {
     bytes: usize,
     /// The part of `bytes` that are large values.
     large_bytes: usize,
-    /// Counts the versions.
+    /// The number of versions added, which gives each its position within a revision.
     order: usize,
 }
 
-/// A version of a key, oldest first in its list.
+/// A pending version of a key. Each key's list is ordered from old to new.
 struct Version {
     revision: i64,
     order: usize,
-    /// Without its value, if that is large.
+    /// The encoded record, without its value if that is large.
     record: Vec<u8>,
     large: Option<Large>,
 }
@@ -65,23 +65,23 @@ impl Pending {
         self.keys.is_empty()
     }
 
-    /// Approximate size of the versions in a table batch.
+    /// Returns the approximate size of the versions in a table batch.
     pub(super) fn row_bytes(&self) -> usize {
         self.bytes - self.large_bytes
     }
 
-    /// Approximate size of the versions with their large values.
+    /// Returns the approximate size of the versions with their large values.
     pub(super) fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// The keys, and the revision that changed each last.
+    /// Returns the changed keys, each with the revision of its last change.
     pub(super) fn changes(&self) -> impl Iterator<Item = (&Bytes, i64)> {
         let newest = |(key, versions): (_, &Vec<Version>)| Some((key, versions.last()?.revision));
         self.keys.iter().filter_map(newest)
     }
 
-    /// Moves every version to a batch, and returns them if changes are collected.
+    /// Moves all versions into a table batch, and also appends them to `changes` if that is given.
     pub(super) fn drain_into(&mut self, batch: &mut impl TableBatch, mut changes: Option<&mut Vec<Change>>) {
         let mut table_key = Vec::with_capacity(64);
         for (key, versions) in std::mem::take(&mut self.keys) {
@@ -109,7 +109,7 @@ impl Pending {
         (self.bytes, self.large_bytes, self.order) = (0, 0, 0);
     }
 
-    /// The version of one key that is seen at `revision`.
+    /// Returns the version of one key that is seen at `revision`.
     pub(super) fn find(&self, key: &[u8], revision: i64) -> Option<(i64, Record<'_>)> {
         if self.keys.is_empty() {
             return None;
@@ -117,7 +117,7 @@ impl Pending {
         seen(self.keys.get(key)?, revision)
     }
 
-    /// The versions of the keys in `span` that are seen at `revision`, in key order.
+    /// Returns the versions of the keys in `span` that are seen at `revision`, in key order.
     pub(super) fn iter<'p>(
         &'p self,
         span: Span<'p>,
@@ -125,7 +125,7 @@ impl Pending {
     ) -> impl Iterator<Item = (&'p [u8], i64, Record<'p>)> {
         let (from, to) = match span {
             Span::One(key) => (Bound::Included(key), Bound::Included(key)),
-            // A map panics if the end is before the start, and no key is between a key and itself.
+            // `BTreeMap::range` panics if the end is before the start, so such a span is turned into an empty range.
             Span::Between(from, end) => (Bound::Included(from), Bound::Excluded(end.max(from))),
             Span::From(from) => (Bound::Included(from), Bound::Unbounded),
         };

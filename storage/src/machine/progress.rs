@@ -17,31 +17,31 @@ use super::newest::Newest;
 use super::published::Published;
 use super::reply::Revision;
 use super::watch::feed::Feed;
-use super::watch::slip::{Slip, slips};
+use super::watch::mutant::{StorageMutant, mutated};
 use crate::step::{self, reached};
 use crate::tables::{Caching, Frozen, Step, Tables, TablesError};
 
 /// The progress of the state machine; part of every table batch, so that it is durable together with the changes (C2).
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
 pub struct Progress {
-    /// Every slot up to here is applied.
+    /// The last applied slot.
     pub applied: Slot,
     /// The store's revision.
     pub revision: Revision,
     /// A hash of everything that was applied: equal on all nodes that have applied the same slots.
     pub digest: u64,
-    /// The compacted revision, below which reads are refused; -1: never compacted.
+    /// The compacted revision, below which reads are refused, or -1 if the store was never compacted.
     pub compacted: i64,
 }
 
-/// The layout of the tables as long as there was no lease, user or alarm. Format 1 has no compacted revision, format 2 no configurations
-/// and format 3 no sessions; all are read, and converted with the next batch.
+/// The format of a state that never had a lease, user or alarm. Format 1 has no compacted revision, format 2 no
+/// configurations and format 3 no sessions. All of them are read, and upgraded with the next batch.
 const FORMAT: u8 = 4;
-/// The layout from the first lease, user or alarm on. Builds without leases refuse it.
+/// The format from the first lease, user or alarm on. Builds without leases reject it.
 const FORMAT_LEASES: u8 = 5;
-/// The layout from the first keyspace on. Builds without keyspaces refuse it.
+/// The format from the first keyspace on. Builds without keyspaces reject it.
 const FORMAT_KEYSPACES: u8 = 6;
-/// The layout of a store that is a copy, or is read everywhere. Builds without copies refuse it.
+/// The format of a store that is a copy or has local reads. Builds without copies reject it.
 const FORMAT_COPIES: u8 = 7;
 const LEN_1: usize = 1 + 8 + 8 + 8;
 pub(super) const LEN: usize = LEN_1 + 8;
@@ -50,7 +50,7 @@ pub(super) const LEN: usize = LEN_1 + 8;
 const NEVER: i64 = -1;
 
 impl Progress {
-    /// Nothing is applied.
+    /// The progress before any slot is applied.
     pub(crate) const START: Progress = Progress {
         applied: Slot::ZERO,
         revision: Revision::FIRST,
@@ -62,17 +62,17 @@ impl Progress {
         self.encode_as(FORMAT)
     }
 
-    /// [`encode`](Progress::encode) for a state that has, or had, leases.
+    /// Like [`encode`](ApplyProgress::encode), for a state that has or had leases.
     pub(super) fn encode_with_leases(self) -> [u8; LEN] {
         self.encode_as(FORMAT_LEASES)
     }
 
-    /// [`encode`](Progress::encode) for a state that knows, or knew, of other keyspaces.
+    /// Like [`encode`](ApplyProgress::encode), for a state that has or had keyspace data.
     pub(super) fn encode_with_keyspaces(self) -> [u8; LEN] {
         self.encode_as(FORMAT_KEYSPACES)
     }
 
-    /// [`encode`](Progress::encode) for a state that is, or is becoming, a copy, or is read everywhere.
+    /// Like [`encode`](ApplyProgress::encode), for a state that is a copy, finished or not, or has local reads.
     pub(super) fn encode_with_copy(self) -> [u8; LEN] {
         self.encode_as(FORMAT_COPIES)
     }
@@ -86,7 +86,8 @@ impl Progress {
         bytes
     }
 
-    /// The progress with a revision raised by `by`, and compacted there; unchanged if `by` is 0. `None` if the revision is too high.
+    /// Returns the progress with the revision raised by `by`, and compacted at the new revision. Nothing changes if
+    /// `by` is 0. Returns `None` on overflow.
     #[must_use]
     pub fn raised(self, by: i64) -> Option<Progress> {
         if by == 0 {
@@ -103,15 +104,15 @@ impl Progress {
         })
     }
 
-    /// The row at [`keys::META`] with a revision raised by `by`, and compacted there.
+    /// Returns the row at [`keys::META`] with the revision raised by `by`, and compacted at the new revision.
     pub(super) fn advanced(row: &[u8], by: i64) -> Result<Vec<u8>, TablesError> {
         let progress = Progress::decode(row)?;
         let Some(progress) = progress.raised(by) else {
             return Err(TablesError::Damaged {
-                what: format!("no revision is {by} higher than {}", progress.revision.0),
+                what: format!("the revision overflows when {by} is added to {}", progress.revision.0),
             });
         };
-        // Keyspaces and the progress of a copy are not included.
+        // The new state has no keyspace data and no copy progress, so it needs at most the format with leases.
         let format = if row.first() >= Some(&FORMAT_LEASES) {
             FORMAT_LEASES
         } else {
@@ -120,7 +121,7 @@ impl Progress {
         Ok(progress.encode_as(format).to_vec())
     }
 
-    /// The progress in the tables; empty tables are at the start.
+    /// Reads the progress from the tables. Empty tables are at the start.
     pub(crate) fn load(tables: &impl Tables) -> Result<Progress, TablesError> {
         match tables.get(keys::META)? {
             Some(bytes) => Progress::decode(&bytes),
@@ -128,7 +129,7 @@ impl Progress {
         }
     }
 
-    /// The progress of a frozen state.
+    /// Reads the progress from a snapshot of the tables.
     pub(crate) fn frozen(tables: &impl Frozen) -> Result<Progress, TablesError> {
         let mut progress = Ok(Progress::START);
         let behind = [keys::META, &[0]].concat();
@@ -139,7 +140,7 @@ impl Progress {
         progress
     }
 
-    /// The row at [`keys::META`].
+    /// Decodes the row at [`keys::META`].
     pub(crate) fn decode(bytes: &[u8]) -> Result<Progress, TablesError> {
         let number = |at: usize| u64::from_le_bytes(std::array::from_fn(|index| bytes[at + index]));
         let compacted = match (bytes.first(), bytes.len()) {
@@ -156,7 +157,7 @@ impl Progress {
     }
 }
 
-/// Whether the tables have the format with leases.
+/// Returns whether the tables have the format with leases.
 pub(super) fn knows_leases(tables: &impl Tables) -> Result<bool, TablesError> {
     let bytes = tables.get(keys::META)?;
     Ok(bytes.is_some_and(|bytes| bytes.first() >= Some(&FORMAT_LEASES)))
@@ -169,7 +170,7 @@ fn fault(bytes: &[u8]) -> TablesError {
             known: FORMAT_COPIES,
         },
         _ => TablesError::Damaged {
-            what: format!("{bytes:?} does not say how far it has come"),
+            what: format!("{bytes:?} is not a valid progress row"),
         },
     }
 }
@@ -179,7 +180,7 @@ pub(super) struct Shared<T> {
     pub(super) tables: T,
     /// Set after the changes are in the tables: a reader that reads this first and then the tables sees at least this progress.
     published: Published,
-    /// The census, which gets changes before they are published.
+    /// The key count index, which receives changes before they are published.
     pub(super) census: Census,
     /// The cache of recently read versions.
     pub(super) newest: Newest,
@@ -193,7 +194,8 @@ pub(super) struct Shared<T> {
     unflushed: AtomicU64,
     /// The compacted revision up to which old versions are removed from the tables.
     swept: AtomicI64,
-    /// Deletions in the revision of this compaction may be gone: a build before watches swept them, or the state is a peer's.
+    /// The compacted revision whose own deletions may be missing, because a build without watches removed them, or the
+    /// state came from a peer.
     bared: AtomicI64,
     /// Applied changes, for the watches.
     pub(super) feed: Feed,
@@ -236,7 +238,7 @@ impl<T: Tables> Shared<T> {
         self.published.show(progress);
     }
 
-    /// The users and roles.
+    /// Returns the users and roles.
     pub(super) fn auth(&self) -> Arc<Auth> {
         Arc::clone(&self.auth.read().expect("no thread panics while it holds the lock"))
     }
@@ -248,7 +250,7 @@ impl<T: Tables> Shared<T> {
         }
     }
 
-    /// The raised alarms.
+    /// Returns the raised alarms.
     pub(super) fn alarms(&self) -> Arc<Alarms> {
         Arc::clone(&self.alarms.read().expect("no thread panics while it holds the lock"))
     }
@@ -260,7 +262,7 @@ impl<T: Tables> Shared<T> {
         }
     }
 
-    /// What is said about keyspaces.
+    /// Returns the keyspace data.
     pub(super) fn keyspaces(&self) -> Arc<Keyspaces> {
         Arc::clone(&self.keyspaces.read().expect("no thread panics while it holds the lock"))
     }
@@ -275,7 +277,7 @@ impl<T: Tables> Shared<T> {
         }
     }
 
-    /// The progress of the copy, if this store is one.
+    /// Returns the progress of the copy, if this store is one.
     pub(super) fn copied(&self) -> Option<Arc<Copied>> {
         let copied = self.copied.read().expect("no thread panics while it holds the lock");
         copied.clone()
@@ -288,12 +290,12 @@ impl<T: Tables> Shared<T> {
         }
     }
 
-    /// The nodes on leave.
+    /// Returns the maintenance permits.
     pub(super) fn leaves(&self) -> Arc<Leaves> {
         Arc::clone(&self.leaves.read().expect("no thread panics while it holds the lock"))
     }
 
-    /// Publishes the nodes on leave.
+    /// Publishes the maintenance permits.
     pub(super) fn show_leaves(&self, leaves: &Arc<Leaves>) {
         if !Arc::ptr_eq(&self.leaves(), leaves) {
             *self.leaves.write().expect("no thread panics while it holds the lock") = Arc::clone(leaves);
@@ -308,12 +310,13 @@ impl<T: Tables> Shared<T> {
         self.bared.store(revision, Ordering::Release);
     }
 
-    /// The oldest revision whose changes are complete.
+    /// Returns the oldest revision whose changes are complete.
     pub(super) fn floor(&self) -> i64 {
         let compacted = self.progress().compacted;
         // A backup lacks the deletions of its compacted revision, like a peer's snapshot.
         let restored = self.copied().is_some_and(|copied| copied.compacted == compacted);
-        let bare = (restored || compacted == self.bared.load(Ordering::Acquire)) && !slips(Slip::PeerTrusted);
+        let bare =
+            (restored || compacted == self.bared.load(Ordering::Acquire)) && !mutated(StorageMutant::PeerTrusted);
         compacted + i64::from(bare)
     }
 

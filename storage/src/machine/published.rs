@@ -1,7 +1,7 @@
-//! The published progress for readers.
+//! Lock-free publication of the progress to readers.
 //!
-//! Threads with a low priority read it, too, and may get no processor for seconds at any point. So there is no lock, but two places: the
-//! applier writes to the unpublished one.
+//! Low-priority threads also read the progress, and may get no CPU for seconds at any point. Instead of a lock there
+//! are therefore two buffers, and the applier writes to the one that is not published.
 
 use std::sync::atomic::{AtomicU64, Ordering, fence};
 
@@ -10,9 +10,9 @@ use paxos::Slot;
 use super::progress::Progress;
 use super::reply::Revision;
 
-/// Written by one thread, and read by any.
+/// The progress, written by one thread and read by any.
 pub(super) struct Published {
-    /// The number of publications; the last one is in the first place if this is even.
+    /// The number of publications. The latest one is in the first buffer if this is even.
     times: AtomicU64,
     places: [[AtomicU64; 4]; 2],
 }
@@ -25,10 +25,11 @@ impl Published {
         }
     }
 
-    /// Publishes it. Only one thread may call this.
+    /// Publishes the progress. Only one thread may call this.
     pub(super) fn show(&self, progress: Progress) {
         let times = self.times.load(Ordering::Relaxed) + 1;
-        // If a reader reads a number of a later publication, it also sees that `times` has changed since it chose its place.
+        // The fence ensures that a reader that sees a value from a later publication also sees that `sequence` has
+        // changed since it chose its buffer.
         fence(Ordering::Release);
         for (place, number) in self.places[times as usize % 2].iter().zip(numbers(progress)) {
             place.store(number, Ordering::Relaxed);
@@ -36,7 +37,7 @@ impl Published {
         self.times.store(times, Ordering::Release);
     }
 
-    /// The last published progress.
+    /// Returns the last published progress.
     pub(super) fn get(&self) -> Progress {
         loop {
             let times = self.times.load(Ordering::Acquire);
@@ -86,7 +87,7 @@ mod tests {
                     let mut last = 0;
                     while last < 100_000 {
                         let now = published.get();
-                        assert_eq!(now, at(now.applied.0), "parts of several");
+                        assert_eq!(now, at(now.applied.0), "a mix of several publications");
                         assert!(now.applied.0 >= last, "{now:?} after {last}");
                         last = now.applied.0;
                     }

@@ -12,7 +12,7 @@ use super::view::{Found, Values, View};
 use crate::tables::{Tables, TablesError};
 
 impl Range {
-    /// The revision to read at; `now` is the newest, and `compacted` the oldest readable one.
+    /// Returns the revision to read at, given the newest revision `now` and the oldest readable one, `compacted`.
     pub(super) fn at(&self, now: i64, compacted: i64) -> Result<i64, KvError> {
         match self.revision {
             ..=0 => Ok(now),
@@ -29,7 +29,7 @@ impl Range {
         Ok(RangeReply { kvs, more, count })
     }
 
-    /// Reads at `revision` into `page`. A full page ends the read like a cancellation.
+    /// Reads at `revision` into `page`. If the page becomes full, the read fails as if it were cancelled.
     pub(super) fn read_into<T: Tables>(
         &self,
         view: &View<'_, T>,
@@ -37,7 +37,7 @@ impl Range {
         page: &mut dyn Page,
     ) -> Result<Summary, TablesError> {
         let span = Span::new(&self.key, &self.range_end);
-        let tally = view.tally(span, revision);
+        let tally = view.count_indexed(span, revision);
         let mut collected = Collected::new(self, page);
         let mut before = 0;
         let mut counted = false;
@@ -79,7 +79,8 @@ impl Range {
         self.sort_target == SortTarget::Key && self.sort_order != SortOrder::Descend
     }
 
-    /// Sorts the reply; keys are read in ascending order, and the stable sort keeps that order for equal ones.
+    /// Compares two keys for sorting the reply. Keys are read in ascending order, and the stable sort keeps that order
+    /// for ties.
     fn order(&self, a: &KeyValue, b: &KeyValue) -> Ordering {
         let ascending = match self.sort_target {
             SortTarget::Key => a.key.cmp(&b.key),
@@ -96,12 +97,12 @@ impl Range {
     }
 }
 
-/// Receives the keys of a range, in the order of the answer.
+/// Receives the keys of a range, in the order of the reply.
 pub trait Page {
-    /// Adds the next key; returns whether there was room for it.
+    /// Adds the next key. Returns `false` if it does not fit.
     fn take(&mut self, found: &Found<'_>) -> bool;
 
-    /// Whether there would be room for this size of keys and values.
+    /// Returns whether keys and values of this total size would fit.
     fn holds(&mut self, bytes: usize) -> bool;
 
     /// Clears the page, because the range is read again.
@@ -123,7 +124,7 @@ impl Page for Vec<KeyValue> {
     }
 }
 
-/// The part of an answer without its keys.
+/// The fields of a range reply other than its keys.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
 pub struct Summary {
     /// Whether the limit left out some keys.
@@ -132,10 +133,10 @@ pub struct Summary {
     pub count: i64,
 }
 
-/// Rows of this size may wait to be sorted, even if the limit leaves out most of them.
+/// The size of unsorted rows that may be buffered, even if the limit excludes most of them.
 const UNSORTED_BYTES: usize = 1 << 20;
 
-/// The rows found so far.
+/// Collects the rows of a range read.
 struct Collected<'r, 'p> {
     range: &'r Range,
     limit: usize,
@@ -143,7 +144,7 @@ struct Collected<'r, 'p> {
     /// The unsorted rows, and their size.
     unsorted: Vec<KeyValue>,
     bytes: usize,
-    /// From this size on, rows that cannot be in the reply are dropped.
+    /// The buffer size at which rows that cannot be in the reply are dropped.
     too_large: usize,
     is_full: bool,
     /// Keys in the range.
@@ -171,12 +172,12 @@ impl<'r, 'p> Collected<'r, 'p> {
         }
     }
 
-    /// Whether later keys can only affect the count.
+    /// Returns whether later keys can only affect the count.
     fn is_complete(&self) -> bool {
         self.range.count_only || self.range.in_key_order() && self.passed > self.limit
     }
 
-    /// Whether the next key's value is of any use.
+    /// Returns whether the next key's value is needed.
     fn values(&self) -> Values {
         let range = self.range;
         let is_beyond = range.count_only || range.in_key_order() && self.passed >= self.limit;
@@ -250,7 +251,7 @@ mod tests {
     use super::*;
     use crate::tables::MemoryTables;
 
-    /// The revisions of an answer, and the size of the rows that were in memory at the same time.
+    /// A page that records the revisions in a reply, and the peak size of buffered rows.
     #[derive(Default)]
     struct Measured {
         revisions: Vec<i64>,

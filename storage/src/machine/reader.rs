@@ -1,4 +1,4 @@
-//! Reading the store, and making it durable, from other threads than the one that applies.
+//! Handles for reading and flushing the store from threads other than the applier.
 
 use std::sync::Arc;
 
@@ -52,25 +52,25 @@ impl<T: Tables> Reader<T> {
     /// Reads a range; also returns the store's revision at the read.
     ///
     /// # Errors
-    /// [`ReadError`].
+    /// Returns [`ReadError::Refused`] if the request is invalid, and [`ReadError::Failed`] if the tables fail.
     pub fn range(&self, range: &Range) -> Result<(RangeReply, Revision), ReadError> {
         patiently(|wanted| self.range_while(range, wanted))
     }
 
-    /// [`range`](Reader::range) with cancellation.
+    /// Like [`range`](Reader::range), with cancellation.
     ///
     /// # Errors
-    /// [`ReadError`].
+    /// Returns [`ReadError::Refused`] if the request is invalid, and [`ReadError::Failed`] if the tables fail.
     pub fn range_while(&self, range: &Range, wanted: Wanted<'_>) -> Result<(RangeReply, Revision), ReadError> {
         let mut kvs: Vec<KeyValue> = Vec::new();
         let (Summary { more, count }, revision) = self.page_while(range, &mut kvs, wanted)?;
         Ok((RangeReply { kvs, more, count }, revision))
     }
 
-    /// Reads a range into `page`, with cancellation, as long as the page has room.
+    /// Reads a range into `page`, with cancellation, as long as the keys fit.
     ///
     /// # Errors
-    /// [`ReadError`]; the content of the page is invalid then.
+    /// Returns a [`ReadError`]; the content of the page is invalid then.
     pub fn page_while(
         &self,
         range: &Range,
@@ -87,25 +87,25 @@ impl<T: Tables> Reader<T> {
     /// Evaluates a transaction that only reads; also returns the store's revision at the read.
     ///
     /// # Errors
-    /// [`ReadError`].
+    /// Returns [`ReadError::Refused`] if the request is invalid, and [`ReadError::Failed`] if the tables fail.
     ///
     /// # Panics
-    /// If the transaction could write: those go through the log.
+    /// Panics if the transaction could write: those go through the log.
     pub fn txn(&self, txn: &Txn) -> Result<(TxnReply, Revision), ReadError> {
         patiently(|wanted| self.txn_while(txn, wanted))
     }
 
-    /// [`txn`](Reader::txn) with cancellation.
+    /// Like [`txn`](Reader::txn), with cancellation.
     ///
     /// # Errors
-    /// [`ReadError`].
+    /// Returns [`ReadError::Refused`] if the request is invalid, and [`ReadError::Failed`] if the tables fail.
     ///
     /// # Panics
-    /// If the transaction could write.
+    /// Panics if the transaction could write.
     pub fn txn_while(&self, txn: &Txn, wanted: Wanted<'_>) -> Result<(TxnReply, Revision), ReadError> {
         assert!(
             txn.is_read_only(),
-            "a transaction that could write was to be evaluated as a read"
+            "a transaction that could write must not be evaluated as a read"
         );
         self.whole(wanted, |view, compacted| {
             let mut path = Vec::new();
@@ -115,8 +115,9 @@ impl<T: Tables> Reader<T> {
         })
     }
 
-    /// Reads the present state. `read` also returns the oldest revision that it has used: if the store was compacted
-    /// beyond it meanwhile, a sweep may have removed versions, so the read is repeated.
+    /// Runs `read` on the current state. `read` also returns the oldest revision that it used. If the store was
+    /// compacted beyond that revision in the meantime, garbage collection may have removed versions, so the read is
+    /// retried.
     fn whole<R>(
         &self,
         wanted: Wanted<'_>,
@@ -128,7 +129,8 @@ impl<T: Tables> Reader<T> {
                 .with_census(&self.shared.census)
                 .while_wanted(wanted);
             if !wanted() {
-                // Only for quick reads: the applier uses the same locks, and must not wait for a thread with a low priority.
+                // Only quick reads use the cache, because the applier takes the same locks and must not wait for a
+                // low-priority thread.
                 view = view.with_newest(&self.shared.newest);
             }
             let (found, oldest) = read(&view, progress.compacted)?;
@@ -138,59 +140,60 @@ impl<T: Tables> Reader<T> {
         }
     }
 
-    /// A hash over all remaining versions up to `revision`; 0 or less: all. It reads all of them.
+    /// Returns a hash over all versions that compaction keeps, up to `revision`, or up to the current revision if
+    /// `revision` is 0 or less. This reads all of those versions.
     ///
     /// # Errors
-    /// [`ReadError`].
+    /// Returns [`ReadError::Refused`] if the request is invalid, and [`ReadError::Failed`] if the tables fail.
     pub fn hash(&self, revision: i64) -> Result<Hash, ReadError> {
         self.hash_while(revision, &|| true)
     }
 
-    /// [`hash`](Reader::hash) with cancellation.
+    /// Like [`hash`](Reader::hash), with cancellation.
     ///
     /// # Errors
-    /// [`ReadError`].
+    /// Returns [`ReadError::Refused`] if the request is invalid, and [`ReadError::Failed`] if the tables fail.
     pub fn hash_while(&self, revision: i64, wanted: Wanted<'_>) -> Result<Hash, ReadError> {
         hash(&self.shared.tables, revision, wanted)
     }
 
-    /// Whether the census is complete, so that every range can be counted quickly.
+    /// Returns whether the key count index is complete, so that every range can be counted quickly.
     #[must_use]
     pub fn is_surveyed(&self) -> bool {
         self.shared.census.is_whole()
     }
 
-    /// Every slot up to here is applied, and visible to the reads that follow.
+    /// Returns the last applied slot. It and all earlier slots are visible to later reads.
     #[must_use]
     pub fn applied(&self) -> Slot {
         self.progress().applied
     }
 
-    /// The store's revision.
+    /// Returns the store's revision.
     #[must_use]
     pub fn revision(&self) -> Revision {
         self.progress().revision
     }
 
-    /// The progress of the state machine, with matching slot, revision and digest.
+    /// Returns the progress of the state machine, with matching slot, revision and digest.
     #[must_use]
     pub fn progress(&self) -> Progress {
         self.shared.progress()
     }
 
-    /// The compacted revision up to which this node has removed old versions; -1: there was no sweep yet.
+    /// Returns the compacted revision up to which this node has removed old versions, or -1 if it has removed none yet.
     #[must_use]
     pub fn swept(&self) -> i64 {
         self.shared.swept()
     }
 
-    /// A snapshot of the present state, valid until it is dropped.
+    /// Returns a snapshot of the current state, which is valid until it is dropped.
     #[must_use]
     pub fn freeze(&self) -> T::Frozen<'_> {
         self.shared.tables.freeze()
     }
 
-    /// Approximate number of rows in the tables.
+    /// Returns the approximate number of rows in the tables.
     #[must_use]
     pub fn rows(&self) -> u64 {
         self.shared.tables.rows()
@@ -199,12 +202,12 @@ impl<T: Tables> Reader<T> {
     /// Releases the space of removed data at once; see [`Tables::reclaim`].
     ///
     /// # Errors
-    /// [`TablesError`]: the node must stop.
+    /// Returns a [`TablesError`], after which the node must stop.
     pub fn reclaim(&self) -> Result<(), TablesError> {
         self.shared.tables.reclaim()
     }
 
-    /// The approximate part of [`size`](Reader::size) that can still be read.
+    /// Returns the approximate part of [`size`](Reader::size) that can still be read.
     #[must_use]
     pub fn live_size(&self) -> u64 {
         self.shared.tables.live_size()
@@ -215,34 +218,34 @@ impl<T: Tables> Reader<T> {
         self.shared.tables.interrupt();
     }
 
-    /// Whether this is the only reader of the tables, so that dropping it closes them.
+    /// Returns whether this is the only reader of the tables, so that dropping it closes them.
     #[must_use]
     pub fn is_last(&self) -> bool {
         Arc::strong_count(&self.shared) == 1
     }
 
-    /// Whether all background writes of the tables have succeeded; see [`Tables::sound`].
+    /// Checks that all background writes of the tables have succeeded; see [`Tables::sound`].
     ///
     /// # Errors
-    /// [`TablesError`]; the node must stop.
+    /// Returns a [`TablesError`], after which the node must stop.
     pub fn sound(&self) -> Result<(), TablesError> {
         self.shared.tables.sound()
     }
 
-    /// The tables underneath.
+    /// Returns the underlying tables.
     #[must_use]
     pub fn tables(&self) -> &T {
         &self.shared.tables
     }
 
-    /// Approximate size of the tables.
+    /// Returns the approximate size of the tables.
     #[must_use]
     pub fn size(&self) -> u64 {
         self.shared.tables.size()
     }
 }
 
-/// First as a quick read, and if that is not enough without a limit.
+/// Tries `read` as a quick read first, and runs it without a limit if it needs more work.
 fn patiently<R>(read: impl Fn(Wanted<'_>) -> Result<R, ReadError>) -> Result<R, ReadError> {
     match read(&|| false) {
         Err(ReadError::Failed(TablesError::Unwanted)) => read(&|| true),
@@ -293,18 +296,18 @@ impl<T: Tables> Flusher<T> {
     /// Makes everything durable that was applied before the call; returns its last slot.
     ///
     /// # Errors
-    /// [`TablesError`]: the node must stop.
+    /// Returns a [`TablesError`], after which the node must stop.
     pub fn flush(&self) -> Result<Slot, TablesError> {
         self.shared.flush()
     }
 
-    /// Every slot up to here is durable, by explicit flushes.
+    /// Returns the last slot that an explicit flush has made durable.
     #[must_use]
     pub fn flushed(&self) -> Slot {
         self.shared.flushed()
     }
 
-    /// Approximate size of changes since the last flush.
+    /// Returns the approximate size of changes since the last flush.
     #[must_use]
     pub fn unflushed_bytes(&self) -> u64 {
         self.shared.unflushed()

@@ -1,7 +1,7 @@
 //! The row of one version of a key.
 //!
-//! A deletion is a single zero byte. Anything else is a one, then the create revision, the version and the lease as
-//! variable-length numbers, then the value: numbers are mostly small, and every version contains them.
+//! A deletion is a single zero byte. A put is the byte 1, then the create revision, the version and the lease as
+//! varints, and then the value. Varints save space, because every version has these numbers and they are mostly small.
 
 /// One version of a key as it is stored.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
@@ -10,13 +10,13 @@ pub(super) enum Record<'a> {
     Deleted,
     /// The key was put.
     Put {
-        /// The create revision.
+        /// The revision in which the key was created.
         create_revision: i64,
-        /// The number of puts since then.
+        /// The number of puts since the key was created.
         version: i64,
-        /// Its lease, or 0.
+        /// The lease that the key is attached to, or 0.
         lease: i64,
-        /// Its value.
+        /// The value.
         value: &'a [u8],
     },
 }
@@ -44,7 +44,7 @@ impl<'a> Record<'a> {
         }
     }
 
-    /// Whether these are the bytes of a deletion.
+    /// Returns whether these are the bytes of a deletion.
     pub(super) fn is_deletion(bytes: &[u8]) -> bool {
         bytes == [DELETED]
     }
@@ -67,7 +67,7 @@ impl<'a> Record<'a> {
     }
 }
 
-/// Seven bits a byte, lowest first.
+/// Appends a varint: seven bits per byte, lowest bits first.
 fn push_number(bytes: &mut Vec<u8>, number: i64) {
     let mut rest = number.cast_unsigned();
     while rest >= 0x80 {

@@ -1,4 +1,4 @@
-//! The answers to commands and reads.
+//! The replies to commands and reads.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -22,7 +22,7 @@ impl std::fmt::Display for Revision {
     }
 }
 
-/// A key with its value and history in numbers.
+/// A key with its value and metadata.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct KeyValue {
     /// The key.
@@ -35,74 +35,74 @@ pub struct KeyValue {
     pub version: i64,
     /// The value.
     pub value: Bytes,
-    /// The lease it is attached to; 0: none.
+    /// The lease that the key is attached to, or 0 for none.
     pub lease: i64,
 }
 
 /// The result of a command, equal on all nodes.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Applied {
-    /// The store's revision after it.
+    /// The store's revision after the command.
     pub revision: Revision,
-    /// The client's answer. An error means that nothing was changed.
+    /// The reply for the client. An error means that nothing was changed.
     pub result: Result<Reply, KvError>,
 }
 
-/// The answer to a command.
+/// The reply to a command.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Reply {
-    /// To a put.
+    /// The reply to a put.
     Put(PutReply),
-    /// To a deletion.
+    /// The reply to a deletion.
     DeleteRange(DeleteRangeReply),
-    /// To a transaction.
+    /// The reply to a transaction.
     Txn(TxnReply),
-    /// To a compaction.
+    /// The store was compacted.
     Compact,
-    /// To a grant: the lease exists.
+    /// A lease was granted.
     LeaseGrant {
-        /// Its name.
+        /// The lease id.
         id: i64,
-        /// Its time to live, in seconds.
+        /// The time to live, in seconds.
         ttl: i64,
     },
-    /// To a revocation: the lease and its keys are gone.
+    /// A lease was revoked, and its keys were deleted.
     LeaseRevoke,
-    /// To an expiry: the number of ended leases.
+    /// Expired leases were ended.
     LeaseExpire {
-        /// How many.
+        /// The number of leases ended.
         ended: u64,
     },
-    /// To the beginning of a leader's term for leases.
+    /// The start of a leader's term for leases was processed.
     LeaseTerm,
-    /// To a change of users and roles.
+    /// Users or roles were changed.
     Auth,
-    /// To a change of alarms.
+    /// The reply to a change of alarms.
     Alarm {
         /// Whether the alarm has changed.
         changed: bool,
     },
-    /// To a change of keyspaces: the present entry of the keyspace, if the change is about one.
+    /// The reply to a change of keyspaces, with the catalogue entry if the change concerns one.
     Keyspace(Option<Box<Keyspace>>),
-    /// To a step of a copy: its progress.
+    /// The reply to a step of a copy, with the copy's progress.
     Copy(Box<Copied>),
-    /// To a step of a mirror that had no effect: why.
+    /// A step of a mirror was rejected for this reason.
     Objection(Objection),
-    /// To a change of leaves.
+    /// The reply to a change of maintenance permits.
     Leave {
-        /// Whether it has taken effect.
+        /// Whether the change took effect.
         changed: bool,
     },
 }
 
-/// The answer to a put.
+/// The reply to a put.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct PutReply {
     /// The previous version, if it was requested and existed.
     pub prev_kv: Option<KeyValue>,
 }
 
-/// The answer to a deletion.
+/// The reply to a deletion.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct DeleteRangeReply {
     /// How many keys were deleted.
@@ -111,7 +111,7 @@ pub struct DeleteRangeReply {
     pub prev_kvs: Vec<KeyValue>,
 }
 
-/// The answer to a read.
+/// The reply to a read.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct RangeReply {
     /// The found keys, sorted, up to the limit; empty for a count.
@@ -122,33 +122,33 @@ pub struct RangeReply {
     pub count: i64,
 }
 
-/// The answer to a transaction.
+/// The reply to a transaction.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct TxnReply {
     /// Whether every comparison held.
     pub succeeded: bool,
-    /// The answers to the operations of the branch that was taken, in order.
+    /// The replies to the operations of the branch that was taken, in order.
     pub responses: Vec<OpReply>,
 }
 
-/// The answer to one operation of a transaction.
+/// The reply to one operation of a transaction.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct OpReply {
     /// The revision of the operation: the store's revision before the transaction until an operation makes a change, then the transaction's own.
     pub revision: Revision,
-    /// The answer.
+    /// The reply.
     pub result: OpResult,
 }
 
-/// The answer to one operation, by kind.
+/// The reply to one operation, by kind.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum OpResult {
-    /// To a read.
+    /// The reply to a read.
     Range(RangeReply),
-    /// To a put.
+    /// The reply to a put.
     Put(PutReply),
-    /// To a deletion.
+    /// The reply to a deletion.
     DeleteRange(DeleteRangeReply),
-    /// To a nested transaction.
+    /// The reply to a nested transaction.
     Txn(TxnReply),
 }

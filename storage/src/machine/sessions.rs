@@ -1,13 +1,14 @@
 //! Commands take effect once (X1): the finished commands of each node, as part of the replicated state.
 //!
-//! A session is a process of a node. Its commands are numbered from 1, and a command that is chosen twice, because it was sent
-//! to a second leader after an unknown outcome, has no effect the second time. Each node has one row: its newest process, and
-//! the finished numbers as ranges. Process numbers of a node only grow, so a command of an earlier process has no effect after
-//! the first command of a later one, and old numbers need not be stored. Rows never expire: there is one for each node that
-//! ever existed, with bounded size.
+//! A session is one process of a node. Its commands are numbered from 1. A command may be chosen twice, because it was
+//! sent to a second leader after an unknown outcome, and then has no effect the second time. Each node has one row,
+//! with its newest process and the finished numbers as ranges. A node's process numbers only grow, so a command of an
+//! earlier process has no effect after the first command of a later one, and old numbers need not be stored. Rows never
+//! expire: there is one row of bounded size for each node that ever existed.
 //!
-//! Replies are not stored. Only the process that took a command from its client answers, and it applies every slot itself;
-//! if it installs a peer's snapshot instead, it starts a new process, and its client gets the outcome unknown.
+//! Replies are not stored. Only the process that received a command from its client responds, and that process applies
+//! every slot itself. If the node installs a peer's snapshot instead, it starts a new process, and the client is told
+//! that the outcome is unknown.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,16 +21,16 @@ use crate::tables::{Step, TableBatch, Tables, TablesError};
 /// Numbers further than this below the newest finished one count as finished. A node has far fewer commands in flight.
 const WINDOW: u64 = 1 << 16;
 
-/// Maximum number of ranges of a process; below them every number counts as finished. The gaps between ranges are refused
-/// commands, and overtaken ones in flight.
+/// The maximum number of ranges in a session. If there are more, all numbers up to the end of the oldest range count as
+/// finished. The gaps between ranges are rejected commands, and commands in flight that later ones overtook.
 const RUNS: usize = 256;
 
-/// The decision about a command.
+/// Whether a chosen command takes effect.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
 pub(super) enum Turn {
-    /// It takes effect.
+    /// The command is new, and takes effect.
     First,
-    /// It is finished already, or too late: it has no effect.
+    /// The command is a duplicate or too late, and has no effect.
     Closed,
 }
 
@@ -44,14 +45,14 @@ pub(super) struct Sessions {
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 struct Session {
     boot: u64,
-    /// Every number up to here counts as finished.
+    /// Every sequence number up to this one counts as finished.
     closed: u64,
-    /// Finished numbers above that: first and last of each range, ascending, with a gap before each.
+    /// The finished numbers above `closed`, as ascending inclusive ranges with a gap before each.
     runs: Vec<(u64, u64)>,
 }
 
 impl Sessions {
-    /// The content of the tables.
+    /// Loads the sessions from the tables.
     pub(super) fn load(tables: &impl Tables) -> Result<Sessions, TablesError> {
         let mut sessions = BTreeMap::new();
         let mut fault = None;
@@ -64,7 +65,7 @@ impl Sessions {
                     Step::Next
                 }
                 None => {
-                    fault = Some(format!("the row \"{}\" is no session", key.escape_ascii()));
+                    fault = Some(format!("the row \"{}\" is not a valid session", key.escape_ascii()));
                     Step::Stop
                 }
             },
@@ -78,7 +79,7 @@ impl Sessions {
         }
     }
 
-    /// The newest known process of a node; 0 if there is none.
+    /// Returns the newest known process of a node, or 0 if there is none.
     pub(super) fn newest(&self, node: NodeId) -> u64 {
         self.sessions.get(&node).map_or(0, |session| session.boot)
     }
@@ -149,7 +150,8 @@ impl Session {
         }
     }
 
-    /// Process and closed numbers, then each run as the length of the hole before it and its own. The window keeps both small.
+    /// Encodes the process number and `closed`, then each range as the length of the gap before it and its own length.
+    /// The window keeps both lengths small.
     fn encode(&self) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(16 + 8 * self.runs.len());
         bytes.extend_from_slice(&self.boot.to_le_bytes());
@@ -185,13 +187,13 @@ impl Session {
     }
 }
 
-/// Whether a row is a session, which has no meaning in another cluster.
+/// Returns whether a row is a session, which has no meaning in another cluster.
 #[must_use]
 pub fn is_session(table_key: &[u8]) -> bool {
     keys::session_node(table_key).is_some()
 }
 
-/// Whether a session's row can be read.
+/// Returns whether a session's row can be decoded.
 #[cfg(feature = "rocks")]
 pub(super) fn is_sound(bytes: &[u8]) -> bool {
     Session::decode(bytes).is_some()
@@ -252,12 +254,12 @@ mod tests {
             batch.put(key, value);
             tables.write(batch).expect("memory");
             let error = Sessions::load(&tables).err().expect("damage").to_string();
-            assert!(error.contains("is no session"), "{error}");
+            assert!(error.contains("is not a valid session"), "{error}");
         }
     }
 
     proptest! {
-        /// Compared with a set of all numbers, within the bounds.
+        /// Compares a session with a plain set, for numbers within the window.
         #[test]
         fn a_session_is_a_set(numbers in prop::collection::vec(1..200_u64, 0..300)) {
             let mut sessions = Sessions::default();

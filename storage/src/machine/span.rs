@@ -1,13 +1,13 @@
 //! The keys of a request's `key` and `range_end`.
 
-/// A set of keys: one key, or every key from one on and before another.
+/// A set of keys: a single key, or a half-open range.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Span<'a> {
     /// One key.
     One(&'a [u8]),
-    /// From the first on, before the second.
+    /// The keys from the first one up to, but not including, the second.
     Between(&'a [u8], &'a [u8]),
-    /// From this one on.
+    /// All keys from this one on.
     From(&'a [u8]),
 }
 
@@ -21,7 +21,7 @@ impl<'a> Span<'a> {
         }
     }
 
-    /// Whether the key is in it.
+    /// Returns whether the span contains `key`.
     pub(crate) fn contains(&self, key: &[u8]) -> bool {
         match *self {
             Span::One(one) => key == one,

@@ -1,4 +1,4 @@
-//! Counts stretches that the census does not know, and divides those that are too long.
+//! Fills the key count index: counts the segments that are unknown, and splits those that are too long.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -9,10 +9,11 @@ use super::span::Span;
 use super::view::{Values, View, Wanted};
 use crate::tables::{Tables, TablesError};
 
-/// Number of keys in one step: changes during a step must be stored.
+/// The number of keys counted in one step. Steps are short, because the changes during a step must be kept in memory.
 const PORTION: usize = if cfg!(test) { 4 } else { 64 } * STRETCH as usize;
 
-/// Surveys the store for the census, beside the applier and the readers. Each call of [`step`](Surveyor::step) is short.
+/// Counts keys for the key count index, concurrently with the applier and readers. Each call of
+/// [`step`](KeyCounter::step) is short.
 pub struct Surveyor<T: Tables> {
     shared: Arc<Shared<T>>,
 }
@@ -22,31 +23,32 @@ impl<T: Tables> Surveyor<T> {
         Surveyor { shared }
     }
 
-    /// Surveys some keys, with cancellation; returns whether there was anything to survey.
+    /// Counts some keys, with cancellation. Returns whether there was anything to count.
     ///
     /// # Errors
-    /// [`TablesError`]: the node must stop, unless the result is [not wanted](TablesError::Unwanted) any more.
+    /// Returns [`TablesError::Unwanted`] if the step was cancelled. After any other error, the node must stop.
     pub fn step(&mut self, wanted: Wanted<'_>) -> Result<bool, TablesError> {
-        // A copy gets keys in revisions that are past, and is counted when it is open.
+        // A copy receives keys in past revisions, so it is counted only once it is open.
         if self.shared.copied().is_some_and(|copied| !copied.open) {
             return Ok(false);
         }
-        let Some(errand) = self.shared.census.errand() else {
+        let Some(errand) = self.shared.census.next_task() else {
             return Ok(false);
         };
         let at = self.shared.progress().revision.0;
-        let survey = self.survey(&errand, at, wanted)?;
-        // A sweep may have removed versions, so this part is surveyed again.
+        let result = self.count_keys(&errand, at, wanted)?;
+        // If the store was compacted meanwhile, garbage collection may have removed versions, so the range is counted
+        // again later.
         if self.shared.progress().compacted <= at {
-            self.shared.census.take(&errand, survey);
+            self.shared.census.take(&errand, result);
         }
         Ok(true)
     }
 
-    fn survey(&self, (from, to): &Errand, at: i64, wanted: Wanted<'_>) -> Result<Survey, TablesError> {
+    fn count_keys(&self, (from, to): &Errand, at: i64, wanted: Wanted<'_>) -> Result<Survey, TablesError> {
         let view = View::new(&self.shared.tables, None, at).once().while_wanted(wanted);
         let span = to.as_ref().map_or(Span::From(from), |to| Span::Between(from, to));
-        let mut survey = Survey {
+        let mut result = Survey {
             revision: at,
             stretches: Vec::new(),
             rest: None,
@@ -54,11 +56,11 @@ impl<T: Tables> Surveyor<T> {
         let (mut keys, mut fence, mut last) = (0, from.clone(), Vec::new());
         view.walk(span, at, Values::Unneeded, &mut |found| {
             if keys == STRETCH {
-                survey.stretches.push((std::mem::take(&mut fence), keys));
+                result.stretches.push((std::mem::take(&mut fence), keys));
                 fence = between(&last, found.key).into();
                 keys = 0;
-                if survey.stretches.len() * STRETCH as usize >= PORTION {
-                    survey.rest = Some(std::mem::take(&mut fence));
+                if result.stretches.len() * STRETCH as usize >= PORTION {
+                    result.rest = Some(std::mem::take(&mut fence));
                     return ControlFlow::Break(());
                 }
             }
@@ -69,14 +71,14 @@ impl<T: Tables> Surveyor<T> {
             }
             ControlFlow::Continue(())
         })?;
-        if survey.rest.is_none() {
-            survey.stretches.push((fence, keys));
+        if result.rest.is_none() {
+            result.stretches.push((fence, keys));
         }
-        Ok(survey)
+        Ok(result)
     }
 }
 
-/// The shortest key that is after the first of two neighbours and not after the second.
+/// Returns the shortest key that sorts after `last` and not after `next`.
 fn between<'k>(last: &[u8], next: &'k [u8]) -> &'k [u8] {
     let common = last.iter().zip(next).take_while(|(last, next)| last == next).count();
     &next[..=common]

@@ -1,16 +1,17 @@
-//! Removal of compacted versions from the tables.
+//! Garbage collection: removes compacted versions from the tables.
 //!
-//! A sweep reads all versions once, in short steps, each of which ends with a small batch of removals. Writes and reads never
-//! wait for it. It removes only versions dropped by a compaction that readers can see, so reads stay correct
-//! ([`Reader`](super::Reader) repeats overtaken ones).
+//! A collection cycle reads all versions once, in short steps, each of which ends with a small batch of deletions.
+//! Writes and reads never wait for it. It removes only versions dropped by a compaction that is already visible to
+//! readers, so reads stay correct: [`Reader`](super::Reader) retries a read that a compaction overtook.
 //!
-//! The deletion of a key is removed last: without it, an older version would be visible again. A deletion in the compacted
-//! revision itself stays until the next sweep, because a watch may begin there. And no sweep begins before the watches have
-//! received the events that need its versions, because events may contain the previous value of a key.
+//! A key's tombstone is removed last, because an older version would otherwise become visible again. A tombstone in the
+//! compacted revision itself stays until the next cycle, because a watch may begin there. A cycle does not begin until
+//! the watches have received the events that need its versions, because events may contain the previous value of a key.
 //!
-//! The progress of a sweep is stored together with the removals. After a crash it continues from there, and may read some rows again.
+//! The progress of a cycle is stored together with the deletions. After a crash, the cycle resumes from there, and may
+//! read some rows again.
 //!
-//! A step takes at most 2000 rows or 1 MiB, and the sweeper rests twice as long as it has worked.
+//! A step reads at most 2000 rows or 1 MiB, and the calling thread then sleeps twice as long as it has worked.
 
 use std::sync::Arc;
 
@@ -20,28 +21,29 @@ use super::keys;
 use super::leftovers::{Fate, Leftovers};
 use super::progress::Shared;
 use super::surveyor::Surveyor;
-use super::watch::slip::{Slip, slips};
+use super::watch::mutant::{StorageMutant, mutated};
 use crate::tables::{Caching, Step, TableBatch, Tables, TablesError};
 
-/// Sweeps the tables. Each call of [`step`](Sweeper::step) is one stride.
+/// Removes compacted versions from the tables. Each call of [`step`](GarbageCollector::step) does a bounded amount of
+/// work.
 pub struct Sweeper<T: Tables> {
     shared: Arc<Shared<T>>,
     /// The compacted revision up to which all old versions are removed.
     done: i64,
     sweep: Option<Sweep>,
     bared: i64,
-    /// For tests, a mutant: deletions are removed at once.
+    /// A mutant for tests: tombstones are removed immediately.
     #[cfg(test)]
     hasty: bool,
 }
 
-/// A running sweep.
+/// A running garbage collection cycle.
 struct Sweep {
-    /// The revision of its compaction.
+    /// The compacted revision that the cycle collects up to.
     target: i64,
-    /// The next row.
+    /// The table key of the next row.
     from: Vec<u8>,
-    /// The beginning of the present key's versions: a sweep after a crash continues there.
+    /// The prefix of the current key's versions, where the cycle resumes after a crash.
     group: Vec<u8>,
     leftovers: Leftovers,
     /// A deletion that is removed after all versions that it hides.
@@ -51,16 +53,16 @@ struct Sweep {
 /// A row to remove.
 struct Dropped {
     table_key: Vec<u8>,
-    /// Whether its value is stored apart.
+    /// Whether the row's value is stored separately.
     is_apart: bool,
 }
 
-/// The limits of one step.
+/// The limits of one garbage collection step.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
 pub struct Stride {
     /// Maximum number of rows.
     pub rows: u64,
-    /// Bytes of rows after which it ends.
+    /// The number of bytes read after which the step ends.
     pub bytes: u64,
 }
 
@@ -73,28 +75,29 @@ impl Default for Stride {
     }
 }
 
-/// The result of one stride.
+/// The result of one garbage collection step.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
 pub struct Swept {
     /// Number of rows read.
     pub seen: u64,
     /// Number of removed versions.
     pub removed: u64,
-    /// The revision of the finished compaction, if this was the sweep's last step.
+    /// The compacted revision that is now fully collected, if this was the last step of a cycle.
     pub finished: Option<i64>,
 }
 
-/// The first byte of a mark. A mark of format 1 has no `bared`: it is from a build that removed all deletions.
+/// The format version of the checkpoint. Format 1 has no `deletions_missing_at`, because it comes from a build that
+/// removed all tombstones.
 const FORMAT: u8 = 2;
 const FORMAT_1: u8 = 1;
 
-/// The stored progress of a sweep.
+/// The stored progress of garbage collection.
 #[derive(Serialize, Deserialize)]
 struct Mark {
     done: i64,
-    /// The target of the running sweep, and its present group.
+    /// The target of the running cycle, and the group of its current key.
     sweep: Option<(i64, Vec<u8>)>,
-    /// Deletions in the revision of this compaction may be gone.
+    /// The compacted revision whose own deletions may be missing.
     bared: i64,
 }
 
@@ -103,7 +106,7 @@ impl Mark {
         postcard::to_extend(self, vec![FORMAT]).expect("writing to a vector does not fail")
     }
 
-    /// The progress in a mark. An unreadable mark counts as none.
+    /// Decodes a checkpoint. Returns `None` if it is unreadable.
     fn decode(bytes: &[u8], compacted: i64) -> Option<Mark> {
         match bytes {
             [FORMAT, rest @ ..] => postcard::from_bytes(rest).ok(),
@@ -140,7 +143,7 @@ impl<T: Tables> Sweeper<T> {
             let target = mark.sweep.as_ref().map_or(mark.done, |(target, _)| *target);
             mark.done <= target && target <= compacted
         });
-        // A state without a mark may have come from a peer, swept or not.
+        // A state without a checkpoint may have come from a peer, which may or may not have collected its garbage.
         let mark = mark.unwrap_or(Mark {
             done: -1,
             sweep: None,
@@ -163,18 +166,18 @@ impl<T: Tables> Sweeper<T> {
     /// Runs one step; `None` if there is nothing to remove.
     ///
     /// # Errors
-    /// [`TablesError`]: the node must stop.
+    /// Returns a [`TablesError`], after which the node must stop.
     pub fn step(&mut self, stride: Stride) -> Result<Option<Swept>, TablesError> {
         let compacted = self.shared.progress().compacted;
         if self.sweep.is_none() {
-            let heard = compacted <= self.shared.feed.heard() || slips(Slip::SweepHasty);
+            let heard = compacted <= self.shared.feed.heard() || mutated(StorageMutant::SweepHasty);
             if compacted <= self.done || !heard {
                 return Ok(None);
             }
             self.sweep = Some(Sweep::new(compacted, keys::BEGIN.to_vec()));
         }
         let (seen, dropped, ended) = self.look(stride)?;
-        let sweep = self.sweep.as_ref().expect("it was begun above");
+        let sweep = self.sweep.as_ref().expect("a cycle was started above");
         let target = sweep.target;
         let mark = if ended {
             Mark {
@@ -204,7 +207,7 @@ impl<T: Tables> Sweeper<T> {
         }))
     }
 
-    /// Counts the stored versions, from any thread; there must be only one surveyor.
+    /// Returns the key counter, which can run on any thread. There must be only one.
     #[must_use]
     pub fn surveyor(&self) -> Surveyor<T> {
         Surveyor::new(Arc::clone(&self.shared))
@@ -213,7 +216,7 @@ impl<T: Tables> Sweeper<T> {
     /// Releases some space of removed large values; see [`Tables::collect`].
     ///
     /// # Errors
-    /// [`TablesError`]: the node must stop.
+    /// Returns a [`TablesError`], after which the node must stop.
     pub fn collect(&self) -> Result<bool, TablesError> {
         self.shared.tables.collect()
     }
@@ -221,14 +224,14 @@ impl<T: Tables> Sweeper<T> {
     /// Makes removals durable, so that their space can be released.
     ///
     /// # Errors
-    /// [`TablesError`]: the node must stop.
+    /// Returns a [`TablesError`], after which the node must stop.
     pub fn flush(&self) -> Result<(), TablesError> {
         self.shared.tables.flush()
     }
 
     /// Reads the next rows; returns their number, the rows to remove in order, and whether they were the last.
     fn look(&mut self, stride: Stride) -> Result<(u64, Vec<Dropped>, bool), TablesError> {
-        let sweep = self.sweep.as_mut().expect("a sweep was begun");
+        let sweep = self.sweep.as_mut().expect("a cycle is running");
         let (mut seen, mut bytes, mut ended) = (0, 0, true);
         let mut dropped = Vec::new();
         let from = sweep.from.clone();
@@ -256,7 +259,7 @@ impl<T: Tables> Sweeper<T> {
                 match sweep.leftovers.fate(table_key, value) {
                     Fate::Kept => {}
                     Fate::Hidden => dropped.push(this()),
-                    Fate::Tombstone if is_of(table_key, sweep.target) && !slips(Slip::DeletionsSwept) => {}
+                    Fate::Tombstone if is_of(table_key, sweep.target) && !mutated(StorageMutant::DeletionsSwept) => {}
                     Fate::Tombstone => sweep.tombstone = Some(this()),
                 }
                 #[cfg(test)]
@@ -271,7 +274,7 @@ impl<T: Tables> Sweeper<T> {
         Ok((seen, dropped, ended))
     }
 
-    /// Removals and mark in one batch.
+    /// Deletes the rows and stores the checkpoint in one batch.
     fn remove(&self, dropped: &[Dropped], mark: &Mark) -> Result<(), TablesError> {
         let bytes: usize = dropped.iter().map(|row| row.table_key.len() + 16).sum();
         let mut batch = self.shared.tables.batch(bytes + 64);
@@ -287,7 +290,7 @@ impl<T: Tables> Sweeper<T> {
     }
 }
 
-/// Whether a version belongs to this revision.
+/// Returns whether a version belongs to this revision.
 fn is_of(table_key: &[u8], revision: i64) -> bool {
     keys::split(table_key).is_some_and(|(_, at)| at == revision)
 }

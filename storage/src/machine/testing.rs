@@ -23,7 +23,7 @@ pub(super) fn apply(machine: &mut Machine<MemoryTables>, command: &Command) -> A
     answer.expect("one command, one answer")
 }
 
-/// The state machine after a restart.
+/// Returns the state machine after a restart.
 pub(super) fn reopened(machine: &Machine<MemoryTables>) -> Machine<MemoryTables> {
     let tables = MemoryTables::new();
     let mut batch = tables.batch(0);

@@ -12,8 +12,8 @@ use super::span::Span;
 /// The limits of requests.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
 pub struct Limits {
-    /// Maximum number of comparisons, and of operations in a branch, of a transaction; those of a transaction reduce
-    /// the limit of its nested ones.
+    /// The maximum number of comparisons in a transaction, and of operations in each branch. What a transaction uses is
+    /// deducted from the limit of its nested transactions.
     pub max_txn_ops: usize,
     /// Approximate maximum size of keys and values.
     pub max_request_bytes: usize,
@@ -31,17 +31,17 @@ impl Default for Limits {
 /// Checks a command before it is proposed, in etcd's order.
 ///
 /// # Errors
-/// The first fault found.
+/// Returns the first [`KvError`] found.
 pub fn validate(command: &Command, limits: Limits) -> Result<(), KvError> {
     match command {
         Command::Put(put) => check_put(put)?,
         Command::DeleteRange(delete) => check_delete(delete)?,
         Command::Txn(txn) => validate_txn(txn, limits)?,
-        // Revisions can be checked only in the order of the log.
+        // Revisions can be checked only when the command is applied.
         Command::Compact(_) => {}
-        // So can leases.
+        // The same holds for leases.
         Command::LeaseGrant(_) | Command::LeaseRevoke(_) | Command::LeaseExpire(_) | Command::LeaseTerm(_) => {}
-        // So can users and roles; and a command is checked before it is guarded.
+        // The same holds for users and roles. A guarded command was validated before it was wrapped.
         Command::Auth(_) | Command::Guarded(_) => {}
         Command::Alarm(_) | Command::Keyspace(_) | Command::Copy(_) | Command::Leave(_) => {}
     }
@@ -55,7 +55,7 @@ pub fn validate(command: &Command, limits: Limits) -> Result<(), KvError> {
 /// Checks a read before it is served.
 ///
 /// # Errors
-/// [`KvError::EmptyKey`].
+/// Returns [`KvError::EmptyKey`].
 pub fn validate_range(range: &Range) -> Result<(), KvError> {
     non_empty(&range.key)
 }
@@ -63,7 +63,7 @@ pub fn validate_range(range: &Range) -> Result<(), KvError> {
 /// Checks a transaction, except its size, before it is proposed or, if it only reads, served.
 ///
 /// # Errors
-/// The first fault found.
+/// Returns the first [`KvError`] found.
 pub fn validate_txn(txn: &Txn, limits: Limits) -> Result<(), KvError> {
     check_txn(txn, limits.max_txn_ops)?;
     Writes::of(&txn.success)?;
@@ -143,16 +143,17 @@ fn check_txn(txn: &Txn, budget: usize) -> Result<(), KvError> {
 #[derive(Default)]
 struct Writes<'a> {
     puts: BTreeSet<&'a [u8]>,
-    /// The first key of each deleted span, and its end. No span is inside another one, so those that begin later end later.
+    /// The first key and the end of each deleted span. No span contains another, so a span that begins later also ends
+    /// later.
     deletes: BTreeMap<&'a [u8], End<'a>>,
 }
 
-/// The end of a span; a later one is greater.
+/// The end of a span. Later ends compare as greater.
 #[derive(Copy, Clone, PartialEq, Eq, PartialOrd, Ord)]
 enum End<'a> {
-    /// Before this key, or behind it if `true`.
+    /// The span ends before this key, or directly after it if the flag is `true`.
     At(&'a [u8], bool),
-    /// There is none.
+    /// The span is unbounded.
     Never,
 }
 
@@ -181,7 +182,7 @@ impl<'a> Writes<'a> {
         Ok(all)
     }
 
-    /// The writes of both, on one path.
+    /// Merges the writes of two operations that both run. Fails if they conflict.
     fn and(self, other: Writes<'a>) -> Result<Writes<'a>, KvError> {
         let (most, rest) = self.by_size(other);
         let clash = rest.puts.iter().any(|key| most.puts.contains(key) || most.deletes(key))
@@ -193,7 +194,7 @@ impl<'a> Writes<'a> {
         }
     }
 
-    /// The writes of both, on different paths.
+    /// Merges the writes of two alternative branches.
     fn or(self, other: Writes<'a>) -> Writes<'a> {
         let (mut most, rest) = self.by_size(other);
         most.puts.extend(rest.puts);
@@ -203,7 +204,7 @@ impl<'a> Writes<'a> {
         most
     }
 
-    /// The larger one first: the other one is added to it, so that deep nesting costs little.
+    /// Returns both sets, the larger one first. Merging the smaller into the larger keeps deep nesting cheap.
     fn by_size(self, other: Writes<'a>) -> (Writes<'a>, Writes<'a>) {
         let size = |writes: &Writes<'_>| writes.puts.len() + writes.deletes.len();
         if size(&self) < size(&other) {
@@ -228,7 +229,7 @@ impl<'a> Writes<'a> {
         self.deletes.insert(from, end);
     }
 
-    /// The latest end of the spans that begin at `key` or before.
+    /// Returns the latest end of the spans that begin at `key` or before.
     fn deleted_up_to(&self, key: &[u8]) -> Option<End<'a>> {
         let mut spans = self.deletes.range::<[u8], _>((Bound::Unbounded, Bound::Included(key)));
         spans.next_back().map(|(_, end)| *end)
@@ -244,7 +245,7 @@ impl<'a> Writes<'a> {
     }
 }
 
-/// The first key that it deletes, and the end; `None` if its range is empty.
+/// Returns the first key and the end of the deleted span, or `None` if it is empty.
 fn deleted(delete: &DeleteRange) -> Option<(&[u8], End<'_>)> {
     match Span::new(&delete.key, &delete.range_end) {
         Span::One(key) => Some((key, End::At(key, true))),
@@ -345,7 +346,7 @@ mod tests {
         prop::collection::vec(op, 0..5)
     }
 
-    /// The puts and deletions of each path through these operations.
+    /// Returns the puts and deletions of each path through these operations.
     fn paths(ops: &[Op]) -> Vec<Vec<&Op>> {
         let mut all: Vec<Vec<&Op>> = vec![vec![]];
         for op in ops {
@@ -373,7 +374,7 @@ mod tests {
     }
 
     proptest! {
-        /// Compared with a look at every pair of operations on every path.
+        /// Compares the result with a check of every pair of operations on every path.
         #[test]
         fn a_transaction_is_refused_exactly_if_two_operations_clash(ops in ops()) {
             let clash = paths(&ops).iter().any(|path| {

@@ -21,11 +21,11 @@ pub(super) struct View<'a, T> {
     pending: Option<&'a Pending>,
     /// The newest visible revision.
     pub(super) now: i64,
-    /// The census for counts.
+    /// The index for counting keys.
     census: Option<&'a Census>,
-    /// For a command: the keys of pending versions that were created or deleted, which the census does not have yet.
+    /// For a command: the keys that pending versions create or delete, which are not in the key count index yet.
     changed: Option<&'a [Change]>,
-    /// The cache of versions that were read lately.
+    /// The cache of recently read versions.
     newest: Option<&'a Newest>,
     caching: Caching,
     wanted: Wanted<'a>,
@@ -33,10 +33,11 @@ pub(super) struct View<'a, T> {
     looked: Cell<usize>,
 }
 
-/// Whether the caller still needs the result. Long reads call this regularly, and end when it returns false.
+/// A callback that returns whether the caller still needs the result. Long reads call it regularly, and stop when it
+/// returns `false`.
 pub type Wanted<'a> = &'a dyn Fn() -> bool;
 
-/// Whether a visitor looks at values. If not, it may be shown empty ones in the place of large ones.
+/// Whether a visitor needs values. If not, large values may be passed as empty ones.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
 pub(super) enum Values {
     Needed,
@@ -48,7 +49,7 @@ impl Values {
         if needed { Values::Needed } else { Values::Unneeded }
     }
 
-    /// As much of a row as is needed.
+    /// Returns as much of the row as the visitor needs.
     fn of(self, row: &mut dyn Stored) -> Result<&[u8], TablesError> {
         match self {
             Values::Needed => row.whole(),
@@ -57,11 +58,12 @@ impl Values {
     }
 }
 
-/// The work between two checks for cancellation: this number of rows, or fewer if they are large or far apart.
+/// The amount of work between two checks for cancellation, measured in small rows. Large rows and seeks count as
+/// several.
 const LOOKS: usize = 512;
-/// Bytes that take as long as one row more.
+/// The number of bytes that take as long to read as one more row.
 const ROW_BYTES: usize = 1024;
-/// Rows that take as long as a seek.
+/// The number of rows that take as long to read as one seek.
 const SEEK_ROWS: usize = 16;
 
 /// Number of versions that a scan skips before it seeks the next key: a seek costs as much as a few steps.
@@ -77,13 +79,13 @@ pub struct Found<'a> {
     pub key: &'a [u8],
     /// The revision of the last change.
     pub mod_revision: i64,
-    /// The create revision.
+    /// The revision in which the key was created.
     pub create_revision: i64,
-    /// The number of puts since then.
+    /// The number of puts since the key was created.
     pub version: i64,
-    /// Its lease, or 0.
+    /// The lease that the key is attached to, or 0.
     pub lease: i64,
-    /// Its value.
+    /// The value.
     pub value: &'a [u8],
 }
 
@@ -101,7 +103,7 @@ impl<'a> From<&'a KeyValue> for Found<'a> {
 }
 
 impl Found<'_> {
-    /// A copy, with or without the value.
+    /// Returns an owned copy, with or without the value.
     pub(super) fn to_key_value(self, with_value: bool) -> KeyValue {
         KeyValue {
             key: Bytes::copy_from_slice(self.key),
@@ -134,12 +136,12 @@ impl<'a, T: Tables> View<'a, T> {
         }
     }
 
-    /// This view, with cancellation.
+    /// Makes the view cancellable.
     pub(super) fn while_wanted(self, wanted: Wanted<'a>) -> View<'a, T> {
         View { wanted, ..self }
     }
 
-    /// This view, with a census for counts.
+    /// Makes the view use the key count index.
     pub(super) fn with_census(self, census: &'a Census) -> View<'a, T> {
         View {
             census: Some(census),
@@ -147,7 +149,7 @@ impl<'a, T: Tables> View<'a, T> {
         }
     }
 
-    /// This view for a command, with the changes that the census does not have yet.
+    /// Makes this the view of a command, with the changes that are not in the key count index yet.
     pub(super) fn with_changed(self, changed: &'a [Change]) -> View<'a, T> {
         View {
             changed: Some(changed),
@@ -155,7 +157,7 @@ impl<'a, T: Tables> View<'a, T> {
         }
     }
 
-    /// This view, with the cache of versions that were read lately.
+    /// Makes the view use the cache of recently read versions.
     pub(super) fn with_newest(self, newest: &'a Newest) -> View<'a, T> {
         View {
             newest: Some(newest),
@@ -163,7 +165,7 @@ impl<'a, T: Tables> View<'a, T> {
         }
     }
 
-    /// This view for one long scan, which must not displace cached data.
+    /// Makes the view bypass the block cache, so that a long scan does not evict other data.
     pub(super) fn once(self) -> View<'a, T> {
         View {
             caching: Caching::Once,
@@ -171,11 +173,11 @@ impl<'a, T: Tables> View<'a, T> {
         }
     }
 
-    /// Counts the part of a span that the census knows. The applier does not wait for the census, which a thread with a low
-    /// priority may hold.
-    pub(super) fn tally(&self, span: Span<'_>, revision: i64) -> Option<Tally> {
+    /// Counts the part of a span that the key count index covers. The applier does not wait for the lock of the index,
+    /// which a low-priority thread may hold.
+    pub(super) fn count_indexed(&self, span: Span<'_>, revision: i64) -> Option<Tally> {
         let hurry = self.changed.is_some() || !(self.wanted)();
-        let mut tally = self.census?.tally(span, revision, hurry)?;
+        let mut tally = self.census?.count_range(span, revision, hurry)?;
         let changed = self.changed.unwrap_or_default().iter();
         let seen = changed.filter(|change| change.revision <= revision && tally.covers(&change.key));
         let difference: i64 = seen.map(Change::difference).sum();
@@ -183,7 +185,7 @@ impl<'a, T: Tables> View<'a, T> {
         Some(tally)
     }
 
-    /// The number of keys in `span` at `revision`.
+    /// Returns the number of keys in `span` at `revision`.
     pub(super) fn count(&self, span: Span<'_>, revision: i64) -> Result<i64, TablesError> {
         let mut keys = 0;
         self.walk(span, revision, Values::Unneeded, &mut |_| {
@@ -193,7 +195,7 @@ impl<'a, T: Tables> View<'a, T> {
         Ok(keys)
     }
 
-    /// Checks regularly whether to continue. The first rows are always read.
+    /// Checks for cancellation once enough work has been done. The first rows are always read.
     fn goes_on(&self) -> Result<(), TablesError> {
         if self.looked.get() < LOOKS {
             return Ok(());
@@ -206,12 +208,12 @@ impl<'a, T: Tables> View<'a, T> {
         }
     }
 
-    /// Adds to the work, in rows.
+    /// Records work, measured in rows.
     fn looked_at(&self, rows: usize) {
         self.looked.set(self.looked.get() + rows);
     }
 
-    /// One key as it was at `revision`.
+    /// Returns one key as it was at `revision`.
     pub(super) fn find(&self, key: &[u8], revision: i64) -> Result<Option<KeyValue>, TablesError> {
         let mut found = None;
         self.walk(Span::One(key), revision, Values::Needed, &mut |at| {
@@ -221,7 +223,7 @@ impl<'a, T: Tables> View<'a, T> {
         Ok(found)
     }
 
-    /// Shows every key of `span` that existed at `revision`, in key order, until `visit` breaks.
+    /// Visits every key of `span` that existed at `revision`, in key order, until `visit` breaks.
     pub(super) fn walk(
         &self,
         span: Span<'_>,
@@ -232,7 +234,7 @@ impl<'a, T: Tables> View<'a, T> {
         self.walk_changing(span, revision, &Cell::new(values), visit)
     }
 
-    /// Walks like [`View::walk`], for a visitor who needs only the values of the first keys.
+    /// Like [`ReadView::walk`], for a visitor that needs only the values of the first keys.
     pub(super) fn walk_changing(
         &self,
         span: Span<'_>,
@@ -270,7 +272,7 @@ impl<'a, T: Tables> View<'a, T> {
         Ok(())
     }
 
-    /// Shows one key as it was at `revision`, if it existed.
+    /// Visits one key as it was at `revision`, if it existed.
     pub(super) fn look_up(
         &self,
         key: &[u8],
@@ -314,7 +316,7 @@ impl<'a, T: Tables> View<'a, T> {
         damage.map_or(Ok(()), Err)
     }
 
-    /// Shows the versions in the tables for the keys of `span` at `revision`, including deletions.
+    /// Visits the versions in the tables that the keys of `span` had at `revision`, including deletions.
     fn walk_tables(
         &self,
         span: Span<'_>,
@@ -329,7 +331,7 @@ impl<'a, T: Tables> View<'a, T> {
         };
         let from = keys::floor(from);
         let mut damage = None;
-        // The last shown key, and the prefix of its versions, because older ones are skipped.
+        // The last visited key, and the prefix of its versions, which is used to skip its older versions.
         let (mut key, mut shown) = (Vec::new(), Vec::new());
         let mut steps = 0;
         let mut look = |table_key: &[u8], row: &mut dyn Stored| {
@@ -381,7 +383,7 @@ impl<'a, T: Tables> View<'a, T> {
         damage.map_or(Ok(()), Err)
     }
 
-    /// Whether every comparison holds now.
+    /// Returns whether every comparison holds now.
     pub(super) fn holds(&self, compares: &[Compare]) -> Result<bool, TablesError> {
         for compare in compares {
             if !self.compare_holds(compare)? {
@@ -424,8 +426,8 @@ impl<'a, T: Tables> View<'a, T> {
         Ok(!matches!(compare.target, CompareTarget::Value(_)) && compare.holds_for(&missing))
     }
 
-    /// The selected branches of a transaction and its nested ones, outermost first, in the order of execution. All
-    /// comparisons see the state before the first operation.
+    /// Appends to `path` the branches that a transaction and its nested ones take, outermost first, in execution order.
+    /// All comparisons see the state before the first operation.
     pub(super) fn path(&self, txn: &Txn, path: &mut Vec<bool>) -> Result<(), TablesError> {
         let held = self.holds(&txn.compare)?;
         path.push(held);
@@ -456,7 +458,7 @@ impl Compare {
     }
 }
 
-/// Shows a record unless it is a deletion.
+/// Passes a record to `visit`, unless it is a deletion.
 fn show(
     key: &[u8],
     mod_revision: i64,
@@ -483,6 +485,6 @@ fn show(
 
 fn damaged(table_key: &[u8]) -> TablesError {
     TablesError::Damaged {
-        what: format!("no version of a key can be read at \"{}\"", table_key.escape_ascii()),
+        what: format!("invalid key version at \"{}\"", table_key.escape_ascii()),
     }
 }

@@ -8,14 +8,14 @@ use super::apply::Machine;
 use super::command::{Command, DeleteRange, Op, Put, Range, Txn};
 use super::error::KvError;
 use super::heads::Head;
+use super::mutant::{StorageMutant, mutated};
 use super::record::Record;
 use super::reply::{DeleteRangeReply, KeyValue, OpReply, OpResult, PutReply, RangeReply, Reply, Revision, TxnReply};
-use super::slip::{Slip, slips};
 use super::span::Span;
 use super::view::{Values, View};
 use crate::tables::{Finder, Tables, TablesError};
 
-/// A command during its execution. All its changes get one revision, which is used only if there is a change.
+/// Executes one command. All its changes share one revision, which is consumed only if there is a change.
 pub(super) struct Write<'m, 't, T: Tables> {
     machine: &'m mut Machine<T>,
     finder: &'m mut Finder<'t>,
@@ -26,7 +26,7 @@ pub(super) struct Write<'m, 't, T: Tables> {
     wants: bool,
 }
 
-/// An error of the state machine inside an error of the tables.
+/// The result of a command: the outer error is a storage failure, and the inner one a rejection of the command.
 type Verdict<V> = Result<Result<V, KvError>, TablesError>;
 
 /// The selected branches of a transaction and its nested ones, in the order of execution.
@@ -44,12 +44,12 @@ impl<'m, 't, T: Tables> Write<'m, 't, T> {
         }
     }
 
-    /// Executes the command if its client has the right to it.
-    pub(super) fn command(self, command: Command) -> Verdict<Reply> {
+    /// Executes the command, if its auth revision is current or it needs none.
+    pub(super) fn execute(self, command: Command) -> Verdict<Reply> {
         match command {
             Command::Guarded(guarded) => {
                 let auth = self.machine.users.auth();
-                if auth.enabled && auth.revision != guarded.auth && !slips(Slip::RightsOutlived) {
+                if auth.enabled && auth.revision != guarded.auth && !mutated(StorageMutant::RightsOutlived) {
                     return Ok(Err(KvError::AuthMoved));
                 }
                 match Command::decode(&guarded.payload) {
@@ -57,7 +57,11 @@ impl<'m, 't, T: Tables> Write<'m, 't, T> {
                     Ok(command) => self.allowed(command),
                 }
             }
-            command if self.machine.users.auth().enabled && command.needs_guard() && !slips(Slip::UnguardedHeeded) => {
+            command
+                if self.machine.users.auth().enabled
+                    && command.needs_guard()
+                    && !mutated(StorageMutant::UnguardedHeeded) =>
+            {
                 Ok(Err(KvError::AuthMoved))
             }
             command => self.allowed(command),
@@ -114,7 +118,7 @@ impl<'m, 't, T: Tables> Write<'m, 't, T> {
             Command::Keyspace(change) => return Ok(self.machine.change_keyspaces(change)),
             Command::Copy(change) => return self.machine.copy(change, self.finder),
             Command::Leave(change) => return Ok(Ok(self.machine.change_leaves(change))),
-            Command::Guarded(_) => unreachable!("a guarded command guards none"),
+            Command::Guarded(_) => unreachable!("guarded commands are not nested"),
         };
         if self.changed {
             self.machine.revision = self.revision;
@@ -122,7 +126,7 @@ impl<'m, 't, T: Tables> Write<'m, 't, T> {
         Ok(Ok(reply))
     }
 
-    /// The revision that the next operation sees.
+    /// Returns the revision that the next operation sees.
     fn now(&self) -> i64 {
         if self.changed { self.revision } else { self.revision - 1 }
     }
@@ -131,7 +135,7 @@ impl<'m, 't, T: Tables> Write<'m, 't, T> {
         self.machine.view(self.now())
     }
 
-    /// Whether the lease that the put names exists, if it names one.
+    /// Returns whether the lease that the put names exists, if it names one.
     fn has_lease(&self, put: &Put) -> bool {
         put.lease == 0 || self.machine.leases.exists(put.lease)
     }
@@ -179,7 +183,7 @@ impl<'m, 't, T: Tables> Write<'m, 't, T> {
             Some(Head { lease, .. }) if put.ignore_lease => lease,
             _ => put.lease,
         };
-        self.machine.record(
+        self.machine.record_change(
             &put.key,
             self.revision,
             Record::Put {
@@ -221,7 +225,7 @@ impl<'m, 't, T: Tables> Write<'m, 't, T> {
             })?;
         }
         for (key, lease) in &keys {
-            self.machine.record(key, self.revision, Record::Deleted, *lease);
+            self.machine.record_change(key, self.revision, Record::Deleted, *lease);
         }
         self.changed |= !keys.is_empty();
         Ok(DeleteRangeReply {
@@ -262,7 +266,7 @@ impl<'m, 't, T: Tables> Write<'m, 't, T> {
 
 /// Checks that every read of the transaction names a readable revision; returns the oldest of them, or `now`.
 ///
-/// Here, as in etcd, a negative revision does not mean the present one.
+/// Here, as in etcd, a negative revision does not mean the current one.
 pub(super) fn check_ranges(txn: &Txn, now: i64, compacted: i64, path: &mut Path) -> Result<i64, KvError> {
     let mut oldest = now;
     for op in txn.branch(next(path)) {
@@ -281,13 +285,13 @@ pub(super) fn check_ranges(txn: &Txn, now: i64, compacted: i64, path: &mut Path)
     Ok(oldest)
 }
 
-/// The branch that the next transaction takes.
+/// Returns the branch that the next transaction takes.
 pub(super) fn next(path: &mut Path) -> bool {
     path.next().expect("every transaction on the path was decided")
 }
 
 impl Txn {
-    /// The operations of the branch that `held` selects.
+    /// Returns the operations of the branch that `held` selects.
     pub(super) fn branch(&self, held: bool) -> &[Op] {
         if held { &self.success } else { &self.failure }
     }

@@ -1,4 +1,4 @@
-//! Makes a snapshot from rows of another source.
+//! Builds a snapshot from rows that do not come from tables, such as those of an etcd backup.
 
 use super::header::{Header, Sums};
 use super::piece::{Piece, Writer};
@@ -28,7 +28,8 @@ impl Composer {
         }
     }
 
-    /// Takes the next row, in the order of table keys; returns a piece when one is full. Versions that compaction drops are left out.
+    /// Adds the next row, in table key order. Returns a piece when one is full. Versions that compaction drops are
+    /// skipped.
     pub fn push(&mut self, key: &[u8], value: &[u8]) -> Option<Piece> {
         if self.leftovers.drops(key, value) {
             return None;
@@ -44,7 +45,7 @@ impl Composer {
         piece
     }
 
-    /// The last piece.
+    /// Returns the last piece.
     #[must_use]
     pub fn finish(self) -> Piece {
         self.writer.finish(Some(&self.sums.encode()))

@@ -1,4 +1,4 @@
-//! Reasons to refuse a piece of a snapshot.
+//! Errors of reading a snapshot.
 
 use thiserror::Error;
 
@@ -8,30 +8,30 @@ use crate::tables::TablesError;
 /// A snapshot is invalid. Discard everything that was built from it.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 pub enum SnapshotError {
-    /// A newer build wrote it.
+    /// A newer build wrote the snapshot.
     #[error("the snapshot is in format {found}, and this build reads formats up to {FORMAT}: upgrade this node first")]
     Newer {
-        /// Its format.
+        /// The snapshot's format version.
         found: u16,
     },
-    /// It is damaged.
+    /// A piece is damaged.
     #[error("piece {number} of the snapshot is damaged: {what}")]
     Damaged {
-        /// The expected piece.
+        /// The number of the expected piece.
         number: u64,
-        /// The content that was found.
+        /// A description of the damage.
         what: String,
     },
     /// A piece is out of order.
-    #[error("piece {found} of the snapshot came where piece {expected} belongs")]
+    #[error("received piece {found} of the snapshot, but expected piece {expected}")]
     Misplaced {
         /// The expected number.
         expected: u64,
         /// The received number.
         found: u64,
     },
-    /// It belongs to another cluster, or has another slot than announced.
-    #[error("this is not the snapshot that was asked for: {what}")]
+    /// The snapshot belongs to another cluster, or its slot is not the announced one.
+    #[error("this is not the snapshot that was requested: {what}")]
     Foreign {
         /// The differences.
         what: String,

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::machine::digest::Digest;
 use crate::machine::{Progress, Revision};
 
-/// The origin of a snapshot, as far as it is not in the tables.
+/// The cluster and configuration that a snapshot comes from. The tables do not store these.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Origin {
     /// The cluster's name, for messages.
@@ -18,10 +18,10 @@ pub struct Origin {
     pub epoch: Epoch,
 }
 
-/// The beginning of a snapshot.
+/// The metadata at the start of a snapshot.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Header {
-    /// The owner of the state.
+    /// The cluster that the state belongs to.
     pub origin: Origin,
     /// The progress of the state: its applied slot, revision and digest.
     pub progress: Progress,
@@ -29,7 +29,7 @@ pub struct Header {
     pub estimated_rows: u64,
 }
 
-/// The bytes of a header, after the format of its piece.
+/// The encoded form of a header. Its piece states the format version.
 #[derive(Serialize, Deserialize)]
 struct StoredHeader {
     cluster: String,
@@ -76,13 +76,13 @@ impl Header {
     }
 }
 
-/// The sums over a snapshot up to some row; those over the whole are its trailer.
+/// Running totals over the rows of a snapshot. The final totals are the snapshot's trailer.
 #[derive(Copy, Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(super) struct Sums {
     pub(super) rows: u64,
     /// Bytes of keys and values.
     pub(super) bytes: u64,
-    /// Over the header, except the part that may differ between nodes, and over all rows.
+    /// A hash of all rows and of the header, except the estimated number of rows, which may differ between nodes.
     pub(super) checksum: u64,
 }
 
@@ -125,10 +125,10 @@ impl Sums {
 pub struct Summary {
     /// The header.
     pub header: Header,
-    /// Rows of the tables.
+    /// The number of rows.
     pub rows: u64,
-    /// Bytes of their keys and values.
+    /// The total size of the keys and values, in bytes.
     pub bytes: u64,
-    /// Equal for snapshots of equal content.
+    /// A checksum that is equal for snapshots with equal content.
     pub checksum: u64,
 }

@@ -1,25 +1,26 @@
 //! Snapshots: the complete state for another node or a file (C3).
 //!
-//! A snapshot is the state of one applied slot: every row of the tables that is not [local](crate::tables::LOCAL) and
-//! that compaction keeps, in key order, split into pieces that are sent, checked and repeated separately. It does not depend on the
-//! implementation of the tables, so the simulator runs the same code, and equal slots give equal snapshots on all nodes.
+//! A snapshot is the state at one applied slot. It has every row of the tables that is not
+//! [local](crate::tables::LOCAL_PREFIX) and that compaction keeps, in key order. The rows are split into pieces, which
+//! are sent, verified and retried separately. The format does not depend on the implementation of the tables, so the
+//! simulator runs the same code, and all nodes produce the same snapshot for the same slot.
 //!
 //! ```text
-//! tables ─ freeze ─▶ Source ─ piece 0, 1, … last ─▶ Verifier ─ rows ─▶ Sink: a new state, beside the old one
+//! tables ─ freeze ─▶ SnapshotSource ─ piece 0, 1, … last ─▶ Verifier ─ rows ─▶ Sink: a new state, beside the old one
 //! ```
 //!
 //! | module | content |
 //! |---|---|
-//! | [`Source`] | reads the pieces of a frozen state, in any order and repeatedly |
-//! | [`Composer`] | makes the same pieces from rows of another source |
-//! | `piece` | the bytes of a piece, with a checksum |
+//! | [`Source`] | reads the pieces of a snapshot of the tables, in any order and repeatedly |
+//! | [`Composer`] | builds the same pieces from rows that are not in tables |
+//! | `piece` | the encoding of a piece, with a checksum |
 //! | [`Slicer`], [`Joiner`] | cut a piece that is too long for a message between nodes, and join it again |
-//! | [`Header`], [`Summary`] | the first and the last data of a snapshot: its slot and its sums |
-//! | [`Verifier`] | checks the pieces in order: version, checksum, number, order, and the sums at the end |
+//! | [`Header`], [`Summary`] | the slot at the start of a snapshot, and the totals at its end |
+//! | [`Verifier`] | checks the pieces in order: version, checksum, number, order, and the final totals |
 //! | [`Staging`] | verifies pieces and builds the new state from them, in memory or as a RocksDB folder (`rocks`) |
 //! | [`installed()`] | the mark of an installed snapshot |
 //!
-//! Not here: the exchange of pieces between nodes (the core has it), files, threads.
+//! The core handles the exchange of pieces between nodes. Backup files and threads are in the node's crates.
 
 mod composer;
 mod error;
@@ -44,3 +45,5 @@ pub use slices::{Joiner, LONGEST_PIECE, Slicer};
 pub use source::{PIECE_BYTES, Source};
 pub use staging::{MemorySink, Sink, Staging};
 pub use verifier::{TakeRow, Taken, Verifier};
+
+//ALIAS pub use crate::deprecated::snapshot::*;

@@ -1,11 +1,12 @@
-//! The bytes of a piece.
+//! The encoding of a snapshot piece.
 //!
 //! ```text
 //! magic 4 | format 2 | number 8 | slot 8 | last 1 | head 4+n | rows 4, each key length 4, value length 4, key, value | tail 4+n | checksum 4
 //! ```
 //!
-//! Numbers are little-endian. The head is the snapshot's header in the first piece and empty in all others, the tail the
-//! sums in the last one. The checksum is the CRC-32C of everything before it. Only magic and format are read before the checksum is verified.
+//! Numbers are little-endian. The head holds the snapshot's header in the first piece, and is empty in all others. The
+//! tail holds the totals in the last piece. The checksum is the CRC-32C of everything before it. Only the magic and the
+//! format are read before the checksum is verified.
 
 use bytes::Bytes;
 
@@ -20,11 +21,11 @@ const CHECKSUM: usize = 4;
 /// An encoded piece.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Piece {
-    /// Its number, from 0.
+    /// The index of the piece, starting at 0.
     pub number: u64,
-    /// It is the last piece.
+    /// Whether this is the last piece.
     pub last: bool,
-    /// Its bytes, which contain the fields above as well.
+    /// The encoded piece, which also contains the fields above.
     pub payload: Bytes,
 }
 
@@ -71,7 +72,7 @@ impl Writer {
         self.rows += 1;
     }
 
-    /// The complete piece; the last one has a tail.
+    /// Completes the piece. Only the last piece has a `tail`.
     pub(super) fn finish(mut self, tail: Option<&[u8]>) -> Piece {
         self.bytes[LAST_AT] = u8::from(tail.is_some());
         self.bytes[self.count_at..self.count_at + 4].copy_from_slice(&self.rows.to_le_bytes());
@@ -115,21 +116,21 @@ pub(super) fn parse(payload: &[u8], expected: u64) -> Result<Parts<'_>, Snapshot
     };
     let mut start = payload;
     if take::<4>(&mut start) != Some(MAGIC) {
-        return Err(damaged("it does not begin like a piece of a snapshot"));
+        return Err(damaged("its magic number is wrong"));
     }
     let format = take(&mut start).map(u16::from_le_bytes);
     match format {
         Some(FORMAT) => {}
         Some(found) if found > FORMAT => return Err(SnapshotError::Newer { found }),
-        Some(_) | None => return Err(damaged("its format does not exist")),
+        Some(_) | None => return Err(damaged("its format version is invalid")),
     }
     let Some((checked, checksum)) = payload.split_last_chunk::<CHECKSUM>() else {
-        return Err(damaged("it ends in its first bytes"));
+        return Err(damaged("it is truncated"));
     };
     if crc32c::crc32c(checked) != u32::from_le_bytes(*checksum) {
         return Err(damaged("its checksum is wrong"));
     }
-    parse_checked(checked).ok_or_else(|| damaged("its checksum is right, but its fields make no sense"))
+    parse_checked(checked).ok_or_else(|| damaged("its checksum is right, but its fields are invalid"))
 }
 
 fn parse_checked(checked: &[u8]) -> Option<Parts<'_>> {

@@ -1,8 +1,8 @@
-//! Builds a new state in a RocksDB folder, beside the present one.
+//! Builds a new state in a RocksDB directory, next to the current one.
 //!
-//! Rows arrive sorted, so they are written directly to RocksDB's sorted files, which the new tables then import: every byte
-//! is written once, without compactions. The state is built in `DIR/incoming/`; after it is verified, closed and synced,
-//! one rename makes it `DIR/incoming/state`. So a folder with that name is always complete.
+//! Rows arrive sorted, so they are written directly to SST files, which the new tables then ingest. Every byte is
+//! written once, without compactions. The state is built in `DIR/incoming/`. After it is verified, closed and synced,
+//! one rename makes it `DIR/incoming/state`, so a directory with that name is always complete.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -20,17 +20,17 @@ use crate::store::{incoming_dir, put_owner};
 use crate::tables::rocks::{failed, options};
 use crate::tables::{RocksTables, StateSettings, Tables, TablesError};
 
-/// Bytes of one file of rows.
+/// The size after which a new SST file is started.
 const FILE_BYTES: u64 = 64 << 20;
 
-/// RocksDB's options for sorted files; must live longer than the writers.
+/// RocksDB's options for writing SST files. They must outlive the writers.
 pub struct RocksSinkOptions {
     options: Options,
     settings: StateSettings,
 }
 
 impl RocksSinkOptions {
-    /// For a state that will be opened with these settings.
+    /// Creates the options for a state that will be opened with these settings.
     #[must_use]
     pub fn new(settings: StateSettings) -> RocksSinkOptions {
         RocksSinkOptions {
@@ -45,7 +45,9 @@ pub struct RocksSink<'o> {
     told: &'o RocksSinkOptions,
     owner: Identity,
     /// Options for the first state of a new cluster.
-    founding: Option<Founding>,
+    bootstrap: Option<Founding>,
+    /// Selects the keys of rows that are not written.
+    skip_row: fn(&[u8]) -> bool,
     /// `DIR/incoming`.
     place: PathBuf,
     files: Vec<PathBuf>,
@@ -53,10 +55,10 @@ pub struct RocksSink<'o> {
 }
 
 impl<'o> RocksSink<'o> {
-    /// Starts in the data folder `dir`, and removes an earlier staged state.
+    /// Creates a sink in the data folder `dir`, and removes an earlier staged state.
     ///
     /// # Errors
-    /// [`TablesError`] if the folder cannot be written.
+    /// Returns a [`TablesError`] if the folder cannot be written.
     pub fn begin(dir: &Path, owner: &Identity, told: &'o RocksSinkOptions) -> Result<RocksSink<'o>, TablesError> {
         let place = incoming_dir(dir);
         remove(&place).map_err(|error| unwritable(&place, &error))?;
@@ -65,17 +67,26 @@ impl<'o> RocksSink<'o> {
         Ok(RocksSink {
             told,
             owner: owner.clone(),
-            founding: None,
+            bootstrap: None,
+            skip_row: |_| false,
             place,
             files: Vec::new(),
             writer: None,
         })
     }
 
-    /// This sink for the first state of a new cluster.
+    /// Makes this sink convert the rows into the initial state of a new cluster.
     #[must_use]
-    pub fn founding(mut self, founding: Founding) -> RocksSink<'o> {
-        self.founding = Some(founding);
+    pub fn founding(mut self, bootstrap: Founding) -> RocksSink<'o> {
+        self.bootstrap = Some(bootstrap);
+        self
+    }
+
+    /// Makes this sink skip the rows whose keys `rows` selects.
+    #[deprecated(note = "use `for_bootstrap`, which skips all rows that are specific to the old cluster")]
+    #[must_use]
+    pub fn without(mut self, rows: fn(&[u8]) -> bool) -> RocksSink<'o> {
+        self.skip_row = rows;
         self
     }
 
@@ -89,7 +100,7 @@ impl<'o> RocksSink<'o> {
         Ok(())
     }
 
-    /// The closed tables, in a folder without its final name.
+    /// Ingests the SST files into new tables, and closes them. Returns their temporary directory.
     fn build(&mut self, slot: Slot) -> Result<PathBuf, TablesError> {
         self.finish_file()?;
         let building = self.place.join("building");
@@ -122,7 +133,10 @@ impl Sink for RocksSink<'_> {
     type State = Slot;
 
     fn put(&mut self, key: &[u8], value: &[u8]) -> Result<(), TablesError> {
-        let founded = self.founding.map(|founding| founding.row(key, value)).transpose()?;
+        if (self.skip_row)(key) {
+            return Ok(());
+        }
+        let founded = self.bootstrap.map(|bootstrap| bootstrap.row(key, value)).transpose()?;
         let value = match &founded {
             None => value,
             Some(Some(value)) => &**value,
@@ -144,7 +158,7 @@ impl Sink for RocksSink<'_> {
             self.files.push(path);
             self.writer = Some(writer);
         }
-        let writer = self.writer.as_mut().expect("it was made");
+        let writer = self.writer.as_mut().expect("the writer was created above");
         writer
             .put(key, value)
             .map_err(|error| failed(&self.place, "written", &error))
@@ -162,7 +176,7 @@ impl Sink for RocksSink<'_> {
 /// Removes a staged state from the data folder `dir`.
 ///
 /// # Errors
-/// The system's error.
+/// Returns the I/O error.
 pub fn discard_staged(dir: &Path) -> std::io::Result<()> {
     remove(&incoming_dir(dir))
 }

@@ -1,7 +1,7 @@
-//! Pieces that are too long for a message between nodes, in slices.
+//! Splits pieces that are too long for one message between nodes into slices.
 //!
-//! A piece has whole rows, and a row from a backup may be of any length. Peers request and number messages: one for each ordinary
-//! piece, and several for a long one.
+//! A piece holds whole rows, and a row from a backup may have any length. Peers therefore request and number messages
+//! rather than pieces: an ordinary piece is one message, and a long piece is several.
 //!
 //! ```text
 //! slice = mark 6 | more 1 | a part of the piece
@@ -16,7 +16,7 @@ use super::piece::Piece;
 use super::source::{PIECE_BYTES, Source};
 use crate::tables::{Frozen, TablesError};
 
-/// Builds without slices read this as a piece of a newer format, and say so.
+/// The prefix of a slice. Builds without slices read it as a piece in a newer format, and report that.
 const MARK: &[u8; 6] = b"syns\0\x80";
 
 /// Maximum length of a piece, which holds about a mebibyte of rows, or one longer row.
@@ -29,12 +29,12 @@ pub struct Slicer<F> {
     whole: usize,
     /// The number of the first message of each piece so far, and of the next one.
     firsts: Vec<u64>,
-    /// The piece that was read last.
+    /// The most recently read piece.
     held: Option<Piece>,
 }
 
 impl<F: Frozen> Slicer<F> {
-    /// Slices the pieces that are longer than `whole`.
+    /// Creates a slicer that splits pieces longer than `whole` bytes.
     #[must_use]
     pub fn new(source: Source<F>, whole: usize) -> Slicer<F> {
         Slicer {
@@ -45,10 +45,10 @@ impl<F: Frozen> Slicer<F> {
         }
     }
 
-    /// The message with this number; `None` if there are fewer.
+    /// Returns the message with this number, or `None` if the snapshot has fewer messages.
     ///
     /// # Errors
-    /// [`TablesError`] if the state cannot be read.
+    /// Returns a [`TablesError`] if the state cannot be read.
     pub fn message(&mut self, number: u64) -> Result<Option<Piece>, TablesError> {
         loop {
             let at = self.firsts.partition_point(|first| *first <= number) - 1;
@@ -77,17 +77,17 @@ impl<F: Frozen> Slicer<F> {
     }
 }
 
-/// Makes pieces of the messages of a snapshot, which it gets in order.
+/// Reassembles pieces from the messages of a snapshot, which must arrive in order.
 #[derive(Default)]
 pub struct Joiner {
     begun: BytesMut,
 }
 
 impl Joiner {
-    /// Takes the message with this number; returns a piece once it is whole.
+    /// Adds the message with this number. Returns a piece once it is complete.
     ///
     /// # Errors
-    /// [`SnapshotError::Damaged`] if the slices make no piece.
+    /// Returns [`SnapshotError::Damaged`] if the slices do not form a piece.
     pub fn take(&mut self, number: u64, message: Bytes) -> Result<Option<Bytes>, SnapshotError> {
         match message.strip_prefix(MARK) {
             None if self.begun.is_empty() => Ok(Some(message)),

@@ -1,4 +1,4 @@
-//! A frozen state, read piece by piece.
+//! Reads a snapshot of the tables piece by piece.
 
 use super::header::{Header, Origin, Sums};
 use super::piece::{Piece, Writer};
@@ -9,12 +9,12 @@ use crate::tables::{Frozen, LOCAL, Step, TablesError};
 /// Approximate size of a piece. A single row may be longer.
 pub const PIECE_BYTES: usize = 1 << 20;
 
-/// Reads the pieces of one state. It stores the beginning of each, so any piece can be read again.
+/// Reads the pieces of one state. It remembers where each piece starts, so that any piece can be read again.
 pub struct Source<F> {
     frozen: F,
     header: Header,
     piece_bytes: usize,
-    /// For a file: replaces the signing secret.
+    /// For a backup: the function that hashes the token signing secret.
     seal: Option<Seal>,
     /// The beginnings of all pieces so far, and of the next one.
     starts: Vec<Start>,
@@ -25,18 +25,19 @@ pub struct Source<F> {
 /// Where a piece begins.
 struct Start {
     key: Vec<u8>,
-    /// The sums over all earlier rows.
+    /// The totals over all earlier rows.
     sums: Sums,
 }
 
 impl<F: Frozen> Source<F> {
-    /// The epoch of `origin` is that of the first configuration; after a change, the state itself has the one in force.
+    /// Creates a source for `frozen`, which holds about `estimated_rows` rows, with pieces of about `piece_bytes`. All
+    /// nodes must use the same piece size to produce equal pieces; see [`PIECE_BYTES`].
     ///
-    /// Reads `frozen`, which holds about `estimated_rows` rows, in pieces of about `piece_bytes` (see [`PIECE_BYTES`]; all
-    /// nodes must agree about it to give equal pieces).
+    /// The epoch in `origin` must be that of the first configuration. If the configuration has changed, the epoch is
+    /// read from the state instead.
     ///
     /// # Errors
-    /// [`TablesError`] if it cannot be read.
+    /// Returns a [`TablesError`] if it cannot be read.
     pub fn new(
         frozen: F,
         mut origin: Origin,
@@ -66,7 +67,7 @@ impl<F: Frozen> Source<F> {
         })
     }
 
-    /// This source for a file, whose readers must not be able to sign tokens.
+    /// Makes this source hash the token signing secret, so that readers of a backup cannot sign tokens.
     #[must_use]
     pub fn for_a_file(self, seal: Seal) -> Source<F> {
         Source {
@@ -75,16 +76,17 @@ impl<F: Frozen> Source<F> {
         }
     }
 
-    /// The snapshot's header, with its slot.
+    /// Returns the snapshot's header, with its slot.
     #[must_use]
     pub fn header(&self) -> &Header {
         &self.header
     }
 
-    /// The piece with this number; `None` if there are fewer. To reach a much later piece, all pieces before it are read.
+    /// Returns the piece with this number, or `None` if the snapshot has fewer pieces. Skipping ahead reads all pieces
+    /// in between.
     ///
     /// # Errors
-    /// [`TablesError`] if the state cannot be read.
+    /// Returns a [`TablesError`] if the state cannot be read.
     pub fn piece(&mut self, number: u64) -> Result<Option<Piece>, TablesError> {
         let reached = |starts: &[Start]| starts.len() as u64 - 1;
         while self.pieces.is_none() && number > reached(&self.starts) {
@@ -105,13 +107,14 @@ impl<F: Frozen> Source<F> {
         let mut writer = Writer::new(number, self.header.progress.applied.0, &head, self.piece_bytes);
         let mut next = None;
         let limit = self.piece_bytes;
-        // A piece begins with a kept row, so earlier versions do not matter here: all versions of its key before it are newer.
+        // A new filter is correct here: a piece starts with a row that compaction keeps, so all preceding versions of
+        // that key are newer.
         let mut leftovers = Leftovers::new(self.header.progress.compacted);
         self.frozen.scan(&start.key, None, &mut |key, value| {
             if key.first() == Some(&LOCAL) {
                 return Step::Seek(vec![LOCAL + 1]);
             }
-            // Nodes sweep at different times, which must not affect a snapshot.
+            // Nodes collect garbage at different times, which must not affect a snapshot.
             if leftovers.drops(key, value) {
                 return Step::Next;
             }

@@ -16,13 +16,13 @@ pub trait Sink {
     /// Takes the next row.
     ///
     /// # Errors
-    /// [`TablesError`] if it cannot be written.
+    /// Returns a [`TablesError`] if it cannot be written.
     fn put(&mut self, key: &[u8], value: &[u8]) -> Result<(), TablesError>;
 
     /// Makes the state durable. Called only after all rows were verified.
     ///
     /// # Errors
-    /// [`TablesError`] if it cannot be written.
+    /// Returns a [`TablesError`] if it cannot be written.
     fn finish(self, summary: &Summary) -> Result<Self::State, TablesError>;
 }
 
@@ -35,7 +35,7 @@ pub struct Staging<S> {
 }
 
 impl<S: Sink> Staging<S> {
-    /// Waits for the first piece of this cluster's snapshot of this slot.
+    /// Creates a stager that expects the snapshot of this cluster at this slot.
     pub fn new(cluster: ClusterId, slot: Slot, sink: S) -> Staging<S> {
         Staging {
             cluster,
@@ -45,10 +45,10 @@ impl<S: Sink> Staging<S> {
         }
     }
 
-    /// Takes the next piece.
+    /// Verifies the next piece, and writes its rows to the sink.
     ///
     /// # Errors
-    /// [`SnapshotError`]: drop the staging then.
+    /// Returns a [`SnapshotError`], after which the stager must be dropped.
     pub fn take(&mut self, payload: &[u8]) -> Result<Taken, SnapshotError> {
         let sink = &mut self.sink;
         let taken = self.verifier.take(payload, &mut |key, value| sink.put(key, value))?;
@@ -56,37 +56,37 @@ impl<S: Sink> Staging<S> {
         let (cluster, slot) = (header.origin.cluster_id, header.progress.applied);
         if cluster != self.cluster {
             return Err(SnapshotError::Foreign {
-                what: format!("it is of cluster {:016x}, not {:016x}", cluster.0, self.cluster.0),
+                what: format!("it belongs to cluster {:016x}, not {:016x}", cluster.0, self.cluster.0),
             });
         }
         if slot != self.slot {
             return Err(SnapshotError::Foreign {
-                what: format!("it is of slot {slot}, not {}", self.slot),
+                what: format!("its slot is {slot}, not {}", self.slot),
             });
         }
         Ok(taken)
     }
 
-    /// The snapshot's header, once the first piece is there.
+    /// Returns the snapshot's header, once the first piece has arrived.
     #[must_use]
     pub fn header(&self) -> Option<&Header> {
         self.verifier.header()
     }
 
-    /// Rows and bytes that were taken.
+    /// Returns the number of rows and bytes received so far.
     #[must_use]
     pub fn taken(&self) -> (u64, u64) {
         self.verifier.taken()
     }
 
-    /// The new state, durable.
+    /// Makes the new state durable, and returns it.
     ///
     /// # Errors
-    /// [`SnapshotError`] if it cannot be written, or if the last piece is missing.
+    /// Returns a [`SnapshotError`] if it cannot be written, or if the last piece is missing.
     pub fn finish(self) -> Result<(S::State, Summary), SnapshotError> {
         let Some(summary) = self.verifier.summary() else {
             return Err(SnapshotError::Foreign {
-                what: "its last piece is not there".to_owned(),
+                what: "its last piece is missing".to_owned(),
             });
         };
         Ok((self.sink.finish(summary)?, summary.clone()))
@@ -100,7 +100,7 @@ pub struct MemorySink {
 }
 
 impl MemorySink {
-    /// Empty tables.
+    /// Creates a sink with empty tables.
     #[must_use]
     pub fn new() -> MemorySink {
         MemorySink::default()

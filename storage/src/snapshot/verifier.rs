@@ -1,4 +1,4 @@
-//! Takes the pieces of a snapshot in order, and checks everything.
+//! Verifies the pieces of a snapshot in order.
 
 use super::error::SnapshotError;
 use super::header::{Header, Summary, Sums};
@@ -7,11 +7,11 @@ use crate::machine::keys::META;
 use crate::machine::{Leftovers, Progress};
 use crate::tables::{LOCAL, TablesError};
 
-/// Is given each row.
+/// A callback that receives the key and value of each row.
 pub type TakeRow<'r> = dyn FnMut(&[u8], &[u8]) -> Result<(), TablesError> + 'r;
 
-/// Verifies a snapshot while its pieces arrive. Rows of a refused piece may have been passed on; after an error, discard
-/// everything. The verifier then accepts no more pieces.
+/// Verifies a snapshot while its pieces arrive. Rows of a rejected piece may already have been passed on, so the caller
+/// must discard everything after an error. The verifier then accepts no more pieces.
 #[derive(Default)]
 pub struct Verifier {
     next: u64,
@@ -29,26 +29,26 @@ struct Begun {
     progress: Progress,
 }
 
-/// A piece was accepted.
+/// The result of accepting a piece.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
 pub struct Taken {
-    /// Which.
+    /// The number of the piece.
     pub number: u64,
-    /// It was the last, and the snapshot is undamaged.
+    /// Whether this was the last piece, and the whole snapshot is verified.
     pub complete: bool,
 }
 
 impl Verifier {
-    /// A verifier before the first piece.
+    /// Creates a verifier that expects the first piece.
     #[must_use]
     pub fn new() -> Verifier {
         Verifier::default()
     }
 
-    /// Takes the next piece and shows its rows in order.
+    /// Verifies the next piece, and passes its rows to `row` in order.
     ///
     /// # Errors
-    /// [`SnapshotError`], and the same at every later call.
+    /// Returns a [`SnapshotError`]. All later calls return the same error.
     pub fn take(&mut self, payload: &[u8], row: &mut TakeRow<'_>) -> Result<Taken, SnapshotError> {
         if let Some(error) = &self.broken {
             return Err(error.clone());
@@ -60,13 +60,13 @@ impl Verifier {
         taken
     }
 
-    /// The snapshot's header, once the first piece is there.
+    /// Returns the snapshot's header, once the first piece has arrived.
     #[must_use]
     pub fn header(&self) -> Option<&Header> {
         self.begun.as_ref().map(|begun| &begun.header)
     }
 
-    /// Rows and bytes that were taken.
+    /// Returns the number of rows and bytes received so far.
     #[must_use]
     pub fn taken(&self) -> (u64, u64) {
         self.begun
@@ -74,7 +74,7 @@ impl Verifier {
             .map_or((0, 0), |begun| (begun.sums.rows, begun.sums.bytes))
     }
 
-    /// The summary, after the last piece and all checks.
+    /// Returns the summary, after the last piece and all checks.
     #[must_use]
     pub fn summary(&self) -> Option<&Summary> {
         self.summary.as_ref()
@@ -91,7 +91,7 @@ impl Verifier {
             });
         }
         if number == 0 {
-            let header = Header::decode(parts.head).ok_or_else(|| damaged("its header makes no sense".to_owned()))?;
+            let header = Header::decode(parts.head).ok_or_else(|| damaged("its header is invalid".to_owned()))?;
             self.begun = Some(Begun {
                 sums: Sums::start(&header),
                 last_key: Vec::new(),
@@ -107,7 +107,7 @@ impl Verifier {
         if parts.last {
             self.summary = Some(begun.finish(&parts).map_err(damaged)?);
         } else if !parts.tail.is_empty() {
-            return Err(damaged("it has sums, which only the last piece has".to_owned()));
+            return Err(damaged("it has totals, which only the last piece has".to_owned()));
         }
         self.next += 1;
         Ok(Taken {
@@ -123,7 +123,7 @@ impl Begun {
         if parts.slot != slot.0 {
             return Err(SnapshotError::Foreign {
                 what: format!(
-                    "piece {number} is of slot {}, and the snapshot of slot {slot}",
+                    "piece {number} belongs to slot {}, but the snapshot to slot {slot}",
                     parts.slot
                 ),
             });
@@ -150,18 +150,18 @@ impl Begun {
         Ok(())
     }
 
-    /// The summary, if the sums at the end and the header match the rows.
+    /// Returns the summary, if the final totals and the header match the rows.
     fn finish(&self, parts: &Parts<'_>) -> Result<Summary, String> {
-        let said = Sums::decode(parts.tail).ok_or("its sums make no sense")?;
+        let said = Sums::decode(parts.tail).ok_or("its totals are invalid")?;
         if said != self.sums {
             return Err(format!(
-                "the sums at the end are {said:?}, but those of the pieces are {:?}",
+                "the final totals are {said:?}, but those of the pieces are {:?}",
                 self.sums
             ));
         }
         if self.progress != self.header.progress {
             return Err(format!(
-                "the header speaks of {:?}, but the rows of {:?}",
+                "the header has {:?}, but the rows have {:?}",
                 self.header.progress, self.progress
             ));
         }

@@ -1,14 +1,15 @@
 //! Creates a data folder atomically, even if the process is killed or the power fails.
 //!
 //! ```text
-//! making/{state,journal}   anything: a node never ran on it, so it is removed and made again
-//! restored.toml            got its name, if the state came from a file
-//! state                    got its name
-//! journal                  got its name: from here on the folder is a node's
+//! making/{state,journal}   may be incomplete; no node has run on it, so it is removed and created again
+//! restored.toml            renamed into place, if the state came from a backup
+//! state                    renamed into place
+//! journal                  renamed into place; from here on the directory belongs to a node
 //! ```
 //!
-//! `making` is removed durably before the store is opened. So a folder with `making` and without a journal was never used; a
-//! folder with neither has lost its journal (A6). All steps are within the folder, because it may be a mount point.
+//! `making` is removed durably before the store is opened. A directory with `making` and no journal was therefore never
+//! used, while a directory with neither has lost its journal (A6). All steps happen inside the directory, because it
+//! may be a mount point.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -21,12 +22,12 @@ use crate::snapshot::rocks::{remove, sync};
 use crate::step::{Step, reached};
 use crate::tables::{RocksTables, StateSettings, Tables};
 
-/// The content of a folder before a data folder is created there.
+/// What a directory contains, which determines whether a store can be created or opened there.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
 pub enum Content {
-    /// Only files of the file system itself, or no folder.
+    /// The directory does not exist, or has only entries that the file system created.
     Nothing,
-    /// Files of others.
+    /// The directory has files that do not belong to a node.
     Strangers,
     /// A data folder whose creation was interrupted; no node has run on it.
     HalfMade,
@@ -34,12 +35,12 @@ pub enum Content {
     Something,
 }
 
-/// The subfolder in which a data folder is created.
+/// Returns the temporary subdirectory in which a new store is built.
 fn making_dir(dir: &Path) -> PathBuf {
     dir.join(MAKING)
 }
 
-/// Its name.
+/// The name of the temporary subdirectory in which a new store is built.
 pub(crate) const MAKING: &str = "making";
 
 /// The file with the first epoch of a restored node; written when its state is staged.
@@ -55,7 +56,7 @@ const TRACES: [&str; 6] = [
     "join.toml",
 ];
 
-/// What to do with a [half-made](Content::HalfMade) folder.
+/// Returns the error message for a [partly created](DirectoryStatus::HalfMade) directory.
 pub(crate) fn interrupted(dir: &Path) -> String {
     format!(
         "the creation of the data folder {} was interrupted, and no node ever ran on it: if it was a restore, repeat \
@@ -77,7 +78,7 @@ pub(super) fn found(dir: &Path) -> Content {
     }
 }
 
-/// Names in the folder except those of the file system itself.
+/// Returns the sorted names in the directory, except those that the file system created.
 fn strangers(dir: &Path) -> Vec<String> {
     let Ok(entries) = fs::read_dir(dir) else {
         return Vec::new();
@@ -90,7 +91,7 @@ fn strangers(dir: &Path) -> Vec<String> {
     names
 }
 
-/// Why no data folder can be created in `dir`.
+/// Returns the error for an attempt to create a store in the non-empty directory `dir`.
 fn occupied(dir: &Path, found: Content) -> StoreError {
     let dir = dir.to_owned();
     if found == Content::Something {
@@ -132,7 +133,7 @@ pub(super) fn make(
     let named = |part: fn(&Path) -> PathBuf| fs::rename(part(&making), part(dir)).and_then(|()| sync(dir));
     fs::create_dir(&making).and_then(|()| sync(dir)).map_err(folder)?;
     if let Err(error) = build(&making, identity, stage) {
-        // The folder is as before, or unfinished, which is equivalent.
+        // If the removal fails, the directory stays partly created, which is treated like an empty one.
         let _ = remove(&making);
         return Err(error);
     }
@@ -192,7 +193,7 @@ pub(super) fn build_empty(making: &Path, identity: &Identity) -> Result<(), Stor
     Ok(())
 }
 
-/// Removes the remains of the creation from a complete folder.
+/// Removes the temporary subdirectory from a complete data directory.
 pub(super) fn finish(dir: &Path) -> std::io::Result<()> {
     let making = making_dir(dir);
     if !making.exists() {

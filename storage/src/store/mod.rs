@@ -25,22 +25,23 @@ use crate::tables::{RocksTables, StateSettings, TableBatch, Tables, TablesError}
 pub struct Store {
     /// Promises, votes, chosen values.
     pub journal: Journal,
-    /// The state machine, up to its durable changes.
+    /// The state machine, with the changes that were durable when the store was opened.
     pub machine: Machine<RocksTables>,
-    /// The data for the core.
+    /// The recovered state from which the Paxos core starts.
     pub recovered: Recovered,
 }
 
 /// Options of a store.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
 pub struct StoreSettings {
-    /// The journal's part.
+    /// The options of the journal.
     pub journal: JournalSettings,
-    /// The state's part.
+    /// The options of the state.
     pub state: StateSettings,
-    /// Size of the cache for the numbers of recently used keys.
+    /// The size of the cache for the metadata of recently used keys.
     pub head_cache_bytes: usize,
-    /// Whether the cluster began with this node alone: as long as it has no other, its state is not replaced.
+    /// Whether the cluster started with this node as its only member. As long as there is no other member, a damaged
+    /// state is not replaced.
     pub alone: bool,
 }
 
@@ -58,53 +59,53 @@ impl Default for StoreSettings {
 /// A data folder cannot be opened or created.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 pub enum StoreError {
-    /// The journal's part.
+    /// The journal cannot be opened or created.
     #[error(transparent)]
     Journal(#[from] OpenError),
-    /// The state's part.
+    /// The state cannot be opened or created.
     #[error(transparent)]
     State(#[from] TablesError),
     /// The folder already has a node's data.
-    #[error("{} holds a node's data already: a new node begins in an empty folder", dir.display())]
+    #[error("{} holds a node's data already: a new node needs an empty folder", dir.display())]
     NotEmpty {
         /// The folder.
         dir: PathBuf,
     },
     /// The folder has other files.
-    #[error("{} is not empty, and its files are not a node's ({names}): a new node begins in an empty folder. Move that away, or name another folder, such as {}", dir.display(), dir.join("synod").display())]
+    #[error("{} is not empty, and its files do not belong to a node ({names}): a new node needs an empty folder. Move the files away, or choose another folder, such as {}", dir.display(), dir.join("synod").display())]
     Strangers {
         /// The folder.
         dir: PathBuf,
-        /// The content of the folder.
+        /// The names of some of those files.
         names: String,
     },
-    /// Its creation was interrupted.
+    /// The creation of the directory was interrupted.
     #[error("{}", interrupted(dir))]
     HalfMade {
         /// The folder.
         dir: PathBuf,
     },
-    /// The journal was condemned while the node ran: it is damaged (A6), or an old copy (A10).
-    #[error("the journal in {} was condemned while the node ran ({why}): it may have forgotten promises and votes, and the node must not vote any more. Keep the folder; `synod disk check {}` reads all of it, and docs/node-down.md, \"A node that must not vote\", tells how the node comes back", dir.display(), dir.display())]
+    /// The journal was marked as unusable while the node ran, because it is damaged (A6) or an outdated copy (A10).
+    #[error("the journal in {} was marked as unusable while the node ran ({why}): it may have lost promises and votes, and the node must not vote any more. Keep the folder; `synod disk check {}` checks all of it, and docs/node-down.md, \"A node that must not vote\", explains how to replace the node", dir.display(), dir.display())]
     Condemned {
         /// The folder.
         dir: PathBuf,
-        /// The content that was found.
+        /// The recorded reason.
         why: String,
     },
     /// The initial state of a new store cannot be created.
     #[error("{0}")]
     Staging(String),
-    /// The state belongs to another node than the journal.
-    #[error("the state in {} belongs to another node than the journal beside it: {what}. If the journal is this node's own, move that state away and start again: the node fetches a snapshot", dir.display())]
+    /// The state belongs to a different node than the journal.
+    #[error("the state in {} belongs to a different node than the journal: {what}. If the journal is this node's own, move that state away and start again: the node fetches a snapshot", dir.display())]
     Foreign {
         /// The state's folder.
         dir: PathBuf,
         /// Which fields differ.
         what: String,
     },
-    /// The state cannot be used, and nothing else has its content.
-    #[error("the state in {} cannot be used ({why}), and this cluster has no other node to fetch it from. Nothing was changed: `synod disk check {}` lists all that is wrong, and docs/restore.md, \"Restore into a new cluster\", tells how a backup brings the data back", dir.display(), dir.display())]
+    /// The state is unusable, and neither the journal nor a peer can restore it.
+    #[error("the state in {} cannot be used ({why}), and this cluster has no other node to fetch it from. Nothing was changed: `synod disk check {}` lists all errors, and docs/restore.md, \"Restore into a new cluster\", explains how to restore a backup", dir.display(), dir.display())]
     OnlyCopy {
         /// The folder.
         dir: PathBuf,
@@ -116,16 +117,16 @@ pub enum StoreError {
     Folder {
         /// The folder.
         dir: PathBuf,
-        /// The system's error.
+        /// The I/O error.
         reason: String,
     },
 }
 
-/// A file in the data folder with the fault that was found in the journal, so that no later start accepts the journal without
-/// reading the damaged place.
+/// The marker file that records why the journal is unusable. It keeps later starts, which might not read the damaged
+/// part, from accepting the journal.
 pub(crate) const JOURNAL_CONDEMNED: &str = "journal.condemned";
 
-/// The reason why the journal in `dir` is condemned, if it is.
+/// Returns the reason why the journal in `dir` is marked as unusable, if it is.
 pub(crate) fn journal_condemned(dir: &Path) -> Option<String> {
     match std::fs::read_to_string(dir.join(JOURNAL_CONDEMNED)) {
         Ok(why) => Some(why),
@@ -138,26 +139,27 @@ pub(crate) fn journal_condemned(dir: &Path) -> Option<String> {
 const OWNER: &[u8] = b"i";
 
 impl Store {
-    /// The content of the folder `dir`.
+    /// Returns what the directory `dir` contains.
     #[must_use]
     pub fn found(dir: &Path) -> Content {
         making::found(dir)
     }
 
-    /// Makes an empty store for a new node in `dir`, which must be empty, not exist, or be [unfinished](Content::HalfMade). The
-    /// store is complete and durable, or [`Store::open`] refuses the folder.
+    /// Creates an empty store for a new node in `dir`, which must be empty, missing or [partly
+    /// created](DirectoryStatus::HalfMade). After a crash, either the store is complete and durable, or [`Store::open`]
+    /// rejects the directory.
     ///
     /// # Errors
-    /// [`StoreError`]; a used data folder is never changed.
+    /// Returns a [`StoreError`]. A data directory that a node has used is never modified.
     pub fn create(dir: &Path, identity: &Identity) -> Result<(), StoreError> {
         Store::create_with(dir, identity, |_| Ok(()))
     }
 
-    /// Makes a store for a new node with a first state: `stage` stages it in the given folder, like a peer's snapshot in a data folder
-    /// ([`RocksSink`](crate::snapshot::RocksSink)).
+    /// Creates a store with an initial state for a new node. `stage` builds that state in the directory that it is
+    /// given, in the same way as a peer's snapshot is staged ([`RocksSink`](crate::snapshot::RocksSink)).
     ///
     /// # Errors
-    /// [`StoreError`], or the error of `stage`.
+    /// Returns a [`StoreError`], or the error of `stage`.
     pub fn create_with(
         dir: &Path,
         identity: &Identity,
@@ -166,23 +168,23 @@ impl Store {
         making::make(dir, identity, stage)
     }
 
-    /// The member that began in the folder `dir`, which no node has open.
+    /// Returns the identity of the node that owns the directory `dir`. No node may have the directory open.
     ///
     /// # Errors
-    /// [`StoreError`]: its journal does not say.
+    /// Returns [`StoreError::Journal`] if the identity cannot be read from the journal.
     pub fn owner(dir: &Path) -> Result<Identity, StoreError> {
         Ok(JournalView::open(&journal_dir(dir))?.owner()?)
     }
 
     /// Opens the store in `dir` if its journal is undamaged and belongs to `expected`.
     ///
-    /// The journal is opened first and locks the folder against a second process. Then a fetched snapshot is installed, if
-    /// there is a newer one; and a damaged or missing state is replaced by an empty one, if it can be fetched again. The
-    /// state may be behind the journal, which replays the missing slots, or even before the journal's beginning; but it must
-    /// not be ahead of the journal's end (A6).
+    /// The journal is opened first, which locks the directory against a second process. Then a fetched snapshot is
+    /// installed if it is newer than the state, and a damaged or missing state is replaced by an empty one if it can be
+    /// fetched again. The state may lag behind the journal, which replays the missing slots, and may even be older than
+    /// the start of the journal. It must not be ahead of the end of the journal (A6).
     ///
     /// # Errors
-    /// [`StoreError`]: the node must not participate.
+    /// Returns a [`StoreError`], in which case the node must not start.
     pub fn open(
         dir: &Path,
         expected: &Identity,
@@ -210,8 +212,8 @@ impl Store {
         })
     }
 
-    /// Opens the state in `dir` like [`Store::open`], while its journal is open and [idle](Journal::rest): a fetched snapshot is
-    /// installed. The present state must be closed.
+    /// Opens the state in `dir` like [`Store::open`], including the installation of a fetched snapshot. The journal
+    /// must be open and [idle](Journal::wait_until_idle), and the current state must be closed.
     ///
     /// # Errors
     /// As [`Store::open`].
@@ -238,7 +240,8 @@ impl Store {
             loaded => loaded?,
         };
         let mut recovered = journal.recover_beside(machine.progress().applied, installed)?;
-        // R2: the journal has a change from the time when it was chosen, the state from when it was applied or installed.
+        // R2: the journal records a configuration change when it is chosen, and the state when it is applied or
+        // installed. Either may be newer.
         let known = [recovered.configurations.take(), machine.configurations().cloned()];
         recovered.configurations = known.into_iter().flatten().reduce(paxos::Configurations::newer);
         Ok((machine, recovered))
@@ -248,7 +251,7 @@ impl Store {
     /// microseconds since 1970, which makes the number higher even on a new disk, unless the clock was set back.
     ///
     /// # Errors
-    /// [`StoreError`] if the journal cannot be written.
+    /// Returns a [`StoreError`] if the journal cannot be written.
     pub fn begin_process(
         journal: &Journal,
         machine: &Machine<RocksTables>,
@@ -259,26 +262,27 @@ impl Store {
         Ok(journal.begin_process(least)?)
     }
 
-    /// Condemns the damaged state in `dir`: the next start sets it aside and fetches a peer's snapshot. The journal stays
-    /// valid, so the node continues to vote. May be called while the store is open.
+    /// Marks the state in `dir` as damaged, so that the next start moves it aside and fetches a peer's snapshot. The
+    /// journal stays valid, so the node continues to vote. May be called while the store is open.
     ///
     /// # Errors
-    /// The system's error; then nothing is changed.
+    /// Returns the I/O error if the marker file cannot be written.
     pub fn condemn_state(dir: &Path, why: &str) -> std::io::Result<()> {
         state::condemn(dir, why)
     }
 
-    /// Whether the process that had `dir` open last has condemned its state. The next start removes the mark.
+    /// Returns whether the last process that had `dir` open marked its state as damaged. The next start removes the
+    /// marker.
     #[must_use]
     pub fn is_state_condemned(dir: &Path) -> bool {
         dir.join(state::CONDEMNED).exists()
     }
 
-    /// Condemns the journal in `dir`, which is damaged or an old copy (A6, A10): no start opens the store any more. May be called
-    /// while the store is open.
+    /// Marks the journal in `dir` as unusable, because it is damaged or an outdated copy (A6, A10). The store cannot be
+    /// opened again afterwards. May be called while the store is open.
     ///
     /// # Errors
-    /// The system's error; then a start may open it.
+    /// Returns the I/O error, in which case a later start may still open the store.
     pub fn condemn_journal(dir: &Path, why: &str) -> std::io::Result<()> {
         state::write_down(dir, JOURNAL_CONDEMNED, why)
     }
@@ -289,16 +293,16 @@ pub(crate) fn put_owner(batch: &mut impl TableBatch, owner: &Identity) {
     batch.put(OWNER, &owner.to_bytes());
 }
 
-/// The owner of the state, if it is known.
+/// Returns the owner of the state, if it is known.
 pub(crate) fn owner(tables: &RocksTables) -> Result<Option<Identity>, TablesError> {
     Ok(tables.get(OWNER)?.and_then(|owner| Identity::from_bytes(&owner)))
 }
 
-/// The differences between the state's owner and the expected one, if there are any.
+/// Describes how the state's owner differs from the expected one, if it does.
 pub(crate) fn foreign(tables: &RocksTables, expected: &Identity) -> Result<Option<String>, TablesError> {
     let Some(owner) = tables.get(OWNER)? else {
         return Err(TablesError::Damaged {
-            what: "it does not name its node".to_owned(),
+            what: "it has no node identity".to_owned(),
         });
     };
     Ok(match Identity::from_bytes(&owner) {
@@ -315,7 +319,7 @@ pub(crate) fn state_dir(dir: &Path) -> PathBuf {
     dir.join("state")
 }
 
-/// The subfolder in which a peer's snapshot is built.
+/// Returns the subfolder in which a peer's snapshot is built.
 pub(crate) fn incoming_dir(dir: &Path) -> PathBuf {
     dir.join("incoming")
 }

@@ -1,17 +1,18 @@
-//! Opens the state at a node's start: its own, a fetched one, or an empty one.
+//! Opens the state when a node starts: the existing state, a fetched snapshot, or a new empty state.
 //!
-//! A state can be fetched again; promises cannot. So with an undamaged journal, a missing or damaged state does not
-//! stop the node: it is set aside and fetched from a peer (C3), unless there is none. A fetched state is installed only here, when a node
-//! opens its state, so that normal installations and those after a crash use the same code.
+//! A state can be fetched again, while promises cannot. If the journal is undamaged, a missing or damaged state
+//! therefore does not stop the node: the state is moved aside and fetched from a peer (C3), unless there is no peer. A
+//! fetched snapshot is installed only here, so that a normal installation and an installation after a crash use the
+//! same code.
 //!
 //! ```text
-//! staging   DIR/incoming/{rows,building}   anything; removed at the next start
-//! verified  DIR/incoming/state             whole, closed, synced: it got this name by one rename
-//! here      incoming/state ⇄ state         one atomic exchange, synced; then incoming/ is removed
+//! staging   DIR/incoming/{rows,building}   may be incomplete; removed at the next start
+//! verified  DIR/incoming/state             complete, closed and synced; created by one rename
+//! install   incoming/state ⇄ state         one atomic exchange, synced; then incoming/ is removed
 //! ```
 //!
-//! A crash before the exchange leaves the old state, one after it the new; the next start installs the state in `incoming/`
-//! if it is newer, and otherwise removes it.
+//! A crash before the exchange leaves the old state, and a crash after it leaves the new one. The next start installs
+//! the state in `incoming/` if it is newer, and otherwise removes it.
 //!
 //! Some file systems cannot exchange two names (ZFS before 2.2, NFS, many in user space). There the old state is first moved to
 //! `incoming/replaced`. A crash between the two steps leaves no state and a fetched one, which the next start installs.
@@ -33,19 +34,19 @@ use crate::snapshot::rocks::{remove, sync};
 use crate::step::{Step, reached};
 use crate::tables::{RocksTables, StateSettings, TablesError};
 
-/// A file in the data folder with the reason to fetch the state again at the next start.
+/// The marker file that makes the next start replace the state with a snapshot. It contains the reason.
 pub(crate) const CONDEMNED: &str = "state.condemned";
 
-/// The name of a state that was set aside.
+/// The name to which a damaged state is moved.
 pub(crate) const ASIDE: &str = "state.damaged";
 
-/// The content of a state folder.
+/// The result of opening a state directory.
 enum Opened {
     Whole(Box<RocksTables>, Progress),
     Useless(String),
 }
 
-/// Opens the state that the node starts with, beside this journal.
+/// Opens the state that the node starts with, and checks it against this journal.
 pub(super) fn open(
     dir: &Path,
     expected: &Identity,
@@ -56,12 +57,12 @@ pub(super) fn open(
     let mut found = look(dir, &state_dir(dir), expected, settings)?;
     if let Some(slot) = fetched(dir, expected, settings, journal.trimmed()?, &found)? {
         if let Opened::Whole(tables, progress) = &found {
-            // A6: check the journal against the present state before it is replaced.
+            // A6: check the journal against the current state before that state is replaced.
             journal.recover_beside(progress.applied, installed(&**tables)?)?;
         }
         drop(found);
         exchange(dir).map_err(|error| folder(dir, &error))?;
-        info!(%slot, "a peer's state is installed");
+        info!(%slot, "snapshot from a peer loaded, new state is installed");
         found = look(dir, &state_dir(dir), expected, settings)?;
     }
     remove(&incoming_dir(dir)).map_err(|error| folder(dir, &error))?;
@@ -87,7 +88,8 @@ pub(super) fn give_up(
     anew(dir, expected, settings, &why)
 }
 
-/// Whether neither the journal nor a peer can bring back the state; `alone` says it for the first configuration.
+/// Returns whether neither the journal nor a peer can restore the state. `alone` is whether the first configuration has
+/// a single member.
 fn is_only_copy(journal: &Journal, alone: bool) -> Result<bool, StoreError> {
     let alone = match journal.configurations()? {
         Some(changed) => changed.entries().iter().all(|(_, one)| one.members().len() == 1),
@@ -97,14 +99,11 @@ fn is_only_copy(journal: &Journal, alone: bool) -> Result<bool, StoreError> {
 }
 
 /// Makes the next start fetch the state from a peer.
-///
-/// # Errors
-/// The system's error.
 pub(super) fn condemn(dir: &Path, why: &str) -> std::io::Result<()> {
     write_down(dir, CONDEMNED, why)
 }
 
-/// Writes a sentence durably to a file of the data folder.
+/// Writes a marker file with a reason durably to the data directory.
 pub(super) fn write_down(dir: &Path, name: &str, sentence: &str) -> std::io::Result<()> {
     let file = dir.join(name);
     fs::write(&file, sentence)?;
@@ -124,7 +123,7 @@ fn look(dir: &Path, place: &Path, expected: &Identity, settings: StateSettings) 
     }
     let opened = RocksTables::open(place, false, settings).and_then(|tables| {
         let owner = foreign(&tables, expected)?;
-        // Read here, so that damage in this row counts like any other.
+        // Read the row here, so that damage in it is handled like any other damage.
         installed(&tables)?;
         Ok((Progress::load(&tables)?, owner, tables))
     });
@@ -139,7 +138,7 @@ fn look(dir: &Path, place: &Path, expected: &Identity, settings: StateSettings) 
     }
 }
 
-/// The slot of the fetched state, if it must replace `present`.
+/// Returns the slot of the fetched snapshot, if that snapshot should replace the current state.
 fn fetched(
     dir: &Path,
     expected: &Identity,
@@ -161,11 +160,12 @@ fn fetched(
         Opened::Whole(_, progress) => slot > progress.applied,
         Opened::Useless(_) => true,
     };
-    // A fetched state has no later applied slots, which distinguishes it from an exchanged one; and the journal must reach back to it.
+    // A fetched snapshot has applied no slot after its own, which distinguishes it from an old state left by an
+    // exchange. The journal must also reach back to that slot.
     Ok((slot == applied && slot >= trimmed && newer).then_some(slot))
 }
 
-/// Replaces the present state by the fetched one, atomically and durably.
+/// Replaces the current state with the fetched snapshot, atomically and durably.
 fn exchange(dir: &Path) -> std::io::Result<()> {
     let (fetched, present) = (incoming_dir(dir).join("state"), state_dir(dir));
     reached(Step::Exchange);
@@ -179,7 +179,7 @@ fn exchange(dir: &Path) -> std::io::Result<()> {
         fs::rename(&fetched, &present)?;
     }
     reached(Step::Exchanged);
-    // The mark of the old state does not apply to this one.
+    // The damage marker of the old state does not apply to the new one.
     remove_file(&dir.join(CONDEMNED))?;
     sync(&incoming_dir(dir))?;
     sync(dir)?;
@@ -196,23 +196,24 @@ fn replace(dir: &Path) -> std::io::Result<()> {
     fs::rename(incoming.join("state"), &present)
 }
 
-/// Sets the present state aside, and creates an empty one.
+/// Moves the current state aside, and creates an empty one.
 fn anew(dir: &Path, expected: &Identity, settings: StateSettings, why: &str) -> Result<RocksTables, StoreError> {
     let present = state_dir(dir);
     let kept = set_aside(dir).map_err(|error| folder(dir, &error))?;
     match kept {
         Some(kept) => warn!(
             reason = why, kept = %kept.display(),
-            "the state machine's state cannot be used; the journal is whole, so this node goes on and fetches the state again"
+            "state is unusable but the journal is intact, starting with an empty state to recover from peers"
         ),
         None => warn!(
             reason = why,
-            "there is no state beside the journal; the journal is whole, so this node goes on and fetches the state again"
+            "state is missing but the journal is intact, starting with an empty state to recover from peers"
         ),
     }
-    // The old state is away, and the mark with it.
+    // The damaged state is gone, so its marker is obsolete.
     remove_file(&dir.join(CONDEMNED)).map_err(|error| folder(dir, &error))?;
-    // It gets its name when it is whole, so that only a state that was in use is ever set aside.
+    // The new state is renamed into place only when it is complete, so that only a state that was in use is ever moved
+    // aside.
     let incoming = incoming_dir(dir);
     fs::create_dir_all(&incoming).map_err(|error| folder(dir, &error))?;
     build_empty(&incoming, expected)?;
@@ -223,7 +224,7 @@ fn anew(dir: &Path, expected: &Identity, settings: StateSettings, why: &str) -> 
     Ok(RocksTables::open(&present, false, settings)?)
 }
 
-/// Renames the state; of states that were set aside, the last one is kept.
+/// Moves the state aside, replacing any state that was moved aside earlier. Returns its new path.
 fn set_aside(dir: &Path) -> std::io::Result<Option<PathBuf>> {
     let (present, kept) = (state_dir(dir), dir.join(ASIDE));
     if !present.exists() {
@@ -253,7 +254,7 @@ fn folder(dir: &Path, error: &std::io::Error) -> StoreError {
 mod tests {
     use super::*;
 
-    /// A test of the whole store covers a start after a crash between the two steps (`tests/install.rs`).
+    /// A test of the whole store covers a start after a crash between the two steps (`tests/stores/install.rs`).
     #[test]
     fn without_an_exchange_the_fetched_state_takes_the_place_of_the_present_one() {
         let dir = tempfile::tempdir().expect("a folder");

@@ -1,7 +1,7 @@
-//! The content of a new volume.
+//! Recognises the entries that a file system creates on a new volume.
 //!
-//! A data folder is often a mount point, and the root of a new file system may have entries: ext4 has `lost+found`, others show
-//! their snapshots. A node may start there in spite of these.
+//! A data directory is often a mount point, and the root of a new file system may have entries: ext4 has `lost+found`,
+//! and other file systems list their snapshots. These entries must not keep a node from starting there.
 
 use std::ffi::OsStr;
 use std::fs::{self, DirEntry};
@@ -17,18 +17,20 @@ const OWN: [&str; 4] = [LOST_AND_FOUND, ".snapshot", ".snapshots", ".zfs"];
 /// Link count of a folder without subfolders.
 const LINKS_OF_A_LEAF: u64 = 2;
 
-/// Whether a file system creates this name.
+/// Returns whether a file system creates this name.
 pub(crate) fn is_own(name: &OsStr) -> bool {
     OWN.iter().any(|own| name == *own)
 }
 
-/// Whether a folder is empty, apart from the file system's own files. `lost+found` must be empty, because files there may be a node's journal.
+/// Returns whether an entry belongs to the file system and can be ignored. `lost+found` must be empty, because files in
+/// it may be a node's journal.
 pub(super) fn is_vacant(entry: &DirEntry) -> bool {
     let name = entry.file_name();
     is_own(&name) && (name != LOST_AND_FOUND || is_empty(&entry.path()))
 }
 
-/// Only root may read `lost+found`, but every user can see the number of its subfolders.
+/// Returns whether a directory is empty. Only root may read `lost+found`, so this falls back to the link count, which
+/// shows whether there are subdirectories.
 fn is_empty(dir: &Path) -> bool {
     match fs::read_dir(dir) {
         Ok(mut files) => files.next().is_none(),

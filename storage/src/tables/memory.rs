@@ -29,7 +29,7 @@ impl MemoryTables {
         MemoryTables::default()
     }
 
-    /// The tables after a crash: the state of the last flush.
+    /// Simulates a crash: reverts the tables to the last flush.
     pub fn lose_unflushed(&self) {
         let mut inner = self.write_lock();
         for (key, old) in std::mem::take(&mut inner.unflushed) {
@@ -61,7 +61,7 @@ impl Inner {
     }
 }
 
-/// Shows the keys of a map from `from` on and before `to` as `visit` directs.
+/// Visits the keys of a map in the range `from..to`, as `visit` directs.
 fn walk(map: &Map, from: &[u8], to: Option<&[u8]>, visit: &mut dyn FnMut(&[u8], &[u8]) -> Step) {
     let end = to.map_or(Bound::Unbounded, Bound::Excluded);
     let mut from = from.to_vec();

@@ -1,19 +1,19 @@
 //! The storage of the state machine: ordered byte strings on a disk, or in memory.
 //!
-//! The state machine needs few operations: write many keys at once, find one, read some in order, and wait until
+//! The state machine needs few operations: write many keys at once, find one key, read a range in order, and wait until
 //! everything written so far is on the disk. [`Tables`] has only these, so that the same state machine runs on RocksDB
-//! ([`RocksTables`]) in a node and on a map ([`MemoryTables`]) in the simulator, and one contract test holds for both.
+//! ([`RocksTables`]) in a node and on a map ([`MemoryTables`]) in the simulator. One contract test covers both.
 //!
-//! There is no log here. A batch is atomic, and batches become durable in order, but only a [`flush`](Tables::flush)
-//! guarantees that: after a crash the tables have the state of *some* batch at or after the last flush, and the journal
-//! replays the rest. So the applied slot is part of each batch.
+//! The tables have no write-ahead log. Batches are atomic and become durable in order, but only a
+//! [`flush`](Tables::flush) guarantees durability. After a crash, the tables have the state after *some* batch at or
+//! after the last flush, and the journal replays the rest. Each batch therefore includes the applied slot.
 //!
 //! One [`scan`](Tables::scan) sees one state, even if it takes long. The state machine never changes a written version, so
 //! several scans at one revision see one state as well, as long as the store is not compacted beyond it. To read one state in
 //! many scans independent of compactions, [freeze](Tables::freeze) it.
 //!
-//! A large value may be stored apart from its row. Scans show whole rows all the same; [`skim`](Tables::skim) and finders read such a value only
-//! for a visitor who asks for it.
+//! A large value may be stored separately from its row. Scans still return whole rows, while [`skim`](Tables::skim) and
+//! finders read such a value only if the visitor requests it.
 //!
 //! Keys that begin with [`LOCAL`] belong to this node only (the owner and origin of the tables, the progress of background
 //! work). All others are the state, and equal on all nodes that have applied the same slots.
@@ -27,6 +27,8 @@ mod unwritten;
 pub use memory::{FrozenMemory, MemoryTables};
 #[cfg(feature = "rocks")]
 pub use rocks::{FrozenRocks, RocksBatch, RocksTables, StateSettings};
+
+//ALIAS pub use crate::deprecated::tables::*;
 
 use bytes::Bytes;
 use paxos::Slot;
@@ -48,31 +50,33 @@ pub trait Tables: Send + Sync + 'static {
     where
         Self: 't;
 
-    /// An empty batch with room for about this size.
+    /// Returns an empty batch with a capacity of about `bytes`.
     fn batch(&self, bytes: usize) -> Self::Batch;
 
-    /// The value of exactly this key.
+    /// Returns the value of exactly this key.
     ///
     /// # Errors
-    /// [`TablesError`] if it cannot be read.
+    /// Returns a [`TablesError`] if it cannot be read.
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, TablesError>;
 
-    /// Shows the first key at or after `from` in the group of `from`, if there is one. A missing group mostly needs no disk access.
+    /// Visits the first key at or after `from` in the group of `from`, if there is one. Looking up a missing group
+    /// usually needs no disk access.
     ///
     /// # Errors
-    /// [`TablesError`] if it cannot be read.
+    /// Returns a [`TablesError`] if it cannot be read.
     fn first_in_group(&self, from: &[u8], visit: &mut dyn FnMut(&[u8], &[u8])) -> Result<(), TablesError>;
 
-    /// [`first_in_group`](Tables::first_in_group) for many keys in one state of the tables: cheaper if a search needs preparation.
+    /// Returns a function like [`first_in_group`](Tables::first_in_group) for many lookups in one state of the tables.
+    /// It is cheaper if a lookup needs setup.
     fn finder(&self) -> Finder<'_> {
         Box::new(|from, visit| self.first_in_group(from, &mut |key, mut row| visit(key, &mut row)))
     }
 
-    /// Shows the keys from `from` on and before `to` in order, controlled by `visit`. All belong to one state. `visit`
-    /// must not write to these tables.
+    /// Visits the keys in the range `from..to` in order, as `visit` directs. All rows come from one consistent state.
+    /// `visit` must not write to these tables.
     ///
     /// # Errors
-    /// [`TablesError`] if something cannot be read.
+    /// Returns a [`TablesError`] if a row cannot be read.
     fn scan(
         &self,
         from: &[u8],
@@ -80,13 +84,13 @@ pub trait Tables: Send + Sync + 'static {
         visit: &mut dyn FnMut(&[u8], &[u8]) -> Step,
     ) -> Result<(), TablesError>;
 
-    /// A snapshot of the present tables, valid until it is dropped. Its data cannot be reclaimed meanwhile.
+    /// Returns a snapshot of the current tables. Its data cannot be reclaimed until it is dropped.
     fn freeze(&self) -> Self::Frozen<'_>;
 
-    /// [`scan`](Tables::scan) for a visitor who may not need all values.
+    /// Like [`scan`](Tables::scan), but reads a separately stored value only if the visitor requests it.
     ///
     /// # Errors
-    /// [`TablesError`] if something cannot be read.
+    /// Returns a [`TablesError`] if a row cannot be read.
     fn skim(
         &self,
         from: &[u8],
@@ -97,7 +101,29 @@ pub trait Tables: Send + Sync + 'static {
         self.scan(from, to, &mut |key, mut row| visit(key, &mut row))
     }
 
-    /// Values from this size on are worth [`put_large`](TableBatch::put_large).
+    /// Like [`scan`](Tables::scan), but does not evict cached data.
+    ///
+    /// # Errors
+    /// Returns a [`TablesError`] if a row cannot be read.
+    #[deprecated(note = "use `skim` with `CachePolicy::Once`")]
+    fn scan_through(
+        &self,
+        from: &[u8],
+        to: Option<&[u8]>,
+        visit: &mut dyn FnMut(&[u8], &[u8]) -> Step,
+    ) -> Result<(), TablesError> {
+        let mut result = Ok(());
+        self.skim(from, to, Caching::Once, &mut |key, row| match row.whole() {
+            Ok(row) => visit(key, row),
+            Err(error) => {
+                result = Err(error);
+                Step::Stop
+            }
+        })?;
+        result
+    }
+
+    /// Returns the minimum size of a value that should be written with [`put_large`](TableBatch::put_large).
     fn large_bytes(&self) -> usize {
         usize::MAX
     }
@@ -105,19 +131,19 @@ pub trait Tables: Send + Sync + 'static {
     /// Writes the batch atomically. It becomes durable with the next flush at the latest.
     ///
     /// # Errors
-    /// [`TablesError`]; the batch may then be written in part, and the tables must not be written again.
+    /// Returns a [`TablesError`]; the batch may then be written in part, and the tables must not be written again.
     fn write(&self, batch: Self::Batch) -> Result<(), TablesError>;
 
     /// Returns when everything that was written before the call is durable. Reads and writes continue meanwhile.
     ///
     /// # Errors
-    /// [`TablesError`]; nothing is known to be durable then.
+    /// Returns a [`TablesError`]; nothing is known to be durable then.
     fn flush(&self) -> Result<(), TablesError>;
 
-    /// Releases some space of large values that were removed; returns whether there was anything to do. It takes a moment.
+    /// Runs one short step of garbage collection for deleted large values. Returns whether there was anything to do.
     ///
     /// # Errors
-    /// [`TablesError`] if something cannot be read or written.
+    /// Returns a [`TablesError`] if a row cannot be read or written.
     fn collect(&self) -> Result<bool, TablesError> {
         Ok(false)
     }
@@ -126,41 +152,42 @@ pub trait Tables: Send + Sync + 'static {
     /// and so may take long; reads and writes continue meanwhile.
     ///
     /// # Errors
-    /// [`TablesError`] if something cannot be read or written.
+    /// Returns a [`TablesError`] if a row cannot be read or written.
     fn reclaim(&self) -> Result<(), TablesError> {
         Ok(())
     }
 
-    /// Ends all running scans and [`reclaim`](Tables::reclaim)s soon, and all later ones at once, with
-    /// [`TablesError::Closing`], so that the tables can be closed.
+    /// Cancels all running and future scans and [`reclaim`](Tables::reclaim)s with [`TablesError::Closing`], so that
+    /// the tables can be closed.
     fn interrupt(&self) {}
 
-    /// Whether all background writes have succeeded (A5). Never waits for the disk, so it may be called while a write is blocked.
+    /// Checks that all background writes have succeeded (A5). Never waits for the disk, so it may be called while a
+    /// write is blocked.
     ///
     /// # Errors
-    /// [`TablesError`], from the first failure on.
+    /// Returns a [`TablesError`], from the first failure on.
     fn sound(&self) -> Result<(), TablesError> {
         Ok(())
     }
 
-    /// Approximate size on disk, or in memory.
+    /// Returns the approximate size on disk, or in memory.
     fn size(&self) -> u64;
 
-    /// Approximate number of keys.
+    /// Returns the approximate number of keys.
     fn rows(&self) -> u64;
 
-    /// The approximate part of [`size`](Tables::size) for existing keys.
+    /// Returns the approximate part of [`size`](Tables::size) that live keys use.
     fn live_size(&self) -> u64 {
         self.size()
     }
 }
 
-/// One state of tables.
+/// A read-only view of the tables at one point in time.
 pub trait Frozen {
-    /// [`Tables::scan`] of this state, without displacing cached data.
+    /// Like [`Tables::scan`], but reads this snapshot and does not evict cached data.
     ///
     /// # Errors
-    /// [`TablesError`] if something cannot be read.
+    /// Returns a [`TablesError`] if a row cannot be read.
     fn scan(
         &self,
         from: &[u8],
@@ -169,32 +196,32 @@ pub trait Frozen {
     ) -> Result<(), TablesError>;
 }
 
-/// Finds keys in one state of the tables.
+/// A function that looks up keys in one state of the tables.
 pub type Finder<'t> = Box<dyn FnMut(&[u8], &mut dyn FnMut(&[u8], &mut dyn Stored)) -> Result<(), TablesError> + 't>;
 
 /// Whether the rows of a scan are worth caching.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
 pub enum Caching {
-    /// They may be read again soon.
+    /// The rows may be read again soon, so they are cached.
     Again,
-    /// They are many, and must not displace others.
+    /// The rows are read only once, and must not evict other data from the cache.
     Once,
 }
 
 /// A row whose large value may not have been read yet.
 pub trait Stored {
-    /// The row up to a value that is stored apart; all of it if there is none.
+    /// Returns the part of the row before a separately stored value, or the whole row if there is no such value.
     fn head(&self) -> &[u8];
 
-    /// Whether a value is stored apart.
+    /// Returns whether the row's value is stored separately.
     fn is_apart(&self) -> bool {
         false
     }
 
-    /// All of the row.
+    /// Returns the whole row, reading a separately stored value if necessary.
     ///
     /// # Errors
-    /// [`TablesError`] if its value cannot be read, or is damaged.
+    /// Returns a [`TablesError`] if its value cannot be read, or is damaged.
     fn whole(&mut self) -> Result<&[u8], TablesError>;
 }
 
@@ -208,16 +235,16 @@ impl Stored for &[u8] {
     }
 }
 
-/// Where the log has a value.
+/// The position of a value in the replicated log.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
 pub struct Source {
     /// The slot that is being applied.
     pub slot: Slot,
-    /// The offset in its batch.
+    /// The offset of the value in that slot's batch.
     pub offset: usize,
 }
 
-/// An atomic batch of writes, in this order.
+/// An atomic batch of writes, which are applied in the order in which they were added.
 pub trait TableBatch: Send {
     /// Sets a key.
     fn put(&mut self, key: &[u8], value: &[u8]);
@@ -225,12 +252,13 @@ pub trait TableBatch: Send {
     /// Removes a key.
     fn delete(&mut self, key: &[u8]);
 
-    /// Sets the key of a version to `head` followed by `value`, which may be stored apart. No other write of the batch may have this key.
+    /// Sets the key of a version to `head` followed by `value`, which may be stored separately. No other write in the
+    /// batch may have this key.
     fn put_large(&mut self, key: &[u8], head: &[u8], value: &Bytes, _source: Source) {
         self.put(key, &[head, value].concat());
     }
 
-    /// Removes a row whose value [is apart](Stored::is_apart), so that its space is released soon.
+    /// Removes a row whose value is [stored separately](StoredRow::is_apart), so that its space is released soon.
     fn delete_apart(&mut self, key: &[u8]) {
         self.delete(key);
     }
@@ -241,9 +269,9 @@ pub trait TableBatch: Send {
 pub enum Step {
     /// Continues with the next key.
     Next,
-    /// Continues with the first key at or after this one, which must be after the present key.
+    /// Continues with the first key at or after this one, which must be after the current key.
     Seek(Vec<u8>),
-    /// Ends.
+    /// Stops the scan.
     Stop,
 }
 
@@ -253,26 +281,26 @@ pub enum TablesError {
     /// The storage engine failed.
     #[error("the state in {place} cannot be {verb}: {reason}")]
     Engine {
-        /// Which folder.
+        /// The directory of the tables.
         place: String,
-        /// What was tried.
+        /// The operation that failed, as a past participle.
         verb: &'static str,
-        /// What the engine says.
+        /// The engine's error.
         reason: String,
     },
-    /// A newer build wrote them.
+    /// A newer build wrote the tables.
     #[error("the state is in format {found}, and this build reads formats up to {known}: start a newer build")]
     Newer {
-        /// Their format.
+        /// The format version of the tables.
         found: u8,
-        /// The newest that this build reads.
+        /// The newest format that this build reads.
         known: u8,
     },
     /// The tables are being closed.
     #[error("the state is being closed")]
     Closing,
     /// The caller has cancelled the read.
-    #[error("the reader has gone away")]
+    #[error("the read was cancelled")]
     Unwanted,
     /// The data are damaged.
     #[error("the state is damaged: {what}")]

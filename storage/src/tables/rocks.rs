@@ -34,9 +34,9 @@ use crate::{background, manifest};
 /// During garbage collection, compactions rewrite the live values in this share of the blob files, from the oldest on.
 const COLLECTED: f64 = 0.5;
 
-/// Garbage collection starts at this percentage of garbage in the blob files …
+/// Garbage collection starts at this percentage of garbage in the blob files.
 const MUCH_GARBAGE: u64 = 25;
-/// … and stops below this one.
+/// Garbage collection stops below this percentage of garbage in the blob files.
 const LITTLE_GARBAGE: u64 = 12;
 
 /// Tables in a RocksDB folder: one column family, no write-ahead log.
@@ -46,13 +46,14 @@ const LITTLE_GARBAGE: u64 = 12;
 pub struct RocksTables {
     db: DB,
     place: PathBuf,
-    /// The folder for RocksDB, if it is only read.
+    /// Keeps the shadow directory of read-only tables alive.
     _stand_in: Option<StandIn>,
     unlogged: WriteOptions,
     /// Bytes of a memtable's filter.
     filter: u64,
     unwritten: Unwritten,
-    /// Held by the thread that writes what is unwritten. If that has failed once, nothing is written any more.
+    /// Held by the thread that writes the buffered rows. Stores the first write error, after which nothing more is
+    /// written.
     writing: Mutex<Result<(), TablesError>>,
     interrupted: AtomicBool,
     /// Whether compactions collect garbage in the blob files. Locked during a reclaim.
@@ -62,11 +63,11 @@ pub struct RocksTables {
 }
 
 impl RocksTables {
-    /// Opens the tables in `dir`, and makes them first if `create`.
+    /// Opens the tables in `dir`, and creates them first if `create` is set.
     ///
     /// # Errors
-    /// [`TablesError::Damaged`] if files are missing or damaged, [`TablesError::Engine`] for all other errors of
-    /// RocksDB, for example if the folder is in use.
+    /// Returns [`TablesError::Damaged`] if files are missing or damaged, [`TablesError::Engine`] for all other errors
+    /// of RocksDB, for example if the folder is in use.
     pub fn open(dir: &Path, create: bool, settings: StateSettings) -> Result<RocksTables, TablesError> {
         if !create {
             manifest::mend(dir).map_err(|fault| unsound(dir, fault))?;
@@ -114,18 +115,19 @@ impl RocksTables {
 
     /// Reports the duration of each batch to `writes`. RocksDB delays writes while its disk is too slow for the flushes.
     pub fn time_writes(&self, writes: Histogram) {
-        // Only the first receiver is used.
+        // Only the first histogram is used.
         let _ = self.writes.set(writes);
     }
 
-    /// A cursor on the present tables that is valid only within the group to which it seeks.
+    /// Returns a cursor on the current tables that is valid only within the group to which it seeks.
     fn group_cursor(&self) -> DBRawIterator<'_> {
         let mut options = ReadOptions::default();
         options.set_prefix_same_as_start(true);
         self.db.raw_iterator_opt(options)
     }
 
-    /// Shows the first row of the group of `from`: that at the cursor, or the first `unwritten` one.
+    /// Visits the first row in the group of `from`, which is either the row at the cursor or the buffered row
+    /// `unwritten`.
     fn first_with(
         &self,
         cursor: &mut DBRawIterator<'_>,
@@ -148,7 +150,7 @@ impl RocksTables {
         Ok(())
     }
 
-    /// The row of exactly this key, as it is stored.
+    /// Returns the row with exactly this key, without resolving a value log reference.
     fn stored(&self, key: &[u8]) -> Result<Option<Vec<u8>>, TablesError> {
         if let Some(value) = self.unwritten.get(key) {
             return Ok(Some(value.to_vec()));
@@ -156,8 +158,8 @@ impl RocksTables {
         self.db.get(key).map_err(|error| self.failed("read", &error))
     }
 
-    /// The state of RocksDB's background threads is checked at each flush, and regularly: the check takes a lock that readers
-    /// with a low priority hold as well.
+    /// Buffers or writes the rows. Background errors are not checked here, but at each flush and periodically, because
+    /// the check takes a lock that low-priority readers also hold.
     fn write_rows(&self, rows: WriteBatch) -> Result<(), TablesError> {
         match self.unwritten.add(&rows) {
             Some(Level::Low) => Ok(()),
@@ -175,7 +177,7 @@ impl RocksTables {
         }
     }
 
-    /// Writes what is unwritten.
+    /// Writes the buffered rows to RocksDB.
     fn settle(&self) -> Result<(), TablesError> {
         if self.unwritten.is_empty() {
             return Ok(());
@@ -201,7 +203,7 @@ impl RocksTables {
     /// Moves files of sorted rows into the tables. The rows of all files are in ascending order, so no compaction is needed.
     ///
     /// # Errors
-    /// [`TablesError`]; the files may then be imported in part.
+    /// Returns a [`TablesError`]; the files may then be imported in part.
     pub(crate) fn ingest(&self, files: &[PathBuf]) -> Result<(), TablesError> {
         if files.is_empty() {
             return Ok(());
@@ -237,7 +239,8 @@ impl RocksTables {
             .map_err(|error| self.failed("set up", &error))
     }
 
-    /// Collects garbage only while there is much, because compactions would otherwise rewrite large values without a gain.
+    /// Enables blob garbage collection only while there is much garbage, because compactions would otherwise rewrite
+    /// large values for no gain.
     fn mind_garbage(&self) -> Result<(), TablesError> {
         let Ok(mut collecting) = self.collecting.try_lock() else {
             return Ok(());
@@ -257,7 +260,8 @@ impl RocksTables {
         self.db.property_int_value(name).ok().flatten().unwrap_or(0)
     }
 
-    /// Bytes of rows that are in no file yet. RocksDB counts a memtable's filter from the first row on.
+    /// Returns the size of the rows that are not in any file yet. Subtracts the memtables' Bloom filters, which RocksDB
+    /// counts from the first row on.
     fn in_memory(&self) -> u64 {
         let active = self.property("rocksdb.cur-size-active-mem-table");
         let others = self.property("rocksdb.cur-size-all-mem-tables").saturating_sub(active);
@@ -266,7 +270,7 @@ impl RocksTables {
     }
 }
 
-/// The reason to refuse tables with a damaged `MANIFEST`, which RocksDB might read for ever.
+/// Converts a failed `MANIFEST` check into a [`TablesError`]. RocksDB might loop forever on a damaged `MANIFEST`.
 fn unsound(place: &Path, fault: manifest::Fault) -> TablesError {
     match fault {
         manifest::Fault::Damaged(what) => TablesError::Damaged {
@@ -329,7 +333,8 @@ impl Tables for RocksTables {
         read
     }
 
-    /// Creating a cursor costs more than moving it. A new one is needed where rows were written since, which it would not find.
+    /// Reuses one cursor, because creating a cursor costs more than moving it. A new cursor is needed after buffered
+    /// rows were written, which the old one would not see.
     fn finder(&self) -> Finder<'_> {
         let (mut cursor, mut resolver) = (None, self.resolver());
         Box::new(move |from, visit| {
@@ -414,7 +419,7 @@ impl Tables for RocksTables {
             .expect("no thread panics while it holds the lock");
         // This compaction collects garbage in blob files of any age.
         self.collect_large_values(1.0)?;
-        // It returns no error.
+        // RocksDB's API reports no error for a manual compaction.
         self.db.compact_range_opt(all, all, &options);
         self.collect_large_values(0.0)?;
         *collecting = false;
@@ -426,17 +431,18 @@ impl Tables for RocksTables {
 
     fn interrupt(&self) {
         self.interrupted.store(true, Ordering::Relaxed);
-        // From the next call on, RocksDB takes rows but writes no more files. What is missing is applied again.
+        // After the next call, RocksDB accepts rows but writes no more files. An error is ignored, because the journal
+        // replays lost rows.
         let _ = self.settle();
-        // This cancels a compaction for which a caller waits, without waiting itself.
+        // Cancel any manual compaction, without waiting for it to stop.
         self.db.cancel_all_background_work(false);
     }
 
     fn sound(&self) -> Result<(), TablesError> {
-        background::sound(&self.db).map_err(|reason| TablesError::Engine {
+        background::sound(&self.db).map_err(|error| TablesError::Engine {
             place: self.place.display().to_string(),
             verb: "written",
-            reason,
+            reason: error.to_string(),
         })
     }
 
@@ -456,9 +462,9 @@ impl Tables for RocksTables {
 }
 
 impl Drop for RocksTables {
-    /// RocksDB writes its memtables to files when it is closed, so less has to be applied again.
+    /// Writes the buffered rows. RocksDB flushes its memtables when it is closed, so the next start has less to replay.
     fn drop(&mut self) {
-        // What is missing is applied again.
+        // An error is ignored, because the journal replays lost rows.
         let _ = self.settle();
     }
 }

@@ -1,11 +1,11 @@
-//! Rows that are not in RocksDB yet.
+//! A write buffer for rows that are not in RocksDB yet.
 //!
-//! Most of the time that RocksDB needs for a small row is spent on finding its place among some hundred thousand others. Rows that come in order
-//! are near each other, so each search begins where the last one has ended. Therefore rows are collected here, and written together. A row that
-//! changes with every batch is written once.
+//! For a small row, RocksDB spends most of its time finding the row's position among some hundred thousand others. When
+//! rows arrive in key order, each search can start where the last one ended. Rows are therefore collected here, and
+//! written together in order. A row that changes with every batch is also written only once.
 //!
-//! Readers see no difference: reads of single rows look here first, and walks merge these rows with the others. There is no promise that they are durable,
-//! neither here nor in RocksDB, before a flush.
+//! The buffer is invisible to readers: point reads check it first, and scans merge its rows with RocksDB's. Rows are
+//! not durable before a flush, whether they are here or in RocksDB.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -15,16 +15,18 @@ use rocksdb::{WriteBatch, WriteBatchIterator};
 
 use super::rocks::group;
 
-/// They are written when they have this size.
+/// The size at which the buffer is written to RocksDB.
 const FULL: usize = 1 << 20;
 
-/// The thread that writes them may have a low priority: the applier waits for it only beyond this size.
+/// The size beyond which the applier waits for the thread that is writing the buffer. Below it the applier does not
+/// wait, because that thread may have a low priority.
 const TOO_MANY: usize = 8 << 20;
 
-/// Batches with longer rows are written at once: finding their places takes less time than to copy them.
+/// Batches with a larger average row size bypass the buffer, because copying such rows costs more than finding their
+/// positions.
 const LONG: usize = 2 << 10;
 
-/// Approximate memory for a row beside its bytes.
+/// The approximate memory overhead of a row.
 const ROW_BYTES: usize = 64;
 
 /// A key and its value.
@@ -32,14 +34,14 @@ pub(super) type Row = (Arc<[u8]>, Arc<[u8]>);
 
 type Sorted = BTreeMap<Arc<[u8]>, Arc<[u8]>>;
 
-/// How many rows wait.
+/// How full the buffer is.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
 pub(super) enum Level {
-    /// They may wait.
+    /// The rows can stay in the buffer.
     Low,
-    /// They should be written soon.
+    /// The rows should be written soon.
     Full,
-    /// They must be written now.
+    /// The rows must be written now.
     TooMany,
 }
 
@@ -52,14 +54,15 @@ pub(super) struct Unwritten {
 struct Rows {
     newest: Sorted,
     bytes: usize,
-    /// Those that are being written; they are older.
+    /// The older rows that are being written to RocksDB.
     moving: Option<Arc<Sorted>>,
-    /// Counts the writes that are done.
+    /// The number of completed writes to RocksDB.
     moves: u64,
 }
 
 impl Unwritten {
-    /// Adds the rows of a batch, which readers see at once and together; `None` if it is not one of short puts.
+    /// Adds the rows of a batch, which become visible to readers atomically. Returns `None`, and adds nothing, unless
+    /// the batch has only short puts.
     pub(super) fn add(&self, batch: &WriteBatch) -> Option<Level> {
         if batch.size_in_bytes() > LONG * batch.len() {
             return None;
@@ -87,14 +90,15 @@ impl Unwritten {
         })
     }
 
-    /// The value of exactly this key.
+    /// Returns the value of exactly this key.
     pub(super) fn get(&self, key: &[u8]) -> Option<Arc<[u8]>> {
         let rows = self.read();
         let moving = || rows.moving.as_ref()?.get(key);
         rows.newest.get(key).or_else(moving).cloned()
     }
 
-    /// The first row at or after `from` in its group, and how many writes are done. Rows that are not here any more are in RocksDB since then.
+    /// Returns the first row at or after `from` in its group, and the number of completed writes. Rows that left the
+    /// buffer by then are in RocksDB.
     pub(super) fn first_in_group(&self, from: &[u8]) -> (Option<Row>, u64) {
         let rows = self.read();
         let first = |rows: &Sorted| {
@@ -111,8 +115,9 @@ impl Unwritten {
         (found, rows.moves)
     }
 
-    /// The rows from `from` on and before `to`, which is higher, and how many writes are done. The caller may have a low priority, and
-    /// the applier needs the lock: so only the newest rows are copied under it.
+    /// Returns the rows in the range `from..to`, and the number of completed writes. `to` must be above `from`. Only
+    /// the newest rows are copied under the lock, because the applier needs the lock and the caller may have a low
+    /// priority.
     pub(super) fn between(&self, from: &[u8], to: Option<&[u8]>) -> (Vec<Row>, u64) {
         let bounds = (Bound::Included(from), to.map_or(Bound::Unbounded, Bound::Excluded));
         let within = |rows: &Sorted| {
@@ -133,23 +138,24 @@ impl Unwritten {
         (merged.into_iter().collect(), moves)
     }
 
-    /// How many writes are done.
+    /// Returns the number of completed writes to RocksDB.
     pub(super) fn moves(&self) -> u64 {
         self.read().moves
     }
 
-    /// About how many bytes they have.
+    /// Returns the approximate size of the buffered rows, in bytes.
     pub(super) fn bytes(&self) -> u64 {
         self.read().bytes as u64
     }
 
-    /// Whether there is no row.
+    /// Returns whether there is no row.
     pub(super) fn is_empty(&self) -> bool {
         let rows = self.read();
         rows.newest.is_empty() && rows.moving.is_none()
     }
 
-    /// Begins to write all rows, in order; `None` if there is none. Only one thread at a time may write them.
+    /// Starts a write: returns all rows as a sorted batch, or `None` if the buffer is empty. Only one thread may write
+    /// at a time.
     pub(super) fn begin(&self) -> Option<WriteBatch> {
         let mut rows = self.change();
         assert!(rows.moving.is_none(), "rows are written by one thread at a time");
@@ -167,14 +173,14 @@ impl Unwritten {
         Some(batch)
     }
 
-    /// They are in RocksDB.
+    /// Completes a write: drops the rows that are now in RocksDB.
     pub(super) fn end(&self) {
         let written = {
             let mut rows = self.change();
             rows.moves += 1;
             rows.moving.take()
         };
-        // Freed without the lock.
+        // Free the rows outside the lock.
         drop(written);
     }
 
@@ -187,10 +193,10 @@ impl Unwritten {
     }
 }
 
-/// The puts of a batch.
+/// Collects the puts of a batch.
 struct Puts {
     rows: Vec<Row>,
-    /// Whether there is nothing else.
+    /// Whether the batch contains only puts.
     only: bool,
 }
 

@@ -1,4 +1,4 @@
-//! The rules of the files of values on real folders, each with its mutants.
+//! Tests of the value log's rules on real directories, each with its mutants.
 
 use std::sync::mpsc::{Receiver, sync_channel};
 use std::time::{Duration, SystemTime};
@@ -9,16 +9,16 @@ use prometheus::Registry;
 use quorum::{Incarnation, NodeId};
 use tempfile::TempDir;
 
-use super::slip::{self, Slip};
+use super::mutant::{self, ValueLogMutant};
 use super::*;
 use crate::journal::{Hooks, Identity, JournalSettings, OpenError};
-use crate::machine::slip::{Kill, assert_killed_with};
+use crate::machine::mutant::{Kill, assert_killed_with};
 use crate::machine::{Command, Compact, Guarded, LeaseGrant, Machine, Op, Put, Range, ReadError, Stride, Txn};
 use crate::tables::{Frozen, LOCAL, MemoryTables, Step, Tables, TablesError};
 use crate::{Inspection, Store, StoreError, StoreSettings, Survivor, Verdict};
 
 const VALUE: usize = 10_000;
-/// A file has this many values.
+/// The number of values in one file.
 const FILE: u64 = 10;
 
 type Rows = Vec<(Vec<u8>, Vec<u8>)>;
@@ -86,7 +86,7 @@ fn change(file: &Path, change: impl FnOnce(&mut Vec<u8>)) {
     fs::write(file, bytes).expect("it is writable");
 }
 
-/// The rows of the state, without the local ones.
+/// Returns the rows of the state, without the local ones.
 fn rows(frozen: &impl Frozen) -> Result<Rows, TablesError> {
     let mut rows = Vec::new();
     frozen.scan(b"", None, &mut |key, row| {
@@ -166,12 +166,12 @@ impl Node {
         self.store
             .journal
             .recover_beside(flushed, flushed)
-            .expect("a whole journal");
+            .expect("an intact journal");
         self.store.journal.rest();
         self.writes = 0;
     }
 
-    /// Compacts at the present revision, and removes the old versions without a flush.
+    /// Compacts at the current revision, and removes the old versions without a flush.
     fn compact(&mut self) {
         let revision = self.store.machine.progress().revision.0;
         self.run(&Command::Compact(Compact { revision }));
@@ -198,7 +198,7 @@ impl Node {
         self.dir
     }
 
-    /// The folder as a kill would leave it.
+    /// Returns a copy of the directory as a killed process would leave it.
     fn killed(&self) -> TempDir {
         let copy = folder();
         for part in ["journal", "state"] {
@@ -212,7 +212,7 @@ impl Node {
         copy
     }
 
-    /// The slots above the applied one, with the rounds of their votes.
+    /// Returns the slots above the applied one, with the rounds of their votes.
     fn votes(&self) -> Vec<(u64, u64)> {
         let votes = self.store.recovered.log.iter().map(|(slot, logged)| match logged {
             paxos::Logged::Voted(ballot, _) => (slot.0, ballot.round),
@@ -222,7 +222,8 @@ impl Node {
     }
 }
 
-/// A journal with five votes, of which only the first has a row; and the mark of its files before the last three.
+/// Returns a journal with five votes, of which only the first has a row in RocksDB, and the value log's synced mark
+/// from before the last three.
 fn voted() -> (Node, Vec<u8>) {
     let mut node = Node::new();
     (1..=2).for_each(|slot| node.commit(vec![vote(slot, 1)]));
@@ -248,21 +249,21 @@ fn refusal(dir: TempDir) -> String {
 fn votes_without_rows_are_found_by_every_reader() {
     let (node, mark) = voted();
     let dir = node.killed();
-    // The power has failed, too.
+    // Simulate a power failure as well, by restoring the older mark.
     fs::write(dir.path().join("journal/VALUES-SYNCED"), mark).expect("it is writable");
-    let survivor = Survivor::open(dir.path(), &mut |_| {}).expect("a whole folder");
+    let survivor = Survivor::open(dir.path(), &mut |_| {}).expect("an intact folder");
     assert_eq!((survivor.chosen(), survivor.last()), (Slot(4), Slot(5)));
     assert!(survivor.is_whole() && survivor.entry(Slot(5)).is_some());
     drop(survivor);
-    let mut node = Node::open(dir).expect("a whole folder");
+    let mut node = Node::open(dir).expect("an intact folder");
     assert_eq!(node.votes(), [(1, 1), (2, 1), (3, 1), (4, 1), (5, 1)]);
     assert_eq!(node.store.recovered.chosen, Slot(4));
-    // A small vote takes the place of a large one, and a large one that of a row.
+    // A small vote replaces a large one, and a large vote replaces another.
     let (slot, ballot, value) = (Slot(5), ballot(2), Value::Noop);
     node.commit(vec![Record::Voted { slot, ballot, value }]);
     node.commit(vec![vote(6, 2)]);
     node.commit(vec![vote(4, 2)]);
-    let node = Node::open(node.killed()).expect("a whole folder");
+    let node = Node::open(node.killed()).expect("an intact folder");
     assert_eq!(node.votes(), [(1, 1), (2, 1), (3, 1), (4, 2), (5, 2), (6, 2)]);
 }
 
@@ -270,9 +271,9 @@ fn a_vote_counts_only_with_the_promise_that_it_raises() {
     let (mut node, _) = voted();
     let before = node.killed();
     node.commit(vec![vote(6, 2)]);
-    // The process has died between the two syncs.
+    // Simulate a crash between the two syncs.
     fs::copy(first_file(&node.dir, "journal"), first_file(&before, "journal")).expect("a copy");
-    let node = Node::open(before).expect("a whole folder");
+    let node = Node::open(before).expect("an intact folder");
     assert_eq!(node.store.recovered.promised, ballot(1));
     assert_eq!(node.votes().last(), Some(&(5, 1)));
 }
@@ -302,7 +303,7 @@ fn only_the_last_commit_may_be_incomplete() {
         dir
     };
     assert!(refusal(without_page(4)).contains("not the last one"));
-    let mut node = Node::open(without_page(5)).expect("no message about it has left");
+    let mut node = Node::open(without_page(5)).expect("the torn commit was never acknowledged");
     assert_eq!(node.votes().last(), Some(&(4, 1)));
     node.commit(vec![vote(5, 2)]);
     let node = Node::open(node.killed()).expect("the remains do no harm");
@@ -315,7 +316,7 @@ fn a_crash_after_a_collection_loses_no_value() {
     node.compact();
     node.collect();
     assert_eq!(node.files("state"), [], "all were garbage, or nearly");
-    let crashed = Node::open(node.killed()).expect("a whole folder");
+    let crashed = Node::open(node.killed()).expect("an intact folder");
     assert!(
         !crashed.dir.path().join("state.damaged").exists(),
         "the state is damaged after the crash"
@@ -362,44 +363,44 @@ fn a_damaged_value_is_not_served() {
 
 #[test]
 fn each_rule_holds_and_its_mutant_dies() {
-    let cases: [Kill<Slip>; Slip::ALL.len()] = [
+    let cases: [Kill<ValueLogMutant>; ValueLogMutant::ALL.len()] = [
         (
-            Slip::EndUnread,
+            ValueLogMutant::EndUnread,
             votes_without_rows_are_found_by_every_reader,
             "left: (s0, s1)\n right: (s4, s5)",
         ),
         (
-            Slip::HalfTaken,
+            ValueLogMutant::HalfTaken,
             a_vote_counts_only_with_the_promise_that_it_raises,
             "left: Some((6, 2))\n right: Some((5, 1))",
         ),
         (
-            Slip::MarkIgnored,
+            ValueLogMutant::MarkIgnored,
             a_file_that_has_lost_its_end_is_refused,
             "left: Healthy\n right: MustNotVote",
         ),
         (
-            Slip::LaterIgnored,
+            ValueLogMutant::LaterIgnored,
             only_the_last_commit_may_be_incomplete,
             "left: Healthy\n right: MustNotVote",
         ),
         (
-            Slip::RemovedUnflushed,
+            ValueLogMutant::RemovedUnflushed,
             a_crash_after_a_collection_loses_no_value,
             "the state is damaged after the crash",
         ),
         (
-            Slip::RemovedUnderReader,
+            ValueLogMutant::RemovedUnderReader,
             a_frozen_state_keeps_its_files,
             ".values is missing",
         ),
         (
-            Slip::ValueUnchecked,
+            ValueLogMutant::ValueUnchecked,
             a_damaged_value_is_not_served,
             "a damaged value is served",
         ),
     ];
-    assert_killed_with(&cases, slip::set, slip::hits);
+    assert_killed_with(&cases, mutant::set, mutant::hits);
 }
 
 #[test]
@@ -432,7 +433,7 @@ fn every_kind_of_put_is_written_once_and_gives_the_state_of_any_other_node() {
     node.store.machine.flusher().flush().expect("a healthy disk");
     let size = node.store.machine.tables().size() as usize;
     assert!((6 * VALUE..7 * VALUE).contains(&size), "{size}");
-    // So these bytes were all the values.
+    // Deleting the file shows that it held all the values.
     fs::remove_file(first_file(&node.dir, "state")).expect("it is there");
     for key in 1..=6 {
         let key = put(key, 0).key;
@@ -442,7 +443,7 @@ fn every_kind_of_put_is_written_once_and_gives_the_state_of_any_other_node() {
         });
         assert!(read.is_err(), "{read:?}");
     }
-    let restarted = Node::open(node.killed()).expect("the journal is whole");
+    let restarted = Node::open(node.killed()).expect("the journal is intact");
     assert!(restarted.dir.path().join("state.damaged").exists());
 }
 
@@ -465,7 +466,7 @@ fn a_file_goes_when_it_is_half_garbage_or_old_and_the_journal_has_left_it() {
     let file = File::open(node.dir.path().join("state").join(name(3))).expect("it is there");
     file.set_modified(SystemTime::now() - Duration::from_secs(7200))
         .expect("its own file");
-    let node = Node::open(node.stopped()).expect("a whole folder");
+    let node = Node::open(node.stopped()).expect("an intact folder");
     node.collect();
     assert_eq!(node.files("state"), [4, 5]);
     assert_eq!(node.rows(), before);
@@ -494,13 +495,13 @@ fn a_journal_stays_in_the_released_format_until_files_are_allowed_and_needed() {
         let found = Inspection::of(node.killed().path(), &mut |_| {});
         found.expect("it is readable").journal.format
     };
-    let mut node = Node::open(Node::new().stopped()).expect("a whole folder");
+    let mut node = Node::open(Node::new().stopped()).expect("an intact folder");
     node.fill(0..2);
     node.store.journal.allow_value_files();
     node.run(&Command::Compact(Compact { revision: 2 }));
     assert_eq!((format(&node), node.files("state")), (Some(3), vec![]));
     node.fill(0..2);
     assert_eq!((format(&node), node.files("state")), (Some(4), vec![1]));
-    let node = Node::open(node.stopped()).expect("a whole folder");
+    let node = Node::open(node.stopped()).expect("an intact folder");
     assert!(node.store.journal.allows_value_files());
 }

@@ -1,4 +1,4 @@
-//! A5: a failed background write of RocksDB ends the store, too, although RocksDB could recover.
+//! A5: a failed background write of RocksDB is fatal for the store, although RocksDB could recover.
 
 use std::mem::ManuallyDrop;
 use std::time::{Duration, Instant};
@@ -30,7 +30,7 @@ fn settings() -> StoreSettings {
     }
 }
 
-/// The disk is full for one write, and has room again: RocksDB resumes after that, and says so in its log.
+/// The disk is full for one write only. RocksDB resumes after that, and logs that it has.
 #[test]
 fn a_journal_whose_file_could_not_be_written_once_is_closed_for_good() {
     let Some(mut disk) = FaultyDisk::mount(env!("CARGO"), None) else {
@@ -54,7 +54,7 @@ fn a_journal_whose_file_could_not_be_written_once_is_closed_for_good() {
             Err(error) => panic!("{error}"),
         }
         loop {
-            match heard.recv().expect("the journal's thread says how it went") {
+            match heard.recv().expect("the journal thread reports a result") {
                 Said::Persisted(_) | Said::Failed(_) => break,
                 Said::Released(_) => {}
             }
@@ -65,7 +65,10 @@ fn a_journal_whose_file_could_not_be_written_once_is_closed_for_good() {
         reason.contains("in the background") || reason.contains("No space left"),
         "{reason}"
     );
-    assert!(heard.try_recv().is_err(), "nothing is released or reported behind it");
+    assert!(
+        heard.try_recv().is_err(),
+        "nothing is released or reported after the failure"
+    );
     assert!(FaultyDisk::count(&disk.order("count"), "struck") > 0, "the disk failed");
 }
 

@@ -1,4 +1,4 @@
-//! Compaction: its refusals, the sweep, which does not affect reads, and the released space.
+//! Compaction: invalid requests, garbage collection that does not affect reads, and the space that is freed.
 
 use std::cell::RefCell;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -133,7 +133,7 @@ fn what_is_compacted_cannot_be_read_and_what_is_not_can() {
             assert_eq!(store.sweep(), 3, "both values of a and its deletion");
         }
     }
-    // A transaction is refused as a whole, and there a revision below 0 is a revision.
+    // A transaction is rejected as a whole, and inside it a negative revision does not mean the current one.
     for (revision, verdict) in [
         (4, Err(KvError::Compacted)),
         (-3, Err(KvError::Compacted)),
@@ -162,10 +162,10 @@ fn what_is_compacted_cannot_be_read_and_what_is_not_can() {
     assert_eq!(store.machine.progress().revision, Revision(6), "nothing was put");
     assert_eq!(store.put("a", "7"), 7);
     let kv = &reader.range(&all(0)).expect("now").0.kvs[0];
-    assert_eq!((kv.create_revision, kv.version), (7, 1), "a begins anew");
+    assert_eq!((kv.create_revision, kv.version), (7, 1), "a is a new key");
 }
 
-/// I21: snapshots are equal although nodes sweep at different times; after the installation of one there is nothing to sweep.
+/// I21: snapshots are equal although nodes collect garbage at different times. An installed snapshot has no garbage.
 #[test]
 fn a_snapshot_shows_nothing_of_sweeps() {
     let mut store = Store::new(MemoryTables::new());
@@ -192,14 +192,14 @@ fn a_snapshot_shows_nothing_of_sweeps() {
     assert!(before.len() > 10, "{} pieces", before.len());
     let mut staging = Staging::new(ClusterId(1), Slot(store.slot), MemorySink::new());
     for piece in &before {
-        staging.take(piece).expect("it is whole");
+        staging.take(piece).expect("it is intact");
     }
-    let (tables, summary) = staging.finish().expect("it is whole");
+    let (tables, summary) = staging.finish().expect("it is intact");
     assert_eq!(summary.header.progress, store.machine.progress());
     assert!(store.sweep() > 0);
     assert_eq!(pieces(&store), before);
     let taker = Store {
-        machine: Machine::open(tables, HEAD_CACHE_BYTES).expect("a whole state"),
+        machine: Machine::open(tables, HEAD_CACHE_BYTES).expect("an intact state"),
         slot: store.slot,
     };
     assert_eq!(taker.machine.progress(), store.machine.progress());
@@ -208,7 +208,7 @@ fn a_snapshot_shows_nothing_of_sweeps() {
 }
 
 thread_local! {
-    /// An action during this thread's next read.
+    /// An action to run during this thread's next read.
     static MEDDLE: RefCell<Option<Box<dyn FnOnce()>>> = const { RefCell::new(None) };
 }
 
@@ -267,7 +267,7 @@ impl Tables for Meddled {
     }
 }
 
-/// A read that is overtaken by a compaction and its sweep would miss the removed versions.
+/// A read that a compaction and its garbage collection overtake would miss the removed versions.
 #[test]
 fn a_read_that_is_overtaken_is_read_again_or_refused() {
     let store = Arc::new(Mutex::new(Store::new(Meddled(MemoryTables::new()))));
@@ -360,7 +360,7 @@ fn readers_on_other_threads_see_whole_states_while_everything_is_compacted_and_s
     });
 }
 
-/// The answer of `HashKV`: equal for stores with the same readable versions.
+/// The result of `HashKV` is equal for stores with the same readable versions.
 #[test]
 fn the_hash_covers_what_is_kept_and_nothing_else() {
     let history = |store: &mut Store<MemoryTables>| {
@@ -396,7 +396,11 @@ fn the_hash_covers_what_is_kept_and_nothing_else() {
     assert_ne!(compacted.hash, first.hash, "less is kept");
     assert_eq!(compacted.compacted, 25);
     assert!(one.sweep() > 0);
-    assert_eq!(of(&one, 0), Ok(compacted), "it was not kept before it was swept");
+    assert_eq!(
+        of(&one, 0),
+        Ok(compacted),
+        "garbage collection does not change the hash"
+    );
     other.compact(25).expect("it exists");
     assert_eq!(of(&other, 34).map(|hash| hash.hash), Ok(compacted.hash));
     assert_eq!(of(&one, 24), Err(ReadError::Refused(KvError::Compacted)));
@@ -443,7 +447,7 @@ mod on_disk {
             .sum()
     }
 
-    /// Bytes that do not compress.
+    /// Returns the bytes that do not compress.
     fn noise(seed: u64) -> Vec<u8> {
         let mut state = seed.wrapping_mul(0x9E37_79B9_7F4A_7C15) | 1;
         std::iter::repeat_with(|| {

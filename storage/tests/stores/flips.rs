@@ -26,13 +26,15 @@ use storage::machine::Machine;
 use storage::tables::{RocksTables, StateSettings, Step, Tables};
 use storage::{Store, StoreSettings};
 
-/// Numbers of all and of chosen slots: few enough to flip every byte, and enough for every kind of file.
+/// The total number of slots, and the number of chosen ones: few enough to flip every byte, and enough to produce every
+/// kind of file.
 const SLOTS: u64 = 60;
 const CHOSEN: u64 = 56;
 /// The slots after which the state is flushed, and the first slot after the restart: earlier slots of the journal are in a sorted file.
 const FLUSHED: [u64; 2] = [20, 48];
 const RESTARTED: u64 = 31;
-/// Values from this size on, as in every fifth slot and the last ones, are in blob files before the restart, and in files of values after it.
+/// Values of at least this size, which every fifth slot and the last slots have, go to blob files before the restart,
+/// and to the value log after it.
 const LARGE: usize = 150;
 
 fn settings() -> StoreSettings {
@@ -122,7 +124,7 @@ fn make(dir: &Path) {
     copy(live.path(), dir);
 }
 
-/// A folder in memory, if possible: each flip opens its own copy, which need not be durable.
+/// Returns a folder in memory, if possible: each flip opens its own copy, which need not be durable.
 fn scratch() -> tempfile::TempDir {
     let memory = Path::new("/dev/shm");
     let made = if memory.exists() {
@@ -133,10 +135,10 @@ fn scratch() -> tempfile::TempDir {
     made.expect("a folder")
 }
 
-/// The compared data: names and bytes of everything that a node could send or answer.
+/// The data that is compared: the names and bytes of everything that a node could send to a peer or client.
 type Content = BTreeMap<Vec<u8>, Vec<u8>>;
 
-/// All that a journal holds.
+/// Returns all that a journal holds.
 fn of_journal(journal: &Journal, applied: Slot) -> Result<Content, String> {
     let recovered = journal.recover(applied).map_err(|error| error.to_string())?;
     let mut content = Content::new();
@@ -155,7 +157,7 @@ fn of_journal(journal: &Journal, applied: Slot) -> Result<Content, String> {
     Ok(content)
 }
 
-/// All that tables hold.
+/// Returns all that tables hold.
 fn of_tables(tables: &RocksTables) -> Result<Content, String> {
     let mut content = Content::new();
     tables
@@ -167,7 +169,7 @@ fn of_tables(tables: &RocksTables) -> Result<Content, String> {
     Ok(content)
 }
 
-/// The content of a journal alone.
+/// Returns the content of a journal alone.
 fn read_journal(dir: &Path) -> Result<Content, String> {
     let (hooks, _heard) = hooks();
     let place = dir.join("journal");
@@ -175,13 +177,13 @@ fn read_journal(dir: &Path) -> Result<Content, String> {
     of_journal(&journal.map_err(|error| error.to_string())?, Slot(0))
 }
 
-/// The content of a state alone.
+/// Returns the content of a state alone.
 fn read_state(dir: &Path) -> Result<Content, String> {
     let tables = RocksTables::open(&dir.join("state"), false, settings().state).map_err(|error| error.to_string())?;
     of_tables(&tables)
 }
 
-/// The content of a node that starts on the folder and applies all chosen slots.
+/// Returns the content of a node that starts on the folder and applies all chosen slots.
 fn read_all(dir: &Path) -> Result<Content, String> {
     let (hooks, _heard) = hooks();
     let store =
@@ -280,7 +282,7 @@ impl Original {
     }
 }
 
-/// The files whose bytes are flipped.
+/// Returns the files whose bytes are flipped.
 fn files(dir: &Path) -> Vec<PathBuf> {
     let mut files = Vec::new();
     for part in ["journal", "state"] {
@@ -295,7 +297,7 @@ fn files(dir: &Path) -> Vec<PathBuf> {
     files
 }
 
-/// The kind of file, for the report.
+/// Returns the kind of file, for the report.
 fn kind(file: &Path) -> String {
     let name = file.file_name().expect("a file").to_string_lossy();
     let part = file.parent().expect("a folder").display();
@@ -308,7 +310,8 @@ fn kind(file: &Path) -> String {
     format!("{part}/{name}")
 }
 
-/// The flips of one file: a bit of every `stride`-th byte, and all bits if other files depend on it; or a sample.
+/// Returns the flips of one file: a bit of every `stride`-th byte, and all bits if other files depend on it; or a
+/// sample.
 fn flips(dir: &Path, file: &Path, stride: Option<u64>, random: &mut u64) -> Vec<Flip> {
     let length = std::fs::metadata(dir.join(file)).expect("a file").len();
     let mut draw = |below: u64| {
@@ -360,7 +363,11 @@ fn no_flipped_bit_changes_what_a_node_says() {
         .collect();
     let (counts, wrong) = judge_all(&original, &flips);
     println!("{}", report(&counts));
-    assert!(wrong.is_empty(), "{} flips gave something else: {wrong:?}", wrong.len());
+    assert!(
+        wrong.is_empty(),
+        "{} flips changed the content undetected: {wrong:?}",
+        wrong.len()
+    );
     for kind in [
         "journal/*.log",
         "journal/*.sst",
@@ -380,7 +387,7 @@ fn no_flipped_bit_changes_what_a_node_says() {
     }
 }
 
-/// With some of these flips RocksDB would read the file for ever: the type of a record becomes one of recycled files.
+/// Some of these flips would make RocksDB loop forever, because they change a record's type to one for recycled files.
 #[test]
 fn a_record_of_another_type_in_a_manifest_is_noticed() {
     let dir = tempfile::tempdir().expect("a folder");
@@ -410,7 +417,7 @@ fn a_record_of_another_type_in_a_manifest_is_noticed() {
 /// Numbers of flips by kind of file and result.
 type Counts = BTreeMap<String, BTreeMap<Outcome, u64>>;
 
-/// Checks all flips, on all processors; also returns the wrong ones.
+/// Checks all flips, on all CPUs. Returns the counts, and the flips with a wrong result.
 fn judge_all(original: &Original, flips: &[Flip]) -> (Counts, Vec<Flip>) {
     let counts: Mutex<Counts> = Mutex::default();
     let wrong: Mutex<Vec<Flip>> = Mutex::default();
@@ -444,7 +451,7 @@ fn judge_all(original: &Original, flips: &[Flip]) -> (Counts, Vec<Flip>) {
     )
 }
 
-/// Reports flips that take long until the end, so that a hanging test shows its cause.
+/// Reports slow flips until the test ends, so that a hanging test shows its cause.
 fn watch(in_hand: &Mutex<BTreeMap<Flip, Instant>>, ended: &Receiver<()>) {
     let minute = Duration::from_secs(60);
     while ended.recv_timeout(minute) == Err(RecvTimeoutError::Timeout) {

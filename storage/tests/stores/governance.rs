@@ -1,4 +1,4 @@
-//! The configurations that govern the log are part of the state: checked in the order of the log, stored, and included in snapshots.
+//! The log's configurations are part of the state: changes are checked in log order, stored, and included in snapshots.
 
 use paxos::{Change, ClusterId, CommandId, Configurations, Entry, Slot, Value};
 use quorum::{Configuration, Epoch, Incarnation, Member, NodeId, Proposal, Role, SystemSpec};
@@ -49,12 +49,12 @@ fn noop(slot: u64) -> Entry {
 }
 
 fn machine(tables: MemoryTables) -> Machine<MemoryTables> {
-    let mut machine = Machine::open(tables, 1 << 10).expect("sound tables");
+    let mut machine = Machine::open(tables, 1 << 10).expect("valid tables");
     machine.found(configuration(1, 3));
     machine
 }
 
-/// A machine on the tables of another one.
+/// Returns a machine on the tables of another one.
 fn reopened(machine: &Machine<MemoryTables>) -> Machine<MemoryTables> {
     let tables = MemoryTables::new();
     let mut batch = tables.batch(0);
@@ -76,7 +76,8 @@ fn known(configurations: &Configurations) -> Vec<(u64, u64)> {
     entries.map(|(from, it)| (from.0, it.epoch().0)).collect()
 }
 
-/// Epoch 2 in slot 2; epoch 2 once more, and epoch 3 too early, which are void; epoch 3 when epoch 2 is in force.
+/// Returns a log with epoch 2 in slot 2, then two void changes (epoch 2 again, and epoch 3 too early), and then epoch 3
+/// once epoch 2 is in force.
 fn log() -> Vec<Entry> {
     vec![
         noop(1),

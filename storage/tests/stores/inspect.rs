@@ -1,4 +1,4 @@
-//! The inspection of a data folder: its verdicts, and that it changes nothing.
+//! The inspection of a data directory: its results, and that it changes nothing.
 
 use std::path::Path;
 use std::sync::mpsc::Receiver;
@@ -11,7 +11,7 @@ use quorum::NodeId;
 use storage::{InspectError, Inspection, Store, StoreSettings, Verdict};
 
 fn open(dir: &Path) -> (Store, Receiver<Said>) {
-    folder::open(dir, StoreSettings::default()).expect("a whole store")
+    folder::open(dir, StoreSettings::default()).expect("an intact store")
 }
 
 /// A data folder with `slots` slots, all chosen and applied; the state has a file for the first `flushed`.
@@ -23,7 +23,7 @@ fn folder(dir: &Path, slots: u64, flushed: u64) {
     run(&mut store, &heard, flushed + 1..=slots);
 }
 
-/// Everything below a folder: names, times of change, content.
+/// Returns the name, modification time and content of everything below a directory.
 fn everything(dir: &Path) -> Vec<(String, SystemTime, Vec<u8>)> {
     let mut all = Vec::new();
     let own = std::fs::metadata(dir).and_then(|metadata| metadata.modified());
@@ -50,7 +50,7 @@ fn inspect(dir: &Path) -> Inspection {
     let before = everything(dir);
     let mut looked = 0;
     let inspection = Inspection::of(dir, &mut |_| looked += 1).expect("a folder that is not in use");
-    assert!(looked >= 2, "it tells how far it is");
+    assert!(looked >= 2, "progress is reported");
     let names = |all: &[(String, SystemTime, Vec<u8>)]| {
         let names = all
             .iter()
@@ -58,8 +58,8 @@ fn inspect(dir: &Path) -> Inspection {
         names.collect::<Vec<_>>()
     };
     let after = everything(dir);
-    assert_eq!(names(&after), names(&before), "a look changed the folder");
-    assert!(after == before, "a look changed a file");
+    assert_eq!(names(&after), names(&before), "the inspection changed the folder");
+    assert!(after == before, "the inspection changed a file");
     inspection
 }
 
@@ -108,7 +108,7 @@ fn a_folder_in_use_is_left_alone() {
         Err(InspectError::Missing { .. })
     ));
     folder(dir.path(), 10, 5);
-    // The lock is a process's: another one must hold it.
+    // Locks belong to a process, so another process must hold this one.
     let holder = std::process::Command::new(std::env::current_exe().expect("this test"))
         .args(["--exact", "inspect::child", "--nocapture"])
         .env(FOLDER, dir.path())
@@ -174,14 +174,14 @@ fn what_is_wrong_is_named_and_judged() {
     of_journal(&spoilt("no mark", &remove("journal/SYNCED")), "SYNCED is missing");
     of_journal(&spoilt("no current", &remove("journal/CURRENT")), "CURRENT");
     of_journal(&spoilt("no journal", &remove_all("journal")), "holds no journal");
-    of_state(&spoilt("no state", &remove_all("state")), "there is none");
+    of_state(&spoilt("no state", &remove_all("state")), "the state is missing");
     of_state(&spoilt("no state's current", &remove("state/CURRENT")), "CURRENT");
     let short = |dir: &Path| {
         let log = crate::common::log_file(&dir.join("journal"));
         let bytes = std::fs::read(&log).expect("the log file");
         std::fs::write(log, &bytes[..bytes.len() - 700]).expect("a shorter file");
     };
-    of_journal(&spoilt("short", &short), "its end is missing");
+    of_journal(&spoilt("short", &short), "the end of the journal is missing");
     let flipped = |dir: &Path| {
         let log = crate::common::log_file(&dir.join("journal"));
         let mut bytes = std::fs::read(&log).expect("the log file");

@@ -32,7 +32,7 @@ fn open_and_hear(dir: &Path) -> Result<(Store, Receiver<Said>), StoreError> {
     folder::open(dir, settings)
 }
 
-/// A peer that has applied this many slots.
+/// Returns a peer that has applied this many slots.
 fn peer(slots: u64) -> Machine<MemoryTables> {
     let mut machine = Machine::open(MemoryTables::new(), 1 << 10).expect("empty tables");
     let entries: Vec<Entry> = (1..=slots).map(entry).collect();
@@ -54,7 +54,7 @@ fn stage(dir: &Path, peer: &Machine<MemoryTables>, pieces: Option<u64>) {
     let mut staging = Staging::new(ClusterId(0xabc), peer.progress().applied, sink);
     for number in 0..pieces.unwrap_or(u64::MAX) {
         let piece = source.piece(number).expect("memory").expect("it has so many");
-        staging.take(&piece.payload).expect("it is whole");
+        staging.take(&piece.payload).expect("it is intact");
         if piece.last {
             let (slot, _) = staging.finish().expect("a healthy disk");
             assert_eq!(slot, peer.progress().applied);
@@ -63,7 +63,8 @@ fn stage(dir: &Path, peer: &Machine<MemoryTables>, pieces: Option<u64>) {
     }
 }
 
-/// The learner of all tests: it applied 20 slots; it has promised 3.1, and voted in slots 30 and 130.
+/// Creates the lagging node that all tests use. It has applied 20 slots, promised ballot 3.1, and voted in slots 30 and
+/// 130.
 fn learner(dir: &Path) {
     Store::create(dir, &identity()).expect("an empty folder");
     let (mut store, heard) = open_and_hear(dir).expect("a fresh store");
@@ -104,9 +105,9 @@ fn assert_installed(dir: &Path) {
     }
 }
 
-/// The store has the state it had.
+/// Asserts that the store still has its old state.
 fn assert_old(dir: &Path) {
-    let store = open(dir).expect("a whole store");
+    let store = open(dir).expect("an intact store");
     assert_eq!(store.machine.progress(), peer(20).progress());
     assert_eq!((store.recovered.applied, store.recovered.chosen), (Slot(20), Slot(20)));
     assert_eq!(
@@ -138,7 +139,7 @@ fn a_fetched_state_is_installed_beside_a_journal_that_stays_open() {
     let dir = tempfile::tempdir().expect("a folder");
     let live = dir.path().join("live");
     learner(&live);
-    let (store, heard) = open_and_hear(&live).expect("a whole store");
+    let (store, heard) = open_and_hear(&live).expect("an intact store");
     let Store { journal, machine, .. } = store;
     stage(&live, &peer(100), None);
     journal
@@ -151,7 +152,7 @@ fn a_fetched_state_is_installed_beside_a_journal_that_stays_open() {
         state: SETTINGS,
         ..StoreSettings::default()
     };
-    let (machine, recovered) = Store::open_state(&live, &identity(), settings, &journal).expect("a whole state");
+    let (machine, recovered) = Store::open_state(&live, &identity(), settings, &journal).expect("an intact state");
     assert_eq!(machine.progress(), peer(100).progress());
     assert_eq!((recovered.applied, recovered.promised), (Slot(100), ballot(4)));
     // Writes of another replica, numbered from the beginning.
@@ -164,7 +165,7 @@ fn a_fetched_state_is_installed_beside_a_journal_that_stays_open() {
         .expect("a short queue");
     await_write(&heard, 1);
     drop((journal, machine));
-    let store = open(&live).expect("a whole store");
+    let store = open(&live).expect("an intact store");
     assert_eq!(
         (store.recovered.applied, store.recovered.promised),
         (Slot(100), ballot(5))
@@ -239,11 +240,11 @@ fn an_old_snapshot_is_not_installed() {
         assert_old(&live);
     }
     stage(&live, &peer(100), None);
-    drop(open(&live).expect("a whole store"));
+    drop(open(&live).expect("an intact store"));
     // Older than the journal's beginning, although the state is gone.
     fs::remove_dir_all(live.join("state")).expect("a folder");
     stage(&live, &peer(99), None);
-    let store = open(&live).expect("a whole journal");
+    let store = open(&live).expect("an intact journal");
     assert_eq!((store.recovered.applied, store.recovered.trimmed), (Slot(0), Slot(100)));
     assert_eq!(store.recovered.promised, ballot(3));
     drop(store);
@@ -266,14 +267,14 @@ fn another_nodes_staged_state_is_removed() {
     assert_old(&live);
 }
 
-/// A6: the replaced state shows how far the journal must reach.
+/// A6: the state that is being replaced shows how far the journal must reach.
 #[test]
 fn a_fetched_state_does_not_cover_up_that_the_journal_lost_its_end() {
     let dir = tempfile::tempdir().expect("a folder");
     let (live, old) = (dir.path().join("live"), dir.path().join("old"));
     learner(&live);
     copy(&live.join("journal"), &old);
-    let (mut store, heard) = open_and_hear(&live).expect("a whole store");
+    let (mut store, heard) = open_and_hear(&live).expect("an intact store");
     let entries: Vec<Entry> = (21..=25).map(entry).collect();
     let records = |slot| Record::Learned {
         slot: Slot(slot),
@@ -299,9 +300,9 @@ fn a_fetched_state_does_not_cover_up_that_the_journal_lost_its_end() {
     assert!(error.to_string().contains("slot 21 is missing"), "{error}");
 }
 
-/// The result of every kind of damage: the state is set aside, the vote stays.
+/// Asserts the result of any damage to the state: the state is moved aside and starts empty, and the votes are kept.
 fn assert_anew(dir: &Path, kept: bool) {
-    let store = open(dir).expect("the journal is whole");
+    let store = open(dir).expect("the journal is intact");
     assert_eq!(store.machine.progress(), peer(0).progress());
     let recovered = &store.recovered;
     assert_eq!(
@@ -309,11 +310,11 @@ fn assert_anew(dir: &Path, kept: bool) {
         (Slot(0), Slot(0), Slot(20))
     );
     assert_eq!(recovered.promised, ballot(3));
-    assert_eq!(recovered.log.len(), 22, "everything is applied anew from the journal");
+    assert_eq!(recovered.log.len(), 22, "everything is applied again from the journal");
     assert_eq!(dir.join("state.damaged").exists(), kept);
     let again: Progress = {
         drop(store);
-        open(dir).expect("the journal is whole").machine.progress()
+        open(dir).expect("the journal is intact").machine.progress()
     };
     assert_eq!(again, peer(0).progress());
 }
@@ -326,7 +327,7 @@ fn a_state_that_is_missing_or_damaged_is_set_aside_and_the_node_keeps_its_vote()
     type Harm = fn(&Path);
     let harms: [(&str, bool, Harm); 8] = [
         ("a row that only the state machine reads", true, |dir| {
-            let tables = RocksTables::open(&dir.join("state"), false, SETTINGS).expect("it is whole");
+            let tables = RocksTables::open(&dir.join("state"), false, SETTINGS).expect("it is intact");
             let mut batch = tables.batch(0);
             batch.put(b"s-no-session", b"rubbish");
             tables
@@ -397,7 +398,7 @@ fn a_condemned_state_is_fetched_again_at_the_next_start() {
     learner(&live);
     Store::condemn_state(&live, "a block's checksum is wrong").expect("a healthy disk");
     assert_anew(&live, true);
-    // A state that was fetched meanwhile is not condemned with the old one.
+    // The damage marker does not apply to a snapshot that was fetched in the meantime.
     Store::condemn_state(&live, "a block's checksum is wrong").expect("a healthy disk");
     fs::remove_dir_all(live.join("state.damaged")).expect("a folder");
     stage(&live, &peer(100), None);
@@ -417,14 +418,14 @@ fn the_only_copy_of_a_state_stays_in_its_place() {
         };
         folder::open(&live, settings).map(|(store, _)| store)
     };
-    drop(open_as(true).expect("a whole store"));
+    drop(open_as(true).expect("an intact store"));
     Store::condemn_state(&live, "a block's checksum is wrong").expect("a healthy disk");
     drop(open_as(true).expect("the journal has every slot"));
     fs::remove_dir_all(live.join("state.damaged")).expect("it was set aside");
 
-    // A state of slot 100 ends the journal below it.
+    // Installing a snapshot of slot 100 trims the journal up to that slot.
     stage(&live, &peer(100), None);
-    drop(open_as(true).expect("a whole store"));
+    drop(open_as(true).expect("an intact store"));
     fs::remove_file(live.join("state/CURRENT")).expect("a file");
     let Err(error) = open_as(true) else {
         panic!("the only copy was replaced")

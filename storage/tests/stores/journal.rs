@@ -29,7 +29,7 @@ fn what_was_written_is_recovered() {
         "messages leave in the order of their writes"
     );
     let vote = |slot, round| (Slot(slot), Logged::Voted(ballot(round), value(slot, 100)));
-    let recovered = journal.recover(Slot(1)).expect("a whole journal");
+    let recovered = journal.recover(Slot(1)).expect("an intact journal");
     let (least, most) = (value(1, 100).size() as u64, value(1, 100).size() as u64 + 100);
     assert!(
         (least..most).contains(&recovered.log_bytes),
@@ -49,7 +49,7 @@ fn what_was_written_is_recovered() {
     };
     assert_eq!(recovered, expected);
     drop(journal);
-    let (journal, _heard) = open(dir.path()).expect("a whole journal");
+    let (journal, _heard) = open(dir.path()).expect("an intact journal");
     assert_eq!(journal.recover(Slot(1)), Ok(expected));
 }
 
@@ -88,8 +88,8 @@ fn the_last_configurations_are_recovered_when_their_slots_are_trimmed() {
     journal.submit(writes).expect("an empty queue");
     await_write(&heard, 3);
     drop(journal);
-    let (journal, _heard) = open(dir.path()).expect("a whole journal");
-    let recovered = journal.recover_beside(Slot(9), Slot(9)).expect("a whole journal");
+    let (journal, _heard) = open(dir.path()).expect("an intact journal");
+    let recovered = journal.recover_beside(Slot(9), Slot(9)).expect("an intact journal");
     assert_eq!((recovered.trimmed, recovered.configurations), (Slot(9), Some(known(7))));
 }
 
@@ -105,7 +105,7 @@ fn a_write_without_records_waits_for_those_before_it_and_costs_no_sync() {
         .submit(vec![write(1, vec![voted(1, 1)])])
         .expect("an empty queue");
     await_write(&heard, 1);
-    // Other files may still change: the journal tidies up after it has reported a write.
+    // Compare only the log file, because the journal may change other files after it has reported a write.
     let log = || std::fs::read(log_file(dir.path())).expect("the log file");
     let before = log();
     for id in 2..10 {
@@ -166,9 +166,9 @@ fn dropping_completes_what_is_queued() {
     }
     drop(journal);
     assert_eq!(await_write(&heard, 100).len(), 100);
-    assert!(heard.recv().is_err(), "nothing is said afterwards");
-    let (journal, _heard) = open(dir.path()).expect("a whole journal");
-    assert_eq!(journal.recover(Slot(0)).expect("a whole journal").log.len(), 100);
+    assert!(heard.recv().is_err(), "nothing is reported afterwards");
+    let (journal, _heard) = open(dir.path()).expect("an intact journal");
+    assert_eq!(journal.recover(Slot(0)).expect("an intact journal").log.len(), 100);
 }
 
 #[test]
@@ -179,17 +179,17 @@ fn the_first_failure_is_the_last() {
         .submit(vec![write(2, vec![voted(1, 1)])])
         .expect("an empty queue");
     await_write(&heard, 2);
-    // A4 is violated deliberately: the thread must end, and report no later write.
+    // Violate A4 deliberately: the thread must exit, and report no later write.
     journal
         .submit(vec![write(1, vec![voted(2, 1)]), write(3, vec![voted(3, 1)])])
         .expect("an empty queue");
     assert_eq!(heard.recv(), Ok(Said::Failed(JournalError::Panicked)));
     let refused = journal.submit(vec![write(4, vec![voted(4, 1)])]);
     assert_eq!(refused, Err(SubmitError::Failed(JournalError::Panicked)));
-    assert!(heard.recv().is_err(), "nothing is said afterwards");
+    assert!(heard.recv().is_err(), "nothing is reported afterwards");
     drop(journal);
-    let (journal, _heard) = open(dir.path()).expect("a whole journal");
-    assert_eq!(journal.recover(Slot(0)).expect("a whole journal").log.len(), 1);
+    let (journal, _heard) = open(dir.path()).expect("an intact journal");
+    assert_eq!(journal.recover(Slot(0)).expect("an intact journal").log.len(), 1);
 }
 
 #[test]
@@ -240,7 +240,7 @@ fn trimmed_slots_are_gone_and_stay_gone() {
         .expect("a short queue");
     await_write(&heard, id + 1);
     drop(journal);
-    let (journal, _heard) = open(dir.path()).expect("a whole journal");
+    let (journal, _heard) = open(dir.path()).expect("an intact journal");
     assert_eq!(
         journal.load(Slot(30_000), Slot(30_001), 1),
         Err(LoadError::Missing { slot: Slot(30_000) })
@@ -249,13 +249,13 @@ fn trimmed_slots_are_gone_and_stay_gone() {
         journal.load(Slot(30_001), Slot(30_001), 1),
         Ok(vec![value(30_001, 100)])
     );
-    let recovered = journal.recover(Slot(40_000)).expect("a whole journal");
+    let recovered = journal.recover(Slot(40_000)).expect("an intact journal");
     assert_eq!(
         (recovered.trimmed, recovered.chosen, recovered.log.len()),
         (Slot(30_000), Slot(50_000), 10_000)
     );
     // A state that is older than the journal's beginning can be fetched again; the promise and the votes still exist.
-    let recovered = journal.recover(Slot(29_999)).expect("a whole journal");
+    let recovered = journal.recover(Slot(29_999)).expect("an intact journal");
     assert_eq!(
         (recovered.trimmed, recovered.applied, recovered.log.len()),
         (Slot(30_000), Slot(29_999), 20_000)
@@ -319,7 +319,7 @@ fn recovery_refuses_a_journal_with_a_hole_or_without_its_end() {
         .submit(vec![write(2, vec![voted(3, 1), Record::Chosen(Slot(4))])])
         .expect("an empty queue");
     await_write(&heard, 2);
-    assert_eq!(journal.recover(Slot(4)).expect("a whole journal").log, vec![]);
+    assert_eq!(journal.recover(Slot(4)).expect("an intact journal").log, vec![]);
     assert!(missing(5).contains("slot 5 is missing"), "{}", missing(5));
 }
 
@@ -358,7 +358,8 @@ fn opening_says_what_is_wrong() {
     assert!(what.contains("CURRENT"), "{what}");
 }
 
-/// Many small writes, then a copy of the folder as after a crash. The last write is acknowledged, or only on the disk.
+/// Makes many small writes, and copies the journal to `dir` as a crash would leave it. Unless `acknowledged` is set,
+/// the last write is on the disk but not in the synced mark.
 fn crashed(dir: &std::path::Path, writes: u64, acknowledged: bool) {
     let original = tempfile::tempdir().expect("a folder");
     let (journal, heard) = fresh(original.path());
@@ -377,7 +378,7 @@ fn crashed(dir: &std::path::Path, writes: u64, acknowledged: bool) {
     }
 }
 
-/// A copy whose log file has lost `cut` bytes at its end; there may be zeros instead, and more behind them.
+/// Returns a copy whose log file has lost its last `cut` bytes. With `zeros`, the file is then extended with zeros.
 fn shortened(dir: &std::path::Path, cut: usize, zeros: bool) -> tempfile::TempDir {
     let shorter = tempfile::tempdir().expect("a folder");
     copy(dir, shorter.path());
@@ -400,8 +401,8 @@ fn a_torn_end_is_tolerated() {
     for (cut, zeros) in [1, 10, 100].into_iter().flat_map(|cut| [(cut, false), (cut, true)]) {
         let copy = shortened(dir.path(), cut, zeros);
         let (journal, _heard) = open(copy.path()).expect("a torn end");
-        assert_eq!(journal.recover(Slot(0)).expect("a whole journal").log.len(), 299);
-        // A6: the state has applied the slots that the journal lost, so they were acknowledged, and this is no incomplete end.
+        assert_eq!(journal.recover(Slot(0)).expect("an intact journal").log.len(), 299);
+        // A6: a state that has applied the lost slots proves that they were acknowledged, so this is not a torn write.
         assert!(matches!(journal.recover(Slot(300)), Err(OpenError::Damaged { .. })));
     }
 }
@@ -409,7 +410,7 @@ fn a_torn_end_is_tolerated() {
 /// Converts a journal to another format by hand.
 fn reformat(dir: &std::path::Path, format: u32) {
     {
-        let db = rocksdb::DB::open(&rocksdb::Options::default(), dir).expect("a whole journal");
+        let db = rocksdb::DB::open(&rocksdb::Options::default(), dir).expect("an intact journal");
         let mut identity = db.get("identity").expect("readable").expect("present");
         identity[..4].copy_from_slice(&format.to_le_bytes());
         let mut synced = rocksdb::WriteOptions::default();
@@ -459,7 +460,7 @@ fn a_journal_of_the_first_format_is_taken_over_and_then_has_a_mark() {
     reformat(dir.path(), 1);
     for _ in 0..2 {
         let (journal, heard) = open(dir.path()).expect("an older journal");
-        assert_eq!(journal.recover(Slot(0)).expect("a whole journal").log.len(), 20);
+        assert_eq!(journal.recover(Slot(0)).expect("an intact journal").log.len(), 20);
         assert!(dir.path().join("SYNCED").exists());
         journal
             .submit(vec![write(1, vec![voted(20, 2)])])
@@ -561,7 +562,7 @@ fn damage_is_refused_and_left_as_it_is() {
     assert!(matches!(open(dir.path()), Err(OpenError::Damaged { .. })));
     std::fs::write(&log, &bytes).expect("the file as it was");
     let (journal, _heard) = open(dir.path()).expect("the journal as it was");
-    assert_eq!(journal.recover(Slot(300)).expect("a whole journal").chosen, Slot(300));
+    assert_eq!(journal.recover(Slot(300)).expect("an intact journal").chosen, Slot(300));
 }
 
 #[test]
@@ -581,7 +582,7 @@ fn missing_and_damaged_files_are_refused() {
         await_write(&heard, 300);
     }
     // Opening and closing once more leaves only files that are needed.
-    drop(open(dir.path()).expect("a whole journal"));
+    drop(open(dir.path()).expect("an intact journal"));
     let files = content(dir.path());
     let sorted: Vec<&(String, Vec<u8>)> = files.iter().filter(|(name, _)| name.ends_with(".sst")).collect();
     assert!(!sorted.is_empty(), "there are sorted files");
@@ -638,9 +639,9 @@ fn the_applied_mark_counts_only_for_the_last_process_and_for_slots_that_are_ther
     journal.submit(vec![write(1, votes)]).expect("an empty queue");
     await_write(&heard, 1);
     let recalled = || {
-        let mut recovered = journal.recover(Slot(0)).expect("a whole journal");
-        journal.recall_applied(&mut recovered).expect("a whole journal");
-        assert_eq!(recovered.recorded, Slot(0), "A10: the extent of the disk stays");
+        let mut recovered = journal.recover(Slot(0)).expect("an intact journal");
+        journal.recall_applied(&mut recovered).expect("an intact journal");
+        assert_eq!(recovered.recorded, Slot(0), "A10: the disk's watermark is unchanged");
         recovered.chosen.0
     };
     assert_eq!(recalled(), 0, "there is no mark");

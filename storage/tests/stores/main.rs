@@ -1,7 +1,7 @@
 //! The journal, the state machine and whole data folders, on real disks and in memory.
 //!
-//! All are in one program, because each program links RocksDB again. `cargo test --release -p synod -p storage --test
-//! stores NAME` runs the tests with NAME in their path.
+//! All tests are in one binary, because each binary links RocksDB again.
+//! `cargo test --release -p synod -p storage --test stores NAME` runs the tests with NAME in their path.
 
 mod common;
 #[path = "../../faulty-disk/client.rs"]
@@ -16,6 +16,7 @@ mod governance;
 mod inspect;
 mod install;
 mod journal;
+//ALIAS mod old_names;
 mod power;
 mod semantics;
 mod snapshot;

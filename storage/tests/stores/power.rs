@@ -1,4 +1,4 @@
-//! The power fails during a write: the disk has any of the pages of the last write, and all earlier writes.
+//! Power failures during a write: the disk has all earlier writes, and any subset of the last write's pages.
 
 use std::fs;
 use std::path::Path;
@@ -12,7 +12,7 @@ use storage::{Inspection, StoreSettings, Verdict};
 
 const PAGE: usize = 4096;
 
-/// A vote for a value that takes many pages.
+/// Returns a vote for a value that takes many pages.
 fn large(slot: u64) -> Record {
     Record::Voted {
         slot: Slot(slot),
@@ -51,7 +51,7 @@ fn a_last_write_of_which_pages_are_missing_is_dropped_unless_it_was_synced() {
     let first = begin / PAGE;
     let pages = whole.len().div_ceil(PAGE) - first;
     assert!(pages > 20, "the last write has many pages");
-    // Each page by itself, all from one on, and some others.
+    // Test each single page, each suffix of pages, and some other subsets.
     let single = (0..pages).map(|page| 1u64 << page);
     let tails = (0..pages).map(|page| (1u64 << pages) - (1 << page));
     let others = (1..10).map(|seed: u64| seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> (64 - pages));
@@ -68,17 +68,17 @@ fn a_last_write_of_which_pages_are_missing_is_dropped_unless_it_was_synced() {
         match open(crashed.path()) {
             Err(OpenError::Damaged { .. }) => {}
             Err(other) => panic!("{missing:b}: {other}"),
-            Ok(_) => panic!("{missing:b}: a vote that was told to others is gone unnoticed"),
+            Ok(_) => panic!("{missing:b}: an acknowledged vote was lost undetected"),
         }
         assert_eq!(
             content(crashed.path()),
             before,
             "{missing:b}: a refusal changes nothing"
         );
-        // No message about the last write has left.
+        // With the older mark, the last write was never acknowledged.
         fs::write(crashed.path().join("SYNCED"), &mark).expect("a writable file");
         let (journal, _heard) = open(crashed.path()).unwrap_or_else(|error| panic!("{missing:b}: {error}"));
-        let recovered = journal.recover(Slot(0)).expect("a whole journal");
+        let recovered = journal.recover(Slot(0)).expect("an intact journal");
         assert_eq!((recovered.log.len(), recovered.promised), (5, ballot(2)), "{missing:b}");
     }
 }
@@ -106,7 +106,7 @@ fn whichever_pages_the_disk_has_every_synced_write_is_there() {
         disk.order("heal");
         lost += FaultyDisk::count(&disk.order(&format!("forget scattered {seed}")), "writes");
         let (journal, _heard) = open(&dir).unwrap_or_else(|error| panic!("seed {seed}: {error}"));
-        let there = journal.recover(Slot(0)).expect("a whole journal").log.len();
+        let there = journal.recover(Slot(0)).expect("an intact journal").log.len();
         assert!((3..=4).contains(&there), "seed {seed}: {there} votes are there");
         drop(journal);
         fs::remove_dir_all(&dir).expect("it is there");
@@ -141,8 +141,8 @@ fn a_state_whose_last_list_of_files_lacks_a_page_is_the_one_before() {
 
     let inspection = Inspection::of(crashed.path(), &mut |_| {}).expect("a data folder");
     assert_eq!(inspection.verdict, Verdict::Healthy, "{:?}", inspection.state.faults);
-    assert_eq!(fs::read(&manifest).ok(), Some(torn), "a look changes nothing");
-    let (store, _heard) = open_store(crashed.path(), StoreSettings::default()).expect("a whole store");
+    assert_eq!(fs::read(&manifest).ok(), Some(torn), "an inspection changes nothing");
+    let (store, _heard) = open_store(crashed.path(), StoreSettings::default()).expect("an intact store");
     assert_eq!(store.machine.progress().applied, Slot(10));
     assert_eq!(store.recovered.log.len(), 10, "the journal has the rest");
 }

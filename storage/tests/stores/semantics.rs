@@ -65,7 +65,7 @@ impl Store {
         (applied.revision.0, reply.deleted)
     }
 
-    /// Whether a transaction with this comparison succeeds.
+    /// Returns whether a transaction with this comparison succeeds.
     fn holds(&mut self, compare: Compare) -> bool {
         let applied = self.apply(Command::Txn(Txn {
             compare: vec![compare],
@@ -462,7 +462,7 @@ fn a_slot_that_is_left_out_is_a_broken_invariant() {
     store.put("a", "2");
 }
 
-/// A reader on another thread never sees a part of a transaction, nor an older state than an answered one.
+/// A reader on another thread never sees part of a transaction, or a state older than an acknowledged write.
 #[test]
 fn readers_see_whole_transactions_and_everything_that_was_answered() {
     let mut store = Store::new();

@@ -1,4 +1,4 @@
-//! Snapshots: they have the content of the frozen state, and a damaged one is refused.
+//! Snapshots have the content of the state that they were taken from, and a damaged one is rejected.
 
 use paxos::{ClusterId, Entry, Slot};
 use proptest::prelude::*;
@@ -39,7 +39,7 @@ fn entry(slot: u64, (key, length): (u8, usize)) -> Entry {
     entry_with(slot, &command)
 }
 
-/// A state machine that has applied these commands in batches of `batch`, on tables with some local keys.
+/// Returns a state machine that has applied these commands in batches of `batch`, on tables with some local keys.
 fn machine(changes: &[(u8, usize)], batch: usize, local: &[u8]) -> Machine<MemoryTables> {
     let tables = MemoryTables::new();
     let mut own = tables.batch(0);
@@ -112,7 +112,7 @@ fn changes() -> impl Strategy<Value = Vec<(u8, usize)>> {
     prop::collection::vec((0..6u8, 0..60usize), 1..80)
 }
 
-/// A snapshot of several pieces.
+/// Returns a snapshot of several pieces.
 fn sample() -> (Progress, Vec<Piece>) {
     let changes: Vec<_> = (0..40u8).map(|n| (n % 7, usize::from(n) % 5 * 9)).collect();
     let machine = machine(&changes, 5, b"own");
@@ -132,7 +132,7 @@ proptest! {
     fn what_is_staged_is_what_was_there(changes in changes(), piece_bytes in 1..500usize) {
         let machine = machine(&changes, 3, b"mine");
         let pieces = pieces(&mut source(&machine, piece_bytes));
-        let (tables, summary) = stage(&pieces, Slot(changes.len() as u64)).expect("it is whole");
+        let (tables, summary) = stage(&pieces, Slot(changes.len() as u64)).expect("it is intact");
         prop_assert_eq!(state(&tables), state(machine.tables()));
         prop_assert_eq!(tables.get(&[LOCAL]).expect("memory"), None, "local keys stay where they are");
         prop_assert_eq!(summary.header.progress, machine.progress());
@@ -153,8 +153,8 @@ proptest! {
     fn equal_slots_give_equal_bytes_whatever_is_local(changes in changes(), a in 1..9usize, b in 1..9usize) {
         let (one, other) = (machine(&changes, a, b"one"), machine(&changes, b, b"other"));
         prop_assert_eq!(pieces(&mut source(&one, 200)), pieces(&mut source(&other, 200)));
-        let cut_otherwise = verify_all(&pieces(&mut source(&other, 90))).expect("it is whole");
-        prop_assert_eq!(verify_all(&pieces(&mut source(&one, 200))).expect("it is whole"), cut_otherwise);
+        let cut_otherwise = verify_all(&pieces(&mut source(&other, 90))).expect("it is intact");
+        prop_assert_eq!(verify_all(&pieces(&mut source(&one, 200))).expect("it is intact"), cut_otherwise);
     }
 
     #[test]
@@ -204,7 +204,7 @@ fn every_flipped_bit_is_noticed() {
 #[test]
 fn what_was_changed_before_it_was_checksummed_is_noticed_at_the_end() {
     let (_, pieces) = sample();
-    let (_, rows) = verify_all(&pieces).expect("it is whole");
+    let (_, rows) = verify_all(&pieces).expect("it is intact");
     let mut harmless = 0;
     for (at, piece) in pieces.iter().enumerate() {
         for byte in 0..piece.payload.len() - 4 {
@@ -222,7 +222,7 @@ fn what_was_changed_before_it_was_checksummed_is_noticed_at_the_end() {
             }
         }
     }
-    assert!(harmless <= 2, "the guess takes a byte or two, not {harmless}");
+    assert!(harmless <= 2, "the estimate takes a byte or two, not {harmless}");
 }
 
 #[test]
@@ -249,7 +249,7 @@ fn pieces_are_taken_whole_in_order_and_once() {
     let Err(error) = stage(&pieces[..pieces.len() - 1], progress.applied) else {
         panic!("a snapshot without its end was taken")
     };
-    assert!(error.to_string().contains("its last piece is not there"));
+    assert!(error.to_string().contains("its last piece is missing"));
 }
 
 #[test]
@@ -298,7 +298,7 @@ fn an_empty_state_is_a_snapshot_too() {
     let machine = machine(&[], 1, b"own");
     let pieces = pieces(&mut source(&machine, 100));
     assert_eq!(pieces.len(), 1);
-    let (tables, summary) = stage(&pieces, Slot::ZERO).expect("it is whole");
+    let (tables, summary) = stage(&pieces, Slot::ZERO).expect("it is intact");
     assert_eq!((summary.rows, state(&tables)), (0, Vec::new()));
 }
 
@@ -314,8 +314,8 @@ fn a_row_longer_than_a_piece_is_a_piece_of_its_own() {
 #[test]
 fn a_command_that_is_chosen_again_behind_a_copy_does_nothing() {
     let mut original = machine(&[(1, 5), (2, 5), (3, 5)], 2, b"");
-    let (tables, _) = stage(&pieces(&mut source(&original, 100)), Slot(3)).expect("a whole copy");
-    let mut copy = Machine::open(tables, 1 << 10).expect("a whole copy");
+    let (tables, _) = stage(&pieces(&mut source(&original, 100)), Slot(3)).expect("an intact snapshot");
+    let mut copy = Machine::open(tables, 1 << 10).expect("an intact snapshot");
     assert_eq!(copy.newest_process(NodeId(1)), 1);
     let again = Entry {
         slot: Slot(4),

@@ -62,7 +62,7 @@ fn a_journal_and_a_state_that_do_not_fit_are_refused() {
     drop(store);
     let old = dir.path().join("old");
     copy(&live, &old);
-    let (mut store, heard) = open_store(&live).expect("a whole store");
+    let (mut store, heard) = open_store(&live).expect("an intact store");
     replay(&mut store);
     run(&mut store, &heard, 21..=40);
     store.machine.flusher().flush().expect("a healthy disk");
@@ -138,7 +138,7 @@ fn a_half_made_folder_is_told_from_one_that_lost_its_journal() {
         Store::create(&half, &identity()).expect("it is made again");
         open_store(&half).expect("a fresh store");
     }
-    // Complete, except for remains to be removed.
+    // The store is complete, except that the temporary directory still exists.
     let half = half("both names", &[], &["state", "journal"]);
     assert!(matches!(
         Store::create(&half, &identity()),
@@ -155,7 +155,7 @@ fn a_half_made_folder_is_told_from_one_that_lost_its_journal() {
     ));
 }
 
-/// A detected fault must stay recorded, even if the next start does not read the damaged place.
+/// Detected damage must stay recorded, even if the next start does not read the damaged part.
 #[test]
 fn a_journal_that_was_found_damaged_is_not_opened_again() {
     let dir = tempfile::tempdir().expect("a folder");
@@ -167,7 +167,7 @@ fn a_journal_that_was_found_damaged_is_not_opened_again() {
     drop(store);
     let refused = open_store(dir).err().expect("it is remembered").to_string();
     for part in [
-        "was condemned",
+        "was marked as unusable",
         "slot 7 of the journal",
         "must not vote",
         "synod disk check",
@@ -177,13 +177,13 @@ fn a_journal_that_was_found_damaged_is_not_opened_again() {
     let inspection = Inspection::of(dir, &mut |_| {}).expect("a data folder");
     assert_eq!(inspection.verdict, storage::Verdict::MustNotVote);
     assert!(
-        inspection.journal.faults.len() == 1 && inspection.journal.faults[0].contains("the only fault"),
+        inspection.journal.faults.len() == 1 && inspection.journal.faults[0].contains("no other journal error"),
         "{:?}",
         inspection.journal.faults
     );
-    // All of it is readable again, and the operator has repaired the cause.
+    // The whole journal is readable again, and the administrator has repaired the cause.
     std::fs::remove_file(dir.join("journal.condemned")).expect("it is there");
-    let (store, _heard) = open_store(dir).expect("a whole journal");
+    let (store, _heard) = open_store(dir).expect("an intact journal");
     assert_eq!(store.recovered.chosen, Slot(20));
 }
 
@@ -214,7 +214,7 @@ fn a_store_begins_on_a_new_volume_and_not_among_strangers() {
     open_store(&volume).expect("a fresh store");
     let inspection = Inspection::of(&volume, &mut |_| {}).expect("a data folder");
     assert_eq!(inspection.verdict, storage::Verdict::Healthy);
-    assert_eq!(inspection.leftovers[1].what, "the file system's own");
+    assert_eq!(inspection.leftovers[1].what, "created by the file system");
 
     // A file system check may have put the lost journal of this folder there.
     let checked = dir.path().join("checked");
@@ -224,7 +224,7 @@ fn a_store_begins_on_a_new_volume_and_not_among_strangers() {
     std::fs::write(strange.join("holiday.jpg"), "x").expect("written");
     for (folder, named) in [(&checked, "lost+found"), (&strange, "holiday.jpg")] {
         assert_eq!(Store::found(folder), Content::Strangers);
-        let refused = Store::create(folder, &identity()).expect_err("it has strange files");
+        let refused = Store::create(folder, &identity()).expect_err("it has unrelated files");
         assert!(
             matches!(&refused, StoreError::Strangers { names, .. } if names == named),
             "{refused}"

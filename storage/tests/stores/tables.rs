@@ -23,16 +23,16 @@ fn each(check: impl Fn(&dyn Check)) {
     check(&rocks(dir.path()));
 }
 
-/// The operations without type parameters, so that one check serves all.
+/// A dyn-compatible wrapper of the table operations, so that one check serves all implementations.
 trait Check {
     fn apply(&self, changes: &[(Vec<u8>, Option<Vec<u8>>)]);
     fn all(&self, from: &[u8], to: Option<&[u8]>, step: &mut dyn FnMut(&[u8]) -> Step) -> Vec<(Vec<u8>, Vec<u8>)>;
     fn first(&self, from: &[u8]) -> Option<Vec<u8>>;
-    /// The first row from each of several keys, with one finder; `meanwhile` is called after each.
+    /// Returns the first row from each of several keys, with one finder; `meanwhile` is called after each.
     fn firsts(&self, from: &[Vec<u8>], meanwhile: &mut dyn FnMut()) -> Vec<Option<Vec<u8>>>;
     fn value(&self, key: &[u8]) -> Option<Vec<u8>>;
     fn durable(&self);
-    /// Checks that the snapshot is unchanged after `meanwhile`.
+    /// Takes a snapshot, calls `meanwhile`, and returns the snapshot's rows.
     fn frozen(&self, meanwhile: &mut dyn FnMut()) -> Vec<(Vec<u8>, Vec<u8>)>;
     fn through(&self, from: &[u8], to: Option<&[u8]>) -> Vec<(Vec<u8>, Vec<u8>)>;
     fn rewritten(&self);
@@ -135,7 +135,7 @@ fn what_is_frozen_stays_as_it_was() {
     });
 }
 
-/// A key of a group (one or two letters) with a version.
+/// Returns a key of a group (one or two letters) with a version.
 fn key(group: &str, version: u64) -> Vec<u8> {
     let mut key = group.as_bytes().to_vec();
     key.extend(version.to_be_bytes());
@@ -175,7 +175,8 @@ fn the_first_key_of_a_group_is_found_and_nothing_of_another_group() {
     });
 }
 
-/// RocksDB gets rows in large pieces: a reader finds each before, while and after it is there.
+/// Rows move from the write buffer to RocksDB in batches. A reader must find each row before, during and after the
+/// move.
 #[test]
 fn a_finder_misses_no_row_while_others_read_and_write() {
     each(|tables| {
@@ -189,7 +190,7 @@ fn a_finder_misses_no_row_while_others_read_and_write() {
             if next % 3 == 0 {
                 assert!(tables.all(b"", None, &mut |_| Step::Next).len() >= rows.len());
             }
-            // Some are too long to wait for others.
+            // Some of these rows are too long for the write buffer.
             tables.apply(&[(key("b", next), Some(vec![0; (next as usize % 2) * 10_000]))]);
         });
         assert_eq!(found, rows.into_iter().map(Some).collect::<Vec<_>>());
@@ -325,7 +326,7 @@ fn a_folder_is_opened_once_and_made_once() {
     assert!(RocksTables::open(&missing, false, settings).is_ok());
 }
 
-/// This build's RocksDB uses the processor's CRC instruction: without it, checksums take a fifth of all time.
+/// This build's RocksDB uses the CPU's CRC instruction. Without it, checksums take a fifth of the total time.
 #[test]
 fn checksums_are_computed_by_the_processor() {
     let dir = tempfile::tempdir().expect("a folder");

@@ -1,4 +1,4 @@
-//! The state machine compared with a naive second implementation: a list of all versions, searched from the end.
+//! Compares the state machine with a naive reference implementation, which keeps all versions in a list.
 
 use crate::common::folder::copy;
 use crate::naive::Naive;
@@ -9,7 +9,7 @@ use quorum::NodeId;
 use storage::machine::*;
 use storage::tables::{MemoryTables, RocksTables, StateSettings, Tables};
 
-/// Few short keys, so that they collide; one holds a zero byte, and one is a beginning of another.
+/// Generates few short keys, so that they collide. One contains a zero byte, and one is a prefix of another.
 fn keys() -> impl Strategy<Value = Bytes> {
     prop::sample::select(vec!["a", "a\0", "a\0b", "aa", "b", "c", "\0"]).prop_map(Bytes::from)
 }
@@ -26,7 +26,7 @@ fn values() -> impl Strategy<Value = Bytes> {
     prop::sample::select(vec!["", "x", "y", "yy"]).prop_map(Bytes::from)
 }
 
-/// Mostly the simple form; some numbers are slightly beyond the existing ones.
+/// Generates mostly 0, and otherwise numbers up to slightly beyond the existing revisions.
 fn small() -> impl Strategy<Value = i64> {
     prop_oneof![3 => Just(0), 2 => -1..15i64]
 }
@@ -212,7 +212,8 @@ fn rocks(dir: &std::path::Path, create: bool) -> RocksTables {
     RocksTables::open(dir, create, settings).expect("the folder opens")
 }
 
-/// Applies in steps of some entries, and returns all answers. In between, the sweeper removes compacted versions in steps.
+/// Applies the entries in batches of `step`, and returns all results. After each batch, the garbage collector runs one
+/// step.
 fn apply<T: Tables>(machine: &mut Machine<T>, entries: &[Entry], step: usize) -> Vec<(u64, Applied)> {
     let mut answers = Vec::new();
     let mut sweeper = machine.sweeper().expect("a healthy disk");

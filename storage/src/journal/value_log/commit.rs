@@ -1,11 +1,12 @@
-//! The bytes of a commit in a file of values.
+//! The encoding of a commit in a value log file.
 //!
 //! ```text
 //! head  = crc32c u32 | length of the entries u32 | chosen slot u64 | complete u8      little-endian
 //! entry = slot u64 | length u32 | the bytes of `entry`, with their checksum
 //! ```
 //!
-//! The checksum of a head also covers its position and a random number of the journal, so no value of a client passes for a head.
+//! The checksum of a head also covers its position and the journal's random salt, so that a client's value cannot be
+//! mistaken for a head.
 
 use std::io::{self, IoSlice, Write};
 
@@ -25,16 +26,17 @@ const ENTRY_HEAD: usize = 12;
 pub(super) struct Commit {
     /// The entries, in order.
     pub(super) entries: Vec<(Slot, Place)>,
-    /// The chosen prefix; zero if that did not move.
+    /// The chosen prefix, or zero if it did not change.
     pub(super) chosen: Slot,
-    /// Whether these are all changes. If not, the commit counts only with its rows in RocksDB (A11).
+    /// Whether the file holds all changes of the commit. If not, the commit is valid only together with its rows in
+    /// RocksDB (A11).
     pub(super) complete: bool,
-    /// The position behind it.
+    /// The position after the commit.
     pub(super) end: Position,
 }
 
 impl Commit {
-    /// The commit of these changes at a position, and its bytes, which share the memory of large values.
+    /// Encodes these changes as a commit at position `at`. The returned buffers share the memory of large values.
     pub(super) fn encode(changes: &Changes, complete: bool, salt: u32, at: Position) -> (Commit, Vec<Bytes>) {
         let narrow = |bytes: usize| u32::try_from(bytes).expect("files and commits have far less than 4 GiB");
         let mut pieces = vec![Bytes::new()];
@@ -69,7 +71,8 @@ impl Commit {
         (commit, pieces)
     }
 
-    /// The commit at the beginning of `bytes`, which are at this position, if all of it is there and undamaged.
+    /// Decodes the commit at the start of `bytes`, which were read at position `at`. Returns `None` if it is incomplete
+    /// or damaged.
     pub(super) fn decode(bytes: &[u8], salt: u32, at: Position) -> Option<Commit> {
         let (length, chosen, complete) = head(bytes, salt, at)?;
         let mut rest = bytes.get(HEAD..HEAD + length as usize)?;
@@ -97,14 +100,14 @@ impl Commit {
         })
     }
 
-    /// Whether a commit begins anywhere behind the first of these bytes, which are at this position.
+    /// Returns whether a commit starts anywhere after the first byte of `bytes`, which were read at position `at`.
     pub(super) fn follows(bytes: &[u8], salt: u32, at: Position) -> bool {
         let mut later = (1..bytes.len()).zip(at.offset + 1..=u32::MAX);
         later.any(|(skipped, offset)| head(&bytes[skipped..], salt, Position { offset, ..at }).is_some())
     }
 }
 
-/// The fields of the head at the beginning of `bytes`, if there is one.
+/// Decodes the head at the start of `bytes`, if there is a valid one.
 fn head(bytes: &[u8], salt: u32, at: Position) -> Option<(u32, Slot, bool)> {
     let (stored, fields) = bytes.get(..HEAD)?.split_first_chunk()?;
     let (length, rest) = fields.split_first_chunk()?;

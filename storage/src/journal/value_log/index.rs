@@ -1,4 +1,4 @@
-//! What RocksDB knows of the journal's files of values, and the commits behind that.
+//! The index of the value log in RocksDB, and the recovery of commits that are not indexed yet.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -15,13 +15,13 @@ use super::{MARK, Position};
 use crate::journal::error::OpenError;
 use crate::journal::rows::VALUE_FILES;
 use crate::journal::synced;
-use crate::values::slip::{Slip, slips};
+use crate::values::mutant::{ValueLogMutant, mutated};
 use crate::values::{self, Fault, Place};
 
-/// The row that lists the files. A journal without it has none.
+/// The row that lists the value log files. A journal without this row has no value log.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Index {
-    /// Is part of the checksum of each commit.
+    /// A random number that is part of the checksum of each commit.
     pub(super) salt: u32,
     /// Every entry before this position has a row, or is trimmed.
     pub(super) end: Position,
@@ -29,32 +29,32 @@ pub(super) struct Index {
     pub(super) files: BTreeMap<u64, Listed>,
 }
 
-/// A file of the journal.
+/// The index entry of one value log file.
 #[derive(Copy, Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Listed {
-    /// Its highest slot.
+    /// The highest slot in the file.
     pub(super) last: u64,
-    /// The bytes of its commits.
+    /// The total size of the file's commits, in bytes.
     pub(super) length: u32,
 }
 
-/// The changes of the commits behind the index, which have no rows yet.
+/// The changes of the commits after the end of the index, which have no rows in RocksDB yet.
 #[derive(Clone, Debug, Default)]
 pub(in crate::journal) struct Unindexed {
-    /// They replace the rows of their slots.
+    /// The locations of the entries, which take precedence over RocksDB's rows for the same slots.
     pub(in crate::journal) entries: BTreeMap<Slot, Place>,
-    /// The chosen prefix; zero if they have not moved it.
+    /// The chosen prefix, or zero if these commits did not change it.
     pub(in crate::journal) chosen: Slot,
 }
 
-/// The files of a journal that is being opened or inspected.
+/// The value log as found when a journal is opened or inspected.
 pub(in crate::journal) struct Recovered {
-    /// With the commits of `unindexed`.
+    /// The index, extended by the commits of `unindexed`.
     pub(super) index: Index,
     pub(in crate::journal) unindexed: Unindexed,
     /// The synced mark, and the cell that has it.
     pub(super) mark: (u64, u64),
-    /// The bytes of commits behind the mark, which end at the index's end. The system may have them in memory only.
+    /// The bytes of the commits between the synced mark and the end of the index. They may be only in the page cache.
     pub(super) unproven: Vec<u8>,
 }
 
@@ -71,7 +71,7 @@ impl Index {
         postcard::to_allocvec(self).expect("writing to a vector does not fail")
     }
 
-    /// A commit is in its file.
+    /// Records a commit that was written to its file.
     pub(super) fn add(&mut self, commit: &Commit) {
         let listed = self.files.entry(commit.end.file).or_default();
         listed.last = commit
@@ -82,7 +82,7 @@ impl Index {
         self.end = commit.end;
     }
 
-    /// No file with a lower number is listed, or will be.
+    /// Returns the lowest file number that is listed now or can be listed later.
     pub(super) fn oldest(&self) -> u64 {
         self.files.keys().next().map_or(self.end.file + 1, |oldest| *oldest)
     }
@@ -96,7 +96,8 @@ impl Unindexed {
 }
 
 impl Recovered {
-    /// Checks the files of the journal in `dir` (A6, A12), and reads the commits behind the index (A11). Changes nothing.
+    /// Checks the value log in `dir` (A6, A12), and reads the commits after the end of the index (A11). Modifies
+    /// nothing.
     pub(in crate::journal) fn read(db: &DB, dir: &Path, owner: u32) -> Result<Option<Recovered>, OpenError> {
         let row = db.get(VALUE_FILES);
         let row = row.map_err(|error| crate::journal::opening::refusal(dir, &error))?;
@@ -110,7 +111,7 @@ impl Recovered {
 
     fn behind(row: &[u8], dir: &Path, owner: u32) -> Result<Recovered, Fault> {
         let index = postcard::from_bytes::<Index>(row);
-        let index = index.map_err(|error| Fault::Damaged(format!("its list of files of values: {error}")))?;
+        let index = index.map_err(|error| Fault::Damaged(format!("invalid value log index: {error}")))?;
         for (file, listed) in &index.files {
             values::check_length(dir, *file, listed.length.into())?;
         }
@@ -121,20 +122,21 @@ impl Recovered {
             mark: mark.of(owner, MARK).map_err(Fault::Damaged)?,
             unproven: Vec::new(),
         };
-        if found.index.files.contains_key(&found.index.end.file) && !slips(Slip::EndUnread) {
+        if found.index.files.contains_key(&found.index.end.file) && !mutated(ValueLogMutant::EndUnread) {
             found.read_end(dir)?;
         }
-        // A12.
+        // A12: the value log must reach its synced mark.
         let (end, durable) = (found.index.end, Position::of(found.mark.0));
-        if end < durable && !slips(Slip::MarkIgnored) {
+        if end < durable && !mutated(ValueLogMutant::MarkIgnored) {
             return Err(Fault::Damaged(format!(
-                "its end is missing or damaged: it was durable up to {durable}, and can be read up to {end}"
+                "the end of the value log is missing or damaged: it was durable up to {durable}, and can be read up to {end}"
             )));
         }
         Ok(found)
     }
 
-    /// Takes the complete commits behind the index. Only the last one may be unreadable: its write was never acknowledged.
+    /// Reads the complete commits after the end of the index. Only the last commit may be unreadable, because its write
+    /// was never acknowledged.
     fn read_end(&mut self, dir: &Path) -> Result<(), Fault> {
         let (salt, begin) = (self.index.salt, self.index.end);
         let mut bytes = Vec::new();
@@ -145,14 +147,14 @@ impl Recovered {
         read.map_err(|error| Fault::of(begin.file, &error))?;
         let within = |at: Position| (at.offset - begin.offset) as usize;
         while let Some(commit) = Commit::decode(&bytes[within(self.index.end)..], salt, self.index.end)
-            && (commit.complete || slips(Slip::HalfTaken))
+            && (commit.complete || mutated(ValueLogMutant::HalfTaken))
         {
             self.index.add(&commit);
             self.unindexed.add(&commit);
         }
         let end = self.index.end;
         // A12: a commit is written only when the one before it is durable.
-        if Commit::follows(&bytes[within(end)..], salt, end) && !slips(Slip::LaterIgnored) {
+        if Commit::follows(&bytes[within(end)..], salt, end) && !mutated(ValueLogMutant::LaterIgnored) {
             return Err(Fault::Damaged(format!(
                 "the commit at {end} cannot be read, and it is not the last one"
             )));

@@ -1,10 +1,11 @@
-//! The journal's side of the [files of values](crate::values): commits with large values are appended to them.
+//! The journal's side of the [value log](crate::values), to which commits with large values are appended.
 //!
-//! Such a commit costs one sync, like any other: that of the file. Its entries get their rows, which name their places, with the next commit
-//! that goes to RocksDB. Until then they are [`Unindexed`], and a start finds them by reading the file from the end of the [`Index`] on (A11).
-//! A commit needs both syncs if it changes more than entries and the chosen prefix, or begins a file.
+//! Such a commit costs one sync, like any other, but of the value log file. RocksDB gets pointers to its entries with
+//! the next commit that goes to RocksDB. Until then the entries are [`UnindexedCommits`], which a restart recovers by
+//! reading the file from the end of the [`ValueLogIndex`] (A11). A commit needs both syncs if it changes more than
+//! entries and the chosen prefix, or starts a new file.
 //!
-//! Each process begins a new file, so no byte that a state refers to is written again with another content.
+//! Each process starts a new file, so bytes that a state refers to are never overwritten with different content.
 
 mod commit;
 mod index;
@@ -30,10 +31,10 @@ use crate::values::{self, JournalFiles, Place};
 use commit::Commit;
 use index::Index;
 
-/// The synced mark of the files: a [`Position`].
+/// The name of the value log's synced mark, which stores a [`LogPosition`].
 const MARK: &str = "VALUES-SYNCED";
 
-/// A byte of the files, in the order of writing.
+/// A byte position in the value log. Positions sort in write order.
 #[derive(Copy, Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 struct Position {
     file: u64,
@@ -59,34 +60,34 @@ impl fmt::Display for Position {
     }
 }
 
-/// The files, written only by the journal's thread.
+/// The value log. Only the journal thread writes it.
 pub(super) struct ValueLog {
     shared: Arc<JournalFiles>,
-    /// A new file begins beyond this size.
+    /// The size after which a new file is started.
     file_bytes: u32,
-    /// With all commits, whether RocksDB has heard of them or not.
+    /// The index of all commits, including those that are not yet recorded in RocksDB.
     index: Index,
-    /// Whether RocksDB's row has `index` as it is.
+    /// Whether the index row in RocksDB is up to date.
     indexed: bool,
     mark: SyncedMark,
     /// The file at the index's end, if this process writes it.
     newest: Option<Newest>,
-    /// Files that are not listed any more, and not removed yet.
+    /// The files that were removed from the index, but are not deleted yet.
     trimmed: Vec<u64>,
 }
 
 struct Newest {
     file: File,
-    /// The end of its last commit.
+    /// The offset of the end of the last commit.
     end: u64,
-    /// With the zeros ahead of that.
+    /// The length of the file, including preallocated zeros.
     length: u64,
     zeros: Zeros,
 }
 
 impl Drop for Newest {
     fn drop(&mut self) {
-        // Zeros that stay do no harm.
+        // Leftover zeros are harmless, so an error is ignored.
         let _ = self.file.set_len(self.end);
     }
 }
@@ -95,12 +96,12 @@ impl Drop for Newest {
 pub(super) struct Appended(Commit);
 
 impl Appended {
-    /// Whether it needs no commit in RocksDB.
+    /// Returns whether the commit needs no additional write to RocksDB.
     pub(super) fn is_complete(&self) -> bool {
         self.0.complete
     }
 
-    /// The places of its entries, in order.
+    /// Returns the locations of the commit's entries, in order.
     pub(super) fn entries(&self) -> &[(Slot, Place)] {
         &self.0.entries
     }
@@ -110,7 +111,8 @@ impl Appended {
     }
 }
 
-/// The size of an entry's batch, which is the end of the entry, if it has a command of at least this size.
+/// Returns the size of an entry's batch, if the batch has a command of at least `large_bytes`. The batch is the last
+/// part of the encoded entry.
 pub(super) fn large_batch(logged: &Logged, large_bytes: usize) -> Option<usize> {
     let Value::Commands(batch) = logged.value() else {
         return None;
@@ -120,18 +122,18 @@ pub(super) fn large_batch(logged: &Logged, large_bytes: usize) -> Option<usize> 
 }
 
 impl ValueLog {
-    /// Whether the journal in `dir` seems to have had files.
+    /// Returns whether the journal in `dir` appears to have had a value log.
     pub(super) fn is_in(dir: &Path) -> bool {
         dir.join(MARK).exists() || values::list(dir).is_ok_and(|files| !files.is_empty())
     }
 
-    /// For a journal that has had no files.
+    /// Creates the value log of a journal that has had none.
     pub(super) fn begin(shared: Arc<JournalFiles>, file_bytes: u32, owner: u32) -> io::Result<ValueLog> {
         let mark = SyncedMark::create(&shared.dir.join(MARK), owner, 0)?;
         ValueLog::over(shared, file_bytes, Index::new(), mark)
     }
 
-    /// Continues with the files that a start has found.
+    /// Reopens the value log that was recovered at startup.
     pub(super) fn resume(
         shared: Arc<JournalFiles>,
         file_bytes: u32,
@@ -140,7 +142,8 @@ impl ValueLog {
     ) -> io::Result<ValueLog> {
         let (end, (marked, cell)) = (found.index.end, found.mark);
         if !found.unproven.is_empty() {
-            // Written again: after a failed sync the system keeps bytes in memory that it will never write by itself.
+            // Write the bytes again, because after a failed sync the kernel keeps pages in its cache that it never
+            // writes back.
             let file = File::options()
                 .write(true)
                 .open(shared.dir.join(values::name(end.file)))?;
@@ -151,7 +154,7 @@ impl ValueLog {
         ValueLog::over(shared, file_bytes, found.index, mark)
     }
 
-    /// Removes the files that a crash has left: trimmed ones, and one whose first commit has no rows.
+    /// Deletes the files that a crash left behind: trimmed files, and a file whose first commit is not in RocksDB.
     fn over(shared: Arc<JournalFiles>, file_bytes: u32, index: Index, mark: SyncedMark) -> io::Result<ValueLog> {
         let mut trimmed = values::list(&shared.dir)?;
         trimmed.retain(|file| !index.files.contains_key(file));
@@ -206,7 +209,8 @@ impl ValueLog {
         Ok((at, newest))
     }
 
-    /// Adds the index to a commit for RocksDB, which has the rows of all entries. It lists no file whose slots are all `trimmed`.
+    /// Adds the index to a RocksDB batch that has the rows of all entries. Files whose slots are all `trimmed` are
+    /// removed from the index first.
     pub(super) fn index_into(&mut self, batch: &mut WriteBatch, trimmed: Option<Slot>) {
         if let Some(trimmed) = trimmed {
             let unneeded = self.index.files.extract_if(.., |_, listed| listed.last <= trimmed.0);
@@ -220,7 +224,7 @@ impl ValueLog {
         }
     }
 
-    /// Everything that was appended counts, and will at the next start (A12).
+    /// Raises the synced mark to cover all appended commits, so that the next start requires them (A12).
     pub(super) fn raise_mark(&mut self) -> io::Result<()> {
         self.mark.raise(self.index.end.number())
     }
@@ -230,7 +234,7 @@ impl ValueLog {
         self.mark.settle(last)
     }
 
-    /// Removes the files that a commit has trimmed, with the slots up to `to`.
+    /// Deletes the files that a commit has removed from the index by trimming the slots up to `to`.
     pub(super) fn reclaim(&mut self, to: Slot) -> io::Result<()> {
         for file in self.trimmed.drain(..) {
             fs::remove_file(self.shared.dir.join(values::name(file)))?;
@@ -239,7 +243,7 @@ impl ValueLog {
         Ok(())
     }
 
-    /// The bytes of all commits.
+    /// Returns the total size of all commits, in bytes.
     pub(super) fn size(&self) -> u64 {
         self.index.files.values().map(|listed| u64::from(listed.length)).sum()
     }

@@ -1,7 +1,8 @@
-//! Whether every log can spare a node (V2, V3).
+//! Checks whether every log keeps its quorums if a node stops (V2, V3).
 //!
-//! The node that is asked reads the list, then asks each leader whom it hears (K2). So the state machine reads nothing outside its log. Of two
-//! nodes that ask at once, one is judged again (V4).
+//! The node that receives the request reads the list of permits, and then asks each leader which members it can reach
+//! (K2). The state machine therefore reads nothing outside its own log. If two nodes request a permit concurrently, one
+//! of the requests is checked again (V4).
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -9,27 +10,27 @@ use std::fmt;
 use quorum::{Configuration, NodeId, NodeSet, Phase, Voters};
 
 use super::{LeaveKind, Leaves};
-use crate::machine::slip::{Slip, slips};
+use crate::machine::mutant::{StorageMutant, mutated};
 
-/// A log, and whom its leader hears.
+/// The configurations of a log, and the members that its leader can reach.
 #[derive(Clone, Debug)]
 pub struct Hearing {
-    /// The name of its keyspace.
+    /// The name of the log's keyspace.
     pub log: String,
-    /// Its configurations that are not retired: each needs its quorums.
+    /// The log's configurations that are not retired. Each of them needs its own quorums.
     pub configurations: Vec<Configuration>,
-    /// The nodes whose votes the leader would get; `None` if no leader has answered.
+    /// The nodes whose votes the leader would get, or `None` if no leader has responded.
     pub heard: Option<BTreeSet<NodeId>>,
 }
 
 impl Hearing {
-    /// Whether the leader has answered, and would get the vote of this node.
+    /// Returns whether the leader has responded, and would get the vote of this node.
     #[must_use]
     pub fn hears(&self, node: NodeId) -> bool {
         self.heard.as_ref().is_some_and(|heard| heard.contains(&node))
     }
 
-    /// The members that can vote now; `None` if no leader has answered.
+    /// Returns the members that can vote now, or `None` if no leader has responded.
     #[must_use]
     pub fn voters(&self) -> Option<Voters> {
         let heard = self.heard.as_ref()?;
@@ -37,20 +38,20 @@ impl Hearing {
     }
 }
 
-/// Why a node may not go now.
+/// The reason why a node may not stop now.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Indispensable {
-    /// Nothing is known about this log, in which it votes.
+    /// No leader has responded for this log, in which the node votes.
     Unanswered(String),
-    /// A log needs it.
+    /// A log needs the node's vote.
     Needed {
-        /// The name of its keyspace.
+        /// The name of the log's keyspace.
         log: String,
-        /// The phase that needs it.
+        /// The phase whose quorum needs the node.
         phase: Phase,
-        /// Whether it is needed only if one more node fails.
+        /// Whether the node is needed only if one more node fails.
         as_reserve: bool,
-        /// The names of the voters whose absence is in the way.
+        /// The names of the unavailable voters that make the node necessary.
         away: Vec<String>,
     },
 }
@@ -78,8 +79,8 @@ impl fmt::Display for Indispensable {
 }
 
 impl Leaves {
-    /// Whether the logs are asked before `node` gets a leave of this kind. One that stops in any case keeps its leave, or others would
-    /// count on it.
+    /// Returns whether the logs must be checked before `node` gets a permit of this kind. A node that will stop
+    /// regardless keeps its permit without a check, because other nodes would otherwise count on it.
     #[must_use]
     pub fn needs_judging(&self, node: NodeId, kind: LeaveKind) -> bool {
         let is_firm = self
@@ -89,12 +90,16 @@ impl Leaves {
         kind != LeaveKind::Forced && !is_firm
     }
 
-    /// Checks that each of these logs can spare `node`. The first is that of `default`.
+    /// Checks that each of these logs keeps its quorums without `node`. The first log must be that of `default`.
     ///
     /// # Errors
-    /// The first log that cannot, or may not.
+    /// Returns the rejection of the first log that needs the node, or whose leader has not responded.
     pub fn judge(&self, node: NodeId, logs: &[Hearing]) -> Result<(), Indispensable> {
-        let asked = if slips(Slip::KeyspacesUnasked) { 1 } else { logs.len() };
+        let asked = if mutated(StorageMutant::KeyspacesUnasked) {
+            1
+        } else {
+            logs.len()
+        };
         logs.iter().take(asked).try_for_each(|log| {
             let voters = log.voters().unwrap_or_else(|| Voters::all(&log.configurations));
             let mut configurations = voters.iter();
@@ -116,8 +121,8 @@ impl Leaves {
         if log.heard.is_none() {
             return Err(Indispensable::Unanswered(log.log.clone()));
         }
-        let on_leave =
-            members().filter(|(_, member)| self.nodes.contains_key(&member.node) && !slips(Slip::LeavesIgnored));
+        let on_leave = members()
+            .filter(|(_, member)| self.nodes.contains_key(&member.node) && !mutated(StorageMutant::LeavesIgnored));
         let Some(shortage) = configuration.shortage(going, voting, on_leave.map(|(index, _)| index).collect()) else {
             return Ok(());
         };

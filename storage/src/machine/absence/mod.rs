@@ -1,11 +1,12 @@
-//! Leave of absence: the nodes that may stop, as part of the replicated state of `default` (V1).
+//! Maintenance permits: the list of nodes that may stop, which is part of the replicated state of `default` (V1).
 //!
-//! A process stops in all its logs at once, so there is one list for all of them: with a list in each log, two nodes could each get half of what
-//! they need. The list has no clock. Each node measures the time from when it learned of a leave, and the leader ends it by a command; so after a
-//! restart or an election a leave may last longer, never shorter (V5).
+//! A process stops in all its logs at once, so there is one list for all logs. With one list per log, two nodes could
+//! each get half of the permits that they need. The list contains no timestamps. Each node measures the time since it
+//! learned of a permit, and the leader ends the permit with a command. After a restart or an election, a permit may
+//! therefore last longer, but never shorter (V5).
 //!
-//! * `judge`: whether every log can spare a node (V2, V3)
-//! * `worlds`: random deaths, partitions and upgrades, which test all of it
+//! * `check`: whether every log keeps its quorums without a node (V2, V3)
+//! * `random_tests`: tests with random crashes, partitions and upgrades
 
 mod judge;
 #[cfg(test)]
@@ -22,42 +23,42 @@ pub use judge::{Hearing, Indispensable};
 
 use super::apply::Machine;
 use super::keys;
+use super::mutant::{StorageMutant, mutated};
 use super::reader::Reader;
 use super::reply::Reply;
-use super::slip::{Slip, slips};
 use crate::tables::{TableBatch, Tables, TablesError};
 
-/// The list of leaves.
+/// The list of maintenance permits.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Leaves {
-    /// The slot of the last change; 0 if there never was a leave.
+    /// The slot of the last change, or 0 if no permit was ever granted.
     pub version: u64,
-    /// The nodes that may stop, or have stopped and are not back.
+    /// The nodes that may stop, or have stopped and not yet returned.
     pub nodes: BTreeMap<NodeId, Leave>,
 }
 
-/// The leave of one node.
+/// The permission for one node to stop for maintenance.
 #[derive(Copy, Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Leave {
-    /// The slot in which it was granted, or last renewed.
+    /// The slot in which the permit was granted or last renewed.
     pub granted: u64,
-    /// How long it lasts from then on.
+    /// The duration of the permit from that slot on, in seconds.
     pub seconds: u64,
-    /// How firm it is.
+    /// How binding the permit is.
     pub kind: LeaveKind,
 }
 
-/// How firm a leave is. A renewal never makes it less so.
+/// How binding a permit is, in ascending order. A renewal never lowers the kind.
 ///
 /// The order of the variants is part of the encoding.
 #[derive(Copy, Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum LeaveKind {
-    /// The node asks again before it stops, and a refusal takes the leave back.
+    /// The node requests the permit again before it stops, and a rejection revokes it.
     Granted,
-    /// The node stops without asking again.
+    /// The node stops without another request.
     Taken,
-    /// The node stops, whatever the logs need.
+    /// The node stops even if a log needs it.
     Forced,
 }
 
@@ -65,7 +66,7 @@ impl LeaveKind {
     /// All kinds.
     pub const ALL: [LeaveKind; 3] = [LeaveKind::Granted, LeaveKind::Taken, LeaveKind::Forced];
 
-    /// Its name in JSON, metrics and tables.
+    /// Returns the name that is used in JSON, metrics and tables.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -76,33 +77,33 @@ impl LeaveKind {
     }
 }
 
-/// Changes the list of leaves.
+/// A change of the list of maintenance permits.
 ///
 /// The order of the variants is part of the encoding.
 #[derive(Copy, Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum LeaveChange {
-    /// Grants or renews a leave.
+    /// Grants or renews a permit.
     Grant {
-        /// Whose.
+        /// The node that gets the permit.
         node: NodeId,
-        /// How long it lasts.
+        /// The duration of the permit, in seconds.
         seconds: u64,
-        /// How firm it is.
+        /// How binding the permit is.
         kind: LeaveKind,
-        /// The version of the list that was judged: under another one the command has no effect (V4).
+        /// The version of the list that was checked. The command has no effect if the version has changed (V4).
         judged: u64,
     },
-    /// Ends a leave, unless it has been renewed.
+    /// Ends a permit, unless it has been renewed.
     End {
-        /// Whose.
+        /// The node that holds the permit.
         node: NodeId,
-        /// Its [`Leave::granted`].
+        /// The [`MaintenancePermit::granted`] slot of the permit to end.
         granted: u64,
     },
 }
 
 impl Leaves {
-    /// The command that gives `node` leave under this version of the list.
+    /// Returns the command that grants `node` a permit, conditional on this version of the list.
     #[must_use]
     pub fn grant(&self, node: NodeId, seconds: u64, kind: LeaveKind) -> LeaveChange {
         LeaveChange::Grant {
@@ -113,26 +114,27 @@ impl Leaves {
         }
     }
 
-    /// The command that ends the present leave of `node`, if it has one.
+    /// Returns the command that ends the current permit of `node`, if it has one.
     #[must_use]
     pub fn end(&self, node: NodeId) -> Option<LeaveChange> {
         let granted = self.nodes.get(&node)?.granted;
         Some(LeaveChange::End { node, granted })
     }
 
-    /// V5: the command by which a node that is level ends its leave. `begun` is the slot of the first linearizable read of its
-    /// process: a later leave is for a stop that is yet to come.
+    /// V5: returns the command with which a node ends its permit after it has restarted and caught up. `begun` is the
+    /// slot of the first linearizable read of its process. A permit granted after that slot is for a future stop, and
+    /// is not ended.
     #[must_use]
     pub fn come_back(&self, node: NodeId, begun: Slot) -> Option<LeaveChange> {
-        let is_used = self.nodes.get(&node)?.granted <= begun.0 || slips(Slip::BackBeforeGone);
+        let is_used = self.nodes.get(&node)?.granted <= begun.0 || mutated(StorageMutant::BackBeforeGone);
         self.end(node).filter(|_| is_used)
     }
 }
 
-/// The first byte of the row.
+/// The format version, which is the first byte of the row.
 const FORMAT: u8 = 1;
 
-/// The leaves, and whether they are in the tables yet.
+/// The permits, and whether they have changes that are not in the tables yet.
 #[derive(Default)]
 pub(super) struct Absent {
     pub(super) leaves: Arc<Leaves>,
@@ -140,13 +142,13 @@ pub(super) struct Absent {
 }
 
 impl Absent {
-    /// The content of the tables.
+    /// Loads the permits from the tables.
     pub(super) fn load(tables: &impl Tables) -> Result<Absent, TablesError> {
         let Some(row) = tables.get(keys::LEAVES)? else {
             return Ok(Absent::default());
         };
         let leaves = decode(&row).ok_or_else(|| TablesError::Damaged {
-            what: "the row of leaves holds none".to_owned(),
+            what: "the row of maintenance permits is invalid".to_owned(),
         })?;
         Ok(Absent {
             leaves: Arc::new(leaves),
@@ -154,7 +156,7 @@ impl Absent {
         })
     }
 
-    /// Whether there is a row, which older builds do not know.
+    /// Returns whether a permit was ever granted. The state then has a row that older builds do not understand.
     pub(super) fn ever(&self) -> bool {
         self.leaves.version > 0
     }
@@ -175,17 +177,17 @@ pub(super) fn decode(row: &[u8]) -> Option<Leaves> {
     postcard::from_bytes(row.strip_prefix(&[FORMAT])?).ok()
 }
 
-/// Whether a row is the list of leaves: it has no meaning in another cluster.
+/// Returns whether a row is the list of permits, which has no meaning in another cluster.
 pub(super) fn is_leaves(table_key: &[u8]) -> bool {
     table_key == keys::LEAVES
 }
 
 impl<T: Tables> Machine<T> {
-    /// The answer contains whether anything changed.
+    /// Applies a change of the permits. The reply states whether anything changed.
     pub(super) fn change_leaves(&mut self, change: LeaveChange) -> Reply {
         let (slot, present) = (self.applied.next().0, &self.absent.leaves);
         let changed = match change {
-            LeaveChange::Grant { judged, .. } => judged == present.version || slips(Slip::VersionIgnored),
+            LeaveChange::Grant { judged, .. } => judged == present.version || mutated(StorageMutant::VersionIgnored),
             LeaveChange::End { node, .. } => present.end(node) == Some(change),
         };
         if changed {
@@ -209,7 +211,7 @@ impl<T: Tables> Machine<T> {
 }
 
 impl<T: Tables> Reader<T> {
-    /// The leaves at the applied slot, or a later one.
+    /// Returns the maintenance permits as of the applied slot or a later one.
     #[must_use]
     pub fn leaves(&self) -> Arc<Leaves> {
         self.shared().leaves()

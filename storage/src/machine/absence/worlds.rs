@@ -1,7 +1,9 @@
-//! Random worlds: all nodes are told to upgrade at once, and machines are drained, while nodes die and leaders are cut off from some.
+//! Randomised tests: all nodes are upgraded at once and machines are drained, while nodes crash and leaders are
+//! partitioned from some members.
 //!
-//! List and judge are the real ones. Everything around them takes its time: a request reads the list, hears one log after the other,
-//! and its command waits among others; a node with leave goes on voting for a while.
+//! The list of permits and its check are the real ones. Everything around them is delayed: a request reads the list,
+//! queries one log after the other, and its command is queued among others. A node with a permit continues to vote for
+//! a while.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -12,18 +14,18 @@ use proptest::test_runner::{RngAlgorithm, TestRng};
 use quorum::{Configuration, NodeId, NodeSet, Phase, QuorumSystem};
 
 use super::super::keyspaces::testing::{configuration, member};
-use super::super::slip::{self, Slip};
+use super::super::mutant::{self, StorageMutant};
 use super::super::testing::apply;
 use super::super::{Command, Machine, Reply};
 use super::{Hearing, LeaveChange, LeaveKind, Leaves};
 use crate::tables::MemoryTables;
 
 const WORLDS: u64 = 300;
-/// Steps with faults, and the most that a calm world may take to finish its upgrade.
+/// The number of steps with faults, and the maximum number of steps without faults that the upgrade may need to finish.
 const STORM: usize = 1500;
 const CALM: usize = 100_000;
 
-/// Numbers of nodes, with the quorum systems that their logs draw from.
+/// Cluster sizes, each with the quorum systems that its logs may use.
 const SYSTEMS: [(u8, &[&str]); 4] = [
     (3, &["majority", "counts 3/1"]),
     (5, &["majority", "counts 4/2", "counts 5/1"]),
@@ -34,7 +36,7 @@ const SYSTEMS: [(u8, &[&str]); 4] = [
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
 enum Life {
     Running,
-    /// It has taken its leave, and still votes.
+    /// The node has taken its permit and is about to stop, but still votes.
     Going,
     Stopped,
     Dead,
@@ -42,33 +44,33 @@ enum Life {
 
 struct Node {
     life: Life,
-    /// The slot of the first read of its process, once that has made one.
+    /// The slot of the first read of the node's process, once it has made one.
     begun: Option<Slot>,
-    /// While it wants to stop: the kind of leave that it asks for next.
+    /// While the node wants to stop: the kind of permit that it requests next.
     wants: Option<LeaveKind>,
     is_upgraded: bool,
 }
 
-/// A request for leave on its way.
+/// A pending request for a permit.
 struct Request {
     node: u8,
     kind: LeaveKind,
-    /// Whether the node itself waits for the answer.
+    /// Whether the node itself waits for the response.
     is_own: bool,
     leaves: Arc<Leaves>,
     hearings: Vec<Hearing>,
-    /// The nodes that have been down ever since it began.
+    /// The nodes that have been down ever since the request began.
     down: NodeSet,
 }
 
 struct World {
     random: TestRng,
     machine: Machine<MemoryTables>,
-    /// Each with the nodes from which its leader is cut off.
+    /// The logs, each with the nodes that its leader cannot reach.
     logs: Vec<(Configuration, NodeSet)>,
     nodes: Vec<Node>,
     requests: Vec<Request>,
-    /// Ends of leaves that are not chosen yet.
+    /// Commands that end permits and are not chosen yet.
     ends: Vec<LeaveChange>,
     most_absent: usize,
 }
@@ -137,7 +139,7 @@ impl World {
         self.check_spared(absent)
     }
 
-    /// Every log works without these nodes, unless it is a single one.
+    /// Checks that every log has its quorums without these nodes. A single absent node is always allowed.
     fn check_spared(&self, absent: NodeSet) -> Result<(), String> {
         for (configuration, _) in self.logs.iter().filter(|_| absent.len() > 1) {
             let rest = configuration.universe().minus(absent);
@@ -158,13 +160,13 @@ impl World {
             1 => self.logs[log].1 = NodeSet::single(node),
             2 => self.logs[log].1 = NodeSet::EMPTY,
             3 => _ = self.nodes[usize::from(node)].wants.get_or_insert(LeaveKind::Granted),
-            // An operator asks, and perhaps nothing follows.
+            // An administrator requests a permit, which the node may never use.
             4 => self.ask(node, LeaveKind::Granted, false),
             _ => self.expire(node),
         }
     }
 
-    /// The time of a leave is over. A node that is still away then is no better than dead.
+    /// Expires the node's permit. A node that is still absent then counts as crashed.
     fn expire(&mut self, node: u8) {
         let Some(end) = self.leaves().end(id(node)) else { return };
         if self.those(&[Life::Going, Life::Stopped]).contains(node) {
@@ -181,7 +183,7 @@ impl World {
         }
     }
 
-    /// The next thing that a node does by itself.
+    /// Advances a node by one step of its own.
     fn live(&mut self, index: u8) {
         let (leaves, now) = (self.leaves(), self.machine.progress().applied);
         let is_asking = self
@@ -224,7 +226,7 @@ impl World {
         });
     }
 
-    /// A leader answers only if it hears a quorum of phase 2.
+    /// Queries a log. Its leader responds only if it can reach a phase 2 quorum.
     fn hear(&self, log: usize) -> Hearing {
         let (configuration, cut) = &self.logs[log];
         let down = self.those(&[Life::Stopped, Life::Dead]);
@@ -266,15 +268,15 @@ impl World {
         if !is_judged || !request.hearings.iter().all(|hearing| hearing.hears(node)) {
             return Ok(());
         }
-        // The absence of a node that works does not add up with deaths that came before it asked.
+        // A working node must not get a permit that breaks a quorum together with the crashes before its request.
         self.check_spared(self.those(&[Life::Going, Life::Stopped]) | request.down | NodeSet::single(request.node))
     }
 
-    /// The most nodes that were absent at once.
+    /// Runs the scenario. Returns the highest number of nodes that were absent at once.
     fn run(mut self) -> Result<usize, String> {
         (0..STORM).try_for_each(|_| self.step(true))?;
         self.logs.iter_mut().for_each(|(_, cut)| *cut = NodeSet::EMPTY);
-        // What operators have asked for ends with its time; every later leave must end by the return of its node.
+        // Permits that administrators requested expire now. Every later permit must end when its node returns.
         self.requests.retain(|request| request.is_own);
         (0..self.nodes.len() as u8).for_each(|node| self.expire(node));
         for _ in 0..CALM {
@@ -284,7 +286,7 @@ impl World {
                 return Ok(self.most_absent);
             }
         }
-        Err(format!("the upgrade does not end: {:?}", self.leaves()))
+        Err(format!("the upgrade does not finish: {:?}", self.leaves()))
     }
 }
 
@@ -296,23 +298,26 @@ fn no_log_loses_a_quorum_to_planned_absences_and_every_upgrade_ends() {
             .unwrap_or_else(|harm| panic!("seed {seed}: {harm}"))
     };
     let most_absent = (0..WORLDS).map(run).max();
-    assert!(most_absent >= Some(3), "nodes go one by one where several could");
+    assert!(
+        most_absent >= Some(3),
+        "nodes stop one by one although several could stop together"
+    );
 }
 
 #[test]
 fn each_mutant_costs_a_log_its_quorum() {
-    for slip in [
-        Slip::LeavesIgnored,
-        Slip::KeyspacesUnasked,
-        Slip::VersionIgnored,
-        Slip::BackBeforeGone,
+    for broken in [
+        StorageMutant::LeavesIgnored,
+        StorageMutant::KeyspacesUnasked,
+        StorageMutant::VersionIgnored,
+        StorageMutant::BackBeforeGone,
     ] {
-        slip::set(Some(slip));
+        mutant::set(Some(broken));
         let harm = (0..WORLDS).find_map(|seed| World::new(seed).run().err());
-        slip::set(None);
+        mutant::set(None);
         assert!(
             harm.as_ref().is_some_and(|harm| harm.contains("has no quorum")),
-            "{slip:?}: {harm:?}"
+            "{broken:?}: {harm:?}"
         );
     }
 }

@@ -1,4 +1,4 @@
-//! Changes of users and roles, as they go through the log.
+//! The commands that change users and roles.
 
 use std::sync::Arc;
 
@@ -15,14 +15,14 @@ use super::{Auth, ROOT, Role, User, Users, role_key, user_key};
 /// The order of the variants is part of the encoding.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum AuthChange {
-    /// Switches users on.
+    /// Enables authentication.
     Enable {
         /// The random key that signs tokens.
         secret: Bytes,
     },
-    /// Switches users off.
+    /// Disables authentication.
     Disable,
-    /// A new user.
+    /// Adds a user.
     AddUser {
         /// The name.
         name: String,
@@ -41,31 +41,31 @@ pub enum AuthChange {
         /// The password's hash.
         password: String,
     },
-    /// A user gets a role.
+    /// Grants a role to a user.
     GrantRole {
         /// The user.
         user: String,
         /// The role.
         role: String,
     },
-    /// A user loses a role.
+    /// Revokes a role from a user.
     RevokeRole {
         /// The user.
         user: String,
         /// The role.
         role: String,
     },
-    /// A new role, without rights.
+    /// Adds a role without permissions.
     AddRole {
         /// The name.
         name: String,
     },
-    /// Removes a role, also from all its users.
+    /// Removes a role, and revokes it from all users.
     DeleteRole {
         /// The name.
         name: String,
     },
-    /// Grants a right to a role, or replaces the right to the same keys.
+    /// Grants a permission to a role, replacing any permission for the same keys.
     GrantPermission {
         /// The role.
         role: String,
@@ -74,7 +74,7 @@ pub enum AuthChange {
         /// The permitted operations.
         access: Access,
     },
-    /// A role loses its right to these keys.
+    /// Revokes a role's permission for these keys.
     RevokePermission {
         /// The role.
         role: String,
@@ -84,7 +84,7 @@ pub enum AuthChange {
 }
 
 impl AuthChange {
-    /// Bytes of names, keys and hashes.
+    /// Returns the total size of the names, keys and hashes, in bytes.
     pub(in super::super) fn size(&self) -> usize {
         match self {
             AuthChange::Enable { secret } => secret.len(),
@@ -102,7 +102,7 @@ impl AuthChange {
         }
     }
 
-    /// The changed rows, except the head.
+    /// Returns the table keys of the user and role rows that this change modifies.
     fn rows(&self, auth: &Auth) -> Vec<Vec<u8>> {
         match self {
             AuthChange::Enable { .. } | AuthChange::Disable => Vec::new(),
@@ -124,7 +124,7 @@ impl AuthChange {
 }
 
 impl Users {
-    /// Makes a change, or returns the error.
+    /// Applies a change, and marks the affected rows for writing.
     pub(in super::super) fn change(&mut self, change: AuthChange) -> Result<(), KvError> {
         let rows = change.rows(&self.auth);
         if Arc::make_mut(&mut self.auth).change(change)? {
@@ -136,12 +136,12 @@ impl Users {
 }
 
 impl Auth {
-    /// Returns whether anything has changed. An error changes nothing.
+    /// Applies a change, and returns whether anything changed. An error changes nothing.
     fn change(&mut self, change: AuthChange) -> Result<bool, KvError> {
         let next = self.revision + 1;
         match change {
             AuthChange::Enable { secret } => {
-                // A state from a backup has no secret.
+                // A state restored from a backup is enabled but has no usable secret, so it accepts a new one.
                 if self.enabled && !self.is_sealed() {
                     return Ok(false);
                 }
@@ -149,7 +149,7 @@ impl Auth {
                 if !root.roles.contains(ROOT) {
                     return Err(KvError::NoRootRole);
                 }
-                // The number stays as it is, as in etcd: no right has changed.
+                // As in etcd, the revision does not increase, because no permission has changed.
                 (self.enabled, self.secret) = (true, secret);
                 return Ok(true);
             }
@@ -179,7 +179,7 @@ impl Auth {
             }
             AuthChange::GrantRole { user, role } => {
                 let user = self.users.get_mut(&user).ok_or(KvError::UserNotFound)?;
-                // The role root needs no explicit rights, so it need not exist.
+                // The role `root` needs no explicit permissions, so it need not exist.
                 if role != ROOT && !self.roles.contains_key(&role) {
                     return Err(KvError::RoleNotFound);
                 }
@@ -228,7 +228,7 @@ impl Auth {
         Ok(true)
     }
 
-    /// While users are switched on, one must have the right to switch them off.
+    /// Rejects the removal of `root` while authentication is enabled, so that someone can always disable it.
     fn keep_root(&self, name: &str) -> Result<(), KvError> {
         if self.enabled && name == ROOT {
             Err(KvError::InvalidAuth)

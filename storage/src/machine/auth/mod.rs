@@ -1,11 +1,12 @@
-//! Users, roles and their rights: part of the replicated state, with etcd's semantics and errors.
+//! Users, roles and permissions. They are part of the replicated state, with etcd's semantics and errors.
 //!
-//! A client's node checks its identity and rights against the applied state. For a write that is not enough, because a
-//! right may be revoked earlier in the log. So a write names the revision of the users under which it was allowed
-//! ([`Guarded`](super::Guarded)), and takes effect only under that revision; otherwise its node checks again. While users
-//! are switched on, a client's write without such a revision has no effect.
+//! The node that a client connects to checks the client's identity and permissions against the applied state. That is
+//! not enough for a write, because a permission may be revoked earlier in the log. A write therefore carries the auth
+//! revision under which it was authorised ([`GuardedCommand`](super::GuardedCommand)), and takes effect only under that
+//! revision; otherwise its node checks it again. While authentication is enabled, a client's write without an auth
+//! revision has no effect.
 //!
-//! Passwords are stored as hashes, which are computed elsewhere, because that takes long.
+//! Passwords are stored as hashes. Hashing is slow, so it happens outside the state machine.
 
 mod change;
 mod permission;
@@ -22,6 +23,8 @@ pub use permission::{Access, Keys};
 pub use seal::Seal;
 pub(crate) use seal::sealed;
 
+//ALIAS pub use crate::deprecated::auth::*;
+
 use super::apply::Machine;
 use super::error::KvError;
 use super::keys;
@@ -29,21 +32,22 @@ use super::reader::Reader;
 use super::reply::Reply;
 use crate::tables::{Step, TableBatch, Tables, TablesError};
 
-/// The user with all rights, and the role that gives them.
+/// The name of the user with all permissions, and of the role that grants them.
 pub const ROOT: &str = "root";
 
-/// All users and roles, at one moment.
+/// A snapshot of all users and roles.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Auth {
-    /// Whether users are switched on.
+    /// Whether authentication is enabled.
     pub enabled: bool,
-    /// The number of changes, from 1.
+    /// The auth revision, which starts at 1 and increases with each change.
     pub revision: u64,
-    /// The [key that signs tokens](Auth::signing_key): replaced whenever users are switched on, so earlier tokens are invalid.
+    /// The [key that signs tokens](AuthState::signing_key). It is replaced whenever authentication is enabled, which
+    /// invalidates earlier tokens.
     pub secret: Bytes,
-    /// By name.
+    /// The users, by name.
     pub users: BTreeMap<String, User>,
-    /// By name.
+    /// The roles, by name.
     pub roles: BTreeMap<String, Role>,
 }
 
@@ -54,14 +58,14 @@ pub struct User {
     pub password: String,
     /// The revision in which the password was set: earlier tokens are invalid.
     pub since: u64,
-    /// Roles granted.
+    /// The roles granted to the user.
     pub roles: BTreeSet<String>,
 }
 
-/// A role: a named set of rights.
+/// A role: a named set of permissions.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Role {
-    /// The permitted operations, by keys.
+    /// The permitted operations for each key range.
     pub permissions: BTreeMap<Keys, Access>,
 }
 
@@ -78,13 +82,13 @@ impl Default for Auth {
 }
 
 impl Auth {
-    /// Whether the user has all rights.
+    /// Returns whether the user has the role `root`, and therefore all permissions.
     #[must_use]
     pub fn is_root(&self, user: &str) -> bool {
         self.users.get(user).is_some_and(|user| user.roles.contains(ROOT))
     }
 
-    /// Whether the user's roles together give this access to every key of the range.
+    /// Returns whether the user's roles together give this access to every key of the range.
     #[must_use]
     pub fn permits(&self, user: &str, access: Access, key: &[u8], range_end: &[u8]) -> bool {
         if self.is_root(user) {
@@ -102,7 +106,7 @@ impl Auth {
     }
 }
 
-/// The first byte of the row with the state of users.
+/// The format version, which is the first byte of each auth row.
 const FORMAT: u8 = 1;
 
 /// The content of the row [`keys::AUTH`].
@@ -121,7 +125,7 @@ pub(super) struct Users {
 }
 
 impl Users {
-    /// The content of the tables.
+    /// Loads the users and roles from the tables.
     pub(super) fn load(tables: &impl Tables) -> Result<Users, TablesError> {
         let mut auth = Auth::default();
         let mut damage = None;
@@ -129,7 +133,10 @@ impl Users {
             if read(&mut auth, table_key, value).is_some() {
                 return Step::Next;
             }
-            damage = Some(format!("the row \"{}\" is no user or role", table_key.escape_ascii()));
+            damage = Some(format!(
+                "the row \"{}\" is not a valid user or role",
+                table_key.escape_ascii()
+            ));
             Step::Stop
         })?;
         match damage {
@@ -145,12 +152,12 @@ impl Users {
         &self.auth
     }
 
-    /// The number of users and roles together.
+    /// Returns the number of users and roles together.
     pub(super) fn count(&self) -> u64 {
         (self.auth.users.len() + self.auth.roles.len()) as u64
     }
 
-    /// Whether there was any change: then older builds cannot read the state.
+    /// Returns whether users or roles were ever changed, in which case older builds cannot read the state.
     pub(super) fn ever(&self) -> bool {
         self.auth.revision > 1 || self.auth.enabled
     }
@@ -174,7 +181,7 @@ impl<T: Tables> Machine<T> {
         Ok(Reply::Auth)
     }
 
-    /// Adds users and roles of a copy.
+    /// Adds the users and roles that are copied from another store.
     pub(super) fn adopt_users(&mut self, users: Vec<(String, User)>, roles: Vec<(String, Role)>) {
         let user_keys = users.iter().map(|(name, _)| user_key(name));
         let table_keys: Vec<_> = user_keys.chain(roles.iter().map(|(name, _)| role_key(name))).collect();
@@ -187,7 +194,7 @@ impl<T: Tables> Machine<T> {
         }
     }
 
-    /// Removes the users and roles of a copy.
+    /// Removes the users and roles that were copied from another store.
     pub(super) fn drop_users(&mut self) {
         let auth = Arc::make_mut(&mut self.users.auth);
         let users = std::mem::take(&mut auth.users).into_keys().map(|name| user_key(&name));
@@ -195,7 +202,7 @@ impl<T: Tables> Machine<T> {
         self.users.unwritten.extend(users.chain(roles));
     }
 
-    /// Switches users on or off as in the original of a copy. Its tokens are invalid here.
+    /// Enables or disables authentication to match the source of a copy. The source's tokens are invalid in this store.
     pub(super) fn adopt_auth(&mut self, enabled: bool, revision: u64) {
         let auth = Arc::make_mut(&mut self.users.auth);
         *auth = Auth {
@@ -210,24 +217,24 @@ impl<T: Tables> Machine<T> {
 }
 
 impl<T: Tables> Reader<T> {
-    /// The users and roles at the applied slot, or a later one.
+    /// Returns the users and roles at the applied slot, or a later one.
     #[must_use]
     pub fn auth(&self) -> Arc<Auth> {
         self.shared().auth()
     }
 }
 
-/// The table key of a user.
+/// Returns the table key of a user.
 pub(super) fn user_key(name: &str) -> Vec<u8> {
     [keys::AUTH, b"u", name.as_bytes()].concat()
 }
 
-/// The table key of a role.
+/// Returns the table key of a role.
 pub(super) fn role_key(name: &str) -> Vec<u8> {
     [keys::AUTH, b"r", name.as_bytes()].concat()
 }
 
-/// Loads a row; `None` if it is invalid.
+/// Decodes a row into `auth`. Returns `None` if the row is invalid.
 pub(super) fn read(auth: &mut Auth, table_key: &[u8], value: &[u8]) -> Option<()> {
     let value = value.strip_prefix(&[FORMAT])?;
     let name = |name: &[u8]| String::from_utf8(name.to_vec()).ok();
@@ -243,9 +250,9 @@ pub(super) fn read(auth: &mut Auth, table_key: &[u8], value: &[u8]) -> Option<()
     Some(())
 }
 
-/// The new content of a row; `None` removes it.
+/// Encodes the row at `table_key`. Returns `None` if the row must be deleted.
 fn write(auth: &Auth, table_key: &[u8]) -> Option<Vec<u8>> {
-    let name = |name: &[u8]| String::from_utf8(name.to_vec()).expect("it was a name");
+    let name = |name: &[u8]| String::from_utf8(name.to_vec()).expect("the key was built from a UTF-8 name");
     let bytes = vec![FORMAT];
     let written = match &table_key[keys::AUTH.len()..] {
         [] => postcard::to_extend(
@@ -262,15 +269,15 @@ fn write(auth: &Auth, table_key: &[u8]) -> Option<Vec<u8>> {
     Some(written.expect("writing to a vector does not fail"))
 }
 
-/// The row at `table_key` for users and roles made by `fill`.
+/// Encodes the row at `table_key` for the users and roles that `fill` creates.
 pub(super) fn row(table_key: Vec<u8>, fill: impl FnOnce(&mut Auth)) -> (Vec<u8>, Vec<u8>) {
     let mut auth = Auth::default();
     fill(&mut auth);
-    let value = write(&auth, &table_key).expect("it was filled in");
+    let value = write(&auth, &table_key).expect("`fill` adds the row's content");
     (table_key, value)
 }
 
-/// Whether a row of users and roles is valid; `true` for all others.
+/// Returns `false` if this is an auth row and it is invalid.
 #[cfg(feature = "rocks")]
 pub(super) fn is_sound(table_key: &[u8], value: &[u8]) -> bool {
     !table_key.starts_with(keys::AUTH) || read(&mut Auth::default(), table_key, value).is_some()

@@ -1,4 +1,4 @@
-//! Rights to ranges of keys.
+//! Permissions for key ranges.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -12,12 +12,12 @@ pub enum Access {
     Read,
     /// Putting and deleting.
     Write,
-    /// Both.
+    /// Reading and writing.
     ReadWrite,
 }
 
 impl Access {
-    /// Whether this includes the other.
+    /// Returns whether this access includes `other`.
     #[must_use]
     pub fn includes(self, other: Access) -> bool {
         self == Access::ReadWrite || self == other
@@ -29,12 +29,12 @@ impl Access {
 pub struct Keys {
     /// The key, or the first of the range.
     pub key: Bytes,
-    /// Empty: one key. A zero byte: every key from `key` on. Otherwise the first key beyond the range.
+    /// The exclusive end of the range. An empty end selects only `key`, and a zero byte selects all keys from `key` on.
     pub range_end: Bytes,
 }
 
 impl Keys {
-    /// Whether it names any key.
+    /// Returns whether the range contains at least one key.
     #[must_use]
     pub fn is_valid(&self) -> bool {
         !self.key.is_empty()
@@ -45,9 +45,9 @@ impl Keys {
     }
 }
 
-/// Whether the granted ranges together contain every key of the range `key`, `range_end`.
+/// Returns whether the granted ranges together contain every key of the range `key`, `range_end`.
 ///
-/// Permissions are in any order, so the loop repeats until none extends the covered part.
+/// The granted ranges are sorted by their first key, and each one must continue the part that is already covered.
 pub(super) fn cover<'k>(granted: impl Iterator<Item = &'k Keys>, key: &[u8], range_end: &[u8]) -> bool {
     let mut granted: Vec<Span<'_>> = granted.map(|keys| Span::new(&keys.key, &keys.range_end)).collect();
     granted.sort_by(|a, b| from(a).cmp(from(b)));

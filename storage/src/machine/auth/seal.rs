@@ -1,15 +1,15 @@
-//! The replacement of the signing secret in backups.
+//! Replaces the token signing secret in backups.
 //!
-//! A reader of a backup must not be able to sign tokens for its cluster, nor for a cluster restored from it. So a backup has a *sealed*
-//! secret: a one-way hash of the real one, with which no token can be signed. It is the same for all copies of a state, so equal states
-//! still give equal files. The next login creates a new secret.
+//! Someone who reads a backup must not be able to sign tokens for its cluster, or for a cluster restored from it. A
+//! backup therefore has a *sealed* secret: a one-way hash of the real one, which cannot sign tokens. The hash is the
+//! same on all replicas, so equal states still give equal files. After a restore, the next login creates a new secret.
 
 use std::borrow::Cow;
 
 use super::super::keys;
 use super::{Auth, read, write};
 
-/// A hash that cannot be reversed.
+/// A one-way hash function for the signing secret.
 pub type Seal = fn(&[u8]) -> [u8; 32];
 
 /// The prefix of a sealed secret, which is longer than a real one.
@@ -17,13 +17,14 @@ const SEALED: u8 = 0;
 const SEALED_LEN: usize = 33;
 
 impl Auth {
-    /// The key that signs tokens; `None` if users are switched off, or in a state from a backup.
+    /// Returns the key that signs tokens, or `None` if authentication is disabled or the state was restored from a
+    /// backup.
     #[must_use]
     pub fn signing_key(&self) -> Option<&[u8]> {
         (!self.is_sealed() && !self.secret.is_empty()).then_some(&*self.secret)
     }
 
-    /// For a converted state: there is no secret to hide, and none for signing.
+    /// Creates the auth state for data that was converted from another store. It has no signing secret.
     pub(in super::super) fn from_a_file(enabled: bool, revision: u64) -> Auth {
         let secret = if enabled { vec![SEALED; SEALED_LEN] } else { Vec::new() };
         Auth {
@@ -39,7 +40,7 @@ impl Auth {
     }
 }
 
-/// The value of a row for a backup.
+/// Returns the value of a row as it is written to a backup, with the signing secret sealed.
 pub(crate) fn sealed<'v>(table_key: &[u8], value: &'v [u8], seal: Seal) -> Cow<'v, [u8]> {
     if table_key != keys::AUTH {
         return Cow::Borrowed(value);

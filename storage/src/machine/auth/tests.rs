@@ -1,7 +1,7 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::machine::slip::{self, Slip};
+use crate::machine::mutant::{self, StorageMutant};
 use crate::machine::testing::apply;
 use crate::machine::{Command, Guarded, KvError, Put, Txn};
 use crate::tables::MemoryTables;
@@ -117,7 +117,7 @@ fn ranges_that_lie_side_by_side_count_together() {
         (span("c\0", "e"), Access::Read),
         (span("x", "\0"), Access::Write),
     ] {
-        change(&mut users, grant("r", keys, access)).expect("a right");
+        change(&mut users, grant("r", keys, access)).expect("a permission");
     }
     let auth = users.auth();
     assert!(auth.permits("a", Access::Read, b"a", b"e"));
@@ -138,21 +138,24 @@ fn put() -> Command {
     })
 }
 
-/// This test detects a state machine that breaks one of the two rules.
+/// Checks that the test below kills the mutants of rules U1 and U2.
 #[test]
 fn a_state_machine_that_breaks_a_rule_is_noticed() {
     let case = a_write_takes_effect_only_under_the_rights_that_it_was_allowed_under;
-    slip::assert_killed(&[
-        (Slip::RightsOutlived, case, "rights have changed"),
-        (Slip::UnguardedHeeded, case, "it says no rights"),
+    mutant::assert_killed(&[
+        (StorageMutant::RightsOutlived, case, "permissions have changed"),
+        (StorageMutant::UnguardedHeeded, case, "the command has no auth revision"),
     ]);
 }
 
-/// Even if the command was in the log for long.
+/// This holds however long the command has waited in the log.
 #[test]
 fn a_write_takes_effect_only_under_the_rights_that_it_was_allowed_under() {
     let mut machine = Machine::open(MemoryTables::new(), 0).expect("empty tables");
-    assert!(apply(&mut machine, &put()).result.is_ok(), "rights are not checked");
+    assert!(
+        apply(&mut machine, &put()).result.is_ok(),
+        "permissions are not checked"
+    );
     for change in [
         add_user("root"),
         grant_role("root", "root"),
@@ -171,12 +174,12 @@ fn a_write_takes_effect_only_under_the_rights_that_it_was_allowed_under() {
     assert_eq!(
         apply(&mut machine, &put()).result,
         Err(KvError::AuthMoved),
-        "it says no rights"
+        "the command has no auth revision"
     );
     assert_eq!(
         apply(&mut machine, &guarded(revision - 1, &put())).result,
         Err(KvError::AuthMoved),
-        "rights have changed"
+        "permissions have changed"
     );
     let change = Command::Auth(add_user("eve"));
     assert_eq!(
@@ -191,18 +194,18 @@ fn a_write_takes_effect_only_under_the_rights_that_it_was_allowed_under() {
     let canary = Command::Txn(Txn::default());
     assert!(
         apply(&mut machine, &canary).result.is_ok(),
-        "it changes nothing, and no client gives it"
+        "the canary changes nothing, and no client sends it"
     );
     assert!(apply(&mut machine, &guarded(revision, &change)).result.is_ok());
     assert_eq!(
         apply(&mut machine, &guarded(revision, &put())).result,
         Err(KvError::AuthMoved),
-        "a user more is a change of rights"
+        "adding a user changes the auth revision"
     );
 }
 
 proptest! {
-    /// For every key of a small key space.
+    /// Compares the result with a check of every key in a small key space.
     #[test]
     fn a_range_is_covered_if_each_of_its_keys_is(
         granted in prop::collection::vec(("[a-d]{1,2}", "[a-d]{0,2}|\0"), 0..6),

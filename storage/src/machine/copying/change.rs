@@ -1,4 +1,4 @@
-//! The log entries of a copy.
+//! The log entries that copy another store into this one.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -13,7 +13,7 @@ use super::mirror::{MirrorChange, MirrorStep};
 /// One step of a copy.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct CopyChange {
-    /// Names the original. Equal numbers mean equal content.
+    /// Identifies the source. Equal numbers mean equal content.
     pub source: u64,
     /// The step.
     pub step: CopyStep,
@@ -26,34 +26,34 @@ pub struct CopyChange {
 pub enum CopyStep {
     /// Closes an empty store to clients.
     Begin {
-        /// The original's revision.
+        /// The source's revision.
         revision: i64,
-        /// Its compacted revision.
+        /// The source's compacted revision.
         compacted: i64,
     },
     /// Adds users and roles, each with its name.
     Users {
-        /// Some of the users.
+        /// The users in this step.
         users: Vec<(String, User)>,
-        /// Some of the roles.
+        /// The roles in this step.
         roles: Vec<(String, Role)>,
     },
     /// Adds leases: the id, and the time to live in seconds.
     Leases(Vec<(i64, i64)>),
-    /// Adds versions of keys, in the order of the keys, and for each key from new to old.
+    /// Adds versions of keys, sorted by key, and for each key from new to old.
     Page {
         /// The number of versions before this page.
         after: u64,
-        /// The next ones.
+        /// The versions in this page.
         versions: Vec<CopiedVersion>,
     },
-    /// Shows the copy to clients.
+    /// Opens the copy to clients.
     Open(Inventory),
-    /// Instead of all those, if the original is a live store.
+    /// A step of a mirror, which is used instead of the other steps if the source is a live store.
     Mirror(Box<MirrorChange>),
 }
 
-/// A version of a key, with the numbers that the original has given it.
+/// A version of a key, with the revisions that it has in the source.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct CopiedVersion {
     /// The key.
@@ -64,20 +64,20 @@ pub struct CopiedVersion {
     pub put: Option<CopiedPut>,
 }
 
-/// A key that exists.
+/// The data of a copied version that is not a deletion.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct CopiedPut {
-    /// Its create revision.
+    /// The revision in which the key was created.
     pub create_revision: i64,
-    /// The number of its versions since then, from 1.
+    /// The number of puts since the key was created, starting at 1.
     pub version: i64,
-    /// Its lease, or 0.
+    /// The lease that the key is attached to, or 0.
     pub lease: i64,
-    /// Its value.
+    /// The value.
     pub value: Bytes,
 }
 
-/// What a complete copy has.
+/// The totals that a complete copy must have, and the source's authentication status.
 #[derive(Copy, Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Inventory {
     /// The number of versions of keys.
@@ -86,26 +86,27 @@ pub struct Inventory {
     pub leases: u64,
     /// The number of users and roles together.
     pub accounts: u64,
-    /// Whether users are switched on.
+    /// Whether authentication is enabled.
     pub auth_enabled: bool,
-    /// The number of changes of users and roles.
+    /// The auth revision.
     pub auth_revision: u64,
 }
 
 impl CopyStep {
-    /// Whether it may add data. A mirror can be given up without room.
+    /// Returns whether the step may add data. Claiming or abandoning a mirror does not, so that it works during a
+    /// `NOSPACE` alarm.
     pub(in crate::machine) fn adds(&self) -> bool {
         !matches!(self, CopyStep::Mirror(change) if matches!(change.step, MirrorStep::Claim(_) | MirrorStep::Abandon))
     }
 
-    /// Bytes of its encoding.
+    /// Returns the size of the encoded step, in bytes.
     pub(in crate::machine) fn size(&self) -> usize {
         postcard::experimental::serialized_size(self).expect("counting bytes does not fail")
     }
 }
 
 impl CopiedVersion {
-    /// The version in a [row](super::super::Content::Version) of the original.
+    /// Creates a version from a [row](super::super::StateRow::Version) of the source.
     #[must_use]
     pub fn new(key: Bytes, revision: i64, put: Option<Version<'_>>) -> CopiedVersion {
         let put = put.map(|put| CopiedPut {
@@ -117,14 +118,14 @@ impl CopiedVersion {
         CopiedVersion { key, revision, put }
     }
 
-    /// Whether a store at revision `newest` can have it.
+    /// Returns whether a store at revision `newest` can have this version.
     #[must_use]
     pub fn is_possible(&self, newest: i64) -> bool {
         let is_sound = |put: &CopiedPut| put.version >= 1 && (1..=self.revision).contains(&put.create_revision);
         !self.key.is_empty() && (2..=newest).contains(&self.revision) && self.put.as_ref().is_none_or(is_sound)
     }
 
-    /// Its lease, or 0.
+    /// Returns the lease that the key is attached to, or 0.
     #[must_use]
     pub fn lease(&self) -> i64 {
         self.put.as_ref().map_or(0, |put| put.lease)

@@ -1,11 +1,12 @@
-//! A store that becomes the copy of another one, through its own log (rules B1 to B5).
+//! Copies another store into this one, through this store's own log (rules B1 to B5).
 //!
-//! The entries ([`CopyStep`]) come from a command that may die, be repeated, or run twice at once, so each has a condition.
+//! The entries ([`CopyStep`]) come from a process that may crash, be restarted, or run twice at once, so each entry is
+//! conditional.
 //!
-//! Until `Open` the store stays at its first revision. The copied versions have later revisions, so no reader sees them, and
-//! `Open` shows all of them at once by raising the revision.
+//! Until `Open`, the store stays at its first revision. The copied versions have later revisions, so no reader sees
+//! them, and `Open` makes all of them visible at once by raising the revision.
 //!
-//! That is the copy of a backup. The copy of a store that still changes is a `mirror`.
+//! This module copies a backup. The submodule `mirror` copies a store that is still changing.
 
 mod change;
 mod mirror;
@@ -27,53 +28,53 @@ use super::apply::Machine;
 use super::command::Command;
 use super::error::KvError;
 use super::keys;
+use super::mutant::{StorageMutant, mutated};
 use super::reader::Reader;
 use super::reply::{Reply, Revision};
-use super::slip::{Slip, slips};
 use crate::tables::{Finder, Step, TableBatch, Tables, TablesError};
 
 /// The progress of a copy. It stays in the state after the copy is open.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Copied {
-    /// Names the original.
+    /// Identifies the source.
     pub source: u64,
-    /// The original's revision.
+    /// The source's revision.
     pub revision: i64,
-    /// Its compacted revision; of a mirror, the revision from which its history is the original's.
+    /// The source's compacted revision. For a mirror, the revision from which its history equals the source's.
     pub compacted: i64,
-    /// The number of versions that are copied.
+    /// The number of versions copied so far.
     pub versions: u64,
-    /// The key of the last of them.
+    /// The key of the last copied version.
     key: Bytes,
-    /// Whether clients are served.
+    /// Whether the copy is open to clients.
     pub open: bool,
-    /// If the original is a live store.
+    /// The progress of the mirror, if the source is a live store.
     pub mirror: Option<Mirror>,
 }
 
 impl Copied {
-    /// The highest revision that a copied version may have.
+    /// Returns the highest revision that a copied version may have.
     #[cfg(feature = "rocks")]
     pub(super) fn newest(&self) -> i64 {
         self.revision + i64::from(self.mirror.as_ref().is_some_and(|mirror| mirror.part > 0))
     }
 }
 
-/// The first byte of the row.
+/// The format version, which is the first byte of the row.
 const FORMAT: u8 = 1;
 
-/// The copy, if this store is one, and whether the tables have its progress yet.
+/// The progress of the copy if this store is one, and whether it has changes that are not in the tables yet.
 #[derive(Default)]
 pub(super) struct Copying {
     pub(super) copied: Option<Arc<Copied>>,
     unwritten: bool,
-    /// The present entry has opened the copy. Commands cannot read copied versions before those are in the tables, so the batch ends
-    /// with this entry.
+    /// Whether the current entry has opened the copy. Commands cannot read copied versions until those are in the
+    /// tables, so the batch must end with this entry.
     pub(super) opening: bool,
 }
 
 impl Copying {
-    /// The content of the tables.
+    /// Loads the progress of the copy from the tables.
     pub(super) fn load(tables: &impl Tables) -> Result<Copying, TablesError> {
         let copied = tables.get(keys::COPY)?.map(|row| decode(&row)).transpose()?;
         Ok(Copying {
@@ -82,18 +83,19 @@ impl Copying {
         })
     }
 
-    /// Whether a copy has begun, and is not open.
+    /// Returns whether a copy has begun, but is not open yet.
     pub(super) fn is_closed(&self) -> bool {
         self.copied.as_ref().is_some_and(|copied| !copied.open)
     }
 
-    /// B5: why a command may not be done.
+    /// B5: returns the error with which an unfinished copy rejects this command, if it does.
     pub(super) fn objection(&self, command: &Command) -> Option<KvError> {
         let passes = matches!(
             command,
             Command::Copy(_) | Command::Keyspace(_) | Command::LeaseTerm(_) | Command::Leave(_)
         );
-        ((self.is_closed() || self.opening) && !passes && !slips(Slip::CopyWritten)).then_some(KvError::Restoring)
+        ((self.is_closed() || self.opening) && !passes && !mutated(StorageMutant::CopyWritten))
+            .then_some(KvError::Restoring)
     }
 
     /// Adds changes that are not in the tables yet to a batch.
@@ -111,31 +113,31 @@ fn encode(copied: &Copied) -> Vec<u8> {
 pub(super) fn decode(row: &[u8]) -> Result<Copied, TablesError> {
     let copied = row.strip_prefix(&[FORMAT]).map(postcard::from_bytes);
     copied.and_then(Result::ok).ok_or_else(|| TablesError::Damaged {
-        what: "the row about a copy holds none".to_owned(),
+        what: "the row with the progress of a copy is invalid".to_owned(),
     })
 }
 
-/// Whether a row is the progress of a copy, which has no meaning in another store.
+/// Returns whether a row is the progress of a copy, which has no meaning in another store.
 ///
 /// # Errors
-/// The copy is not open, so no other store may be made of this state.
+/// Returns [`TablesError::Damaged`] if the copy is not open, because no other store may be created from such a state.
 pub(super) fn is_finished_copy(table_key: &[u8], value: &[u8]) -> Result<bool, TablesError> {
     if table_key == keys::COPY && !decode(value)?.open {
-        let what = "it was saved in the middle of a restore or a take-over; use a backup of the original".to_owned();
+        let what = "it was saved in the middle of a restore or a migration; use a backup of the source".to_owned();
         return Err(TablesError::Damaged { what });
     }
     Ok(table_key == keys::COPY)
 }
 
 impl<T: Tables> Machine<T> {
-    /// The answer has the progress of the copy, also if the step was done before.
+    /// Applies a step of a copy. The reply contains the progress, even if the step was already applied.
     pub(super) fn copy(
         &mut self,
         CopyChange { source, step }: CopyChange,
         finder: &mut Finder<'_>,
     ) -> Result<Result<Reply, KvError>, TablesError> {
         match step {
-            CopyStep::Mirror(change) => self.mirror(source, *change, finder).map(Ok),
+            CopyStep::Mirror(change) => self.apply_mirror_step(source, *change, finder).map(Ok),
             step => Ok(self.restore(source, step)),
         }
     }
@@ -144,18 +146,18 @@ impl<T: Tables> Machine<T> {
         let mut copied = match (&step, self.copying.copied.as_deref()) {
             (&CopyStep::Begin { revision, compacted }, None) => self.begin_copy(source, revision, compacted)?,
             (_, Some(copied)) if copied.mirror.is_some() => return Err(KvError::NotEmpty),
-            // B1: after a client's write this is no longer the copy that the caller wants.
+            // B1: after a client's write, the store is no longer the copy that the caller wants.
             (CopyStep::Begin { .. }, Some(copied))
                 if copied.open && (copied.source, copied.revision) != (source, self.revision) =>
             {
                 return Err(KvError::NotEmpty);
             }
-            // B2.
-            (_, Some(copied)) if copied.source == source || slips(Slip::RivalHeeded) => copied.clone(),
+            // B2: only steps from the same source are accepted.
+            (_, Some(copied)) if copied.source == source || mutated(StorageMutant::RivalHeeded) => copied.clone(),
             _ => return Err(KvError::OtherCopy),
         };
-        // B2.
-        if !copied.open || slips(Slip::LateHeeded) {
+        // B2: steps have no effect once the copy is open.
+        if !copied.open || mutated(StorageMutant::LateHeeded) {
             match step {
                 CopyStep::Begin { .. } | CopyStep::Mirror(_) => {}
                 CopyStep::Users { users, roles } => self.adopt_users(users, roles),
@@ -180,9 +182,9 @@ impl<T: Tables> Machine<T> {
         if revision < Revision::FIRST.0 || compacted > revision {
             return Err(KvError::Malformed);
         }
-        // B1.
+        // B1: a copy begins only in an empty store.
         let is_empty = self.revision == Revision::FIRST.0 && self.leases.count() == 0 && self.users.count() == 0;
-        if !is_empty && !slips(Slip::DataOverwritten) {
+        if !is_empty && !mutated(StorageMutant::DataOverwritten) {
             return Err(KvError::NotEmpty);
         }
         Ok(Copied {
@@ -196,12 +198,12 @@ impl<T: Tables> Machine<T> {
         })
     }
 
-    /// B3: takes the versions that follow the copied ones.
+    /// B3: adds the versions of a page that follow those already copied.
     fn adopt_page(&mut self, copied: &mut Copied, after: u64, versions: &[CopiedVersion]) -> Result<(), KvError> {
         let known = match copied.versions.checked_sub(after) {
-            Some(1..) if slips(Slip::PageRetaken) => 0,
+            Some(1..) if mutated(StorageMutant::PageRetaken) => 0,
             Some(known) => usize::try_from(known).unwrap_or(usize::MAX),
-            None if slips(Slip::GapTaken) => 0,
+            None if mutated(StorageMutant::GapTaken) => 0,
             None => return Err(KvError::CopyIncomplete),
         };
         let versions = versions.get(known..).unwrap_or_default();
@@ -226,9 +228,10 @@ impl<T: Tables> Machine<T> {
     }
 
     fn open_copy(&mut self, copied: &mut Copied, inventory: Inventory) -> Result<(), KvError> {
-        // B4.
+        // B4: the copy opens only if it is complete.
         let present = (copied.versions, self.leases.count(), self.users.count());
-        if present != (inventory.versions, inventory.leases, inventory.accounts) && !slips(Slip::OpenedEarly) {
+        if present != (inventory.versions, inventory.leases, inventory.accounts) && !mutated(StorageMutant::OpenedEarly)
+        {
             return Err(KvError::CopyIncomplete);
         }
         self.adopt_auth(inventory.auth_enabled, inventory.auth_revision);
@@ -244,16 +247,17 @@ impl<T: Tables> Machine<T> {
 }
 
 impl<T: Tables> Reader<T> {
-    /// The progress of the copy at the applied slot, or a later one; `None` if this store is no copy.
+    /// Returns the progress of the copy as of the applied slot or a later one, or `None` if this store is not a copy.
     #[must_use]
     pub fn copied(&self) -> Option<Arc<Copied>> {
         self.shared().copied()
     }
 
-    /// Whether a copy could begin here (B1): nothing was written, and there is no lease, user or role.
+    /// Returns whether a copy could begin in this store (B1): nothing was ever written, and there is no lease, user or
+    /// role.
     ///
     /// # Errors
-    /// [`TablesError`].
+    /// Returns a [`TablesError`] if the tables cannot be read.
     pub fn is_blank(&self) -> Result<bool, TablesError> {
         let mut has_lease = false;
         self.tables().scan(keys::LEASES, Some(keys::ATTACHED), &mut |_, _| {

@@ -1,4 +1,4 @@
-//! Copies of a store against their original, and one written case for each rule.
+//! Tests of a copy against its source, with one explicit case for each rule.
 
 use std::task::{Context, Poll, Waker};
 
@@ -10,7 +10,7 @@ use super::super::auth::{AuthChange, Role, User};
 use super::super::command::{Compact, DeleteRange, LeaseGrant, LeaseRevoke, Put, Range};
 use super::super::testing::{apply, reopened};
 use super::super::watch::{Bounds, Hub, Mailbox, Request, Told, Wants};
-use super::super::{Content, Founding, LeaseNews, Leftovers, RangeReply, slip};
+use super::super::{Content, Founding, LeaseNews, Leftovers, RangeReply, mutant};
 use super::*;
 use crate::tables::{MemoryTables, Step};
 
@@ -49,7 +49,7 @@ pub(super) fn after(commands: &[Command]) -> Store {
     store
 }
 
-/// Revision 6; `a` has left lease 1, `b` has it, and `c` is deleted.
+/// Returns a store at revision 6 in which `a` was detached from lease 1, `b` is attached to it, and `c` is deleted.
 fn original() -> Store {
     let (left, kept) = (put("a", 1), put("b", 1));
     after(&[grant(1), left, put("a", 0), kept, put("c", 0), delete("c")])
@@ -65,7 +65,7 @@ pub(super) fn rows(store: &Store) -> Vec<(Vec<u8>, Vec<u8>)> {
     rows
 }
 
-/// `Begin`, `Leases`, pages of `size` versions, `Open`.
+/// Returns the steps that copy a store: `Begin`, `Leases`, pages of `size` versions, and `Open`.
 fn steps(original: &Store, size: usize) -> Vec<CopyStep> {
     let progress = original.progress();
     let (mut leftovers, mut versions) = (Leftovers::new(progress.compacted), Vec::new());
@@ -107,7 +107,7 @@ fn having(steps: &[CopyStep]) -> Store {
     store
 }
 
-/// The keys at a revision, `limit` at most, and the number of all; or the error.
+/// Reads up to `limit` keys at a revision, with the total count.
 pub(super) fn seen(store: &Store, revision: i64, limit: i64) -> Result<RangeReply, String> {
     let all = Range {
         key: "\0".into(),
@@ -148,7 +148,7 @@ pub(super) fn commands() -> impl Strategy<Value = Vec<Command>> {
     prop::collection::vec(one, 0..40)
 }
 
-/// A store that has applied these commands in one batch, each in a slot of its own.
+/// Returns a store that has applied these commands in one batch, each in a slot of its own.
 pub(super) fn at_once(commands: &[Command]) -> Store {
     let entry = |(sequence, command): (u64, &Command)| {
         let (origin, payload) = (NodeId(1), command.encode());
@@ -167,7 +167,8 @@ pub(super) fn at_once(commands: &[Command]) -> Store {
 }
 
 proptest! {
-    /// Steps of a second command with other pages come in between, early and late, and the node restarts.
+    /// Steps from a second process with different pages arrive in between, too early or too late, and the node
+    /// restarts.
     #[test]
     fn a_copy_is_its_original_at_every_revision_and_lives_on_like_it(
         before in commands(),
@@ -246,7 +247,7 @@ fn a_page_after_a_gap_has_no_effect() {
 
 fn a_page_that_comes_twice_counts_once() {
     let mut steps = steps(&original(), 1);
-    // The old version of `a`, once more behind `b`.
+    // Send the old version of `a` again, after `b`.
     steps.insert(5, steps[3].clone());
     assert_same(&having(&steps), &original());
 }
@@ -292,39 +293,39 @@ fn clients_write_nothing_before_a_copy_is_open() {
 
 #[test]
 fn each_rule_holds_and_its_mutant_dies() {
-    slip::assert_killed(&[
+    mutant::assert_killed(&[
         (
-            Slip::DataOverwritten,
+            StorageMutant::DataOverwritten,
             a_store_with_data_does_not_become_a_copy,
             "left: Ok(())\n right: Err(NotEmpty)",
         ),
         (
-            Slip::RivalHeeded,
+            StorageMutant::RivalHeeded,
             steps_of_another_copy_have_no_effect,
             "right: Err(OtherCopy)",
         ),
         (
-            Slip::LateHeeded,
+            StorageMutant::LateHeeded,
             late_steps_have_no_effect,
             "left: (1, Revision(6))\n right: (0, Revision(7))",
         ),
         (
-            Slip::GapTaken,
+            StorageMutant::GapTaken,
             a_page_after_a_gap_has_no_effect,
             "left: Ok(())\n right: Err(CopyIncomplete)",
         ),
         (
-            Slip::PageRetaken,
+            StorageMutant::PageRetaken,
             a_page_that_comes_twice_counts_once,
             "left: Err(CopyIncomplete)\n right: Ok(())",
         ),
         (
-            Slip::OpenedEarly,
+            StorageMutant::OpenedEarly,
             a_copy_opens_only_with_all_its_parts,
             "left: Ok(())\n right: Err(CopyIncomplete)",
         ),
         (
-            Slip::CopyWritten,
+            StorageMutant::CopyWritten,
             clients_write_nothing_before_a_copy_is_open,
             "prev_kv: None }))\n right: Err(Restoring)",
         ),
@@ -360,7 +361,7 @@ fn watch(hub: &mut Hub<MemoryTables>, start: i64) -> Arc<Mailbox> {
     mailbox
 }
 
-/// The number of events for a watch; `None` if it has ended at a compaction.
+/// Returns the number of events for a watch, or `None` if it has ended at a compaction.
 fn events(hub: &mut Hub<MemoryTables>, mailbox: &Mailbox) -> Option<usize> {
     for _ in 0..10 {
         hub.hear().expect("memory");

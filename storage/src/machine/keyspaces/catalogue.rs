@@ -1,4 +1,4 @@
-//! A row of the catalogue: what the log of `default` says about another keyspace.
+//! The catalogue entry of a keyspace, which is stored in the log of `default`.
 
 use std::collections::BTreeMap;
 
@@ -7,32 +7,34 @@ use paxos::Configurations;
 use quorum::Configuration;
 use serde::{Deserialize, Serialize};
 
-/// A row of the catalogue.
+/// The catalogue entry of a keyspace.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Keyspace {
-    /// Its name for clients and operators.
+    /// The name that clients and administrators use.
     pub name: String,
-    /// Names its folder on every node. No other keyspace of this cluster ever has it; 0 until the state machine has given one.
+    /// The number that names the keyspace's directory on every node. It is never reused in this cluster, and is 0 until
+    /// the state machine assigns it.
     pub number: u64,
-    /// Names its log on the wire and on disks. Drawn at random, because a cluster that was restored from a backup counts from the
-    /// beginning again.
+    /// The id of the keyspace's log on the wire and on disk. It is random, because `number` restarts in a cluster that
+    /// was restored from a backup.
     pub id: u64,
-    /// The region where it is to be led at first.
+    /// The initial home region.
     pub home: String,
-    /// The first configuration of its log, encoded. It is stored, because nodes that computed it from the
-    /// present members could get different results.
+    /// The encoded first configuration of the keyspace's log. It is stored, because nodes that derived it from the
+    /// current members could get different results.
     pub(super) genesis: Bytes,
-    /// A later one, if its leader has told of any. Nodes that are members by it only begin with it.
+    /// The newest later configuration that the keyspace's leader has reported, if any. A node that is a member only in
+    /// this configuration starts from it.
     pub(super) introduced: Option<Bytes>,
-    /// The disk on which each member may begin: for each node its incarnation in the keyspace's log, and the incarnation in the log
-    /// of `default` at the time when the node became a member.
+    /// The disk on which each member may start. Maps a node id to its incarnation in the keyspace's log, and to the
+    /// incarnation that it had in the log of `default` when it became a member.
     pub(super) disks: BTreeMap<u64, (u64, u64)>,
-    /// When it was deleted, in seconds since 1970; nothing while it is served.
+    /// The time of deletion in seconds since 1970, or `None` while the keyspace is served.
     pub deleted: Option<u64>,
 }
 
 impl Keyspace {
-    /// A keyspace that is to be created.
+    /// Creates the entry for a new keyspace.
     #[must_use]
     pub fn new(name: String, id: u64, home: String, genesis: Configuration) -> Keyspace {
         Keyspace {
@@ -47,19 +49,20 @@ impl Keyspace {
         }
     }
 
-    /// The first configuration of its log; nothing if the bytes hold none, which no node proposes.
+    /// Returns the first configuration of the keyspace's log, or `None` if the stored bytes are invalid. No node
+    /// proposes invalid bytes.
     #[must_use]
     pub fn genesis(&self) -> Option<Configuration> {
         decode(&self.genesis)
     }
 
-    /// The newest configuration that the catalogue knows.
+    /// Returns the newest configuration that the catalogue knows.
     #[must_use]
     pub fn newest(&self) -> Option<Configuration> {
         decode(self.introduced.as_ref().unwrap_or(&self.genesis))
     }
 
-    /// Notes the disks of members that are new. `now` is the configuration of `default`.
+    /// Records the disks of new members. `now` is the current configuration of `default`.
     pub(super) fn admit(&mut self, configuration: &Configuration, now: Option<&Configuration>) {
         for member in configuration.members() {
             let known = self.disks.get(&member.node.0).map(|(incarnation, _)| *incarnation);
@@ -73,7 +76,7 @@ impl Keyspace {
         }
     }
 
-    /// Whether this keyspace already is the requested one, `other`. Their members may differ.
+    /// Returns whether this keyspace satisfies the request to create `other`. Their members may differ.
     pub(super) fn is_as(&self, other: &Keyspace) -> bool {
         let system = |keyspace: &Keyspace| keyspace.genesis().map(|genesis| genesis.spec().clone());
         self.deleted.is_none() && self.home == other.home && system(self) == system(other)

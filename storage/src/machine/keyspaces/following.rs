@@ -1,18 +1,19 @@
 //! The members of a keyspace follow those of its cluster, which are the members of `default`.
 //!
-//! S4: before a leader changes members, its own log takes note of the configuration of `default` that it follows, and refuses an older one
-//! than before. So a leader that is behind in the log of `default` does not bring back a member that was removed.
+//! S4: before a leader changes its keyspace's members, it records in the keyspace's log which configuration of
+//! `default` it follows. The log rejects a configuration that is older than the last one recorded. A leader that lags
+//! in the log of `default` therefore cannot bring back a removed member.
 
 use quorum::{Configuration, Faults, Incarnation, Member, Proposal, QuorumSystem, Role, SystemSpec};
 
 use super::Keyspace;
 
 impl Keyspace {
-    /// The configuration that the keyspace should come to: its newest one is `own`, which the catalogue knows, and that of `default` is
-    /// `cluster`. It is the same as `own` if there is nothing to change.
+    /// Returns the configuration that the keyspace should move to, given its newest configuration `own`, which the
+    /// catalogue knows, and the configuration of `default`, `cluster`. The result equals `own` if nothing must change.
     ///
     /// # Errors
-    /// The quorum system does not fit the members that are left: an operator has to choose another.
+    /// Fails if the quorum system does not fit the remaining members. An administrator must then choose another one.
     pub fn following(&self, own: &Configuration, cluster: &Configuration) -> Result<Configuration, Faults> {
         let members = cluster
             .members()
@@ -25,8 +26,9 @@ impl Keyspace {
         };
         let leaves = |member: &Member| cluster.member(member.node).is_none();
         if members.iter().any(is_replaced) && own.members().iter().any(leaves) {
-            // While others come back with empty disks, the log may need those that leave (R5). Its voters stay the same until then: old
-            // and new ones together could have a risk that no operator has accepted (R7).
+            // While other members rejoin with empty disks, the log may need the departing members (R5). Its voters stay
+            // the same until then, because the old and new voters together could pose a risk that no administrator has
+            // accepted (R7).
             let staying = |present: &Member| {
                 let followed = members.iter().find(|member| member.node == present.node);
                 Member {
@@ -46,7 +48,8 @@ impl Keyspace {
             })
         };
         wanted(members.clone()).or_else(|faults| {
-            // A quorum system may have no place for new voters: then they are learners until an operator chooses another.
+            // A quorum system may have no position for new voters. They stay learners until an administrator chooses
+            // another system.
             let votes = |member: &Member| own.member(member.node).is_some_and(|present| present.role.votes());
             let learners = members.into_iter().map(|member| Member {
                 role: if votes(&member) { member.role } else { Role::Learner },
@@ -57,7 +60,7 @@ impl Keyspace {
     }
 
     fn following_member(&self, own: &Configuration, member: &Member) -> Member {
-        // R9: a founder that has left may have had an incarnation ahead of the keyspace's epoch.
+        // R9: an initial member that has left may have had an incarnation ahead of the keyspace's epoch.
         let last = self.disks.get(&member.node.0).map_or(0, |(last, _)| *last);
         let later = own
             .next_incarnation(member.node)
@@ -73,7 +76,7 @@ impl Keyspace {
         Member {
             incarnation: if is_same_disk { present.incarnation } else { later },
             client_url: present.client_url.clone(),
-            // A voter of the cluster may be an acceptor here, and the reverse.
+            // A voter of the cluster may be an acceptor in this keyspace, and vice versa.
             role: match (present.role, member.role) {
                 (_, Role::Learner) => Role::Learner,
                 (Role::Learner, role) | (role, _) => role,
@@ -83,7 +86,7 @@ impl Keyspace {
     }
 }
 
-/// The URL of the keyspace, if its clients find every member at the same.
+/// Returns the keyspace's client URL if all members have the same one, and an empty string otherwise.
 fn common_url(own: &Configuration) -> String {
     let mut urls = own.members().iter().map(|member| &member.client_url);
     let first = urls.next().cloned().unwrap_or_default();
@@ -94,7 +97,8 @@ fn common_url(own: &Configuration) -> String {
     }
 }
 
-/// The quorum system for these members. For counts that just meet, phase 2 keeps its count, so the cost of writes stays the same.
+/// Returns the quorum system for these members. If the two quorum sizes overlap by exactly one node, phase 2 keeps its
+/// size, so that the cost of writes stays the same.
 fn fitting(own: &Configuration, members: &[Member]) -> SystemSpec {
     let count = |voters: usize| u32::try_from(voters).unwrap_or(u32::MAX);
     let before = count(own.universe().len());
@@ -117,7 +121,7 @@ mod tests {
     use super::super::testing::{configuration, member};
     use super::*;
 
-    /// A keyspace with the members of `cluster`, and its first configuration.
+    /// Returns a keyspace with the members of `cluster`, and its first configuration.
     fn keyspace(system: &str, cluster: &Configuration) -> (Keyspace, Configuration) {
         let own = configuration(system, cluster.members().to_vec());
         let mut keyspace = Keyspace::new("orders".to_owned(), 7, "r1".to_owned(), own.clone());

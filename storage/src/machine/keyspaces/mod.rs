@@ -1,13 +1,13 @@
 //! Keyspaces: part of the replicated state.
 //!
-//! A keyspace is an etcd of its own, with a log of its own. The state of the keyspace `default` has the catalogue of all others:
-//! their names, and the first configuration of each log. The state of every keyspace says where that one is at home, where
-//! it is read, and whether it is sealed.
-//! So a keyspace is served, and can move, even while `default` is unavailable.
+//! A keyspace is an independent etcd with its own log. The state of the keyspace `default` has the catalogue of all
+//! others: their names, and the first configuration of each log. Each keyspace's own state stores its home region, its
+//! read mode, and whether it is sealed. A keyspace can therefore be served and moved even while `default` is
+//! unavailable.
 //!
-//! * `catalogue`: what is known about a keyspace
-//! * `place`: whether a node takes part in it (S1 to S3)
-//! * `following`: its members while those of the cluster change (S4)
+//! * `catalogue`: the catalogue entry of a keyspace
+//! * `participation`: whether a node takes part in a keyspace (S1 to S3)
+//! * `following`: how a keyspace's members follow those of the cluster (S4)
 
 mod catalogue;
 mod following;
@@ -33,28 +33,30 @@ use super::apply::Machine;
 use super::command::Command;
 use super::error::KvError;
 use super::keys;
+use super::mutant::{StorageMutant, mutated};
 use super::reader::Reader;
 use super::reply::Reply;
-use super::slip::{Slip, slips};
 use crate::tables::{TableBatch, Tables, TablesError};
 
-/// What a state says about keyspaces.
+/// The keyspace data in a state: the catalogue, and the settings of the state's own keyspace.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Keyspaces {
-    /// The highest number that was given out.
+    /// The highest keyspace number assigned so far.
     pub issued: u64,
-    /// The catalogue, by name. Deleted ones are in it until they are purged.
+    /// The catalogue, by name. Deleted keyspaces stay in it until they are purged.
     pub catalogue: BTreeMap<String, Keyspace>,
-    /// The region where this one is at home; empty if it is where it was created.
+    /// The home region of this keyspace, or an empty string if it is still the initial one.
     pub home: String,
-    /// Whether this one is deleted, so that nothing is written any more.
+    /// Whether this keyspace is deleted, and therefore rejects writes.
     pub sealed: bool,
-    /// The epoch of the newest configuration of `default` by which members of this one were changed; 0 if they never were.
+    /// The epoch of the newest configuration of `default` that this keyspace's members were changed to follow, or 0 if
+    /// they never were.
     pub followed: u64,
-    /// Where linearizable reads of this one are served. Only the second format of the row has it.
+    /// Where this keyspace's linearizable reads are served. Only format 2 of the row stores this.
     #[serde(skip)]
     pub reads: Reads,
-    /// The writes a second that nodes admit for this one. Only the second format of the row has it.
+    /// The maximum number of writes per second that nodes admit for this keyspace. Only format 2 of the row stores
+    /// this.
     #[serde(skip)]
     pub write_limit: Option<NonZeroU32>,
 }
@@ -64,18 +66,18 @@ pub struct Keyspaces {
 /// The order of the variants is part of the encoding.
 #[derive(Copy, Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub enum Reads {
-    /// Every node asks the leader.
+    /// Every node confirms each read with the leader.
     #[default]
     AtLeader,
-    /// Every node serves them by itself, and writes show later.
+    /// Every node serves reads locally, and writes take longer to become visible.
     Everywhere {
-        /// For how long a write may wait, so that several show together.
+        /// How long a write may be delayed, so that several writes become visible together.
         write_within: Duration,
     },
 }
 
 impl Reads {
-    /// For how long a write may wait for others; `None` if reads are served at the leader.
+    /// Returns how long a write may be delayed for batching, or `None` if reads are served at the leader.
     #[must_use]
     pub fn write_within(self) -> Option<Duration> {
         match self {
@@ -86,7 +88,7 @@ impl Reads {
 }
 
 impl Keyspaces {
-    /// Why a command may not be done.
+    /// Returns the error with which a sealed keyspace rejects this command, if it does.
     pub(super) fn objection(&self, command: &Command) -> Option<KvError> {
         let writes = match command {
             Command::Txn(txn) => !txn.is_read_only(),
@@ -102,60 +104,61 @@ impl Keyspaces {
     }
 }
 
-/// Changes what a state says about keyspaces.
+/// A change of the catalogue, or of the settings of the log's own keyspace.
 ///
 /// The order of the variants is part of the encoding.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum KeyspaceChange {
-    /// Puts one into the catalogue. Twice is once.
+    /// Adds a keyspace to the catalogue. Repeating the command has no further effect.
     Create(Keyspace),
-    /// Tells of a later configuration of its log, so that new members begin.
+    /// Records a later configuration of a keyspace's log, so that its new members start.
     Introduce {
-        /// Which.
+        /// The number of the keyspace.
         number: u64,
         /// The configuration, encoded.
         configuration: Bytes,
     },
-    /// Has nodes serve it no more. It must be sealed.
+    /// Makes nodes stop serving a keyspace, which must be sealed.
     Delete {
-        /// Which.
+        /// The number of the keyspace.
         number: u64,
         /// The time, in seconds since 1970.
         at: u64,
     },
-    /// Has nodes serve it again.
+    /// Makes nodes serve a deleted keyspace again.
     Undelete {
-        /// Which.
+        /// The number of the keyspace.
         number: u64,
     },
-    /// Takes a deleted one out of the catalogue: nodes erase its data.
+    /// Removes a deleted keyspace from the catalogue, after which nodes erase its data.
     Purge {
-        /// Which.
+        /// The number of the keyspace.
         number: u64,
     },
-    /// In a keyspace's own log: where it is at home.
+    /// In a keyspace's own log: sets the home region.
     Home {
         /// The region.
         region: String,
     },
-    /// In a keyspace's own log: whether it takes no more writes.
+    /// In a keyspace's own log: seals or unseals the keyspace.
     Seal {
-        /// Whether it takes none.
+        /// Whether the keyspace rejects writes.
         sealed: bool,
     },
-    /// In a keyspace's own log: its leader is about to change members as this configuration of `default` has them (S4).
+    /// In a keyspace's own log: records that the leader is about to change the members to match this configuration of
+    /// `default` (S4).
     Follow {
-        /// The configuration.
+        /// The epoch of that configuration.
         cluster: Epoch,
     },
-    /// In a keyspace's own log: where it is read. Since format 5.
+    /// In a keyspace's own log: sets the read mode. Since format 5.
     Reads(Reads),
-    /// In a keyspace's own log: how many writes a second nodes admit. Since format 5.
+    /// In a keyspace's own log: sets the maximum number of writes per second. Since format 5.
     Limit(Option<NonZeroU32>),
 }
 
 impl KeyspaceChange {
-    /// Tells of a later configuration of a keyspace's log.
+    /// Returns the change that records a later configuration of a keyspace's log.
     #[must_use]
     pub fn introduce(number: u64, configuration: Configuration) -> KeyspaceChange {
         KeyspaceChange::Introduce {
@@ -164,7 +167,7 @@ impl KeyspaceChange {
         }
     }
 
-    /// Bytes of names and configurations, about; for limits.
+    /// Returns the approximate size of the names and configurations, for request limits.
     pub(super) fn size(&self) -> usize {
         match self {
             KeyspaceChange::Create(keyspace) => keyspace.name.len() + keyspace.home.len() + keyspace.genesis.len(),
@@ -175,12 +178,12 @@ impl KeyspaceChange {
     }
 }
 
-/// The first byte of the row.
+/// The format version, which is the first byte of the row.
 const FORMAT: u8 = 1;
-/// The first byte of the row while the keyspace is read everywhere or has a limit: these follow the other fields.
+/// The format version while the keyspace has local reads or a write limit. Those two settings follow the other fields.
 const FORMAT_TUNED: u8 = 2;
 
-/// What is said about keyspaces, and whether the tables have it yet.
+/// The keyspace data, and whether it has changes that are not in the tables yet.
 #[derive(Default)]
 pub(super) struct Known {
     pub(super) keyspaces: Arc<Keyspaces>,
@@ -188,13 +191,13 @@ pub(super) struct Known {
 }
 
 impl Known {
-    /// The content of the tables.
+    /// Loads the keyspace data from the tables.
     pub(super) fn load(tables: &impl Tables) -> Result<Known, TablesError> {
         let Some(row) = tables.get(keys::KEYSPACES)? else {
             return Ok(Known::default());
         };
         let keyspaces = decode(&row).ok_or_else(|| TablesError::Damaged {
-            what: "the row of keyspaces holds none".to_owned(),
+            what: "the row of keyspaces is invalid".to_owned(),
         })?;
         Ok(Known {
             keyspaces: Arc::new(keyspaces),
@@ -202,17 +205,17 @@ impl Known {
         })
     }
 
-    /// Whether there is a row, which older builds do not know.
+    /// Returns whether there is any keyspace data. The state then has a row that older builds do not understand.
     pub(super) fn ever(&self) -> bool {
         *self.keyspaces != Keyspaces::default()
     }
 
-    /// Whether the row has its second format, which needs the layout 7 of the tables.
+    /// Returns whether the row is in format 2, which requires format 7 of the tables.
     pub(super) fn is_tuned(&self) -> bool {
         is_tuned(&self.keyspaces)
     }
 
-    /// Adds to a batch what the tables do not have yet.
+    /// Adds changes that are not in the tables yet to a batch.
     pub(super) fn drain_into(&mut self, batch: &mut impl TableBatch) {
         if std::mem::take(&mut self.unwritten) {
             batch.put(keys::KEYSPACES, &encode(&self.keyspaces));
@@ -248,19 +251,19 @@ fn decode(row: &[u8]) -> Option<Keyspaces> {
     }
 }
 
-/// Whether the row of keyspaces holds what it should; `true` for all others.
+/// Returns `false` if this is the row of keyspaces and it is invalid.
 #[cfg(feature = "rocks")]
 pub(super) fn is_sound(table_key: &[u8], value: &[u8]) -> bool {
     table_key != keys::KEYSPACES || decode(value).is_some()
 }
 
-/// Whether a row tells of keyspaces: it has no meaning in another cluster.
+/// Returns whether a row is the keyspace data, which has no meaning in another cluster.
 pub(super) fn is_keyspaces(table_key: &[u8]) -> bool {
     table_key == keys::KEYSPACES
 }
 
 impl<T: Tables> Machine<T> {
-    /// The answer has the keyspace as it is now, if the change is about one of the catalogue.
+    /// Applies a change. If it concerns a catalogue entry, the reply contains that entry after the change.
     pub(super) fn change_keyspaces(&mut self, change: KeyspaceChange) -> Result<Reply, KvError> {
         let mut after = Keyspaces::clone(&self.known.keyspaces);
         let members = self.governance.newest();
@@ -318,7 +321,7 @@ impl<T: Tables> Machine<T> {
                 None
             }
             KeyspaceChange::Follow { cluster } => {
-                if cluster.0 < after.followed && !slips(Slip::BehindFollowed) {
+                if cluster.0 < after.followed && !mutated(StorageMutant::BehindFollowed) {
                     return Err(KvError::KeyspaceAhead);
                 }
                 after.followed = cluster.0;
@@ -344,7 +347,7 @@ impl<T: Tables> Machine<T> {
 }
 
 impl<T: Tables> Reader<T> {
-    /// What is said about keyspaces as of the applied slot, or a later one.
+    /// Returns the keyspace data as of the applied slot or a later one.
     #[must_use]
     pub fn keyspaces(&self) -> Arc<Keyspaces> {
         self.shared().keyspaces()

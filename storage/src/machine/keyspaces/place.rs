@@ -1,47 +1,49 @@
 //! Whether a node takes part in a keyspace.
 //!
-//! A node that begins in a log with an empty folder has promised nothing there. That must be true:
+//! A node that starts in a log with an empty directory claims to have made no promises there. These rules ensure that
+//! the claim is true:
 //!
-//! | rule | else |
+//! | rule | what could happen without it |
 //! |---|---|
-//! | S1: it begins on the disk that it had when it became a member | a lost disk takes promises along, and its successor votes against them |
-//! | S2: a roster beside the journal of `default` says that it has begun, before it says anything to others | a lost folder passes for a new one |
-//! | S3: its disk may speak for it in the log of `default` (A10) | the whole disk is an old copy, from before it began |
+//! | S1: the node starts on the disk that it had when it became a member | promises are lost with a disk, and the replacement disk votes against them |
+//! | S2: a roster next to the journal of `default` records the start before the node sends any message | a lost directory is mistaken for a new one |
+//! | S3: the node's disk is trusted in the log of `default` (A10) | the whole disk is an outdated copy from before the start |
 
 use paxos::MemberId;
 use quorum::Incarnation;
 
 use super::Keyspace;
-use crate::machine::slip::{Slip, slips};
+use crate::machine::mutant::{StorageMutant, mutated};
 
-/// What the disk of a node has of a keyspace.
+/// What a node's disk contains of a keyspace.
 #[derive(Copy, Clone, PartialEq, Eq, Debug, Default)]
 pub struct FoundKeyspace {
-    /// The member as which the node has begun, by its roster.
+    /// The member as which the node has started in the keyspace, according to its roster.
     pub begun: Option<MemberId>,
-    /// Whether the folder of that member is there.
+    /// Whether the directory of that member exists.
     pub folder: bool,
 }
 
-/// The part of a node in a keyspace.
+/// Whether and how a node takes part in a keyspace.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
 pub enum Place {
-    /// It goes on with the folder that it has.
+    /// The node continues with its existing directory.
     Continues,
-    /// It begins as this member, with an empty folder.
+    /// The node starts as this member, with an empty directory.
     Begins(MemberId),
-    /// It is no member.
+    /// The node is not a member.
     Outside,
-    /// It has begun, and its folder is lost: it may come back as another member.
+    /// The node has started before, but its directory is lost. It may rejoin as a new member.
     FolderLost,
-    /// Its disk is another one than when it became a member: it may come back as another member.
+    /// The node's disk was replaced since it became a member. It may rejoin as a new member.
     DiskReplaced,
-    /// It does not know yet whether its disk is whole.
+    /// The node does not know yet whether its disk is up to date.
     Unproven,
 }
 
 impl Keyspace {
-    /// The part of the node that is `disk` in the log of `default`. `trusted` says whether its disk may speak for it there.
+    /// Returns how the node that is the member `disk` in the log of `default` takes part in this keyspace. `trusted` is
+    /// whether its disk is trusted in that log.
     #[must_use]
     pub fn place(&self, disk: MemberId, trusted: bool, found: FoundKeyspace) -> Place {
         let newest = self.newest();
@@ -49,28 +51,29 @@ impl Keyspace {
             return Place::Outside;
         };
         let member = MemberId::of(member);
-        // Its roster may be newer than the catalogue.
+        // The node's roster may be newer than the catalogue.
         if found.begun >= Some(member) {
             if found.folder {
                 return Place::Continues;
             }
-            if !slips(Slip::FolderForgotten) {
+            if !mutated(StorageMutant::FolderForgotten) {
                 return Place::FolderLost;
             }
         }
         if !self.may_begin(member, disk.incarnation) {
             Place::DiskReplaced
-        } else if trusted || slips(Slip::DiskUnproven) {
+        } else if trusted || mutated(StorageMutant::DiskUnproven) {
             Place::Begins(member)
         } else {
             Place::Unproven
         }
     }
 
-    /// S1: whether `member` may begin on the disk that has this incarnation in the log of `default`.
+    /// S1: returns whether `member` may start on the disk that has this incarnation in the log of `default`.
     fn may_begin(&self, member: MemberId, disk: Incarnation) -> bool {
         let on = self.disks.get(&member.node.0);
         on == Some(&(member.incarnation.0, disk.0))
-            || on.is_some_and(|(incarnation, _)| *incarnation == member.incarnation.0) && slips(Slip::DiskForgotten)
+            || on.is_some_and(|(incarnation, _)| *incarnation == member.incarnation.0)
+                && mutated(StorageMutant::DiskForgotten)
     }
 }

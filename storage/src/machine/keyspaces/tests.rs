@@ -1,10 +1,10 @@
-//! The catalogue, and the rules between logs.
+//! Tests of the catalogue, and of the rules that span several logs.
 
 use paxos::MemberId;
 use quorum::{Epoch, Incarnation, NodeId};
 
 use super::super::command::Put;
-use super::super::slip;
+use super::super::mutant;
 use super::super::testing::{apply, reopened};
 use super::testing::{configuration, member};
 use super::*;
@@ -40,7 +40,7 @@ fn a_keyspace_is_created_once_and_its_number_is_never_given_again() {
     assert_eq!(
         change(&create("orders", 73, 3)),
         Err(KvError::KeyspaceExists),
-        "its data are there still"
+        "its data still exists"
     );
     assert_eq!(change(&purge), Ok((1, 70)));
     assert_eq!(change(&purge), Err(KvError::KeyspaceNotFound));
@@ -66,13 +66,13 @@ fn member_of(node: u64, incarnation: u64) -> MemberId {
     }
 }
 
-/// The part of node 2 in the only keyspace, on a disk of this incarnation.
+/// Returns how node 2 takes part in the only keyspace, on a disk with this incarnation.
 fn place(machine: &Machine<MemoryTables>, disk: u64, trusted: bool, found: FoundKeyspace) -> Place {
     let known = machine.reader().keyspaces();
     known.catalogue["orders"].place(member_of(2, disk), trusted, found)
 }
 
-/// A machine with a keyspace of three members.
+/// Returns a machine with a keyspace of three members.
 fn with_keyspace() -> Machine<MemoryTables> {
     let mut machine = Machine::open(MemoryTables::new(), 0).expect("empty tables");
     machine.found(genesis(3));
@@ -83,7 +83,7 @@ fn with_keyspace() -> Machine<MemoryTables> {
 /// A node that comes back with an empty disk has forgotten its promises in every log.
 fn a_member_begins_on_the_disk_that_it_had_when_it_became_one() {
     let mut machine = with_keyspace();
-    // Node 2 has another disk, and then becomes a member anew.
+    // Node 2 gets a new disk, and then becomes a member again.
     machine.found(grown(&genesis(3), [1, 5, 1]));
     let on = |machine: &_, disk| place(machine, disk, true, FoundKeyspace::default());
     assert_eq!(on(&machine, 1), Place::Begins(member_of(2, 1)));
@@ -100,7 +100,7 @@ fn a_member_begins_on_the_disk_that_it_had_when_it_became_one() {
     assert_eq!(
         on(&machine, 5),
         Place::Begins(member_of(2, 2)),
-        "what is older changes nothing"
+        "an older configuration changes nothing"
     );
 }
 
@@ -139,24 +139,24 @@ fn a_keyspace_follows_no_older_configuration_than_before() {
 
 #[test]
 fn the_rules_between_logs_hold_and_none_can_be_broken_unnoticed() {
-    slip::assert_killed(&[
+    mutant::assert_killed(&[
         (
-            Slip::DiskForgotten,
+            StorageMutant::DiskForgotten,
             a_member_begins_on_the_disk_that_it_had_when_it_became_one,
             "left: Begins(2)\n right: DiskReplaced",
         ),
         (
-            Slip::FolderForgotten,
+            StorageMutant::FolderForgotten,
             a_member_that_has_begun_does_not_begin_again,
             "left: Begins(2)\n right: FolderLost",
         ),
         (
-            Slip::DiskUnproven,
+            StorageMutant::DiskUnproven,
             a_node_begins_only_once_its_disk_is_known_to_be_whole,
             "left: Begins(2)\n right: Unproven",
         ),
         (
-            Slip::BehindFollowed,
+            StorageMutant::BehindFollowed,
             a_keyspace_follows_no_older_configuration_than_before,
             "left: Ok(Keyspace(None))\n right: Err(KeyspaceAhead)",
         ),
@@ -177,7 +177,7 @@ fn only_a_keyspace_that_is_read_everywhere_has_the_new_formats() {
     let row = |machine: &Machine<MemoryTables>, key| machine.tables().get(key).expect("readable").expect("a row");
     let home = Command::Keyspace(KeyspaceChange::Home { region: "r".to_owned() });
     apply(&mut machine, &home);
-    // As released builds write it.
+    // The row as released builds write it.
     let released = [1, 0, 0, 1, b'r', 0, 0];
     let write_within = Duration::from_millis(1500);
     for (reads, layout) in [(Reads::Everywhere { write_within }, 7), (Reads::AtLeader, 6)] {

@@ -10,7 +10,7 @@ use crate::machine::{
 };
 use crate::tables::MemoryTables;
 
-/// Two letters: enough keys for many stretches.
+/// The index of a two-letter key. There are enough keys for many segments.
 type Key = u16;
 
 fn name(key: Key) -> Bytes {
@@ -21,12 +21,12 @@ fn name(key: Key) -> Bytes {
 enum Do {
     Put(Key),
     Delete(Key, Key),
-    /// Puts and a deletion in one revision, and then a read of everything.
+    /// Puts and a deletion in one revision, followed by a read of all keys.
     Txn(Vec<Key>, Key),
-    /// So far behind the present revision.
+    /// Compacts this many revisions before the current one.
     Compact(i64),
     Survey,
-    /// A survey during which other things happen.
+    /// A counting step during which these writes happen.
     Overtaken(Vec<Do>),
     /// A range read: first key, end if any, distance of its revision from the newest, limit.
     Read(Key, Option<Key>, i64, i64),
@@ -52,7 +52,7 @@ fn things() -> impl Strategy<Value = Vec<Do>> {
     prop::collection::vec(any, 1..150)
 }
 
-/// A store with its complete history.
+/// A store, and a model of its complete history.
 struct Both {
     machine: Machine<MemoryTables>,
     reader: Reader<MemoryTables>,
@@ -163,11 +163,11 @@ impl Both {
                 Do::Survey => _ = self.surveyor.step(&|| true).expect("memory"),
                 Do::Overtaken(writes) => {
                     let census = &self.reader.shared().census;
-                    let Some(errand) = census.errand() else { continue };
+                    let Some(task) = census.next_task() else { continue };
                     let at = self.machine.progress().revision.0;
-                    let survey = self.surveyor.survey(&errand, at, &|| true).expect("memory");
+                    let result = self.surveyor.count_keys(&task, at, &|| true).expect("memory");
                     writes.iter().for_each(|write| self.write(write));
-                    self.reader.shared().census.take(&errand, survey);
+                    self.reader.shared().census.take(&task, result);
                 }
                 Do::Read(from, to, back, limit) => self.read(*from, *to, *back, *limit),
                 write => self.write(write),
@@ -179,7 +179,7 @@ impl Both {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(400))]
 
-    /// Compared with the sets of keys themselves, in an initially empty store, and after a restart.
+    /// Compares the counts with the model, in an initially empty store and after a restart.
     #[test]
     fn what_is_counted_is_there(before: u8, things in things(), later in things()) {
         let mut both = Both::open(MemoryTables::new(), vec![BTreeSet::new()]);
@@ -201,8 +201,8 @@ fn a_large_range_is_counted_without_looking_at_it() {
     while both.surveyor.step(&|| true).expect("memory") {}
     let census = &both.reader.shared().census;
     let tally = census
-        .tally(Span::Between(b"aa", b"hh"), both.machine.progress().revision.0, true)
-        .expect("there are stretches between");
+        .count_range(Span::Between(b"aa", b"hh"), both.machine.progress().revision.0, true)
+        .expect("the range contains whole segments");
     assert!(tally.keys > 100, "{tally:?}");
     // Every page of a listing asks for the revision of the first one.
     (0..10).for_each(|key| both.write(&Do::Delete(3 * key, 3 * key + 1)));
@@ -214,8 +214,8 @@ fn census_at(both: &Both, back: i64) -> super::super::census::Tally {
     let revision = both.machine.progress().revision.0 - back;
     let census = &both.reader.shared().census;
     census
-        .tally(Span::Between(b"aa", b"hh"), revision, false)
-        .expect("it is not long ago")
+        .count_range(Span::Between(b"aa", b"hh"), revision, false)
+        .expect("the revision is recent")
 }
 
 #[test]

@@ -101,7 +101,7 @@ fn count(machine: &Machine<MemoryTables>) -> usize {
     count
 }
 
-/// How many deletions there are in the revision of the last compaction, where a watch may begin.
+/// Returns how many deletions there are in the revision of the last compaction, where a watch may begin.
 fn last_deletions(machine: &Machine<MemoryTables>) -> usize {
     let compacted = machine.progress().compacted;
     let mut count = 0;
@@ -126,14 +126,15 @@ fn histories() -> impl Strategy<Value = Vec<Do>> {
 }
 
 proptest! {
-    /// At every point of a sweep, and after a crash at any point, reads give the same results; at the end all dropped versions are removed.
+    /// Reads give the same results at every point of a cycle, and after a crash at any point. At the end, all dropped
+    /// versions are removed.
     #[test]
     fn no_read_sees_a_sweep(history in histories(), rows_at_once in 1..5u64, crash in prop::option::of(0..30u32), flush in 0..20u32) {
         let machine = machine(&history);
         machine.flusher().flush().expect("memory does not fail");
         let (before, kept, deletions) = (readable(&machine), rows(&machine), last_deletions(&machine));
         let stride = Stride { rows: rows_at_once, bytes: u64::MAX };
-        let mut sweeper = machine.sweeper().expect("there is no mark");
+        let mut sweeper = machine.sweeper().expect("there is no checkpoint");
         let mut steps = 0;
         while let Some(swept) = sweeper.step(stride).expect("memory does not fail") {
             prop_assert!(swept.seen <= rows_at_once);
@@ -144,7 +145,7 @@ proptest! {
             }
             if Some(steps) == crash {
                 machine.tables().lose_unflushed();
-                sweeper = machine.sweeper().expect("the mark is sound");
+                sweeper = machine.sweeper().expect("the checkpoint is valid");
             }
             steps += 1;
         }
@@ -154,13 +155,13 @@ proptest! {
     }
 }
 
-/// The test detects a sweeper that does not remove deletions last.
+/// Checks that the tests detect a garbage collector that does not remove tombstones last.
 #[test]
 fn a_hasty_sweeper_brings_the_dead_back() {
     let machine = machine(&[Do::Put(0), Do::Put(0), Do::Delete(0), Do::Put(1), Do::Compact(5)]);
     let before = readable(&machine);
     assert_eq!(before[&5].count, 1);
-    let mut sweeper = machine.sweeper().expect("there is no mark");
+    let mut sweeper = machine.sweeper().expect("there is no checkpoint");
     sweeper.hasty = true;
     let stride = Stride { rows: 1, bytes: 1 };
     let mut seen = Vec::new();
@@ -183,19 +184,19 @@ fn a_sweep_goes_on_after_a_crash_where_it_was_and_a_mark_of_another_time_is_not_
         rows: 10,
         bytes: u64::MAX,
     };
-    let mut sweeper = machine.sweeper().expect("there is no mark");
+    let mut sweeper = machine.sweeper().expect("there is no checkpoint");
     for _ in 0..2 {
         sweeper.step(stride).expect("memory does not fail");
     }
     sweeper.flush().expect("memory does not fail");
-    let mut sweeper = machine.sweeper().expect("the mark is sound");
+    let mut sweeper = machine.sweeper().expect("the checkpoint is valid");
     let swept = sweeper
         .step(Stride {
             rows: 100,
             bytes: u64::MAX,
         })
         .expect("memory does not fail");
-    // The present key with one remaining version, and the two after it.
+    // The cycle resumes at the current key, which has one version left, and then reads the two keys after it.
     assert_eq!(
         swept,
         Some(Swept {
@@ -205,7 +206,10 @@ fn a_sweep_goes_on_after_a_crash_where_it_was_and_a_mark_of_another_time_is_not_
         })
     );
     assert_eq!(count(&machine), 4);
-    assert_eq!(machine.sweeper().expect("the mark is sound").step(stride), Ok(None));
+    assert_eq!(
+        machine.sweeper().expect("the checkpoint is valid").step(stride),
+        Ok(None)
+    );
 
     let mark = Mark {
         done: 99,
@@ -217,7 +221,10 @@ fn a_sweep_goes_on_after_a_crash_where_it_was_and_a_mark_of_another_time_is_not_
         let mut batch = machine.tables().batch(0);
         batch.put(keys::SWEPT, mark);
         machine.tables().write(batch).expect("memory does not fail");
-        let swept = machine.sweeper().expect("a mark is not needed").step(Stride::default());
+        let swept = machine
+            .sweeper()
+            .expect("a checkpoint is not needed")
+            .step(Stride::default());
         assert_eq!(
             swept.expect("memory does not fail").and_then(|swept| swept.finished),
             Some(41)

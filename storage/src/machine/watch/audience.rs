@@ -1,6 +1,6 @@
 //! Watches, grouped by keys.
 //!
-//! Watches of the same keys with the same options are one audience, whose events are collected once.
+//! Watches of the same keys with the same filter form one group, whose events are collected only once.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
@@ -15,16 +15,16 @@ use crate::machine::span::Span;
 /// The events that a watch selects.
 #[derive(Copy, Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Wants {
-    /// Keys that are put.
+    /// Whether to deliver puts.
     pub puts: bool,
-    /// Keys that are deleted.
+    /// Whether to deliver deletions.
     pub deletions: bool,
-    /// The previous versions of the keys.
+    /// Whether to include the previous version of each key.
     pub previous: bool,
 }
 
 impl Wants {
-    /// Puts and deletions.
+    /// The filter for puts and deletions, without previous versions.
     pub const CHANGES: Wants = Wants {
         puts: true,
         deletions: true,
@@ -36,24 +36,24 @@ impl Wants {
     }
 }
 
-/// Watches with the same events.
+/// A group of watches that receive the same events.
 pub(super) struct Audience {
     pub(super) topic: Topic,
-    /// The watches that are up to date; they get new events at once.
+    /// The watches that are up to date, and receive new events immediately.
     pub(super) live: Vec<u64>,
-    /// The number of other watches.
+    /// The number of lagging watches.
     pub(super) behind: usize,
-    /// Its events of the present batch, during the distribution.
+    /// The group's events in the batch that is being distributed.
     pub(super) caught: Vec<Arc<Event>>,
     /// Watches that wait for events from the tables.
     pub(super) waiting: VecDeque<u64>,
-    /// A pass for them is running, or queued.
+    /// Whether a history scan for the waiting watches is running or queued.
     pub(super) reading: bool,
-    /// The events of the last pass.
+    /// The events that the last history scan found.
     pub(super) window: Option<Window>,
 }
 
-/// The keys and options of an audience.
+/// The key range and filter of a watch group.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) struct Topic {
     pub(super) key: Bytes,
@@ -71,7 +71,7 @@ impl Topic {
     }
 }
 
-/// All audiences by number, by topic and by key.
+/// All watch groups, indexed by number, by topic and by key.
 #[derive(Default)]
 pub(super) struct Audiences {
     pub(super) all: BTreeMap<u64, Audience>,
@@ -82,7 +82,7 @@ pub(super) struct Audiences {
 }
 
 impl Audiences {
-    /// The audience of a topic.
+    /// Returns the number of the group for a topic, and creates the group if necessary.
     pub(super) fn of(&mut self, topic: Topic) -> u64 {
         if let Some(number) = self.numbers.get(&topic) {
             return *number;
@@ -109,7 +109,7 @@ impl Audiences {
         number
     }
 
-    /// Removes an audience without watches.
+    /// Removes a group if it has no watches, and frees its window if none of them is lagging.
     pub(super) fn tidy(&mut self, number: u64) {
         let Some(audience) = self.all.get_mut(&number) else {
             return;
@@ -134,7 +134,7 @@ impl Audiences {
         }
     }
 
-    /// Adds the numbers of the audiences that watch `key`.
+    /// Appends the numbers of the groups that watch `key`.
     pub(super) fn watching(&self, key: &[u8], numbers: &mut Vec<u64>) {
         numbers.extend(self.keys.get(key).into_iter().flatten());
         self.ranges.holding(key, numbers);

@@ -1,36 +1,37 @@
-//! Old events: for watches that begin in the past, are too slow, or whose changes were not collected.
+//! Serves past events to lagging watches: those that begin in the past, are too slow, or whose changes were not
+//! collected.
 //!
-//! They are served in turn, a portion each, from the recent events; older events are read from the tables in passes. So no watch
-//! blocks another, and the memory for all of them together is bounded.
+//! The watches are served round-robin, one chunk each, from the recent events. Older events are read from the tables by
+//! history scans. No watch therefore blocks another, and the total memory is bounded.
 
 use std::sync::Arc;
 
 use super::event::Events;
 use super::hub::{Hub, Pending};
+use super::mutant::{StorageMutant, mutated};
 use super::pass::Pass;
 use super::recent::Portion;
-use super::slip::{Slip, slips};
 use crate::tables::{Tables, TablesError};
 
-/// Number of events in one turn; fewer if previous versions must be read.
+/// The maximum number of events in one chunk. The lower limit applies if previous versions must be read.
 const PORTION_EVENTS: usize = 4096;
 const PORTION_LOOK_UPS: usize = 512;
 
-/// Maximum number of windows for audiences with slow watches.
+/// The maximum number of windows that are kept for groups with lagging watches.
 const WINDOWS: usize = 8;
 
 impl<T: Tables> Hub<T> {
-    /// There is room in a client's mailbox again.
+    /// Notifies the hub that a client's mailbox has free space again.
     pub fn on_room(&mut self, stream: u64) {
         if let Some(client) = self.streams.get_mut(&stream) {
             self.behind.extend(client.hungry.drain(..));
         }
     }
 
-    /// Serves one watch that is behind; returns whether there was one.
+    /// Serves one chunk to one lagging watch. Returns whether there was such a watch.
     ///
     /// # Errors
-    /// [`TablesError`]: the node must stop.
+    /// Returns a [`TablesError`], after which the node must stop.
     pub fn catch_up(&mut self) -> Result<bool, TablesError> {
         let Some(number) = self.behind.pop_front() else {
             return Ok(false);
@@ -49,7 +50,7 @@ impl<T: Tables> Hub<T> {
         };
         let next = watch.next;
         let floor = self.shared.floor();
-        if next < floor && !slips(Slip::CompactionMissed) {
+        if next < floor && !mutated(StorageMutant::CompactionMissed) {
             self.outrun(number, floor);
             return Ok(());
         }
@@ -88,8 +89,8 @@ impl<T: Tables> Hub<T> {
             }
         }
         let floor = self.shared.floor();
-        if next < floor && !slips(Slip::CompactionMissed) {
-            // A sweep may have removed the previous versions.
+        if next < floor && !mutated(StorageMutant::CompactionMissed) {
+            // Garbage collection may have removed the previous versions.
             drop(events);
             self.outrun(number, floor);
             return Ok(());
@@ -98,7 +99,7 @@ impl<T: Tables> Hub<T> {
             let events = Arc::new(Events::new(events));
             watch.tell(events, previous, through, &mut self.counts, &mut self.wakes);
         }
-        watch.next = through + i64::from(!slips(Slip::PortionRepeated));
+        watch.next = through + i64::from(!mutated(StorageMutant::PortionRepeated));
         if watch.next > self.position {
             self.go_live(number);
         } else {
@@ -107,8 +108,8 @@ impl<T: Tables> Hub<T> {
         Ok(())
     }
 
-    /// The next pass through the tables, for a blocking thread; `None` if there is none, or if the maximum number is
-    /// running. Return it with [`passed`](Hub::passed).
+    /// Returns the next history scan to run on a blocking thread, or `None` if there is none or the maximum number is
+    /// already running. The caller must hand it back with [`return_scan`](WatchHub::return_scan).
     pub fn next_pass(&mut self) -> Option<Box<Pass<T>>> {
         while self.running < self.bounds.passes {
             let pass = match self.passes.pop_front()? {
@@ -123,7 +124,7 @@ impl<T: Tables> Hub<T> {
         None
     }
 
-    /// A pass for the watch that has waited longest; it may serve others as well.
+    /// Starts a scan for the group's watch that has waited longest. The scan may serve other watches too.
     fn begin(&mut self, number: u64) -> Option<Box<Pass<T>>> {
         let audience = self.audiences.all.get_mut(&number)?;
         while let Some(first) = audience.waiting.front() {
@@ -145,7 +146,7 @@ impl<T: Tables> Hub<T> {
         None
     }
 
-    /// Takes back a pass after a step.
+    /// Takes back a history scan after one of its steps.
     pub fn passed(&mut self, pass: Box<Pass<T>>) {
         self.running -= 1;
         let number = pass.audience();
@@ -153,13 +154,14 @@ impl<T: Tables> Hub<T> {
             return;
         };
         if !pass.is_done() {
-            // Other passes continue first.
+            // Queue the scan behind the others, so that they take turns.
             self.passes.push_back(Pending::Begun(pass));
             return;
         }
         let from = pass.from();
         let window = pass.finish();
-        // Without a window the store was compacted meanwhile; the next turn of each watch checks whether that affects it.
+        // There is no window if the store was compacted during the scan. Each watch then checks at its next turn
+        // whether it is affected.
         let served = |next| {
             window
                 .as_ref()
@@ -171,7 +173,8 @@ impl<T: Tables> Hub<T> {
             .drain(..)
             .filter_map(|number| Some((number, watches.get(&number)?.next)))
             .partition::<Vec<_>, _>(|(_, next)| served(*next));
-        // The watches that this window can serve are next, before another pass replaces it. The others request a new pass at their turn.
+        // Serve the watches that this window covers next, before another scan replaces it. The others request a new
+        // scan when they are served.
         for (number, _) in ready.into_iter().rev() {
             self.behind.push_front(number);
         }
@@ -183,7 +186,7 @@ impl<T: Tables> Hub<T> {
         }
     }
 
-    /// Records the window of an audience, and drops the oldest one if there are too many.
+    /// Records that a group has a window, and drops the oldest window if there are too many.
     fn keep_window(&mut self, number: u64) {
         self.windows.retain(|other| *other != number);
         self.windows.push_back(number);

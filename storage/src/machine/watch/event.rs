@@ -15,9 +15,9 @@ use crate::tables::{Finder, Tables, TablesError};
 /// A change of one key, shared by all its watches.
 #[derive(Debug)]
 pub struct Event {
-    /// The key after the change; of a deleted key only `key` and `mod_revision` are filled.
+    /// The key after the change. For a deleted key, only `key` and `mod_revision` are set.
     pub kv: KeyValue,
-    /// The key was deleted.
+    /// Whether the key was deleted.
     pub deleted: bool,
     /// The key before the change, once a watch has asked for it.
     previous: OnceLock<Option<KeyValue>>,
@@ -26,12 +26,12 @@ pub struct Event {
 }
 
 impl Event {
-    /// Copies the key, because a slice would keep the whole log entry in memory.
+    /// Creates the event for a change. Copies the key, because a slice would keep the whole log entry in memory.
     pub(super) fn new(change: Change) -> Result<Event, TablesError> {
         Event::read(&change.key, change.revision, change.record.into())
     }
 
-    /// The event of a version in the tables.
+    /// Returns the event of a version in the tables.
     pub(super) fn read(key: &[u8], revision: i64, record: Bytes) -> Result<Event, TablesError> {
         let mut kv = KeyValue {
             key: Bytes::copy_from_slice(key),
@@ -64,32 +64,33 @@ impl Event {
         })
     }
 
-    /// The revision of the change.
+    /// Returns the revision of the change.
     #[must_use]
     pub fn revision(&self) -> i64 {
         self.kv.mod_revision
     }
 
-    /// The key before the change: `None` if the change has created it, or if the previous version is compacted.
+    /// Returns the key before the change: `None` if the change has created it, or if the previous version is compacted.
     #[must_use]
     pub fn previous(&self) -> Option<&KeyValue> {
         self.previous.get()?.as_ref()
     }
 
-    /// The encoded event, made by `encode` at the first call.
+    /// Returns the encoded event. The first call encodes it with `encode`, and later calls reuse the result.
     pub fn encoded(&self, with_previous: bool, encode: impl FnOnce(&Event, bool) -> Bytes) -> Bytes {
         self.encoded[usize::from(with_previous)]
             .get_or_init(|| encode(self, with_previous))
             .clone()
     }
 
-    /// Approximate size in memory: key and value, and both again when it is encoded.
+    /// Returns the approximate size in memory: key and value, and both again when it is encoded.
     #[must_use]
     pub fn size(&self) -> usize {
         2 * (self.kv.key.len() + self.kv.value.len()) + 256
     }
 
-    /// Reads the previous version, unless it is known. Versions below `compacted` are ignored, because a sweep may have removed them.
+    /// Reads the previous version, unless it is already known. Versions below `compacted` are ignored, because garbage
+    /// collection may have removed them.
     pub(super) fn look_up<T: Tables>(
         &self,
         shared: &Arc<Shared<T>>,
@@ -120,12 +121,12 @@ impl Event {
     }
 }
 
-/// Events in the order of their revisions, with complete revisions.
+/// A list of events in revision order. A revision is never split between two lists.
 #[derive(Debug)]
 pub struct Events {
     /// The events; at least one.
     pub list: Vec<Arc<Event>>,
-    /// Their approximate size in memory.
+    /// The approximate size of the events in memory, in bytes.
     pub size: usize,
 }
 
@@ -135,7 +136,7 @@ impl Events {
         Events { list, size }
     }
 
-    /// The revision of the first.
+    /// Returns the revision of the first event.
     pub(super) fn first(&self) -> i64 {
         self.list.first().map_or(0, |event| event.revision())
     }

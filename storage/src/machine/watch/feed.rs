@@ -1,4 +1,4 @@
-//! The path of changes from the applier to the watches.
+//! Passes changes from the applier to the watches.
 //!
 //! Without watches no changes are collected, and the applier only checks a flag for each batch. The flag is set before the
 //! first watch reads the store's revision, and checked after a revision is published: so either the watch begins after a
@@ -18,7 +18,7 @@ type Wake = Arc<dyn Fn() + Send + Sync>;
 /// Applied changes, queued for the watches.
 pub(in crate::machine) struct Feed {
     wanted: AtomicBool,
-    /// The last received revision; without watches, the maximum.
+    /// The last revision that the hub has processed, or `i64::MAX` if there are no watches.
     heard: AtomicI64,
     queue: Mutex<Queue>,
 }
@@ -32,11 +32,11 @@ struct Queue {
 
 /// The changes of one batch.
 pub(in crate::machine) struct News {
-    /// The store's revision before it.
+    /// The store's revision before the batch.
     pub(super) after: i64,
-    /// The store's revision after it.
+    /// The store's revision after the batch.
     pub(super) revision: i64,
-    /// Its changes; `None` if they were not collected, or dropped.
+    /// The changes, or `None` if they were not collected or were dropped.
     pub(super) changes: Option<Vec<Change>>,
 }
 
@@ -58,7 +58,7 @@ impl Feed {
         }
     }
 
-    /// A list for the changes of the next batch, if there are watches.
+    /// Returns an empty list for the changes of the next batch, or `None` if there are no watches.
     pub(in crate::machine) fn collect(&self) -> Option<Vec<Change>> {
         self.wanted.load(Ordering::Acquire).then(Vec::new)
     }
@@ -97,7 +97,8 @@ impl Feed {
         }
     }
 
-    /// Starts collecting changes: all changes after a later read of the store's revision are included.
+    /// Starts or stops collecting changes. Once started, all changes after a later read of the store's revision are
+    /// included.
     pub(super) fn listen(&self, wanted: bool) {
         self.wanted.store(wanted, Ordering::Release);
         fence(Ordering::SeqCst);
@@ -108,19 +109,19 @@ impl Feed {
         self.queue().wake = Some(wake);
     }
 
-    /// All batches since the last call.
+    /// Takes all batches that were queued since the last call.
     pub(super) fn take(&self) -> Vec<News> {
         let mut queue = self.queue();
         queue.bytes = 0;
         std::mem::take(&mut queue.news)
     }
 
-    /// Records that everything up to `revision` was received, so that no watch needs older versions.
+    /// Records that the hub has processed everything up to `revision`, so that no live watch needs older versions.
     pub(super) fn note_heard(&self, revision: i64) {
         self.heard.store(revision, Ordering::Release);
     }
 
-    /// The revision up to which old versions may be removed.
+    /// Returns the revision up to which old versions may be removed.
     pub(in crate::machine) fn heard(&self) -> i64 {
         self.heard.load(Ordering::Acquire)
     }

@@ -1,7 +1,7 @@
 //! Keeps watches open while the state is replaced by a peer's snapshot.
 //!
-//! The only state of a watch is its next revision. So nothing of the old state is needed: in the new state the watch is behind, and
-//! is served like any watch that begins in the past.
+//! The only state of a watch is its next revision, so nothing of the old state is needed. In the new state the watch is
+//! lagging, and is served like any watch that begins in the past.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +19,8 @@ pub struct OpenWatches {
 }
 
 impl<T: Tables> Hub<T> {
-    /// Releases the state. Streams stay open, without events until another hub [takes them over](Hub::take_over).
+    /// Detaches the watches from the state. Streams stay open, but receive no events until they are
+    /// [attached](WatchHub::attach) to another hub.
     #[must_use]
     pub fn leave(mut self) -> OpenWatches {
         let mut watches = Vec::with_capacity(self.watches.len());
@@ -44,7 +45,8 @@ impl<T: Tables> Hub<T> {
         }
     }
 
-    /// Takes over the clients of another hub, whose state was of the same log. Call this first.
+    /// Attaches the clients of another hub, whose state belonged to the same log. Must be called before any other
+    /// method.
     pub fn take_over(&mut self, open: OpenWatches) {
         self.numbers = open.numbers;
         self.streams = open.streams;

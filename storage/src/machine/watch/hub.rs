@@ -8,49 +8,49 @@ use bytes::Bytes;
 
 use super::audience::{Audiences, Topic, Wants};
 use super::mailbox::{Closed, Mailbox, Told, WatchError};
+use super::mutant::{StorageMutant, mutated};
 use super::pass::Pass;
 use super::recent::Recent;
-use super::slip::{Slip, slips};
 use crate::machine::Machine;
 use crate::machine::progress::Shared;
 use crate::machine::span::Span;
 use crate::tables::Tables;
 
-/// Distributes applied changes to clients. It has no clock, thread or socket: its driver calls it for new changes
-/// ([`on_news`](Hub::on_news), [`hear`](Hub::hear)), for requests of clients, and as long as watches are behind
-/// ([`catch_up`](Hub::catch_up), [`next_pass`](Hub::next_pass)).
+/// Distributes applied changes to clients. The hub has no clock, thread or socket. Its driver calls it for new changes
+/// ([`set_waker`](WatchHub::set_waker), [`process_changes`](WatchHub::process_changes)), for client requests, and as
+/// long as watches are lagging ([`catch_up`](WatchHub::catch_up), [`next_scan`](WatchHub::next_scan)).
 pub struct Hub<T: Tables> {
     pub(super) shared: Arc<Shared<T>>,
     pub(super) bounds: Bounds,
     /// Every live watch has received everything up to this revision.
     pub(super) position: i64,
-    /// The applier collects changes.
+    /// Whether the applier collects changes.
     pub(super) listening: bool,
-    /// Bytes of events since the last watch ended.
+    /// The size of the events received since the last watch ended, in bytes.
     pub(super) unheard: usize,
     pub(super) recent: Recent,
     pub(super) audiences: Audiences,
     pub(super) watches: HashMap<u64, Watch>,
     pub(super) streams: BTreeMap<u64, Stream>,
-    /// The last numbers of streams and watches.
+    /// The last number assigned to a stream or a watch.
     pub(super) numbers: u64,
-    /// Watches that can get old events now.
+    /// The lagging watches that are ready to receive past events.
     pub(super) behind: VecDeque<u64>,
     pub(super) passes: VecDeque<Pending<T>>,
-    /// Passes under way.
+    /// The number of running history scans.
     pub(super) running: usize,
-    /// Audiences with a window, the oldest first.
+    /// The groups that have a window, oldest first.
     pub(super) windows: VecDeque<u64>,
     pub(super) counts: Counts,
-    /// Clients' tasks to be woken when this call ends.
+    /// The client tasks to wake before the current call returns.
     pub(super) wakes: Vec<Waker>,
 }
 
-/// A pass through the tables that waits for a thread.
+/// A history scan that waits for a thread.
 pub(super) enum Pending<T: Tables> {
-    /// For this audience.
+    /// A scan that has not started, for the group with this number.
     New(u64),
-    /// It is running.
+    /// A scan that has run at least one step.
     Begun(Box<Pass<T>>),
 }
 
@@ -63,13 +63,13 @@ pub struct Bounds {
     pub watches: usize,
     /// Maximum size of the events that wait for one client.
     pub mailbox_bytes: usize,
-    /// Size of a portion of old events.
+    /// The size of one chunk of past events.
     pub portion_bytes: usize,
-    /// Size of the recent events, for watches that are slightly behind.
+    /// Size of the recent events, for watches that lag slightly.
     pub recent_bytes: usize,
-    /// Maximum size of the events of one pass.
+    /// The maximum size of the events that one history scan keeps.
     pub pass_bytes: usize,
-    /// Maximum number of simultaneous passes.
+    /// The maximum number of concurrent history scans.
     pub passes: usize,
 }
 
@@ -87,71 +87,72 @@ impl Default for Bounds {
     }
 }
 
-/// A client's request to begin a watch.
+/// The parameters of a new watch.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Request {
     /// The key, or the first key of the range.
     pub key: Bytes,
-    /// As in [`Range`](crate::machine::Range).
+    /// The end of the range, as in [`Range`](crate::machine::Range).
     pub range_end: Bytes,
-    /// The first revision; 0: the next one.
+    /// The first revision to deliver, or 0 for the next one.
     pub start: i64,
-    /// The requested id of the watch; 0: any.
+    /// The requested watch id, or 0 to assign one.
     pub watch: i64,
-    /// The wanted events.
+    /// The events to deliver.
     pub wants: Wants,
-    /// Send regular progress notifications without events.
+    /// Whether to send regular progress notifications while there are no events.
     pub progress: bool,
-    /// The client accepts fragments.
+    /// Whether the client accepts a revision in several fragments.
     pub fragment: bool,
 }
 
-/// Numbers for metrics.
+/// The hub's statistics, for metrics.
 #[derive(Copy, Clone, PartialEq, Eq, Default, Debug)]
 pub struct Counts {
-    /// Clients.
+    /// The number of client streams.
     pub streams: usize,
-    /// Watches.
+    /// The number of watches.
     pub watches: usize,
-    /// Watches that are behind.
+    /// The number of lagging watches.
     pub behind: usize,
-    /// Sent events, counted for each watch.
+    /// The number of events sent, counted once for each watch.
     pub events: u64,
-    /// Passes through the tables.
+    /// The number of history scans started.
     pub passes: u64,
-    /// Watches that ended because their next events are compacted.
+    /// The number of watches that ended because their next events were compacted.
     pub compacted: u64,
 }
 
 pub(super) struct Watch {
     pub(super) stream: u64,
-    /// Its number for the client.
+    /// The watch id that the client sees.
     pub(super) id: i64,
     pub(super) audience: u64,
     pub(super) mailbox: Arc<Mailbox>,
-    /// It has received everything before this revision; while it is live, also everything up to the hub's position.
+    /// The watch has received everything before this revision. While it is live, it has also received everything up to
+    /// the hub's position.
     pub(super) next: i64,
-    /// Its index among the live watches of its audience.
+    /// The index of the watch among its group's live watches, or `None` if it is lagging.
     pub(super) place: Option<usize>,
     progress: bool,
     fragment: bool,
-    /// It has received events since the last progress notification.
-    told: bool,
+    /// Whether the watch has received events since the last progress notification.
+    has_new_events: bool,
 }
 
 pub(super) struct Stream {
     mailbox: Arc<Mailbox>,
     watches: BTreeMap<i64, u64>,
     next: i64,
-    /// Watches that wait for room in the mailbox.
+    /// The watches that wait for space in the mailbox.
     pub(super) hungry: VecDeque<u64>,
-    /// The client waits for a common progress notification of all its watches.
+    /// Whether the client waits for one progress notification that covers all its watches.
     asks: bool,
     needs_leader: bool,
 }
 
 impl Watch {
-    /// Puts events into the mailbox, which are complete up to `through`.
+    /// Puts events into the mailbox. They must be complete up to revision `through`.
     pub(super) fn tell(
         &mut self,
         events: Arc<super::Events>,
@@ -161,7 +162,7 @@ impl Watch {
         wakes: &mut Vec<Waker>,
     ) {
         counts.events += events.list.len() as u64;
-        self.told = true;
+        self.has_new_events = true;
         let told = Told::Events {
             watch: self.id,
             events,
@@ -173,7 +174,7 @@ impl Watch {
 }
 
 impl<T: Tables> Machine<T> {
-    /// A hub for this state machine, from its present state on; there must be only one.
+    /// Creates a watch hub for this state machine, starting at its current state. There must be only one.
     #[must_use]
     pub fn hub(&self, bounds: Bounds) -> Hub<T> {
         Hub {
@@ -198,12 +199,12 @@ impl<T: Tables> Machine<T> {
 }
 
 impl<T: Tables> Hub<T> {
-    /// Sets `wake`, which the applying thread calls for new changes.
+    /// Sets the function that the applier calls when there are new changes.
     pub fn on_news(&self, wake: impl Fn() + Send + Sync + 'static) {
         self.shared.feed.wake_by(Arc::new(wake));
     }
 
-    /// Adds a client. The stream of one that requires a leader ends when there is none.
+    /// Opens a stream for a client. If `needs_leader` is set, the stream is closed when there is no leader.
     pub fn open(&mut self, needs_leader: bool) -> (u64, Arc<Mailbox>) {
         self.numbers += 1;
         let mailbox = Arc::<Mailbox>::default();
@@ -219,7 +220,7 @@ impl<T: Tables> Hub<T> {
         (self.numbers, mailbox)
     }
 
-    /// The client is gone.
+    /// Closes the stream of a client that has disconnected.
     pub fn close(&mut self, stream: u64) {
         let Some(gone) = self.streams.remove(&stream) else {
             return;
@@ -229,7 +230,7 @@ impl<T: Tables> Hub<T> {
         }
     }
 
-    /// Ends the streams of all clients, or of those that require a leader.
+    /// Closes all streams if the node is stopping, and otherwise those that require a leader.
     pub fn dismiss(&mut self, why: Closed) {
         let leaving = |stream: &Stream| why == Closed::Stopping || stream.needs_leader;
         let streams = self.streams.iter().filter(|(_, stream)| leaving(stream));
@@ -293,7 +294,7 @@ impl<T: Tables> Hub<T> {
             place: None,
             progress: request.progress,
             fragment: request.fragment,
-            told: false,
+            has_new_events: false,
         };
         if let Some(audience) = self.audiences.all.get_mut(&watch.audience) {
             audience.behind += 1;
@@ -309,7 +310,7 @@ impl<T: Tables> Hub<T> {
         self.wake();
     }
 
-    /// Sends a client, after all earlier responses, the refusal of a watch without the right to it.
+    /// Tells a client, after all earlier responses, that it lacks the permission for a requested watch.
     pub fn deny(&mut self, stream: u64) {
         if let Some(client) = self.streams.get(&stream) {
             let now = self.shared.progress().revision.0;
@@ -334,7 +335,8 @@ impl<T: Tables> Hub<T> {
         self.wake();
     }
 
-    /// Requests a common progress notification of all the client's watches, which is sent as soon as they have the same progress.
+    /// Requests one progress notification for all of a client's watches. It is sent as soon as they all have the same
+    /// progress.
     pub fn ask_progress(&mut self, stream: u64) {
         if let Some(client) = self.streams.get_mut(&stream) {
             client.asks = !client.watches.is_empty();
@@ -343,7 +345,8 @@ impl<T: Tables> Hub<T> {
         self.wake();
     }
 
-    /// Sends progress notifications to those of a client's watches that request them and got no events since the last call.
+    /// Sends a progress notification to each of a client's watches that requested them and has received no events since
+    /// the last call.
     pub fn remind(&mut self, stream: u64) {
         let Some(client) = self.streams.get(&stream) else {
             return;
@@ -352,7 +355,7 @@ impl<T: Tables> Hub<T> {
             let Some(watch) = self.watches.get_mut(number).filter(|watch| watch.progress) else {
                 continue;
             };
-            let told = std::mem::take(&mut watch.told);
+            let told = std::mem::take(&mut watch.has_new_events);
             if !told && watch.has_heard(self.position) {
                 client
                     .mailbox
@@ -362,7 +365,7 @@ impl<T: Tables> Hub<T> {
         self.wake();
     }
 
-    /// Sends a requested common progress notification, if all watches have the same progress.
+    /// Sends a stream's requested progress notification, if all its watches have the same progress.
     pub(super) fn answer(&mut self, stream: u64) {
         let Some(client) = self.streams.get_mut(&stream).filter(|client| client.asks) else {
             return;
@@ -376,14 +379,14 @@ impl<T: Tables> Hub<T> {
         }
     }
 
-    /// Sends all requested common progress notifications that are possible.
+    /// Sends the requested progress notifications of all streams whose watches have the same progress.
     pub(super) fn answer_all(&mut self) {
         let asking = self.streams.iter().filter(|(_, stream)| stream.asks);
         let asking: Vec<u64> = asking.map(|(number, _)| *number).collect();
         asking.into_iter().for_each(|stream| self.answer(stream));
     }
 
-    /// The numbers for metrics.
+    /// Returns the statistics for metrics.
     #[must_use]
     pub fn counts(&self) -> Counts {
         Counts {
@@ -402,7 +405,7 @@ impl<T: Tables> Hub<T> {
         self.recent.restart(self.position + 1);
     }
 
-    /// Without watches, collected changes are useless.
+    /// Stops collecting changes, which are useless without watches.
     pub(super) fn rest(&mut self) {
         self.shared.feed.listen(false);
         self.shared.feed.note_heard(i64::MAX);
@@ -428,7 +431,7 @@ impl<T: Tables> Hub<T> {
         self.answer(stream);
     }
 
-    /// A watch has ended.
+    /// Removes a watch that has ended.
     pub(super) fn forget(&mut self, number: u64) {
         let Some(watch) = self.watches.remove(&number) else {
             return;
@@ -470,14 +473,14 @@ impl<T: Tables> Hub<T> {
 }
 
 impl Watch {
-    /// Whether it has received everything up to `position`, and the client has seen no later revision.
+    /// Returns whether the watch has received everything up to `position`, and its client has seen no later revision.
     fn has_heard(&self, position: i64) -> bool {
         let heard = self.place.is_some() && self.next <= position + 1;
-        (heard || slips(Slip::ProgressHasty)) && self.mailbox.revision() <= position
+        (heard || mutated(StorageMutant::ProgressHasty)) && self.mailbox.revision() <= position
     }
 }
 
-/// Removes the watch at `place` from the live ones; the last one gets its place.
+/// Removes the watch at index `place` from the live ones, and moves the last one to that index.
 pub(super) fn leave(live: &mut Vec<u64>, place: usize, watches: &mut HashMap<u64, Watch>) {
     live.swap_remove(place);
     if let Some(moved) = live.get(place).and_then(|number| watches.get_mut(number)) {

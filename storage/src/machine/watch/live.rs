@@ -1,21 +1,22 @@
-//! New events.
+//! Distributes new events to the live watches.
 
 use std::sync::Arc;
 
 use super::event::{Event, Events};
 use super::feed::{Change, News};
 use super::hub::{Hub, leave};
-use super::slip::{Slip, slips};
+use super::mutant::{StorageMutant, mutated};
 use crate::tables::{Finder, Tables, TablesError};
 
-/// While a watch is behind, this multiple of recent events is kept: a pass through the tables covers only events up to its beginning.
+/// The factor by which the buffer of recent events grows while a watch is lagging, because a history scan covers only
+/// the events up to its start.
 const PATIENCE: usize = 4;
 
 impl<T: Tables> Hub<T> {
-    /// Takes the changes since the last call, and sends them to every live watch.
+    /// Takes the changes since the last call from the feed, and sends them to every live watch.
     ///
     /// # Errors
-    /// [`TablesError`]: the node must stop.
+    /// Returns a [`TablesError`], after which the node must stop.
     pub fn hear(&mut self) -> Result<(), TablesError> {
         if !self.listening {
             return Ok(());
@@ -52,12 +53,12 @@ impl<T: Tables> Hub<T> {
         Ok(())
     }
 
-    /// Distributes the changes to the audiences; returns those with events.
+    /// Distributes the changes to the watch groups. Returns the groups that received events.
     fn sort(&mut self, changes: Vec<Change>) -> Result<Vec<u64>, TablesError> {
         let shared = Arc::clone(&self.shared);
         let mut finder: Option<Finder<'_>> = None;
         let (mut touched, mut watching) = (Vec::new(), Vec::new());
-        // A watch that is behind needs them when its client has read what is older.
+        // A lagging watch needs the recent events once its client has read the older ones.
         let patience = if self.counts.behind > 0 { PATIENCE } else { 1 };
         for change in changes {
             let event = Arc::new(Event::new(change)?);
@@ -70,7 +71,8 @@ impl<T: Tables> Hub<T> {
                     continue;
                 }
                 if audience.topic.wants.previous {
-                    // The previous version still exists, even if it is compacted, because sweeps wait until the events are sent.
+                    // The previous version still exists even if it is compacted, because garbage collection waits until
+                    // the events are sent.
                     event.look_up(&shared, finder.get_or_insert_with(|| shared.tables.finder()), 0)?;
                 }
                 if audience.caught.is_empty() {
@@ -86,19 +88,19 @@ impl<T: Tables> Hub<T> {
         Ok(touched)
     }
 
-    /// Sends an audience its collected events.
+    /// Sends a group's collected events to its live watches.
     fn tell(&mut self, number: u64) {
         let Some(audience) = self.audiences.all.get_mut(&number) else {
             return;
         };
         let events = Arc::new(Events::new(std::mem::take(&mut audience.caught)));
-        // From the last to the first, because the last one takes the place of a removed one.
+        // Iterate backwards, because removing a watch moves the last one into its position.
         for place in (0..audience.live.len()).rev() {
             let number = audience.live[place];
             let Some(watch) = self.watches.get_mut(&number) else {
                 continue;
             };
-            let events = if watch.next <= events.first() || slips(Slip::FutureIgnored) {
+            let events = if watch.next <= events.first() || mutated(StorageMutant::FutureIgnored) {
                 events.clone()
             } else {
                 let later = events.list.iter().filter(|event| event.revision() >= watch.next);
@@ -113,7 +115,7 @@ impl<T: Tables> Hub<T> {
                 watch.tell(events, previous, self.position, &mut self.counts, &mut self.wakes);
                 continue;
             }
-            if slips(Slip::RefusedForgotten) {
+            if mutated(StorageMutant::RefusedForgotten) {
                 continue;
             }
             watch.next = events.first();
@@ -127,7 +129,8 @@ impl<T: Tables> Hub<T> {
         }
     }
 
-    /// The changes up to `revision` are not available, so all watches without them are behind.
+    /// Skips to `revision` because the changes up to it are not available. All watches that need those changes become
+    /// lagging.
     fn skip(&mut self, revision: i64) {
         for audience in self.audiences.all.values_mut() {
             for place in (0..audience.live.len()).rev() {
@@ -136,7 +139,7 @@ impl<T: Tables> Hub<T> {
                     continue;
                 };
                 watch.next = watch.next.max(self.position + 1);
-                if watch.next > revision || slips(Slip::UnheardSkipped) {
+                if watch.next > revision || mutated(StorageMutant::UnheardSkipped) {
                     continue;
                 }
                 watch.place = None;

@@ -1,4 +1,4 @@
-//! The events that wait for one client.
+//! The queue of messages for one client.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -6,7 +6,8 @@ use std::task::{Context, Poll, Waker};
 
 use super::event::Events;
 
-/// The events that wait for one client, in order. Their size is bounded: a watch whose events do not fit gets them later.
+/// The ordered queue of messages for one client. The size of its events is bounded: a watch whose events do not fit
+/// receives them later.
 #[derive(Default)]
 pub struct Mailbox {
     inner: Mutex<Inner>,
@@ -15,91 +16,91 @@ pub struct Mailbox {
 #[derive(Default)]
 struct Inner {
     letters: VecDeque<Letter>,
-    /// Bytes of events in them.
+    /// The total size of the queued events, in bytes.
     bytes: usize,
-    /// The highest revision in any of them.
+    /// The highest revision of any message so far.
     revision: i64,
-    /// There are events that did not fit.
+    /// Whether some events did not fit.
     more: bool,
     closed: Option<Closed>,
     waker: Option<Waker>,
 }
 
-/// One response.
+/// One message to a client.
 #[derive(Clone, Debug)]
 pub struct Letter {
-    /// The store's revision for this client: never lower than in an earlier letter.
+    /// The store's revision for this client. It is never lower than in an earlier message.
     pub revision: i64,
-    /// The events.
+    /// The content of the message.
     pub told: Told,
 }
 
-/// A message to a client.
+/// The content of a message to a client.
 #[derive(Clone, Debug)]
 pub enum Told {
-    /// A watch has begun.
+    /// The watch with this id was created.
     Created(i64),
-    /// A watch was not begun.
+    /// A watch was rejected.
     Refused(WatchError),
-    /// A watch has ended because its client wanted it to.
+    /// The watch with this id was cancelled by its client.
     Cancelled(i64),
     /// A watch has ended because its next events are compacted.
     Compacted {
-        /// Which watch.
+        /// The watch id.
         watch: i64,
         /// The oldest revision at which a watch can begin.
         revision: i64,
     },
     /// Keys have changed.
     Events {
-        /// The watch.
+        /// The watch id.
         watch: i64,
         /// The changes.
         events: Arc<Events>,
-        /// Whether it includes the previous versions.
+        /// Whether the watch requested the previous versions.
         previous: bool,
         /// Whether the client accepts fragments of a revision.
         fragment: bool,
     },
-    /// A progress notification at the letter's revision, for one or all of the client's watches.
+    /// A progress notification at the message's revision, for one watch or for all of the client's watches.
     Progress(Option<i64>),
 }
 
-/// Why a watch was not begun.
+/// The reason why a watch was rejected.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
 pub enum WatchError {
-    /// There is no key in its range.
+    /// The key range is empty.
     EmptyRange,
-    /// The client has a watch of that number.
+    /// The client already has a watch with that id.
     Duplicate,
-    /// It was to begin before the first revision.
+    /// The start revision is negative.
     Compacted,
     /// The client, or all clients together, have the maximum number of watches.
     TooMany,
-    /// The client has no right to the keys.
+    /// The client has no permission to read the keys.
     Denied,
 }
 
-/// Why the stream ends.
+/// The reason why a stream was closed.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
 pub enum Closed {
-    /// The node stops.
+    /// The node is shutting down.
     Stopping,
     /// The node knows no leader, and the client requires one.
     NoLeader,
 }
 
-/// A letter that the client takes.
+/// A message taken from a mailbox.
 #[derive(Clone, Debug)]
 pub struct Delivery {
-    /// The letter.
+    /// The message.
     pub letter: Letter,
-    /// There is room again for events that did not fit: notify the hub.
+    /// Whether the mailbox has space again for events that did not fit. If so, the caller must notify the hub.
     pub room: bool,
 }
 
 impl Mailbox {
-    /// Adds a letter, even beyond the limit. `wakes` gets the task that waits for it.
+    /// Adds a message, even beyond the size limit. Appends the waiting task, if any, to `wakes`.
     pub(super) fn put(&self, revision: i64, told: Told, wakes: &mut Vec<Waker>) {
         let mut inner = self.inner();
         inner.revision = inner.revision.max(revision);
@@ -114,7 +115,8 @@ impl Mailbox {
         wakes.extend(inner.waker.take());
     }
 
-    /// Whether `bytes` of events fit. They always fit into an empty mailbox. If not, the client's task reports when there is room.
+    /// Returns whether `bytes` of events fit; they always fit into an empty mailbox. If not, the client's task reports
+    /// when there is space again.
     pub(super) fn has_room(&self, bytes: usize, most: usize) -> bool {
         let mut inner = self.inner();
         let fits = inner.bytes == 0 || inner.bytes + bytes <= most;
@@ -122,7 +124,7 @@ impl Mailbox {
         fits
     }
 
-    /// The highest revision sent.
+    /// Returns the highest revision sent.
     pub(super) fn revision(&self) -> i64 {
         self.inner().revision
     }
@@ -134,10 +136,10 @@ impl Mailbox {
         wakes.extend(inner.waker.take());
     }
 
-    /// The next letter; an error once there will be none.
+    /// Polls for the next message.
     ///
     /// # Errors
-    /// [`Closed`].
+    /// Returns the [`CloseReason`] once the stream is closed.
     pub fn poll(&self, context: &mut Context<'_>) -> Poll<Result<Delivery, Closed>> {
         let mut inner = self.inner();
         if let Some(why) = inner.closed {
@@ -150,7 +152,7 @@ impl Mailbox {
         if let Told::Events { events, .. } = &letter.told {
             inner.bytes -= events.size;
         }
-        // Reported when the mailbox is empty, so that the next events are fetched in large portions.
+        // Report space only when the mailbox is empty, so that the next events are fetched in large chunks.
         let room = inner.more && inner.bytes == 0;
         inner.more &= !room;
         Poll::Ready(Ok(Delivery { letter, room }))

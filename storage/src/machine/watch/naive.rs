@@ -1,4 +1,5 @@
-//! A naive watcher with the whole history in a list, and the store, hub and clients that it checks.
+//! A reference model that keeps the whole history in a list, and the store, hub and clients that are checked against
+//! it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,7 +14,7 @@ use crate::machine::span::Span;
 use crate::machine::{Command, Compact, DeleteRange, KeyValue, Leftovers, Machine, Op, Put, Stride, Sweeper, Txn};
 use crate::tables::{LOCAL, MemoryTables, Step, TableBatch, Tables};
 
-/// So small that every limit is reached often.
+/// Limits that are small enough to be reached often.
 pub(super) const BOUNDS: Bounds = Bounds {
     stream_watches: 3,
     watches: 5,
@@ -39,7 +40,7 @@ pub(super) enum Do {
     Remind(usize),
     Hear,
     CatchUp,
-    /// Goes on with a pass, and hands it back.
+    /// Runs one step of a history scan, and returns the scan to the hub.
     Pass(usize),
     Read(usize),
     /// The applier's changes are lost.
@@ -58,7 +59,7 @@ pub(super) struct Happened {
 
 pub(super) struct Seen {
     pub(super) request: Request,
-    /// It has seen everything before.
+    /// The watch has received all events before this revision.
     pub(super) next: i64,
 }
 
@@ -101,7 +102,7 @@ pub(super) fn delete(from: u8, end: u8) -> DeleteRange {
     }
 }
 
-/// A copy of a machine's tables: all, or as in a peer's snapshot.
+/// Copies a state machine's tables: all rows, or only those that a peer's snapshot would have.
 pub(super) fn copy(machine: &Machine<MemoryTables>, as_peer: bool) -> MemoryTables {
     let tables = MemoryTables::new();
     let mut batch = tables.batch(0);
@@ -279,7 +280,7 @@ impl World {
         }
     }
 
-    /// Reads one letter, if there is one, and checks it.
+    /// Reads one message, if there is one, and checks it.
     pub(super) fn read(&mut self, client: usize) -> bool {
         let client = &mut self.clients[client];
         let Poll::Ready(delivery) = client.mailbox.poll(&mut Context::from_waker(Waker::noop())) else {
@@ -313,7 +314,7 @@ impl World {
                 return;
             }
         }
-        panic!("the hub never comes to rest");
+        panic!("the hub never becomes idle");
     }
 }
 
@@ -358,7 +359,7 @@ impl Client {
             }
             Told::Cancelled(id) => assert!(self.watches.remove(id).is_some()),
             Told::Compacted { watch, revision } => {
-                let seen = self.watches.remove(watch).expect("it was begun");
+                let seen = self.watches.remove(watch).expect("the watch was created");
                 assert!(seen.next < *revision && *revision <= compacted + 1);
             }
             Told::Events {
@@ -367,7 +368,7 @@ impl Client {
                 previous,
                 ..
             } => {
-                let seen = self.watches.get_mut(watch).expect("it was begun");
+                let seen = self.watches.get_mut(watch).expect("the watch was created");
                 assert_eq!(*previous, seen.request.wants.previous);
                 seen.judge(events, history, compacted);
                 assert!(letter.revision >= seen.next - 1);
@@ -380,12 +381,12 @@ impl Client {
                             .any(|event| event.kv.mod_revision <= letter.revision);
                         assert!(
                             !missed,
-                            "there is something between {} and {}",
+                            "events are missing between {} and {}",
                             seen.next, letter.revision
                         );
                         assert!(
                             seen.request.start <= letter.revision + 1,
-                            "a watch in the future is nowhere"
+                            "a watch that starts in the future has no progress"
                         );
                     }
                 }
@@ -408,7 +409,7 @@ impl Seen {
         })
     }
 
-    /// The received events are the next ones, and complete for each revision.
+    /// Checks that the received events are the next ones, and are complete for each revision.
     pub(super) fn judge(&mut self, events: &Events, history: &[Happened], compacted: i64) {
         let last = events.list.last().expect("a list of events is not empty").revision();
         let key = |kv: &KeyValue| (kv.mod_revision, kv.key.clone());

@@ -1,8 +1,8 @@
-//! Reading old events from the tables.
+//! History scans, which read past events from the tables.
 //!
-//! The tables are in the order of keys, but events are sent in the order of revisions. So a pass reads every version of the
-//! watched keys, and keeps the oldest changes that fit into its memory; the next pass begins after them. It runs in steps, so that
-//! many passes can share a few threads.
+//! The tables are sorted by key, but events are sent in revision order. A scan therefore reads every version of the
+//! watched keys, and keeps the oldest changes that fit into its memory limit. The next scan begins after those. A scan
+//! runs in steps, so that many scans can share a few threads.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,8 +11,8 @@ use bytes::Bytes;
 
 use super::audience::Topic;
 use super::event::Event;
+use super::mutant::{StorageMutant, mutated};
 use super::recent::Window;
-use super::slip::{Slip, slips};
 use crate::machine::keys;
 use crate::machine::progress::Shared;
 use crate::machine::span::Span;
@@ -21,7 +21,7 @@ use crate::tables::{Caching, Step, Tables, TablesError};
 /// Number of versions that a scan skips before it seeks the next relevant one.
 const STEPS: u32 = 4;
 
-/// One pass through the versions of some keys.
+/// One scan over the versions of a key range, which collects past events.
 pub struct Pass<T: Tables> {
     shared: Arc<Shared<T>>,
     audience: u64,
@@ -30,12 +30,12 @@ pub struct Pass<T: Tables> {
     /// The last revision whose changes are kept.
     through: i64,
     most_bytes: usize,
-    /// The beginning of the next step, and the end of the last one.
+    /// The table key at which the next step starts.
     at: Vec<u8>,
     end: Vec<u8>,
     found: BTreeMap<i64, Vec<Event>>,
     bytes: usize,
-    /// The events, once all versions were seen, and the number of those with a previous version.
+    /// The events, once all versions were read. `known` counts those whose previous version is loaded.
     events: Option<Vec<Arc<Event>>>,
     known: usize,
 }
@@ -80,7 +80,7 @@ impl<T: Tables> Pass<T> {
     /// Reads about `rows` more versions.
     ///
     /// # Errors
-    /// [`TablesError`]: the node must stop.
+    /// Returns a [`TablesError`], after which the node must stop.
     pub fn step(&mut self, rows: usize) -> Result<(), TablesError> {
         if self.events.is_none() {
             if self.scan(rows)? {
@@ -153,7 +153,7 @@ impl<T: Tables> Pass<T> {
         damage.map_or(Ok(ended), Err)
     }
 
-    /// Adds an event, and drops the newest revisions while there is too much.
+    /// Adds an event, and drops the newest revisions while the memory limit is exceeded.
     fn keep(&mut self, event: Event) {
         self.bytes += event.size();
         self.found.entry(event.revision()).or_default().push(event);
@@ -162,22 +162,23 @@ impl<T: Tables> Pass<T> {
             && let Some((newest, dropped)) = self.found.pop_last()
         {
             self.bytes -= dropped.iter().map(Event::size).sum::<usize>();
-            if !slips(Slip::DroppedUntold) {
+            if !mutated(StorageMutant::DroppedUntold) {
                 self.through = newest - 1;
             }
         }
     }
 
-    /// Whether there is nothing left to do.
+    /// Returns whether there is nothing left to do.
     #[must_use]
     pub fn is_done(&self) -> bool {
         let events = self.events.as_ref();
         events.is_some_and(|events| !self.topic.wants.previous || self.known == events.len())
     }
 
-    /// The events; `None` if the store was compacted beyond the beginning of the pass, so that events may be missing.
+    /// Returns the events, or `None` if the store was compacted beyond the start of the scan, so that events may be
+    /// missing.
     pub(super) fn finish(self) -> Option<Window> {
-        let whole = self.shared.floor() <= self.from || slips(Slip::CompactionMissed);
+        let whole = self.shared.floor() <= self.from || mutated(StorageMutant::CompactionMissed);
         whole.then(|| Window {
             from: self.from,
             through: self.through,
@@ -188,6 +189,6 @@ impl<T: Tables> Pass<T> {
 
 fn damaged(table_key: &[u8]) -> TablesError {
     TablesError::Damaged {
-        what: format!("no version of a key can be read at \"{}\"", table_key.escape_ascii()),
+        what: format!("invalid key version at \"{}\"", table_key.escape_ascii()),
     }
 }

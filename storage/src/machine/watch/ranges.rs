@@ -1,13 +1,14 @@
 //! A set of key ranges with a fast search for those that contain a key.
 //!
-//! An interval tree, sorted by the beginnings of ranges; each node has the largest end below it, so that subtrees before the
-//! key are skipped. It is balanced as a treap, with priorities computed from the ranges' numbers.
+//! The set is an interval tree, sorted by the start of each range. Each node stores the largest end in its subtree, so
+//! that subtrees that end before the key are skipped. The tree is balanced as a treap, with priorities derived from the
+//! ranges' numbers.
 
 use std::cmp::Ordering;
 
 use bytes::Bytes;
 
-/// Ranges with their numbers.
+/// A set of numbered key ranges.
 #[derive(Default)]
 pub(super) struct Ranges {
     root: Tree,
@@ -94,7 +95,7 @@ impl Node {
     }
 }
 
-/// The part before (from, number), and the rest.
+/// Splits a tree into the nodes before `(from, number)` and the rest.
 fn split(tree: Tree, from: &[u8], number: u64) -> (Tree, Tree) {
     let Some(mut node) = tree else {
         return (None, None);
@@ -125,7 +126,7 @@ fn merge(left: Tree, right: Tree) -> Tree {
     }
 }
 
-/// A pseudo-random value for consecutive numbers.
+/// Hashes a number into a pseudo-random priority.
 fn scattered(number: u64) -> u64 {
     let mixed = (number ^ number >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     let mixed = (mixed ^ mixed >> 27).wrapping_mul(0x94d0_49bb_1331_11eb);
@@ -151,7 +152,7 @@ mod tests {
                     let (from, _, number) = all.swap_remove(usize::from(end) % all.len());
                     ranges.remove(&[from], number);
                 } else {
-                    // 13 is no end.
+                    // An end of 13 stands for an unbounded range.
                     ranges.insert(vec![from].into(), (end < 13).then(|| vec![end].into()), number);
                     all.push((from, end, number));
                 }

@@ -1,33 +1,33 @@
-//! Events in memory: the last ones of the whole store, or some that were read for an audience.
+//! Events in memory: the most recent ones of the whole store, and those that a history scan read for a watch group.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 
 use super::audience::Topic;
 use super::event::Event;
-use super::slip::{Slip, slips};
+use super::mutant::{StorageMutant, mutated};
 
-/// The last events, within a bound of bytes.
+/// The most recent events, up to a size limit.
 pub(super) struct Recent {
     events: VecDeque<Arc<Event>>,
-    /// It contains every event from this revision on.
+    /// The buffer contains every event from this revision on.
     from: i64,
     bytes: usize,
 }
 
-/// All events of an audience in a range of revisions.
+/// All events of a watch group in a range of revisions.
 pub(super) struct Window {
     pub(super) from: i64,
     pub(super) through: i64,
     pub(super) events: Vec<Arc<Event>>,
 }
 
-/// The limits of a portion.
+/// The limits of one chunk of events.
 #[derive(Copy, Clone, Debug)]
 pub(super) struct Portion {
-    /// Bytes of events after which it ends, with the revision.
+    /// The size of events after which the chunk ends, once the current revision is complete.
     pub(super) bytes: usize,
-    /// Number of events to check.
+    /// The number of events to examine.
     pub(super) events: usize,
 }
 
@@ -63,7 +63,7 @@ impl Recent {
         self.from <= revision
     }
 
-    /// The events of `topic` from `next` on, up to revision `through`.
+    /// Returns the events of `topic` from `next` on, up to revision `through`.
     pub(super) fn portion(&self, topic: &Topic, next: i64, through: i64, portion: Portion) -> (Vec<Arc<Event>>, i64) {
         let begin = self.events.partition_point(|event| event.revision() < next);
         gather(self.events.range(begin..), topic, through, portion)
@@ -81,7 +81,7 @@ impl Window {
     }
 }
 
-/// The selected events, and the revision up to which they are complete.
+/// Returns the selected events, and the revision up to which they are complete.
 fn gather<'e>(
     events: impl Iterator<Item = &'e Arc<Event>>,
     topic: &Topic,
@@ -91,7 +91,7 @@ fn gather<'e>(
     let mut found = Vec::new();
     let (mut bytes, mut last) = (0, 0);
     for (seen, event) in events.enumerate() {
-        let between = event.revision() != last || slips(Slip::RevisionCut);
+        let between = event.revision() != last || mutated(StorageMutant::RevisionCut);
         if between && (bytes >= portion.bytes || seen >= portion.events) {
             return (found, last);
         }

@@ -1,4 +1,4 @@
-//! Watches against a naive watcher.
+//! Tests of watches against a reference model.
 
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
@@ -8,8 +8,8 @@ use proptest::prelude::*;
 use proptest::strategy::ValueTree;
 use proptest::test_runner::TestRunner;
 
+use super::mutant::{self, StorageMutant};
 use super::naive::{Client, Do, World};
-use super::slip::{self, Slip};
 use super::*;
 
 fn steps() -> impl Strategy<Value = Vec<Do>> {
@@ -73,7 +73,7 @@ proptest! {
     }
 }
 
-/// Two watches of the same keys at different revisions, each of which needs its own pass.
+/// Two watches of the same keys are at different revisions, so each needs its own history scan.
 #[test]
 fn passes_for_the_same_keys_do_not_hold_each_other_up() {
     use Do::{Ask, Delete, Pass, Put, Sweep, Txn, Watch};
@@ -107,7 +107,8 @@ fn passes_for_the_same_keys_do_not_hold_each_other_up() {
     play(story.into());
 }
 
-/// A compaction and its sweep overtake a watch that is read from the tables, which the random tests rarely reach.
+/// Returns actions in which a compaction and its garbage collection overtake a history scan. The random tests rarely
+/// reach this case.
 fn overtaken() -> Vec<Do> {
     let puts = || (0..4).map(Do::Put);
     let watch = Do::Watch(0, 0, 5, 20, 4);
@@ -120,27 +121,37 @@ fn overtaken() -> Vec<Do> {
         .collect()
 }
 
-/// The tests detect a hub that breaks any of the rules.
+/// Checks that the random tests kill every watch mutant.
 #[test]
 fn a_hub_that_breaks_a_rule_is_noticed() {
     const STORIES: usize = 20_000;
     play(overtaken());
-    for &broken in Slip::ALL.iter().filter(|slip| slip.rule().starts_with('W')) {
+    for &broken in StorageMutant::ALL
+        .iter()
+        .filter(|mutant| mutant.rule().starts_with('W'))
+    {
         let expected = match broken {
-            Slip::RefusedForgotten | Slip::DroppedUntold | Slip::ProgressHasty => "there is something between",
-            Slip::SweepHasty => "wrong previous version",
+            StorageMutant::RefusedForgotten | StorageMutant::DroppedUntold | StorageMutant::ProgressHasty => {
+                "events are missing between"
+            }
+            StorageMutant::SweepHasty => "wrong previous version",
             _ => "wrong events",
         };
         let notices = |steps| {
-            slip::set(Some(broken));
-            let failure = slip::panic_message(|| play(steps));
-            slip::set(None);
+            mutant::set(Some(broken));
+            let failure = mutant::panic_message(|| play(steps));
+            mutant::set(None);
             failure.is_some_and(|message| message.contains(expected))
         };
         let mut runner = TestRunner::deterministic();
-        let mut story = || steps().new_tree(&mut runner).expect("there are stories").current();
+        let mut story = || {
+            steps()
+                .new_tree(&mut runner)
+                .expect("the strategy yields a value")
+                .current()
+        };
         let noticed = notices(overtaken()) || (0..STORIES).any(|_| notices(story()));
-        assert!(noticed, "no story fails with {expected:?} under {broken:?}");
+        assert!(noticed, "no scenario fails with {expected:?} under {broken:?}");
     }
 }
 

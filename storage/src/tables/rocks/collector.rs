@@ -1,7 +1,9 @@
-//! Gives back the space of [files of values](crate::values) that the journal has left to the state.
+//! Garbage collection of the [value log](crate::values) files that the journal has trimmed but the state still links
+//! to.
 //!
-//! Most files go whole, because a compaction has dropped all their values. A file that is half garbage, or old, has its values moved into ordinary
-//! rows. RocksDB compresses those and collects their garbage, and the files stay few.
+//! Most files are deleted whole, because a compaction has dropped all their values. If a file is half garbage or old,
+//! its live values are moved into ordinary rows. RocksDB compresses those rows and collects their garbage, and the
+//! number of files stays small.
 
 use std::fs;
 use std::sync::Weak;
@@ -14,13 +16,13 @@ use super::links::{Files, Linked};
 use super::references::{Reference, failed, held, holder};
 use crate::step::{self, reached};
 use crate::tables::{Caching, Step, Tables as _, TablesError};
-use crate::values::slip::{Slip, slips};
+use crate::values::mutant::{ValueLogMutant, mutated};
 use crate::values::{self, Fault, Place};
 
-/// Bytes of values that one step moves: the applier may wait for it.
+/// The maximum size of the values that one step moves. It is small, because the applier may have to wait for a step.
 const STRIDE: u64 = 1 << 20;
 
-/// Values that have lived this long are moved.
+/// The age of a file at which its values are moved into rows.
 const OLD: Duration = Duration::from_secs(3600);
 
 impl Linked {
@@ -32,7 +34,7 @@ impl Linked {
 }
 
 impl Files {
-    /// The files whose values are being moved; those that cost least come first.
+    /// Returns the files whose values are being moved, those with the least live data first.
     fn moving(&self) -> Vec<u64> {
         let moving = self.linked.iter().filter(|(_, file)| file.moving);
         let mut moving: Vec<u64> = moving.map(|(number, _)| *number).collect();
@@ -42,16 +44,16 @@ impl Files {
 }
 
 impl RocksTables {
-    /// One step; returns whether there was anything to do.
+    /// Runs one step of garbage collection. Returns whether there was anything to do.
     pub(super) fn collect_files(&self) -> Result<bool, TablesError> {
         self.judge_files(OLD)?;
         self.empty_due_files()
     }
 
-    /// Empties all files that the journal has left so far.
+    /// Empties all files that the journal has trimmed so far.
     pub(super) fn collect_all_files(&self) -> Result<(), TablesError> {
         self.judge_files(Duration::ZERO)?;
-        // Files that become due meanwhile must not keep this going.
+        // Ignore files that become due in the meantime, so that the loop terminates.
         let due = self.links.files().moving();
         let is_left = || self.links.files().moving().iter().any(|file| due.contains(file));
         while self.empty_due_files()? && is_left() {}
@@ -69,8 +71,8 @@ impl RocksTables {
         let was_due = emptied.is_some();
         if let Some(emptied) = emptied.filter(|emptied| !emptied.is_empty()) {
             reached(step::Step::Moved);
-            // C6.
-            if !slips(Slip::RemovedUnflushed) {
+            // C6: flush before deleting the files, so that no durable row refers to them.
+            if !mutated(ValueLogMutant::RemovedUnflushed) {
                 self.flush()?;
             }
             let mut files = self.links.files();
@@ -80,7 +82,7 @@ impl RocksTables {
         Ok(was_due)
     }
 
-    /// Marks the files that are half garbage, or have this age.
+    /// Marks for collection the files that are half garbage, or at least `old` in age.
     fn judge_files(&self, old: Duration) -> Result<(), TablesError> {
         let (journal, mut files) = (self.links.journal.get(), self.links.files());
         for (number, file) in &mut files.linked {
@@ -112,7 +114,8 @@ impl RocksTables {
         Ok(Some(emptied))
     }
 
-    /// Replaces references to a file by whole rows, until `room` is used up; returns whether they were the last.
+    /// Replaces references to a file with whole rows, until the byte budget `room` is used up. Returns whether no
+    /// references remain.
     fn move_values(&self, files: &mut Files, file: u64, room: &mut u64) -> Result<bool, TablesError> {
         let (mut holders, mut ended) = (Vec::new(), true);
         let (from, to) = (holder(file, b""), holder(file + 1, b""));
@@ -143,11 +146,13 @@ impl RocksTables {
         Ok(ended)
     }
 
-    /// C6: removes the files that no reader needs any more. An earlier reader may need any later file, too.
+    /// C6: deletes the retired files that no reader needs any more. Files are deleted in order, because an earlier
+    /// reader may also need any later file.
     fn remove_retired(&self) -> Result<(), TablesError> {
         loop {
-            let is_unread =
-                |(readers, _): &mut (Weak<()>, _)| readers.strong_count() == 0 || slips(Slip::RemovedUnderReader);
+            let is_unread = |(readers, _): &mut (Weak<()>, _)| {
+                readers.strong_count() == 0 || mutated(ValueLogMutant::RemovedUnderReader)
+            };
             // Freeing a file takes a while, so the lock is not held for that.
             let Some((_, unread)) = self.links.files().retired.pop_front_if(is_unread) else {
                 return Ok(());

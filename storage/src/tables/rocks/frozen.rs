@@ -1,4 +1,4 @@
-//! A state that stays as it is, for snapshots, backups and the scrub.
+//! A point-in-time view of the tables, for snapshots, backups and the scrub.
 
 use rocksdb::Snapshot;
 
@@ -6,7 +6,7 @@ use super::references::{Pin, Resolver};
 use super::{RocksTables, walk};
 use crate::tables::{Frozen, Step, TablesError};
 
-/// Read-ahead size for a frozen state.
+/// Read-ahead size for scans of a snapshot.
 const READ_AHEAD: usize = 1 << 20;
 
 /// A state of [`RocksTables`] that RocksDB keeps until this is dropped.
@@ -19,7 +19,7 @@ pub struct FrozenRocks<'t> {
 impl<'t> FrozenRocks<'t> {
     pub(super) fn of(tables: &'t RocksTables) -> FrozenRocks<'t> {
         let pin = tables.links.pin();
-        // If it fails, the state is an earlier one, and nothing can be written any more.
+        // If this fails, the snapshot shows an earlier state, and the tables accept no more writes.
         let _ = tables.settle();
         FrozenRocks {
             snapshot: tables.db.snapshot(),
@@ -40,7 +40,7 @@ impl Frozen for FrozenRocks<'_> {
             return Ok(());
         }
         let mut options = walk::options(to);
-        // Clients' data stay in the cache, and the disk is read in large pieces.
+        // Keep clients' data in the block cache, and read the disk in large blocks.
         options.fill_cache(false);
         options.set_readahead_size(READ_AHEAD);
         let cursor = self.snapshot.raw_iterator_opt(options);

@@ -1,4 +1,5 @@
-//! The state's side of the [files of values](crate::values): its links to them, and how much of each it needs.
+//! The state's side of the [value log](crate::values): its hard links to the files, and the amount of live data in
+//! each.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fs::{self, File};
@@ -35,7 +36,7 @@ impl RocksBatch {
         }
     }
 
-    /// Whether it neither adds nor removes a reference.
+    /// Returns whether the batch neither adds nor removes a value log reference.
     pub(super) fn is_plain(&self) -> bool {
         self.large.is_empty() && self.removed.is_empty()
     }
@@ -60,13 +61,13 @@ impl TableBatch for RocksBatch {
     }
 }
 
-/// The files of a state.
+/// The state's links to value log files.
 #[derive(Default)]
 pub(super) struct Links {
     pub(super) journal: OnceLock<Arc<JournalFiles>>,
     /// Locked while references are added, removed or replaced.
     files: Mutex<Files>,
-    /// What readers take now.
+    /// The pin that new readers take.
     pin: RwLock<Pin>,
     live: AtomicU64,
     garbage: AtomicU64,
@@ -77,18 +78,18 @@ pub(super) struct Files {
     pub(super) linked: BTreeMap<u64, Linked>,
     /// The journal's files that these tables have tried to link since they were opened, and whether that worked.
     tried: BTreeMap<u64, bool>,
-    /// Files without references, oldest first, each with the readers who may still see some.
+    /// The files without references, oldest first, each with the readers that may still see references to it.
     pub(super) retired: VecDeque<(Weak<()>, Vec<u64>)>,
 }
 
-/// A file with references.
+/// A value log file that the state links to.
 #[derive(Default)]
 pub(super) struct Linked {
-    /// The bytes of its values that rows refer to.
+    /// The total size of the values in the file that rows refer to.
     pub(super) live: u64,
-    /// Its size and the time of its last change, once the journal has removed its own name of it.
+    /// The file's size and modification time, once the journal has removed its own link.
     pub(super) left: Option<(u64, SystemTime)>,
-    /// Whether its values are being moved into rows.
+    /// Whether the file's values are being moved into rows.
     pub(super) moving: bool,
 }
 
@@ -101,23 +102,23 @@ impl Links {
         self.pin.read().expect("no thread panics with the lock").clone()
     }
 
-    /// The readers so far; later ones get another pin.
+    /// Starts a new pin for later readers. Returns a handle that stays alive as long as any earlier reader does.
     pub(super) fn readers(&self) -> Weak<()> {
         let mut pin = self.pin.write().expect("no thread panics with the lock");
         Arc::downgrade(&std::mem::take(&mut *pin))
     }
 
-    /// The bytes of values with references.
+    /// Returns the total size of the values that rows refer to.
     pub(super) fn live(&self) -> u64 {
         self.live.load(Ordering::Relaxed)
     }
 
-    /// The other bytes of files that stay for the state alone.
+    /// Returns the size of the dead data in files that only the state still links to.
     pub(super) fn garbage(&self) -> u64 {
         self.garbage.load(Ordering::Relaxed)
     }
 
-    /// Updates both sums.
+    /// Recomputes the totals of live data and garbage.
     pub(super) fn count(&self, files: &Files) {
         let linked = files.linked.values();
         let staying = linked.clone().filter(|file| !file.moving);
@@ -128,7 +129,8 @@ impl Links {
 }
 
 impl Files {
-    /// Whether the state's folder `dir` has a durable name for this file of the journal (C6).
+    /// Links this journal file into the state's directory `dir` if necessary. Returns whether a durable link exists
+    /// (C6).
     fn link(&mut self, journal: &JournalFiles, dir: &Path, file: u64) -> bool {
         if let Some(linked) = self.tried.get(&file) {
             return *linked;
@@ -142,14 +144,14 @@ impl Files {
             && error.kind() != io::ErrorKind::AlreadyExists
             && self.tried.values().all(|linked| *linked)
         {
-            warn!(%error, "the state cannot have a hard link to a file of the journal, so large values are written twice");
+            warn!(%error, "cannot hard-link a value log file into the state, large values will be written twice");
         }
         self.tried.retain(|file, _| journal.holds(*file));
         self.tried.insert(file, linked.is_ok());
         linked.is_ok()
     }
 
-    /// A reference to `place` is gone.
+    /// Records that a reference to `place` was removed.
     pub(super) fn release(&mut self, place: Place) {
         if let Some(file) = self.linked.get_mut(&place.file) {
             file.live = file.live.saturating_sub(place.length.into());
@@ -158,9 +160,9 @@ impl Files {
 }
 
 impl RocksTables {
-    /// From now on, rows refer to the large values that this journal has written.
+    /// Makes new rows refer to large values in this journal's value log instead of copying them.
     pub(crate) fn share_values(&self, journal: Arc<JournalFiles>) {
-        // Tables have one journal.
+        // The tables belong to one journal, so a second call changes nothing.
         let _ = self.links.journal.set(journal);
     }
 
@@ -168,7 +170,7 @@ impl RocksTables {
         Resolver::new(&self.place, self.links.pin())
     }
 
-    /// Finds the files of tables that were just opened, and checks that each has all its values.
+    /// Finds the value log files of newly opened tables, and checks that each is long enough for all references to it.
     pub(super) fn load_links(&self) -> Result<(), TablesError> {
         let listed = values::list(&self.place);
         let listed = listed.map_err(|error| failed(&self.place, Fault::Unreadable(error.to_string())))?;
@@ -202,7 +204,7 @@ impl RocksTables {
         let mut files = self.links.files();
         for (key, head, value, source) in large {
             let place = self.links.journal.get().and_then(|journal| {
-                let place = journal.place(source, value.len())?;
+                let place = journal.locate(source, value.len())?;
                 files.link(journal, &self.place, place.file).then_some(place)
             });
             let Some(place) = place else {
@@ -216,7 +218,7 @@ impl RocksTables {
             files.linked.entry(place.file).or_default().live += u64::from(place.length);
         }
         for key in removed {
-            // Its value may have been moved into the row since the sweeper saw it.
+            // The value may have been moved into the row since the garbage collector saw it.
             let row = self.stored(&key)?;
             if let Some(reference) = row.as_deref().and_then(|row| Reference::decode(&key, row)) {
                 rows.delete(holder(reference.place.file, &key));

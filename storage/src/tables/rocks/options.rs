@@ -1,4 +1,4 @@
-//! How RocksDB is set up for the state.
+//! RocksDB's options for the state.
 
 use rocksdb::{BlockBasedIndexType, BlockBasedOptions, Cache, DBCompressionType, Options, SliceTransform};
 
@@ -12,8 +12,8 @@ pub struct StateSettings {
     pub memtable_bytes: usize,
     /// Bytes of blocks, indexes and filters kept in memory.
     pub block_cache_bytes: usize,
-    /// Rows from this size on are in separate blob files. So compactions do not write them again; but reads use the disk or the
-    /// system's cache, not the block cache.
+    /// Rows of at least this size are stored in blob files, so that compactions do not rewrite them. Reads of such rows
+    /// use the disk or the page cache, not the block cache.
     pub large_value_bytes: usize,
 }
 
@@ -27,13 +27,14 @@ impl Default for StateSettings {
     }
 }
 
-/// A file is compacted if half of this number of consecutive entries are removals.
+/// A file is compacted if half of this many consecutive entries are deletions.
 const REMOVALS_WINDOW: usize = 1024;
 
-/// A memtable's filter has this part of its size.
+/// The ratio of a memtable's size to the size of its Bloom filter.
 const FILTER: u32 = 64;
 
-/// The part before the version: the filters contain groups, so a missing key needs no disk access.
+/// Returns the part of a table key before the version. The Bloom filters contain these groups, so looking up a missing
+/// key needs no disk access.
 pub(in crate::tables) fn group(key: &[u8]) -> &[u8] {
     &key[..key.len() - SUFFIX]
 }
@@ -42,7 +43,7 @@ fn has_group(key: &[u8]) -> bool {
     key.len() > SUFFIX
 }
 
-/// Bytes of a memtable's filter.
+/// Returns the bytes of a memtable's filter.
 pub(super) fn filter(settings: StateSettings) -> u64 {
     settings.memtable_bytes as u64 / u64::from(FILTER)
 }
@@ -55,11 +56,12 @@ pub(crate) fn options(settings: StateSettings) -> Options {
     blocks.set_block_cache(&Cache::new_lru_cache(settings.block_cache_bytes));
     blocks.set_cache_index_and_filter_blocks(true);
     blocks.set_pin_l0_filter_and_index_blocks_in_cache(true);
-    // Indexes and filters in small blocks: otherwise a search in ten million keys would read a complete one, some hundred kilobytes.
+    // Partition indexes and filters into small blocks. Otherwise a lookup among ten million keys would read a whole
+    // index or filter of some hundred kilobytes.
     blocks.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
     blocks.set_partition_filters(true);
 
-    // One hint for each kind of row: rows that are written in order find their places near each other.
+    // Keep one insert hint for each kind of row, which speeds up inserting rows in key order.
     let mut options = Options::default()
         .get_options_from_string("memtable_insert_with_hint_prefix_extractor=fixed:1")
         .expect("RocksDB has this option");
@@ -71,9 +73,11 @@ pub(crate) fn options(settings: StateSettings) -> Options {
     options.set_max_write_buffer_number(3);
     // The reported size counts whole blocks.
     options.set_arena_block_size(64 << 10);
-    // The janitor flushes before memtables are full, so there are more files, and each compaction includes more of them.
+    // The state flusher flushes before memtables are full, so there are more files, and each compaction should include
+    // more of them.
     options.set_level_zero_file_num_compaction_trigger(8);
-    // Sweeps leave files that are mostly removals; such a file is compacted even if its level is not full.
+    // Garbage collection leaves files that consist mostly of deletions. Compact such a file even if its level is not
+    // full.
     options.add_compact_on_deletion_collector_factory(REMOVALS_WINDOW, REMOVALS_WINDOW / 2, 0.25);
     options.set_compression_type(DBCompressionType::Lz4);
     options.set_enable_blob_files(true);

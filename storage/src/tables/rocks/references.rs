@@ -1,25 +1,26 @@
-//! Rows whose values are in [files of values](crate::values).
+//! Rows whose values are in the [value log](crate::values).
 //!
 //! ```text
 //! reference  table key of a version → 0xfe | place | crc32c u32 of the value | the bytes before the value
-//! holder     "i/v" | file u64 | table key → place                    a local row: finds the references to a file
+//! back-ref   "i/v" | file u64 | table key → place                    a local row: finds the references to a file
 //! ```
 //!
-//! No row of a version begins with 0xfe otherwise. Readers see the whole row, so references never reach a snapshot, a backup or a hash.
+//! No other row of a version begins with 0xfe. Readers see the resolved row, so references never reach a snapshot, a
+//! backup or a hash.
 
 use std::path::Path;
 use std::sync::Arc;
 
 use crate::machine::keys;
 use crate::tables::{Step, Stored, TablesError};
-use crate::values::slip::{Slip, slips};
+use crate::values::mutant::{ValueLogMutant, mutated};
 use crate::values::{self, Fault, Place, PlaceReader};
 
 const TAG: u8 = 0xfe;
 
-/// The beginning of all holders.
+/// The key prefix of all back-references.
 pub(super) const HOLDERS: &[u8] = b"i/v";
-/// After all holders.
+/// The first key after all back-references.
 pub(super) const HOLDERS_END: &[u8] = b"i/w";
 
 /// A row whose value is in a file.
@@ -31,7 +32,7 @@ pub(super) struct Reference<'r> {
 }
 
 impl<'r> Reference<'r> {
-    /// For `head` followed by `value`, which is at `place`.
+    /// Creates a reference for the row that consists of `head` and `value`, where `value` is stored at `place`.
     pub(super) fn new(head: &'r [u8], value: &[u8], place: Place) -> Reference<'r> {
         Reference {
             place,
@@ -49,7 +50,7 @@ impl<'r> Reference<'r> {
         row
     }
 
-    /// `None` for an ordinary row.
+    /// Decodes a reference. Returns `None` for an ordinary row.
     pub(super) fn decode(key: &[u8], row: &'r [u8]) -> Option<Reference<'r>> {
         let rest = row.strip_prefix(&[TAG]).filter(|_| keys::is_version(key))?;
         let (place, rest) = Place::decode(rest)?;
@@ -62,17 +63,18 @@ impl<'r> Reference<'r> {
     }
 }
 
-/// The key of the holder for the reference at `key`; without a key, the beginning of a file's holders.
+/// Returns the key of the back-reference for the reference at `key`. With an empty `key`, returns the prefix of the
+/// file's back-references.
 pub(super) fn holder(file: u64, key: &[u8]) -> Vec<u8> {
     [HOLDERS, &file.to_be_bytes(), key].concat()
 }
 
-/// The table key that a holder names.
+/// Returns the table key that a back-reference points to.
 pub(super) fn held(holder: &[u8]) -> &[u8] {
     holder.get(HOLDERS.len() + size_of::<u64>()..).unwrap_or_default()
 }
 
-/// The error for a file in the state's folder `dir`.
+/// Converts the error for a value log file in the state's directory `dir`.
 pub(super) fn failed(dir: &Path, fault: Fault) -> TablesError {
     match fault {
         Fault::Damaged(what) => TablesError::Damaged {
@@ -86,7 +88,7 @@ pub(super) fn failed(dir: &Path, fault: Fault) -> TablesError {
     }
 }
 
-/// While it lives, no file is removed that the tables refer to when it is made, or later (C6).
+/// A guard that prevents the deletion of any file that the tables refer to when the guard is taken, or later (C6).
 pub(super) type Pin = Arc<()>;
 
 /// Reads the values of references.
@@ -97,7 +99,7 @@ pub(super) struct Resolver<'t> {
 }
 
 impl<'t> Resolver<'t> {
-    /// For rows that are read after `pin` was taken.
+    /// Creates a resolver for rows that are read after `pin` was taken.
     pub(super) fn new(dir: &'t Path, pin: Pin) -> Resolver<'t> {
         Resolver {
             dir,
@@ -106,7 +108,7 @@ impl<'t> Resolver<'t> {
         }
     }
 
-    /// Shows a row as it is stored to `visit`, who may ask for all of it.
+    /// Passes a stored row to `visit`, and resolves its reference only if `visit` requests the whole row.
     pub(super) fn show<R>(&mut self, key: &[u8], mut row: &[u8], visit: impl FnOnce(&mut dyn Stored) -> R) -> R {
         match Reference::decode(key, row) {
             Some(reference) => visit(&mut Referred {
@@ -117,7 +119,7 @@ impl<'t> Resolver<'t> {
         }
     }
 
-    /// Shows `visit` the rows that `walk` finds, whole.
+    /// Passes the rows that `walk` finds to `visit`, with their references resolved.
     pub(super) fn scan(
         mut self,
         visit: &mut dyn FnMut(&[u8], &[u8]) -> Step,
@@ -134,12 +136,12 @@ impl<'t> Resolver<'t> {
         unread
     }
 
-    /// The whole row.
+    /// Reads the value of a reference, and returns the whole row.
     pub(super) fn resolve(&mut self, reference: Reference<'_>) -> Result<&[u8], TablesError> {
         let Reference { place, checksum, head } = reference;
         let row = self.files.read(head, place).map_err(|fault| failed(self.dir, fault))?;
-        // C7.
-        if crc32c::crc32c(&row[head.len()..]) != checksum && !slips(Slip::ValueUnchecked) {
+        // C7: a value is verified on every read.
+        if crc32c::crc32c(&row[head.len()..]) != checksum && !mutated(ValueLogMutant::ValueUnchecked) {
             let (offset, name) = (place.offset, values::name(place.file));
             let what = format!("the value at byte {offset} of {name} has a wrong checksum");
             return Err(failed(self.dir, Fault::Damaged(what)));

@@ -1,7 +1,7 @@
-//! Walks through rows in order: those of RocksDB, merged with those that are not there yet.
+//! Iterates over rows in key order, merging RocksDB's rows with those in the write buffer.
 //!
-//! To write these first would be simpler. But a client's read may run on a thread that must never wait, and RocksDB delays writes while its disk
-//! is too slow.
+//! Writing the buffer to RocksDB first would be simpler. But a client's read may run on a thread that must never block,
+//! and RocksDB stalls writes while its disk is too slow.
 
 use std::sync::atomic::Ordering;
 
@@ -11,7 +11,7 @@ use super::RocksTables;
 use crate::tables::unwritten::Row;
 use crate::tables::{Caching, Step, TablesError};
 
-/// For rows before `to`.
+/// Returns the read options for rows before `to`.
 pub(super) fn options(to: Option<&[u8]>) -> ReadOptions {
     let mut options = ReadOptions::default();
     options.set_total_order_seek(true);
@@ -22,7 +22,7 @@ pub(super) fn options(to: Option<&[u8]>) -> ReadOptions {
 }
 
 impl RocksTables {
-    /// Shows the present rows from `from` on and before `to` as they are stored, controlled by `visit`.
+    /// Visits the current rows in the range `from..to`, as `visit` directs, without resolving references.
     pub(super) fn walk_present(
         &self,
         from: &[u8],
@@ -38,14 +38,16 @@ impl RocksTables {
             let mut options = options(to);
             options.fill_cache(caching == Caching::Again);
             let cursor = self.db.raw_iterator_opt(options);
-            // If rows were written in between, those at the cursor may be newer than these.
+            // Retry if the buffer was written in between, because the cursor's rows may then be newer than the copied
+            // ones.
             if self.unwritten.moves() == moves {
                 return self.walk(cursor, &unwritten, from, visit);
             }
         }
     }
 
-    /// Shows the rows at the cursor from `from` on, and the `unwritten` ones among them, which take the place of older ones.
+    /// Visits the cursor's rows from `from` on, merged with the buffered rows `unwritten`, which replace rows with the
+    /// same key.
     pub(super) fn walk(
         &self,
         mut cursor: DBRawIterator<'_>,

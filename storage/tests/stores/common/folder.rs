@@ -1,4 +1,4 @@
-//! A node's data folder: opened, filled, copied.
+//! Helpers that open, fill and copy a node's data directory.
 
 use std::fs;
 use std::io::ErrorKind;
@@ -14,13 +14,13 @@ use storage::{Store, StoreError, StoreSettings};
 
 use super::{Said, await_write, hooks, identity, write};
 
-/// Opens a store, and listens to its journal.
+/// Opens a store, and returns it with the events of its journal.
 pub(crate) fn open(dir: &Path, settings: StoreSettings) -> Result<(Store, Receiver<Said>), StoreError> {
     let (hooks, heard) = hooks();
     Store::open(dir, &identity(), settings, hooks, &Registry::new()).map(|store| (store, heard))
 }
 
-/// A slot with one command.
+/// Returns a slot with one command.
 pub(crate) fn entry_with(slot: u64, command: &Command) -> Entry {
     let id = CommandId {
         origin: NodeId(1),
@@ -34,7 +34,7 @@ pub(crate) fn entry_with(slot: u64, command: &Command) -> Entry {
     }
 }
 
-/// A slot that puts one key.
+/// Returns a slot that puts one key.
 pub(crate) fn entry_of(slot: u64, key: String, value: impl Into<Vec<u8>>) -> Entry {
     let put = Put {
         key: key.into(),
@@ -44,7 +44,7 @@ pub(crate) fn entry_of(slot: u64, key: String, value: impl Into<Vec<u8>>) -> Ent
     entry_with(slot, &Command::Put(put))
 }
 
-/// A slot that puts one of ten keys.
+/// Returns a slot that puts one of ten keys.
 pub(crate) fn entry(slot: u64) -> Entry {
     entry_of(slot, format!("key {}", slot % 10), slot.to_string().repeat(20))
 }
@@ -72,7 +72,8 @@ pub(crate) fn apply(store: &mut Store, slot: u64) {
         .expect("a healthy disk");
 }
 
-/// Copies a folder with all that is in it, as a crash would leave it: the store may be open, and remove files meanwhile that it needs no more.
+/// Copies a directory recursively, as a crash would leave it. The store may be open, and may delete obsolete files
+/// during the copy.
 pub(crate) fn copy(from: &Path, to: &Path) {
     fs::create_dir_all(to).expect("a folder");
     for file in fs::read_dir(from).expect("the folder") {

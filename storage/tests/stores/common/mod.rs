@@ -15,7 +15,7 @@ use prometheus::Registry;
 use quorum::{Epoch, Incarnation, NodeId};
 use storage::journal::{Hooks, Identity, Journal, JournalError, JournalSettings, OpenError};
 
-/// The reports of the journal's thread, in order.
+/// An event that the journal thread reports.
 #[derive(Debug, PartialEq)]
 pub(crate) enum Said {
     Released(Vec<Envelope>),
@@ -62,7 +62,7 @@ pub(crate) fn open_with(dir: &Path, settings: JournalSettings) -> Result<(Journa
     ))
 }
 
-/// A fresh journal.
+/// Returns a fresh journal.
 pub(crate) fn fresh(dir: &Path) -> (Journal, Receiver<Said>) {
     Journal::create(dir, &identity()).expect("an empty folder");
     open(dir).expect("a fresh journal")
@@ -75,9 +75,9 @@ pub(crate) fn ballot(round: u64) -> Ballot {
     }
 }
 
-/// A value with its slot and some padding.
+/// Returns a value with its slot and some padding.
 pub(crate) fn value(slot: u64, bytes: usize) -> Value {
-    // It ends with another byte than zero, so that the end of a log file can be seen.
+    // The payload ends with a non-zero byte, so that the end of a log file can be told from preallocated zeros.
     let payload = slot.to_be_bytes().repeat(1 + bytes / 8).into();
     let id = CommandId {
         origin: NodeId(1),
@@ -103,7 +103,7 @@ pub(crate) fn write(id: u64, records: Vec<Record>) -> Write {
     }
 }
 
-/// A message with the number of its write.
+/// Returns a message with the number of its write.
 pub(crate) fn accepted(id: u64) -> Envelope {
     let member = |node| MemberId {
         node: NodeId(node),
@@ -125,7 +125,7 @@ pub(crate) fn accepted(id: u64) -> Envelope {
 pub(crate) fn await_write(heard: &Receiver<Said>, id: u64) -> Vec<Envelope> {
     let mut released = Vec::new();
     loop {
-        match heard.recv().expect("the journal's thread lives") {
+        match heard.recv().expect("the journal thread is running") {
             Said::Released(envelopes) => released.extend(envelopes),
             Said::Persisted(persisted) if persisted.0 >= id => return released,
             Said::Persisted(_) => {}
@@ -134,7 +134,7 @@ pub(crate) fn await_write(heard: &Receiver<Said>, id: u64) -> Vec<Envelope> {
     }
 }
 
-/// The content of every file except those that opening always changes: RocksDB's info log and lock.
+/// Returns the content of every file except those that opening always changes: RocksDB's info log and lock.
 pub(crate) fn content(dir: &Path) -> Vec<(String, Vec<u8>)> {
     let mut files: Vec<_> = std::fs::read_dir(dir)
         .expect("the folder")
@@ -147,7 +147,7 @@ pub(crate) fn content(dir: &Path) -> Vec<(String, Vec<u8>)> {
     files
 }
 
-/// Removes the zeros that were written ahead of the log's end, so that it ends with its last record.
+/// Removes the preallocated zeros, so that the log file ends with its last record.
 pub(crate) fn without_zeros(dir: &Path) {
     let log = log_file(dir);
     let bytes = std::fs::read(&log).expect("the log file");
@@ -155,7 +155,7 @@ pub(crate) fn without_zeros(dir: &Path) {
     std::fs::write(&log, &bytes[..written]).expect("a shorter file");
 }
 
-/// The largest log file.
+/// Returns the largest log file.
 pub(crate) fn log_file(dir: &Path) -> std::path::PathBuf {
     std::fs::read_dir(dir)
         .expect("the folder")

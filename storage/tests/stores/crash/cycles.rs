@@ -21,16 +21,16 @@ use crate::faulty_disk::FaultyDisk;
 pub(crate) enum Place {
     /// A normal folder, which keeps all writes of a killed process, synced or not.
     Folder(PathBuf),
-    /// A disk that drops unsynced data whenever the child ends.
+    /// A disk that drops unsynced data whenever the child exits.
     Disk(FaultyDisk),
 }
 
-/// How a child is ended.
+/// How a child is killed.
 #[derive(Copy, Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Kill {
     /// Killed at a random moment: during its start, early, or under full load.
     AtMoment,
-    /// By itself, at a named step.
+    /// The child aborts itself at a named crash point.
     AtStep,
     /// The power of its disk is cut after a random number of changes.
     PowerCut,
@@ -74,17 +74,17 @@ impl fmt::Display for Report {
         writeln!(
             f,
             "{} cycles, {} puts acknowledged and {} votes released, {} states installed; lost: 0, contradictions: 0 (compared \
-             in {} lives)",
+             in {} runs)",
             self.cycles, self.acknowledged, self.votes, self.installed, self.compared
         )?;
         if self.dropped_writes + self.torn + self.dropped_names > 0 {
             writeln!(
                 f,
-                "forgotten by the disk: {} writes of {} bytes, {} torn, {} names",
+                "dropped by the disk: {} writes of {} bytes, {} torn, {} names",
                 self.dropped_writes, self.dropped_bytes, self.torn, self.dropped_names
             )?;
         }
-        write!(f, "deaths:")?;
+        write!(f, "crashes:")?;
         for (kind, count) in &self.kills {
             write!(f, " {kind} {count}")?;
         }
@@ -108,16 +108,16 @@ impl Random {
 struct Life {
     child: Child,
     lines: Receiver<String>,
-    /// Its standard error, for the reason of an unexpected end.
+    /// The child's standard error, which explains an unexpected exit.
     grumbles: File,
 }
 
 impl Life {
-    /// The error for a child that has ended or is silent.
+    /// Returns the error message for a child that has exited or stopped responding.
     fn obituary(&mut self) -> String {
         let fate = match self.child.try_wait() {
-            Ok(Some(status)) => format!("the child ended ({status}) before it was killed"),
-            Ok(None) => format!("the child lives and has said nothing for {} s", LONG.as_secs()),
+            Ok(Some(status)) => format!("the child exited ({status}) before it was killed"),
+            Ok(None) => format!("the child is running, but has printed nothing for {} s", LONG.as_secs()),
             Err(error) => error.to_string(),
         };
         let mut said = String::new();
@@ -129,18 +129,18 @@ impl Life {
     }
 }
 
-/// The cycles of one store.
+/// Runs the crash cycles of one store.
 pub(crate) struct Cycles {
     place: Place,
     random: Random,
     kills: Vec<Kill>,
     model: Model,
     report: Report,
-    /// Children so far.
+    /// The number of children started so far.
     lives: u64,
 }
 
-/// SIGABRT, with which a child ends itself at a step.
+/// SIGABRT, with which a child aborts itself at a crash point.
 const ABORT: i32 = 6;
 
 /// Timeout for events that may never happen, such as a rare step, before the child is killed.
@@ -152,7 +152,7 @@ const LONG: Duration = Duration::from_secs(300);
 /// Number of cycles with one store: a growing state makes every cycle longer.
 const RENEW: u64 = 100;
 
-/// The occasion of a step.
+/// The activity during which a crash point is reached.
 #[derive(PartialEq, Eq)]
 enum Work {
     Making,
@@ -193,16 +193,14 @@ impl Cycles {
         }
     }
 
-    /// Number of the next child; no other has it.
+    /// Returns a unique number for the next child.
     fn boot(&mut self) -> u64 {
         self.lives += 1;
         self.lives
     }
 
-    /// Runs this number of cycles, and a last one that reports the content.
-    ///
-    /// # Errors
-    /// The first contradiction.
+    /// Runs this number of cycles, and a last one that only checks the content. Returns the first contradiction as an
+    /// error.
     pub(crate) fn run(&mut self, cycles: u64) -> Result<(), String> {
         for cycle in 0..cycles {
             if cycle > 0 && cycle % RENEW == 0 {
@@ -235,10 +233,10 @@ impl Cycles {
         std::fs::remove_dir_all(folder.join("store")).expect("it is there");
         // Otherwise some of its old names could reappear after the next power cut.
         let removed = File::open(folder).and_then(|folder| folder.sync_all());
-        removed.expect("a disk that does as it is told");
+        removed.expect("a working disk");
     }
 
-    /// A last cycle, which reports the content.
+    /// Starts a child that reports the store's content, and compares that with the model.
     fn compare(&mut self) -> Result<(), String> {
         self.model.begin();
         let compared = self.model.lives_told;
@@ -246,7 +244,7 @@ impl Cycles {
         while self.model.lives_told == compared {
             if !self.listen(&life, LONG)? {
                 return Err(format!(
-                    "the last life, before it told what is there: {}",
+                    "the last child, before it reported its content: {}",
                     life.obituary()
                 ));
             }
@@ -280,7 +278,7 @@ impl Cycles {
         })
     }
 
-    /// Each step of an existing store; rare ones at their first occurrences.
+    /// Crashes at a random crash point of an existing store. Rare points are used at their first occurrences.
     fn die_at_step(&mut self) -> Result<String, String> {
         let steps: Vec<Step> = Step::ALL
             .into_iter()
@@ -318,7 +316,7 @@ impl Cycles {
         })
     }
 
-    /// A cycle that stages a copy of its state.
+    /// Runs a cycle in which the child stages a snapshot of its own state.
     fn stage(&mut self) -> Result<(), String> {
         let staged = self.model.staged;
         let mut life = self.start(None, true);
@@ -355,11 +353,11 @@ impl Cycles {
     pub(crate) fn disk(&mut self) -> &mut FaultyDisk {
         match &mut self.place {
             Place::Disk(disk) => disk,
-            Place::Folder(_) => panic!("only a disk of this kind has a power cord"),
+            Place::Folder(_) => panic!("only a faulty disk can lose power"),
         }
     }
 
-    /// The disk drops unsynced data in one of its modes, and has power again.
+    /// Makes the disk drop unsynced data in a random mode, and restores its power.
     pub(crate) fn forget(&mut self) {
         let way = self.random.below(4);
         let Place::Disk(disk) = &mut self.place else { return };
@@ -434,7 +432,7 @@ impl Cycles {
         }
     }
 
-    /// Reads the next line while the power may fail: then a child may end by itself.
+    /// Reads the next line while the power may fail, in which case the child may exit by itself.
     fn listen_cut(&mut self, life: &Life) -> Result<bool, String> {
         match life.lines.recv_timeout(PATIENCE) {
             Ok(line) if line.starts_with("ended ") => {

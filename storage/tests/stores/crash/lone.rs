@@ -1,5 +1,5 @@
-//! The child: the only node of a cluster, with the real parts of a node. It reports each action as a line on its standard
-//! output, and never ends by itself.
+//! The child process: the only node of a cluster, built from the real parts of a node. It reports each action as a line
+//! on its standard output, and never exits by itself.
 
 use std::collections::HashMap;
 use std::fmt::Write as _;
@@ -28,17 +28,17 @@ use storage::{Content, Store, StoreSettings};
 pub(crate) const FOLDER: &str = "SYNOD_TEST_CRASH_FOLDER";
 /// A number that no other child of the run has.
 pub(crate) const BOOT: &str = "SYNOD_TEST_CRASH_BOOT";
-/// The step at which the child ends itself, and its occurrence: `Commit 17`.
+/// The crash point at which the child aborts, and its occurrence, for example `Commit 17`.
 pub(crate) const STEP: &str = "SYNOD_TEST_CRASH_STEP";
 
-/// If set, the child stages a copy of its state, which the next start installs.
+/// If set, the child stages a snapshot of its own state, which the next start installs.
 pub(crate) const STAGE: &str = "SYNOD_TEST_CRASH_STAGE";
 
-/// Number of slots before a copy of the state is staged.
+/// The number of slots applied before a snapshot is staged.
 const BEFORE_STAGING: u64 = 200;
 /// How many keys there are.
 const KEYS: u64 = 200;
-/// Some values are filled up to this size, from which on they are in files of values.
+/// Some values are padded to this size, at which they go to the value log.
 const LARGE: usize = 48;
 /// Puts in flight.
 const WINDOW: usize = 64;
@@ -103,7 +103,7 @@ fn settings() -> StoreSettings {
     }
 }
 
-/// A single write to the pipe, so that a kill cannot split a line.
+/// Prints lines with a single write to the pipe, so that a kill cannot split a line.
 fn say(lines: &str) {
     let mut out = std::io::stdout().lock();
     // The parent may be gone.
@@ -112,7 +112,7 @@ fn say(lines: &str) {
 
 static DEADLY: OnceLock<(Step, AtomicI64)> = OnceLock::new();
 
-/// Ends the process with nothing unwound or flushed, like a kill.
+/// Aborts the process at the selected crash point, without unwinding or flushing, like a kill.
 fn die_at_step(step: Step) {
     if let Some((deadly, occasions)) = DEADLY.get()
         && *deadly == step
@@ -122,7 +122,7 @@ fn die_at_step(step: Step) {
     }
 }
 
-/// Prints the reason, and ends.
+/// Prints the reason, and exits.
 fn give_up(what: &str) -> ! {
     say(&format!("\nended {what}\n"));
     std::process::exit(3)
@@ -143,7 +143,7 @@ pub(crate) fn run_if_told() {
 
 type Votes = Arc<Mutex<HashMap<(Ballot, Slot), u64>>>;
 
-/// A hash of a value, the same in all processes.
+/// Returns a hash of a value, the same in all processes.
 fn fingerprint(value: &Value) -> u64 {
     let text = format!("{value:?}");
     text.bytes().fold(0xcbf2_9ce4_8422_2325, |hash, byte| {
@@ -151,7 +151,7 @@ fn fingerprint(value: &Value) -> u64 {
     })
 }
 
-/// The journal's hooks, which make inputs and output lines.
+/// Returns the journal's hooks, which make inputs and output lines.
 fn hooks(votes: Votes, inputs: SyncSender<Input>) -> Hooks {
     let persisted = inputs.clone();
     Hooks {
@@ -210,7 +210,8 @@ fn apply(
     }
 }
 
-/// Stages a copy of the state, as if a peer had sent it. Nothing is flushed after `frozen`, so that after a crash the present state is older.
+/// Stages a snapshot of the state, as if a peer had sent it. Nothing is flushed once `frozen` is set, so that after a
+/// crash the current state is older than the snapshot.
 fn stage(reader: &Reader<RocksTables>, folder: &Path, found: Slot, frozen: &AtomicBool) {
     while reader.applied().0 < found.0 + BEFORE_STAGING {
         thread::sleep(Duration::from_millis(1));
@@ -295,7 +296,7 @@ impl Lone {
                 let slot = flusher.flush().unwrap_or_else(|error| give_up(&error.to_string()));
                 say(&format!("flushed {slot}\n"));
                 let _ = sender.send(Input::Flushed(slot));
-                // The files that the journal has left are mostly garbage.
+                // The value log files that the journal has trimmed are mostly garbage.
                 let collected = collector.tables().collect();
                 collected.unwrap_or_else(|error| give_up(&error.to_string()));
             }
@@ -348,7 +349,7 @@ impl Lone {
         }
     }
 
-    /// New puts, as many as are in flight.
+    /// Proposes new puts until the maximum number is in flight.
     fn put(&mut self) {
         let mut lines = String::new();
         let mut proposals = Vec::new();
@@ -356,7 +357,7 @@ impl Lone {
             self.in_flight.fetch_add(1, Ordering::Relaxed);
             self.last_request += 1;
             let (request, key) = (self.last_request, (self.last_request * 7919 + self.boot) % KEYS);
-            // Whole commits with large values, without any, and with both.
+            // Produce commits with only large values, with none, and with both kinds.
             let is_large = request % 256 < 128 && request % 4 == 0;
             let filled = if is_large { LARGE } else { 0 };
             let value = format!("{:.<filled$}", format!("{}.{request}", self.boot));
@@ -402,7 +403,7 @@ impl Lone {
         }
     }
 
-    /// The complete content, after the replay.
+    /// Prints the complete content of the store, after the replay.
     fn tell_all(&self) {
         let range = Range {
             key: "k".into(),

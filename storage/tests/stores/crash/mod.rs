@@ -1,8 +1,9 @@
 //! Repeated crashes of a store's process and disk: no acknowledged write may be lost.
 //!
 //! The child is a whole node without a network: the real core as the only member of its cluster, the real journal and
-//! the real state machine, under load ([`lone`]). The parent kills it — at random moments, at every named step, at any
-//! change of the disk — starts it again and compares its reports with a [`model`] of the acknowledged writes:
+//! the real state machine, under load ([`single_node`]). The parent kills it at random moments, at every named crash
+//! point, and at any change of the disk. It then restarts the child, and compares its reports with a [`model`] of the
+//! acknowledged writes:
 //!
 //! * every acknowledged put exists, and no other data;
 //! * a released promise is never lowered, and no two values get votes in one ballot and slot;
@@ -11,9 +12,9 @@
 //! `CRASH_CYCLES` is the number of cycles (`./dev crash 2000`), `CRASH_SEED` repeats a run's choices. Several independent
 //! stores run in parallel, because a cycle consists mostly of waiting.
 //!
-//! The child has 64 puts in flight, some in files of values, and may die during a start. Each store begins anew after a hundred crashes. In one
-//! of four runs the child builds a snapshot under load, and the next start installs it. Another test kills a store at each step of its
-//! creation.
+//! The child has 64 puts in flight, some of which go to the value log, and may crash during startup. Each store is
+//! replaced by a new one after a hundred crashes. In one of four runs, the child builds a snapshot under load, and the
+//! next start installs it. Another test kills a store at each crash point of its creation.
 
 mod cycles;
 mod lone;
@@ -34,10 +35,11 @@ fn cycles() -> u64 {
     number("CRASH_CYCLES", CYCLES)
 }
 
-/// Stores at the same time.
+/// The number of stores that are tested in parallel.
 const AT_ONCE: u64 = 4;
 
-/// Runs this number of cycles, shared among some stores; returns nothing if there is no disk for one.
+/// Runs the configured number of cycles, divided among several stores. Returns `None` if a store's disk cannot be
+/// mounted.
 fn run(kills: &[Kill], place: impl Fn(u64) -> Option<Place> + Sync) -> Option<Report> {
     let (all, place) = (cycles(), &place);
     let share = |store| all / AT_ONCE + u64::from(store < all % AT_ONCE);
@@ -81,7 +83,7 @@ fn what_was_acknowledged_survives_kill_9_at_every_step() {
     assert!(report.installed > 0 || cycles() <= CYCLES, "states were installed");
 }
 
-/// The folder is created again, or exists: neither needs an operator.
+/// After the crash, the directory is either created again or already complete. Neither case needs an administrator.
 #[test]
 fn a_store_that_died_while_it_was_made_comes_up() {
     for step in [Step::Made, Step::StateNamed, Step::JournalNamed] {
@@ -121,7 +123,7 @@ fn what_was_acknowledged_survives_a_power_cut() {
     assert!(report.dropped_writes > 0, "the disk forgot something");
 }
 
-/// The cycles detect the loss of acknowledged writes on a disk that reports syncs without doing them, so this test can fail.
+/// Checks that the test can fail: it must detect lost writes on a disk that reports syncs without doing them.
 #[test]
 fn a_disk_that_lies_is_noticed() {
     [".log", ".values"].into_iter().for_each(notice_lies_about);

@@ -9,7 +9,7 @@ const SLOTS: usize = 400_000;
 #[derive(Debug, Default)]
 pub(crate) struct Model {
     keys: HashMap<String, Key>,
-    /// Unanswered puts of the present cycle: key and value.
+    /// The key and value of each unacknowledged put of the current cycle.
     puts: HashMap<u64, (String, String)>,
     told: HashMap<String, String>,
     /// The highest released ballot.
@@ -22,11 +22,11 @@ pub(crate) struct Model {
     pub(crate) acknowledged: u64,
     pub(crate) votes_released: u64,
     pub(crate) lives_told: u64,
-    /// Number of staged copies.
+    /// The number of staged snapshots.
     pub(crate) staged: u64,
-    /// Number of starts that installed one.
+    /// The number of starts that installed a snapshot.
     pub(crate) installed: u64,
-    /// The slot of the last one.
+    /// The slot of the last installed snapshot.
     installed_slot: u64,
 }
 
@@ -35,21 +35,18 @@ pub(crate) struct Model {
 struct Key {
     /// The last acknowledged value, which must exist unless a later one does.
     certain: Option<String>,
-    /// Later values without an answer, oldest first.
+    /// Later values that were not acknowledged, oldest first.
     doubtful: Vec<String>,
 }
 
 impl Model {
-    /// A new cycle begins: unanswered puts of the last one stay without an answer.
+    /// Begins a new cycle. The unacknowledged puts of the previous one will never be acknowledged.
     pub(crate) fn begin(&mut self) {
         self.puts.clear();
         self.told.clear();
     }
 
-    /// Processes a line of the child.
-    ///
-    /// # Errors
-    /// A contradiction to an earlier acknowledgement.
+    /// Processes a line of the child's output. Returns an error if it contradicts an earlier acknowledgement.
     pub(crate) fn hear(&mut self, line: &str) -> Result<(), String> {
         let words: Vec<&str> = line.split(' ').collect();
         let number = |text: &str| text.parse::<u64>().map_err(|_| format!("\"{line}\" is not understood"));
@@ -163,7 +160,7 @@ impl Model {
         Ok(())
     }
 
-    /// The child has reported its complete content, after the replay.
+    /// Compares the model with the complete content that the child reported after the replay.
     fn compare(&mut self) -> Result<(), String> {
         self.lives_told += 1;
         for (name, key) in &mut self.keys {

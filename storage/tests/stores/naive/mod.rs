@@ -1,4 +1,4 @@
-//! A naive second implementation: all versions are in one list, and every read searches the whole list.
+//! A naive reference implementation: all versions are in one list, and every read searches the whole list.
 //!
 //! It is written from the description of etcd's semantics, not from the state machine, and shares only the data types.
 
@@ -14,13 +14,13 @@ struct Version {
     kv: Option<KeyValue>,
 }
 
-/// The whole history.
+/// The reference store, which keeps its whole history.
 pub(crate) struct Naive {
     history: Vec<Version>,
     revision: i64,
     /// No version is removed here; reads below this revision are only refused.
     compacted: i64,
-    /// Names and slots of grants.
+    /// The grant slot of each lease, by id.
     leases: BTreeMap<i64, u64>,
     term: (u64, u64),
 }
@@ -226,7 +226,7 @@ impl Naive {
         }
     }
 
-    /// The keys of a lease, in order.
+    /// Returns the keys of a lease, in order.
     pub(crate) fn keys_of(&self, id: i64) -> Vec<bytes::Bytes> {
         let kvs = self.state(self.revision).into_values();
         kvs.filter(|kv| kv.lease == id).map(|kv| kv.key).collect()

@@ -9,34 +9,34 @@ use super::super::super::digest::Digest;
 use super::super::super::view::Found;
 use super::super::{CopiedVersion, Inventory};
 
-/// One step of a mirror, with what its sender knows.
+/// One step of a mirror, with the sender's turn and its last observation of the source.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct MirrorChange {
-    /// The sender's turn; in a claim, the turn that it ends, or 0 in the first.
+    /// The sender's turn. In a claim, this is the turn that the claim ends, or 0 for the first claim.
     pub turn: u64,
-    /// The original, as the sender saw it last.
+    /// The source as the sender last observed it.
     pub sighting: Sighting,
     /// The step.
     pub step: MirrorStep,
 }
 
-/// The original at one moment. No rule depends on it.
+/// An observation of the source. It is only informational: no rule depends on it.
 #[derive(Copy, Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Sighting {
-    /// By the sender's clock, in seconds since 1970.
+    /// The time on the sender's clock, in seconds since 1970.
     pub time: u64,
-    /// The original's revision.
+    /// The source's revision.
     pub revision: i64,
 }
 
-/// What the first claim says about a mirror.
+/// The description of a mirror's source, which the first claim sets.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Origin {
-    /// The original's address, for people.
+    /// The source's address, for display.
     pub address: String,
-    /// Drawn at random: tells the turns of this mirror from those of others.
+    /// A random number that distinguishes the turns of this mirror from those of other mirrors.
     pub mark: u32,
-    /// The mirror opens while the original still takes writes.
+    /// Whether this is a trial, in which the mirror opens while the source still accepts writes.
     pub trial: bool,
 }
 
@@ -45,51 +45,51 @@ pub struct Origin {
 /// The order of the variants is part of the encoding.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum MirrorStep {
-    /// Begins the next turn, without users and leases. The first claim closes an empty store to clients.
+    /// Begins the next turn, and drops the copied users and leases. The first claim closes an empty store to clients.
     Claim(Origin),
-    /// Only tells the sighting.
+    /// Only records the observation of the source.
     Report,
-    /// Adds the next changes of the original, in their order.
+    /// Adds the source's next changes, in order.
     Changes {
-        /// The last revision that the mirror has in full.
+        /// The last revision that the mirror has completely.
         after: i64,
-        /// The number of changes that it has of the next one.
+        /// The number of changes of the next revision that the mirror already has.
         part: u64,
         /// The changes.
         versions: Vec<CopiedVersion>,
-        /// Their last revision continues in the next step.
+        /// Whether the last revision of these changes continues in the next step.
         more: bool,
     },
-    /// Passes over revisions whose changes are not to be had, and begins a new round.
+    /// Skips revisions whose changes are not available, and begins a new round.
     Skip {
-        /// The present revision.
+        /// The mirror's current revision.
         after: i64,
-        /// The next one.
+        /// The revision to skip to.
         revision: i64,
     },
-    /// Makes the next keys of the round equal to the original's.
+    /// Makes the next key range of the round equal to the source's.
     Page(Extent, Vec<CopiedVersion>),
-    /// Passes the next keys of the round, if they have this [`Fingerprint`].
+    /// Accepts the next key range of the round as equal, if it has this [`Fingerprint`].
     Compare(Extent, Fingerprint),
     /// Compacts the store at this revision.
     Compact(i64),
     /// Adds users and roles, each with its name.
     Users {
-        /// Some of the users.
+        /// The users in this step.
         users: Vec<(String, User)>,
-        /// Some of the roles.
+        /// The roles in this step.
         roles: Vec<(String, Role)>,
     },
     /// Adds leases: the id, and the time to live in seconds.
     Leases(Vec<(i64, i64)>),
-    /// Shows the mirror to clients.
+    /// Opens the mirror to clients.
     Open {
-        /// The original's last revision.
+        /// The source's last revision.
         at: i64,
-        /// What it has there, with one version for each key.
+        /// The source's totals at that revision, counting one version for each key.
         inventory: Inventory,
     },
-    /// Ends the mirror for good.
+    /// Abandons the mirror permanently.
     Abandon,
 }
 
@@ -98,13 +98,13 @@ pub enum MirrorStep {
 pub struct Extent {
     /// The revision.
     pub at: i64,
-    /// The beginning; empty: before all keys.
+    /// The first key of the range; empty for the start of the key space.
     pub first: Bytes,
-    /// The first key behind it; `None`: there is no end.
+    /// The exclusive end of the range, or `None` if it is unbounded.
     pub end: Option<Bytes>,
 }
 
-/// The number of some keys, and a hash of them with their numbers and values.
+/// The number of keys in a range, and a hash of those keys with their metadata and values.
 #[derive(Copy, Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Fingerprint {
     /// The number of keys.
@@ -113,7 +113,7 @@ pub struct Fingerprint {
 }
 
 impl Fingerprint {
-    /// Of the keys of a page.
+    /// Computes the fingerprint of the keys in a page.
     #[must_use]
     pub fn of(versions: &[CopiedVersion]) -> Fingerprint {
         let mut fingerprint = Fingerprint::default();
@@ -136,37 +136,37 @@ impl Fingerprint {
 /// Why a step of a mirror had no effect.
 #[derive(Copy, Clone, PartialEq, Eq, Debug, Error, Serialize, Deserialize)]
 pub enum Objection {
-    /// B1.
+    /// The store already has data (B1).
     #[error("the keyspace has data")]
     NotEmpty,
-    /// B6.
-    #[error("the keyspace is the copy of something else")]
+    /// The store is not a mirror of this source (B6).
+    #[error("the keyspace is a copy of a different source")]
     OtherSource,
-    /// B6.
+    /// The mirror is already open to clients (B6).
     #[error("the keyspace is open")]
     Open,
-    /// B6.
-    #[error("the move was given up")]
+    /// The mirror was abandoned (B6).
+    #[error("the migration was abandoned")]
     Abandoned,
-    /// B6.
-    #[error("another command has taken over")]
+    /// The step does not belong to the current turn (B6).
+    #[error("another command is running the migration now")]
     OtherTurn,
-    /// B7, B8, B9, B10.
-    #[error("the copy is at another revision or key")]
+    /// The step does not match the mirror's revision or its position in the round (B7 to B10).
+    #[error("the copy is at a different revision or key")]
     Misplaced,
-    /// B8.
+    /// The fingerprints differ (B8).
     #[error("the keys differ")]
     Differs,
-    /// B9.
-    #[error("the original contradicts its own history")]
+    /// A repair would add a version that is not newer than the key's history (B9).
+    #[error("the source contradicts its own history")]
     Diverged,
-    /// B10.
-    #[error("the last comparison of all keys was not equal")]
+    /// The last complete round did not find all keys equal (B10).
+    #[error("the last comparison of all keys found differences")]
     Uncompared,
-    /// B10.
+    /// The mirror's totals differ from the source's, or a key's lease is missing (B10).
     #[error("keys, leases, users or roles are missing")]
     Incomplete,
-    /// No store has such keys or leases.
+    /// The step contains keys or leases that no store can have.
     #[error("the step is malformed")]
     Malformed,
 }

@@ -1,7 +1,7 @@
-//! A mirror takes the changes of its original, revision by revision (B7).
+//! Applies the source's changes to a mirror, revision by revision (B7).
 
 use super::super::super::heads::Head;
-use super::super::super::slip::{Slip, slips};
+use super::super::super::mutant::{StorageMutant, mutated};
 use super::super::CopiedVersion;
 use super::{Mirroring, Objection, Round, Verdict};
 use crate::tables::Tables;
@@ -16,14 +16,14 @@ impl<T: Tables> Mirroring<'_, '_, T> {
         }
         let is_next = (after, part) == (self.machine.revision, self.mirror.part) && first.revision - 1 == after;
         let is_dense = versions.is_sorted_by(|a, b| matches!(b.revision - a.revision, 0 | 1));
-        if !(is_next && is_dense || slips(Slip::RevisionMissed)) {
+        if !(is_next && is_dense || mutated(StorageMutant::RevisionMissed)) {
             return Ok(Err(Objection::Misplaced));
         }
         for version in versions {
-            // The first round will bring the others.
+            // Skip keys that the first round has not reached, because it will copy them later.
             if self.mirror.covers(&version.key) {
                 let before = self.machine.head(&version.key, self.finder)?;
-                if !succeeds(before, version) && !slips(Slip::LossUnnoticed) {
+                if !succeeds(before, version) && !mutated(StorageMutant::LossUnnoticed) {
                     self.spoil();
                 }
                 self.adopt(version, before);
@@ -37,7 +37,7 @@ impl<T: Tables> Mirroring<'_, '_, T> {
     }
 
     pub(super) fn skip(&mut self, after: i64, revision: i64) -> Result<(), Objection> {
-        if (after != self.machine.revision || revision <= after) && !slips(Slip::SkipUnguarded) {
+        if (after != self.machine.revision || revision <= after) && !mutated(StorageMutant::SkipUnguarded) {
             return Err(Objection::Misplaced);
         }
         (self.machine.revision, self.mirror.part) = (revision, 0);
@@ -46,7 +46,7 @@ impl<T: Tables> Mirroring<'_, '_, T> {
         Ok(())
     }
 
-    /// Gives a key its newest version. The census counts the keys when the mirror opens.
+    /// Gives a key its newest version. The key count index is rebuilt when the mirror opens.
     pub(super) fn adopt(&mut self, version: &CopiedVersion, before: Option<Head>) {
         let (key, head) = (&version.key, version.head());
         self.machine.add_version(key, version.revision, version.record());
@@ -57,7 +57,7 @@ impl<T: Tables> Mirroring<'_, '_, T> {
     }
 }
 
-/// Whether no change of the key is missing between these two.
+/// Returns whether `version` directly follows `before`, with no change of the key missing in between.
 fn succeeds(before: Option<Head>, version: &CopiedVersion) -> bool {
     match (before, &version.put) {
         (before, None) => before.is_some(),

@@ -1,10 +1,12 @@
-//! A copy that follows a live original: a mirror (rules B6 to B11).
+//! A mirror: a copy that follows a live source (rules B6 to B11).
 //!
-//! The store has the original's revisions, one after the other (`changes`). Between them, *rounds* go through all keys in pages, each read
-//! at exactly the mirror's revision (`rounds`). The first round copies, later ones compare, and repair what was missed.
+//! The store applies the source's revisions one after the other (`changes`). In between, *rounds* go through all keys
+//! in pages, each of which is read at exactly the mirror's revision (`rounds`). The first round copies the keys. Later
+//! rounds compare them, and repair anything that was missed.
 //!
-//! One command at a time sends the steps: it has the *turn*. A claim begins the next turn, and so voids every step that is still under way.
-//! In the end it stops the original, and opens the mirror (`switch`).
+//! Only one migration process at a time may send steps: the one that has the current *turn*. A claim begins the next
+//! turn, which invalidates every step still in flight. Finally, that process fences the source and opens the mirror
+//! (`switch`).
 
 mod change;
 mod changes;
@@ -21,61 +23,61 @@ pub use rounds::MirrorPage;
 pub use switch::{Outcome, Switch};
 
 use super::super::apply::Machine;
+use super::super::mutant::{StorageMutant, mutated};
 use super::super::reply::{Reply, Revision};
-use super::super::slip::{Slip, slips};
 use super::{Copied, Inventory};
 use crate::tables::{Finder, Tables, TablesError};
 
-/// The progress of a mirror, beyond that of every [copy](Copied).
+/// The progress of a mirror, in addition to the [progress of any copy](CopyProgress).
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Mirror {
-    /// What the first claim said.
+    /// The description of the source, from the first claim.
     pub origin: Origin,
-    /// Its upper half is the origin's mark, and its lower half the number of claims.
+    /// The current turn. The upper 32 bits are the origin's mark, and the lower 32 bits count the claims.
     pub turn: u64,
-    /// It never opens.
+    /// Whether the mirror was abandoned, so that it never opens.
     pub abandoned: bool,
-    /// From the last step.
+    /// The observation of the source in the last step.
     pub sighting: Sighting,
-    /// The number of changes that it has of the next revision.
+    /// The number of changes of the next revision that the mirror already has.
     pub part: u64,
-    /// The number of its keys.
+    /// The number of keys in the mirror.
     pub keys: u64,
-    /// No key from this one on was copied yet; `None` after the first round.
+    /// The first key that the first round has not copied yet, or `None` after the first round.
     pub unfilled: Option<Bytes>,
-    /// The present round.
+    /// The current round.
     pub round: Round,
-    /// The revision at which the last complete round began: no change up to there is missing.
+    /// The revision at which the last complete round began. No change up to this revision is missing.
     pub verified: i64,
-    /// The time of the last round that found all keys equal; `None` if anything was missed since.
+    /// The time of the last round that found all keys equal, or `None` if anything was missed since.
     pub equal: Option<u64>,
 }
 
-/// A pass through all keys.
+/// One pass over all keys that copies or compares them.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Round {
-    /// The revision of its first page.
+    /// The revision of the round's first page.
     pub began: i64,
-    /// The beginning of its next page; empty before the first.
+    /// The first key of the next page; empty before the first page.
     pub next: Bytes,
-    /// The number of keys before that.
+    /// The number of keys before `next`.
     pub keys: u64,
-    /// Whether it has copied or repaired a key, or a change was missed during it.
+    /// Whether the round has copied or repaired a key, or a change was missed during it.
     pub is_spoiled: bool,
 }
 
-/// An objection inside an error of the tables.
+/// The result of a step: the outer error is a storage failure, and the inner one a rejection of the step.
 type Verdict = Result<Result<(), Objection>, TablesError>;
 
 impl Mirror {
-    /// Whether the first round has reached this key.
+    /// Returns whether the first round has reached this key.
     #[must_use]
     pub fn covers(&self, key: &[u8]) -> bool {
         self.unfilled.as_ref().is_none_or(|unfilled| key < &unfilled[..])
     }
 }
 
-/// A mirror during a step.
+/// The working state while one step is applied to a mirror.
 struct Mirroring<'m, 't, T: Tables> {
     machine: &'m mut Machine<T>,
     finder: &'m mut Finder<'t>,
@@ -84,7 +86,7 @@ struct Mirroring<'m, 't, T: Tables> {
 }
 
 impl<T: Tables> Machine<T> {
-    pub(super) fn mirror(
+    pub(super) fn apply_mirror_step(
         &mut self,
         source: u64,
         change: MirrorChange,
@@ -113,7 +115,7 @@ impl<T: Tables> Machine<T> {
         }))
     }
 
-    /// B6: the progress that a step may change.
+    /// B6: checks that a step belongs to this mirror and turn. Returns a copy of the progress for the step to modify.
     fn admit(&self, source: u64, change: &MirrorChange) -> Result<(Copied, Mirror), Objection> {
         let (mut copied, mirror) = match (self.copying.copied.as_deref(), &change.step) {
             (Some(copied), _) => (copied.clone(), copied.mirror.clone().ok_or(Objection::OtherSource)?),
@@ -130,13 +132,13 @@ impl<T: Tables> Machine<T> {
             (None, _) => return Err(Objection::OtherSource),
         };
         copied.mirror = None;
-        if copied.source != source && !slips(Slip::StrangerFollowed) {
+        if copied.source != source && !mutated(StorageMutant::StrangerFollowed) {
             Err(Objection::OtherSource)
-        } else if copied.open && !slips(Slip::OpenReclaimed) {
+        } else if copied.open && !mutated(StorageMutant::OpenReclaimed) {
             Err(Objection::Open)
-        } else if mirror.abandoned && !slips(Slip::AbandonForgotten) {
+        } else if mirror.abandoned && !mutated(StorageMutant::AbandonForgotten) {
             Err(Objection::Abandoned)
-        } else if mirror.turn != change.turn && !slips(Slip::TurnIgnored) {
+        } else if mirror.turn != change.turn && !mutated(StorageMutant::TurnIgnored) {
             Err(Objection::OtherTurn)
         } else {
             Ok((copied, mirror))
@@ -145,7 +147,7 @@ impl<T: Tables> Machine<T> {
 }
 
 impl<T: Tables> Mirroring<'_, '_, T> {
-    /// All objections are found before the first change.
+    /// Applies a step. Every rejection is detected before the first change.
     fn step(&mut self, step: MirrorStep) -> Verdict {
         match step {
             MirrorStep::Claim(_) => {
@@ -175,26 +177,26 @@ impl<T: Tables> Mirroring<'_, '_, T> {
         Ok(Ok(()))
     }
 
-    /// Whether the store is at this revision, and has nothing of the next.
+    /// Returns whether the store is exactly at this revision, with no change of the next one.
     fn is_at(&self, revision: i64) -> bool {
         (self.machine.revision, self.mirror.part) == (revision, 0)
     }
 
-    /// The mirror is, or may be, different from its original.
+    /// Records that the mirror differs, or may differ, from its source.
     fn spoil(&mut self) {
         self.mirror.equal = None;
         self.mirror.round.is_spoiled = true;
     }
 
-    /// B10.
+    /// B10: opens the mirror to clients, if it is complete and equal to its source.
     fn open(&mut self, at: i64, inventory: Inventory) -> Verdict {
-        if !self.is_at(at) && !slips(Slip::OpenedBehind) {
+        if !self.is_at(at) && !mutated(StorageMutant::OpenedBehind) {
             return Ok(Err(Objection::Misplaced));
         }
-        if self.mirror.equal.is_none() && !slips(Slip::OpenedUncompared) {
+        if self.mirror.equal.is_none() && !mutated(StorageMutant::OpenedUncompared) {
             return Ok(Err(Objection::Uncompared));
         }
-        if self.machine.leases.has_orphans(self.machine.tables())? && !slips(Slip::OrphanOpened) {
+        if self.machine.leases.has_orphans(self.machine.tables())? && !mutated(StorageMutant::OrphanOpened) {
             return Ok(Err(Objection::Incomplete));
         }
         self.copied.versions = self.mirror.keys;

@@ -1,4 +1,4 @@
-//! Rounds through all keys of a mirror: they copy, compare and repair (B8, B9).
+//! Rounds over all keys of a mirror, which copy, compare and repair them (B8, B9).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
@@ -7,7 +7,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::super::super::keys;
-use super::super::super::slip::{Slip, slips};
+use super::super::super::mutant::{StorageMutant, mutated};
 use super::super::super::span::Span;
 use super::super::CopiedVersion;
 use super::{Extent, Fingerprint, Mirroring, Objection, Round, Verdict};
@@ -15,26 +15,26 @@ use crate::machine::reader::Reader;
 use crate::machine::view::{Values, View};
 use crate::tables::{Tables, TablesError};
 
-/// Limits of a [`MirrorPage`], whose comparison blocks the applier.
+/// The limits of a [`MirrorPage`]. They are small, because comparing a page blocks the applier.
 const PAGE_KEYS: u64 = 5000;
 const PAGE_BYTES: usize = 8 << 20;
 
-/// A range of a mirror's own keys. Rounds of such pages let a mirror open whose original is lost.
+/// A range of the mirror's own keys. If the source is lost, rounds of such pages allow the mirror to open without it.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct MirrorPage {
     /// The range.
     pub extent: Extent,
-    /// The fingerprint of its keys.
+    /// The fingerprint of the keys in the range.
     pub fingerprint: Fingerprint,
-    /// The leases to which they are attached.
+    /// The leases that those keys are attached to.
     pub leases: BTreeSet<i64>,
 }
 
 impl<T: Tables> Reader<T> {
-    /// The page that begins at `first`, at the present revision.
+    /// Returns the page that begins at `first`, at the current revision.
     ///
     /// # Errors
-    /// [`TablesError`].
+    /// Returns a [`TablesError`] if the tables cannot be read.
     pub fn mirror_page(&self, first: Bytes) -> Result<MirrorPage, TablesError> {
         let at = self.revision().0;
         let (mut fingerprint, mut leases) = (Fingerprint::default(), BTreeSet::new());
@@ -78,10 +78,11 @@ impl<T: Tables> Mirroring<'_, '_, T> {
             return Ok(Err(Objection::Malformed));
         }
         let repairs = self.repairs(extent, versions)?;
-        // B9: a sweep may have removed the versions up to the compacted revision, on some nodes.
+        // B9: a repair must also be newer than the compacted revision, because some nodes may have removed the versions
+        // up to it.
         for repair in &repairs {
             let newest = self.newest_revision(&repair.key)?.max(self.machine.compacted);
-            if repair.revision <= newest && !slips(Slip::PastRewritten) {
+            if repair.revision <= newest && !mutated(StorageMutant::PastRewritten) {
                 return Ok(Err(Objection::Diverged));
             }
         }
@@ -111,32 +112,33 @@ impl<T: Tables> Mirroring<'_, '_, T> {
                 ControlFlow::Continue(())
             }
         })?;
-        if own != original && !slips(Slip::DifferenceIgnored) {
+        if own != original && !mutated(StorageMutant::DifferenceIgnored) {
             return Ok(Err(Objection::Differs));
         }
         self.pass(extent, own.keys);
         Ok(Ok(()))
     }
 
-    /// B9: every version that a later page may have to add stays newer than the compacted revision.
+    /// B9: compacts the mirror, but only so far that every version that a later page may add is newer than the
+    /// compacted revision.
     pub(super) fn compact(&mut self, revision: i64) -> Result<(), Objection> {
-        if revision > self.mirror.verified && !slips(Slip::CompactedUnverified) {
+        if revision > self.mirror.verified && !mutated(StorageMutant::CompactedUnverified) {
             return Err(Objection::Misplaced);
         }
         self.machine.compact(revision).map_err(|_| Objection::Misplaced)
     }
 
-    /// B8.
+    /// B8: checks that `extent` is the next range of the round, at the mirror's revision.
     fn check(&self, extent: &Extent) -> Result<(), Objection> {
         if extent.end.as_ref().is_some_and(|end| *end <= extent.first) {
             return Err(Objection::Malformed);
         }
-        let is_present = self.is_at(extent.at) || slips(Slip::PageOvertaken);
-        let is_next = extent.first == self.mirror.round.next || slips(Slip::RangeOmitted);
+        let is_present = self.is_at(extent.at) || mutated(StorageMutant::PageOvertaken);
+        let is_next = extent.first == self.mirror.round.next || mutated(StorageMutant::RangeOmitted);
         (is_present && is_next).then_some(()).ok_or(Objection::Misplaced)
     }
 
-    /// The versions that make the keys of `extent` equal to `versions`.
+    /// Returns the versions that must be added to make the keys in `extent` equal to `versions`.
     fn repairs(&self, extent: &Extent, versions: &[CopiedVersion]) -> Result<Vec<CopiedVersion>, TablesError> {
         let mut missing: BTreeMap<&[u8], _> = versions.iter().map(|version| (&version.key[..], version)).collect();
         let (mut repairs, revision) = (Vec::new(), self.machine.revision);
@@ -153,7 +155,7 @@ impl<T: Tables> Mirroring<'_, '_, T> {
         Ok(repairs)
     }
 
-    /// The revision of a key's last change, be it a deletion; 0 if there is none.
+    /// Returns the revision of a key's last change, including a deletion, or 0 if there is none.
     fn newest_revision(&mut self, key: &[u8]) -> Result<i64, TablesError> {
         if !self.mirror.covers(key) {
             return Ok(0);
@@ -169,7 +171,7 @@ impl<T: Tables> Mirroring<'_, '_, T> {
         Ok(newest)
     }
 
-    /// The round goes on behind `extent`, whose `keys` are equal to the original's now.
+    /// Advances the round past `extent`, whose `keys` keys now equal the source's.
     fn pass(&mut self, extent: &Extent, keys: u64) {
         if extent.first.is_empty() {
             self.mirror.round.began = extent.at;
@@ -181,7 +183,7 @@ impl<T: Tables> Mirroring<'_, '_, T> {
             .as_ref()
             .is_some_and(|from| end.is_none_or(|end| end > from))
         {
-            // Changes of these keys were not taken so far.
+            // Changes of these keys were ignored until now.
             self.mirror.unfilled = extent.end.clone();
             self.spoil();
         }
@@ -194,8 +196,8 @@ impl<T: Tables> Mirroring<'_, '_, T> {
         let Round { began, is_spoiled, .. } = std::mem::take(&mut mirror.round);
         mirror.verified = began;
         mirror.equal = (!is_spoiled).then_some(mirror.sighting.time);
-        // B10: until now some keys were missing or old, so clients will find the earlier history compacted.
-        if is_spoiled && !slips(Slip::HistoryClaimed) {
+        // B10: some keys were missing or stale until now, so the earlier history is reported to clients as compacted.
+        if is_spoiled && !mutated(StorageMutant::HistoryClaimed) {
             self.copied.compacted = extent.at;
         }
     }

@@ -1,57 +1,59 @@
-//! The order of a switch: the original stops taking writes before its mirror begins, and takes them again only if the mirror never will (B11).
+//! The steps of switching clients to a mirror (B11). The source stops accepting writes before the mirror starts to, and
+//! accepts them again only if the mirror never will.
 //!
-//! The original is stopped by a *fence*: alarms that have the number of the command's turn. Each turn has its own fence, and the
-//! original takes no writes while any fence is up. So a command that removes a fence never removes that of a later switch.
+//! A *fence* stops the source: it consists of alarms that carry the number of the migration process's turn. Each turn
+//! has its own fence, and the source accepts no writes while any fence is raised. A process that removes its fence
+//! therefore never removes that of a later switch.
 
 use super::super::super::alarms::{Alarm, AlarmChange, Alarms};
-use super::super::super::slip::{Slip, slips};
+use super::super::super::mutant::{StorageMutant, mutated};
 use super::super::Copied;
 use super::{Mirror, Objection};
 
-/// What a command does next in a switch.
+/// The next step of the migration process during a switch.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
 pub enum Switch {
-    /// Raises the fence of its turn.
+    /// Raise the fence for this turn.
     Fence,
-    /// Brings the mirror to the original's last revision, with its leases.
+    /// Bring the mirror up to the source's last revision, and copy the leases.
     Drain,
-    /// Proposes `Open`.
+    /// Propose `Open`.
     Open,
-    /// Proposes a `Claim`, to learn that its `Open` has taken effect or never will.
+    /// Propose a `Claim`, to learn whether the earlier `Open` has taken effect or never will.
     Void,
-    /// Removes the fence of its turn.
+    /// Remove the fence for this turn.
     Lift,
-    /// Nothing: the mirror takes writes.
+    /// Finished: the mirror accepts writes.
     Opened,
-    /// Nothing: the original takes writes. The command must not use its turn again.
+    /// Rolled back: the source accepts writes. The process must not use its turn again.
     Undone,
 }
 
-/// The result of a step.
+/// The result of a step of a switch.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
 pub enum Outcome {
-    /// It has taken effect.
+    /// The step has taken effect.
     Done,
-    /// The mirror has refused its last attempt.
+    /// The mirror rejected the last attempt of the step.
     Refused(Objection),
-    /// It has failed, but may have taken effect, or take it later.
+    /// The step failed, but may have taken effect or may still do so.
     Unknown,
 }
 
 impl Switch {
-    /// The step after this one.
+    /// Returns the step that follows this one, given its outcome.
     #[must_use]
     pub fn after(self, outcome: Outcome) -> Switch {
         use Outcome::{Done, Refused, Unknown};
         match (self, outcome) {
             (Switch::Opened | Switch::Undone, _) => self,
             (_, Refused(Objection::Open)) | (Switch::Open, Done) => Switch::Opened,
-            (Switch::Fence, Unknown) if slips(Slip::FenceAssumed) => Switch::Drain,
+            (Switch::Fence, Unknown) if mutated(StorageMutant::FenceAssumed) => Switch::Drain,
             (Switch::Fence, Done) => Switch::Drain,
             (Switch::Drain, Done) => Switch::Open,
-            // No other command opens in this turn.
+            // Lifting the fence is safe, because no other process proposes `Open` in this turn.
             (Switch::Fence | Switch::Drain, _) => Switch::Lift,
-            (Switch::Open, Unknown) if slips(Slip::LiftedFirst) => Switch::Lift,
+            (Switch::Open, Unknown) if mutated(StorageMutant::LiftedFirst) => Switch::Lift,
             (Switch::Void, Done | Refused(Objection::OtherTurn | Objection::Abandoned)) => Switch::Lift,
             (Switch::Open | Switch::Void, _) => Switch::Void,
             (Switch::Lift, Done) => Switch::Undone,
@@ -61,21 +63,22 @@ impl Switch {
 }
 
 impl Mirror {
-    /// Whether an alarm of the original is a fence of this mirror.
+    /// Returns whether an alarm of the source is a fence of this mirror.
     #[must_use]
     pub fn has_fence(&self, alarm: u64) -> bool {
         alarm >> u32::BITS == u64::from(self.origin.mark)
     }
 
-    /// Whether any command may remove this alarm. That stays true, however old this progress is.
+    /// Returns whether this alarm is an obsolete fence that any process may remove. A `true` result stays valid,
+    /// however old this progress is.
     #[must_use]
     pub fn has_outlived(&self, alarm: u64) -> bool {
-        self.has_fence(alarm) && (self.abandoned || alarm < self.turn || slips(Slip::FenceShared))
+        self.has_fence(alarm) && (self.abandoned || alarm < self.turn || mutated(StorageMutant::FenceShared))
     }
 }
 
 impl Copied {
-    /// The alarm that fences an open mirror in its turn, for the way back to etcd.
+    /// Returns the alarm that fences an open mirror in its current turn, for a rollback to etcd.
     #[must_use]
     pub fn fence(&self) -> Option<AlarmChange> {
         let mirror = self.mirror.as_ref().filter(|_| self.open)?;
@@ -86,7 +89,7 @@ impl Copied {
         })
     }
 
-    /// Whether that [fence](Copied::fence) is among these alarms.
+    /// Returns whether the [rollback fence](CopyProgress::fence) is among these alarms.
     #[must_use]
     pub fn is_handed_back(&self, alarms: &Alarms) -> bool {
         self.fence()

@@ -1,4 +1,4 @@
-//! Mirrors against an original that changes, and one written case for each condition.
+//! Tests of a mirror against a changing source, with one explicit case for each condition.
 
 mod switch;
 
@@ -7,12 +7,12 @@ use proptest::prelude::*;
 use super::super::super::auth::User;
 use super::super::super::command::{Command, Compact, DeleteRange, LeaseRevoke};
 use super::super::super::testing::{apply, reopened};
-use super::super::super::{Alarm, AlarmChange, Content, KvError, Stride, slip};
+use super::super::super::{Alarm, AlarmChange, Content, KvError, Stride, mutant};
 use super::super::tests::{SOURCE, Store, after, at_once, commands, delete, empty, grant, put, rows, seen};
 use super::super::{CopiedVersion, CopyChange, CopyStep};
 use super::*;
 
-/// An original, its mirror, and the mirror's log.
+/// A source, its mirror, and the mirror's log.
 struct Pair {
     old: Store,
     new: Store,
@@ -33,7 +33,7 @@ fn claim() -> MirrorStep {
 }
 
 impl Pair {
-    /// The mirror is at the original's revision, and has no key yet.
+    /// Returns a pair whose mirror is at the source's revision, but has no keys yet.
     fn begun(commands: &[Command]) -> Pair {
         let (old, new, log) = (after(commands), empty(), Vec::new());
         let mut pair = Pair { old, new, log };
@@ -42,7 +42,7 @@ impl Pair {
         pair
     }
 
-    /// `a` and `b` are copied and compared, at revision 3.
+    /// Returns a pair at revision 3 in which `a` and `b` are copied and compared.
     fn compared() -> Pair {
         let mut pair = Pair::begun(&[put("a", 0), put("b", 0)]);
         assert_eq!(pair.take(pair.page(9)), Ok(()));
@@ -76,7 +76,7 @@ impl Pair {
         self.propose(of(SOURCE, self.mirror().turn, step))
     }
 
-    /// All versions of the original, by revision and key.
+    /// Returns all versions of the source, sorted by revision and key.
     fn history(&self) -> Vec<CopiedVersion> {
         let version = |(key, value): &(Vec<u8>, Vec<u8>)| match Content::read(key, value).expect("a row") {
             Some(Content::Version { key, revision, put }) => {
@@ -89,7 +89,7 @@ impl Pair {
         versions
     }
 
-    /// The next `most` changes, if there are any.
+    /// Returns a step with up to `most` of the next changes, if there are any.
     fn changes(&self, most: usize) -> Option<MirrorStep> {
         let (after, part, mut versions) = (self.at(), self.mirror().part, self.history());
         versions.retain(|version| version.revision > after);
@@ -111,7 +111,7 @@ impl Pair {
         }
     }
 
-    /// Follows, but the watch loses the events of `key`.
+    /// Applies the next changes, as if the watch had lost the events of `key`.
     fn follow_without(&mut self, key: &str) {
         let mut changes = self.changes(usize::MAX).expect("changes");
         if let MirrorStep::Changes { versions, .. } = &mut changes {
@@ -128,7 +128,7 @@ impl Pair {
         );
     }
 
-    /// The next `most` keys of the round.
+    /// Returns the next `most` keys of the round.
     fn range(&self, most: usize) -> (Extent, Vec<CopiedVersion>) {
         let (at, first) = (self.at(), self.mirror().round.next);
         let history = self.history().into_iter().filter(|version| version.revision <= at);
@@ -159,7 +159,7 @@ impl Pair {
         }
     }
 
-    /// Follows to the end, and goes on with rounds until one is equal.
+    /// Applies all changes, and runs rounds until one finds all keys equal.
     fn settle(&mut self) {
         self.follow(usize::MAX);
         for _ in 0..3 {
@@ -186,7 +186,7 @@ impl Pair {
         assert_eq!(self.take(self.open()), Ok(()));
     }
 
-    /// At every revision that both still have.
+    /// Asserts that both stores are equal at every revision that both still have.
     fn assert_same(&self) {
         let (old, new) = (self.old.progress(), self.new.progress());
         assert_eq!(old.revision, new.revision);
@@ -215,7 +215,7 @@ enum Doing {
     DeleteAll,
     Follow(usize),
     Pass(usize),
-    /// An earlier entry once more.
+    /// Repeats an earlier entry.
     Repeat(prop::sample::Index),
     Skip,
     Claim,
@@ -270,7 +270,7 @@ proptest! {
         pair.settle();
         pair.switch();
         pair.assert_same();
-        // A node that applies all entries at once, and never sweeps.
+        // Compare with a node that applies all entries at once, and never collects garbage.
         let follower = at_once(&pair.log);
         prop_assert_eq!(follower.progress(), pair.new.progress());
         prop_assert_eq!(seen(&follower, 0, 0), seen(&pair.old, 0, 0));
@@ -311,7 +311,7 @@ fn a_mirror_that_was_given_up_never_opens() {
     let (raise, alarm, member) = (true, Alarm::NoSpace, 1);
     let full = AlarmChange { raise, alarm, member };
     pair.new.change_alarm(full);
-    assert_eq!(pair.take(MirrorStep::Abandon), Ok(()), "even without room");
+    assert_eq!(pair.take(MirrorStep::Abandon), Ok(()), "even during a NOSPACE alarm");
     pair.new.change_alarm(AlarmChange { raise: false, ..full });
     for step in [claim(), pair.open()] {
         assert_eq!(pair.take(step), Err(Objection::Abandoned));
@@ -504,94 +504,94 @@ fn history_begins_where_it_is_whole() {
 
 #[test]
 fn each_condition_holds_and_its_mutant_dies() {
-    slip::assert_killed(&[
+    mutant::assert_killed(&[
         (
-            Slip::DataOverwritten,
+            StorageMutant::DataOverwritten,
             a_store_with_data_does_not_become_a_mirror,
             "left: Ok(())\n right: Err(NotEmpty)",
         ),
         (
-            Slip::StrangerFollowed,
+            StorageMutant::StrangerFollowed,
             a_mirror_has_one_original,
             "left: Ok(())\n right: Err(OtherSource)",
         ),
         (
-            Slip::OpenReclaimed,
+            StorageMutant::OpenReclaimed,
             an_open_mirror_is_neither_claimed_nor_given_up,
             "left: Ok(())\n right: Err(Open)",
         ),
         (
-            Slip::AbandonForgotten,
+            StorageMutant::AbandonForgotten,
             a_mirror_that_was_given_up_never_opens,
             "left: Ok(())\n right: Err(Abandoned)",
         ),
         (
-            Slip::TurnIgnored,
+            StorageMutant::TurnIgnored,
             a_claim_voids_the_steps_of_earlier_turns,
             "left: Ok(())\n right: Err(OtherTurn)",
         ),
         (
-            Slip::RevisionMissed,
+            StorageMutant::RevisionMissed,
             changes_are_taken_once_and_without_a_gap,
             "left: Ok(())\n right: Err(Misplaced)",
         ),
         (
-            Slip::SkipUnguarded,
+            StorageMutant::SkipUnguarded,
             a_late_skip_has_no_effect,
             "left: Ok(())\n right: Err(Misplaced)",
         ),
         (
-            Slip::LossUnnoticed,
+            StorageMutant::LossUnnoticed,
             a_lost_event_shows_in_the_next_change_of_its_key,
             "left: Ok(())\n right: Err(Uncompared)",
         ),
         (
-            Slip::PageOvertaken,
+            StorageMutant::PageOvertaken,
             a_page_of_an_earlier_revision_has_no_effect,
             "left: Ok(())\n right: Err(Misplaced)",
         ),
         (
-            Slip::RangeOmitted,
+            StorageMutant::RangeOmitted,
             a_round_omits_no_range,
             "left: Ok(())\n right: Err(Misplaced)",
         ),
         (
-            Slip::DifferenceIgnored,
+            StorageMutant::DifferenceIgnored,
             a_round_finds_and_repairs_a_lost_event,
             "left: Some(0)\n right: None",
         ),
         (
-            Slip::PastRewritten,
+            StorageMutant::PastRewritten,
             a_page_does_not_bring_a_deleted_key_back,
             "left: Ok(())\n right: Err(Diverged)",
         ),
         (
-            Slip::CompactedUnverified,
+            StorageMutant::CompactedUnverified,
             a_compaction_leaves_room_for_repairs,
             "left: Err(Diverged)\n right: Ok(())",
         ),
         (
-            Slip::OpenedBehind,
+            StorageMutant::OpenedBehind,
             a_mirror_opens_only_at_the_last_revision,
             "left: Ok(())\n right: Err(Misplaced)",
         ),
         (
-            Slip::OpenedUncompared,
+            StorageMutant::OpenedUncompared,
             a_mirror_opens_only_after_an_equal_round,
             "left: Ok(())\n right: Err(Uncompared)",
         ),
         (
-            Slip::OpenedEarly,
+            StorageMutant::OpenedEarly,
             a_mirror_opens_only_with_as_many_keys_as_its_original,
             "left: Ok(())\n right: Err(Incomplete)",
         ),
         (
-            Slip::OrphanOpened,
+            StorageMutant::OrphanOpened,
             a_mirror_opens_only_with_the_lease_of_every_key,
             "left: Ok(())\n right: Err(Incomplete)",
         ),
         (
-            Slip::HistoryClaimed,
+            StorageMutant::HistoryClaimed,
             history_begins_where_it_is_whole,
             "count: 1 })\n right: Ok(RangeReply",
         ),

@@ -1,10 +1,11 @@
-//! Commands that switch, follow and give up at the same time. Each may stop at any step, and their requests come late or never.
+//! Concurrent migration processes that switch, follow and abandon a mirror. Each may stop at any step, and its requests
+//! may arrive late or never.
 
 use std::collections::BTreeSet;
 
 use super::*;
 
-/// A request on its way.
+/// A request in flight.
 #[derive(Clone, Debug)]
 enum Request {
     Raise(u64),
@@ -14,26 +15,26 @@ enum Request {
 
 #[derive(Copy, Clone, Debug)]
 enum Event {
-    /// A command claims the next turn, to switch.
+    /// A process claims the next turn, in order to switch.
     Start,
-    /// One of them takes a step, and gets the answer.
+    /// A process takes a step, and receives the response.
     Step(usize),
-    /// It takes a step, whose request is delayed beyond its timeout.
+    /// A process takes a step whose request is delayed beyond its timeout.
     Stall(usize),
     /// A delayed request arrives.
     Arrive(usize),
-    /// A command reads the progress now, and later removes the fences that it has outlived.
+    /// A process reads the mirror's progress, which a later cleanup uses to find obsolete fences.
     Look,
     Tidy,
     Abandon,
-    /// A client writes to the original.
+    /// A client writes to the source.
     Write,
 }
 
 struct World {
     pair: Pair,
     fences: BTreeSet<u64>,
-    /// The turn of each command, its next step, and its `Open`.
+    /// For each process: its turn, its next step, and its `Open` step.
     commands: Vec<(u64, Switch, MirrorStep)>,
     delayed: Vec<Request>,
     looked: Mirror,
@@ -77,7 +78,7 @@ impl World {
             _ => {}
         }
         if self.is_open() {
-            assert!(!self.fences.is_empty(), "both stores take writes");
+            assert!(!self.fences.is_empty(), "both stores accept writes");
             self.pair.assert_same();
         }
         let is_told = self.commands.iter().any(|(_, next, _)| *next == Switch::Opened);
@@ -172,21 +173,21 @@ fn a_slow_command_does_not_remove_the_fence_of_a_later_switch() {
 
 #[test]
 fn the_order_of_a_switch_holds_and_its_mutants_die() {
-    slip::assert_killed(&[
+    mutant::assert_killed(&[
         (
-            Slip::FenceAssumed,
+            StorageMutant::FenceAssumed,
             a_fence_without_an_answer_does_not_count,
-            "both stores take writes",
+            "both stores accept writes",
         ),
         (
-            Slip::LiftedFirst,
+            StorageMutant::LiftedFirst,
             the_fence_stays_while_an_open_is_under_way,
-            "both stores take writes",
+            "both stores accept writes",
         ),
         (
-            Slip::FenceShared,
+            StorageMutant::FenceShared,
             a_slow_command_does_not_remove_the_fence_of_a_later_switch,
-            "both stores take writes",
+            "both stores accept writes",
         ),
     ]);
 }

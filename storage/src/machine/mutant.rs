@@ -1,40 +1,40 @@
 //! Mutants for rules of the state machine: a test can break each rule, and a checker must detect it.
 
 paxos::mutants! {
-    Slip:
-    /// Events that were not collected are skipped.
+    StorageMutant:
+    /// Events that the feed did not collect are skipped.
     UnheardSkipped = "unheard-skipped", "W1";
-    /// A watch that is behind repeats the last revision of its previous portion.
+    /// A lagging watch repeats the last revision of its previous chunk.
     PortionRepeated = "portion-repeated", "W1";
-    /// A watch that did not get into the mailbox stays among the live ones.
+    /// A watch whose events did not fit into the mailbox stays live.
     RefusedForgotten = "refused-forgotten", "W1";
-    /// A portion ends in the middle of a revision.
+    /// A chunk of events ends in the middle of a revision.
     RevisionCut = "revision-cut", "W1";
     /// A watch that begins at a future revision also gets earlier events.
     FutureIgnored = "future-ignored", "W1";
-    /// A pass that drops events without room reports itself as complete.
+    /// A history scan that drops events for lack of memory reports itself as complete.
     DroppedUntold = "dropped-untold", "W1";
     /// There is no check for a compaction during a read of the tables.
     CompactionMissed = "compaction-missed", "W2";
-    /// The deletions of the compacted revision itself are swept, too.
+    /// Garbage collection also removes the deletions in the compacted revision itself.
     DeletionsSwept = "deletions-swept", "W2";
-    /// A peer's snapshot is treated as if it had those deletions.
+    /// A peer's snapshot is treated as if it had the deletions in its compacted revision.
     PeerTrusted = "peer-trusted", "W2";
-    /// A progress notification has the store's revision, even if watches are behind.
+    /// A progress notification has the store's revision, even if watches are lagging.
     ProgressHasty = "progress-hasty", "W3";
-    /// Sweeps do not wait for watches that need previous versions.
+    /// Garbage collection does not wait for watches that need previous versions.
     SweepHasty = "sweep-hasty", "W4";
-    /// A write takes effect even if its client has lost the right.
+    /// A write takes effect even if its client has lost the permission.
     RightsOutlived = "rights-outlived", "U1";
-    /// While users are switched on, a write that names no revision of them takes effect.
+    /// While authentication is enabled, a write without an auth revision takes effect.
     UnguardedHeeded = "unguarded-heeded", "U2";
     /// The readers' cache keeps a version after its key has changed.
     ChangeUnforgotten = "change-unforgotten", "D9";
     /// A member of a keyspace starts on any disk of its node.
     DiskForgotten = "disk-forgotten", "S1";
-    /// A member whose folder is lost begins anew.
+    /// A member whose directory is lost starts again with an empty one.
     FolderForgotten = "folder-forgotten", "S2";
-    /// A node begins in a keyspace before it knows whether its disk is whole.
+    /// A node starts in a keyspace before it knows whether its disk is up to date.
     DiskUnproven = "disk-unproven", "S3";
     /// A keyspace follows an older configuration of the cluster than before.
     BehindFollowed = "behind-followed", "S4";
@@ -46,17 +46,17 @@ paxos::mutants! {
     LateHeeded = "late-heeded", "B2";
     /// A page takes effect although an earlier one is missing.
     GapTaken = "gap-taken", "B3";
-    /// Versions that are copied already are taken again.
+    /// Versions that were already copied are added again.
     PageRetaken = "page-retaken", "B3";
     /// A copy opens although a part is missing.
     OpenedEarly = "opened-early", "B4";
     /// A client's command takes effect in a copy that is not open.
     CopyWritten = "copy-written", "B5";
-    /// A mirror takes the steps of another original.
+    /// A mirror accepts steps from a different source.
     StrangerFollowed = "stranger-followed", "B6";
     /// A step of a mirror takes effect after it is open.
     OpenReclaimed = "open-reclaimed", "B6";
-    /// A step of a mirror takes effect after it was given up.
+    /// A step of a mirror takes effect after the mirror was abandoned.
     AbandonForgotten = "abandon-forgotten", "B6";
     /// A step of an earlier turn takes effect.
     TurnIgnored = "turn-ignored", "B6";
@@ -64,7 +64,7 @@ paxos::mutants! {
     RevisionMissed = "revision-missed", "B7";
     /// A mirror skips from any revision to any other.
     SkipUnguarded = "skip-unguarded", "B7";
-    /// A change that does not follow from the last version of its key raises no doubt.
+    /// A change that does not follow the last version of its key is not treated as a difference.
     LossUnnoticed = "loss-unnoticed", "B7";
     /// A page of any revision takes effect.
     PageOvertaken = "page-overtaken", "B8";
@@ -76,31 +76,29 @@ paxos::mutants! {
     PastRewritten = "past-rewritten", "B9";
     /// A mirror is compacted beyond the beginning of its last complete round.
     CompactedUnverified = "compacted-unverified", "B9";
-    /// A mirror opens at another revision than the original's last.
+    /// A mirror opens at a revision other than the source's last.
     OpenedBehind = "opened-behind", "B10";
-    /// A mirror opens although its last round was not equal.
+    /// A mirror opens although its last round found differences.
     OpenedUncompared = "opened-uncompared", "B10";
     /// A mirror opens although the lease of a key is missing.
     OrphanOpened = "orphan-opened", "B10";
-    /// A mirror keeps the history from the time when it was not equal.
+    /// A mirror serves the history from the time when it differed from its source.
     HistoryClaimed = "history-claimed", "B10";
-    /// A switch goes on although the original has not confirmed its fence.
+    /// A switch continues although the source has not confirmed its fence.
     FenceAssumed = "fence-assumed", "B11";
-    /// A command removes its fence while the outcome of its `Open` is unknown.
+    /// A migration process removes its fence while the outcome of its `Open` is unknown.
     LiftedFirst = "lifted-first", "B11";
-    /// A command removes every fence of its mirror.
+    /// A migration process removes every fence of its mirror.
     FenceShared = "fence-shared", "B11";
-    /// Nodes on leave count as there, as long as the leader hears them.
+    /// Nodes in maintenance count as available as long as the leader can reach them.
     LeavesIgnored = "leaves-ignored", "V2";
-    /// Only the log of `default` is asked for leave.
+    /// Only the log of `default` is checked before a maintenance permit is granted.
     KeyspacesUnasked = "keyspaces-unasked", "V3";
-    /// A leave takes effect under another list than the one that was judged.
+    /// A permit takes effect although the list has changed since it was checked.
     VersionIgnored = "version-ignored", "V4";
-    /// A node that has not stopped yet ends its leave.
+    /// A node that has not stopped yet ends its permit.
     BackBeforeGone = "back-before-gone", "V5";
 }
-
-pub(in crate::machine) use mutated as slips;
 
 /// A mutant, a test that it must fail, and a part of the message of the assertion that must catch it.
 #[cfg(test)]
@@ -108,11 +106,11 @@ pub(crate) type Kill<M> = (M, fn(), &'static str);
 
 /// Checks that each case holds, and that its mutant makes it fail in the expected way.
 #[cfg(test)]
-pub(in crate::machine) fn assert_killed(cases: &[Kill<Slip>]) {
+pub(in crate::machine) fn assert_killed(cases: &[Kill<StorageMutant>]) {
     assert_killed_with(cases, set, hits);
 }
 
-/// [`assert_killed`] for any list of mutants, given its switch and its counter.
+/// Like [`assert_killed`], for any list of mutants, given the functions that activate a mutant and count its hits.
 #[cfg(test)]
 pub(crate) fn assert_killed_with<M: Copy + std::fmt::Debug>(cases: &[Kill<M>], set: fn(Option<M>), hits: fn() -> u64) {
     let mut errors = Vec::new();
@@ -136,7 +134,7 @@ pub(crate) fn assert_killed_with<M: Copy + std::fmt::Debug>(cases: &[Kill<M>], s
     assert!(errors.is_empty(), "{}", errors.join("\n"));
 }
 
-/// The message with which `case` panics, if it does.
+/// Returns the message with which `case` panics, if it does.
 #[cfg(test)]
 pub(crate) fn panic_message(case: impl FnOnce() + std::panic::UnwindSafe) -> Option<String> {
     let payload = std::panic::catch_unwind(case).err()?;
@@ -154,11 +152,11 @@ mod tests {
 
     #[test]
     fn only_the_expected_failure_kills_a_mutant() {
-        let case: fn() = || assert!(!slips(Slip::GapTaken), "a gap is taken");
+        let case: fn() = || assert!(!mutated(StorageMutant::GapTaken), "a gap is taken");
         let verdict = |mutant, expected| panic_message(move || assert_killed(&[(mutant, case, expected)]));
-        assert_eq!(verdict(Slip::GapTaken, "a gap"), None);
-        assert!(verdict(Slip::GapTaken, "another assertion").is_some());
-        assert!(verdict(Slip::GapTaken, "").is_some());
-        assert!(verdict(Slip::LateHeeded, "a gap").is_some());
+        assert_eq!(verdict(StorageMutant::GapTaken, "a gap"), None);
+        assert!(verdict(StorageMutant::GapTaken, "another assertion").is_some());
+        assert!(verdict(StorageMutant::GapTaken, "").is_some());
+        assert!(verdict(StorageMutant::LateHeeded, "a gap").is_some());
     }
 }
