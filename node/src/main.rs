@@ -1,9 +1,9 @@
-//! # `synod`: the program
+//! # The `synod` binary
 //!
-//! Everything that uses a socket, a clock, a signal or a terminal is in the crates of the folder `node`; docs/architecture.md has their
-//! map. This one only prepares the process and calls [`cli`].
+//! All code that uses sockets, clocks, signals or a terminal is in the crates under `node/`; docs/architecture.md lists
+//! them. This crate only prepares the process and calls [`cli`].
 
-/// Small writes are mostly allocations; this allocator increases the measured throughput by an eighth.
+/// Small writes spend most of their time allocating, and this allocator raises the measured throughput by an eighth.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
@@ -13,8 +13,10 @@ fn main() -> std::process::ExitCode {
     cli::run()
 }
 
-/// A node has every file of its store open, and a socket for each client. The soft limit of open files is often 1024, for old programs
-/// that use `select`; the hard limit is far higher. Nodes that a command starts inherit the raised limit.
+/// Raises the soft limit of open files to the hard limit.
+///
+/// A node keeps every file of its store open, plus one socket per client. The soft limit is often 1024, for the sake of
+/// old programs that use `select`. Nodes that a command starts inherit the raised limit.
 fn allow_many_files() {
     use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
@@ -28,10 +30,10 @@ fn allow_many_files() {
     }
 }
 
-/// The allocator asks for huge pages, which are no faster here and take a third more memory: connections have buffers of
-/// which they mostly use the first page.
+/// Disables transparent huge pages. The allocator requests them, but they are no faster here and use a third more
+/// memory, because connections mostly touch only the first page of their buffers.
 fn keep_pages_small() {
-    // A kernel without huge pages refuses, which does no harm.
+    // The call fails on a kernel without huge pages, which is harmless.
     #[cfg(target_os = "linux")]
     let _ = rustix::thread::disable_transparent_huge_pages(true);
 }

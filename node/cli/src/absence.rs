@@ -1,4 +1,4 @@
-//! `synod absence`: the nodes that may be away.
+//! `synod maintenance`: lists, requests and ends maintenance permits.
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -12,25 +12,26 @@ use settings::parse_duration;
 use tabled::builder::Builder;
 use tabled::settings::Style;
 
-/// Shows the nodes that may be away; asks for such a leave, or ends it
+/// Lists the nodes in maintenance, or requests or ends a maintenance permit
 ///
-/// A node gets leave if the quorums of every keyspace can spare it, beside the nodes that are down or on leave. The leave ends when the
-/// node has restarted and caught up, or with its time. `synod drain --leave` asks by itself.
+/// A node gets a maintenance permit if every keyspace keeps its quorums without that node and without the nodes that
+/// are already down or in maintenance. The permit ends when the node has restarted and caught up, or when it expires.
+/// `synod drain --wait` requests a permit automatically.
 #[derive(Debug, Args)]
 #[command(
     args_conflicts_with_subcommands = true,
     after_help = "\
 Examples:
-  synod absence
-  synod absence ask eu-west-1-1 --for 10m && ssh root@10.2.0.2 reboot
-  synod absence end eu-west-1-1
+  synod maintenance
+  synod maintenance request eu-west-1-1 --for 10m && ssh root@10.2.0.2 reboot
+  synod maintenance end eu-west-1-1
 
-Exit codes: 0 done; 1 refused, or no node answers."
+Exit codes: 0 success; 1 the request was rejected, or no node responded."
 )]
 pub(super) struct Arguments {
     #[command(subcommand)]
     command: Option<Command>,
-    /// Prints the list as JSON
+    /// Same as `--output json`
     #[arg(long)]
     json: bool,
     #[command(flatten)]
@@ -39,18 +40,18 @@ pub(super) struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Asks for leave for a node, or renews it
+    /// Requests or renews a maintenance permit for a node
     Ask {
-        /// How long it may be away; at most 24h
+        /// How long the permit lasts; at most 24h
         #[arg(long = "for", value_name = "TIME", value_parser = parse_duration, default_value = "10m")]
         time: Duration,
-        /// Gives it leave even if a keyspace then loses its quorum
+        /// Grants the permit even if a keyspace would lose its quorum
         #[arg(long)]
         anyway: bool,
         #[command(flatten)]
         about: About,
     },
-    /// Ends the leave of a node that will not stop after all, or not come back soon
+    /// Ends the permit of a node that will not be stopped after all, or will not be back soon
     End(About),
 }
 
@@ -65,11 +66,11 @@ struct About {
     operator: Operator,
 }
 
-/// It becomes part of a path.
+/// Validates a node name, which becomes part of a URL path.
 fn name_of_node(text: &str) -> Result<String, String> {
     let is_plain = |letter: char| letter.is_alphanumeric() || "-_.".contains(letter);
     if text.is_empty() || !text.chars().all(is_plain) {
-        return Err("a name has only letters, digits, -, _ and .".to_owned());
+        return Err("a node name may contain only letters, digits, -, _ and .".to_owned());
     }
     Ok(text.to_owned())
 }
@@ -99,10 +100,10 @@ fn list(arguments: &Arguments) -> Result<String, String> {
     }
     let leaves: Vec<OnLeave> = serde_json::from_value(page["leaves"].clone()).map_err(senseless)?;
     if leaves.is_empty() {
-        return Ok("no node is on leave".to_owned());
+        return Ok("no node is in maintenance".to_owned());
     }
     let mut table = Builder::default();
-    table.push_record(["node", "leave", "time left"]);
+    table.push_record(["node", "permit", "time left"]);
     for leave in leaves {
         table.push_record([leave.node, leave.kind.name().to_owned(), span(leave.seconds_left)]);
     }
@@ -119,7 +120,7 @@ fn ask(about: &About, time: Duration, anyway: bool) -> Result<String, String> {
     let json = serde_json::to_string(&asked).map_err(|error| error.to_string())?;
     let answer = call(&about.whom, &about.operator, "POST", PATH, &json)?;
     let leave: OnLeave = serde_json::from_value(answer).map_err(senseless)?;
-    Ok(format!("{} may be away for {}", leave.node, span(leave.seconds_left)))
+    Ok(format!("{} is in maintenance for {}", leave.node, span(leave.seconds_left)))
 }
 
 fn end(about: &About) -> Result<String, String> {
@@ -130,10 +131,11 @@ fn end(about: &About) -> Result<String, String> {
         &format!("{PATH}/{}", about.node),
         "",
     )?;
-    Ok(format!("{} is not on leave", about.node))
+    Ok(format!("{} is not in maintenance", about.node))
 }
 
-/// Asks the nodes one after the other, until one says yes, or no for good. Another node may reach more leaders.
+/// Tries each endpoint until one succeeds or rejects the request permanently. A temporary rejection is not final,
+/// because another node may reach more leaders.
 fn call(whom: &Endpoints, operator: &Operator, method: &str, path: &str, json: &str) -> Result<Value, String> {
     whom.trust.rule();
     let patience = whom.timeout
@@ -154,9 +156,9 @@ fn call(whom: &Endpoints, operator: &Operator, method: &str, path: &str, json: &
         let answer: Value = serde_json::from_str(&body).unwrap_or_default();
         match (code, answer["reason"].as_str()) {
             (200, _) => return Ok(answer),
-            (_, Some(reason)) if answer["again"] == true => _ = refusal.get_or_insert(format!("not now: {reason}")),
+            (_, Some(reason)) if answer["again"] == true => _ = refusal.get_or_insert(format!("try again later: {reason}")),
             (_, Some(reason)) => return Err(reason.to_owned()),
-            (404, None) => silences.push(format!("{endpoint} is of an older build, which knows no leaves")),
+            (404, None) => silences.push(format!("{endpoint} runs an older version that does not support maintenance permits")),
             _ => silences.push(format!("{endpoint}: {}", body.trim())),
         }
     }
@@ -164,7 +166,7 @@ fn call(whom: &Endpoints, operator: &Operator, method: &str, path: &str, json: &
 }
 
 fn senseless(error: serde_json::Error) -> String {
-    format!("the answer makes no sense: {error}")
+    format!("invalid response: {error}")
 }
 
 fn span(seconds: u64) -> String {

@@ -1,21 +1,22 @@
-//! The value of `synod start --bootstrap`: whether a node may begin on an empty disk as a founding member.
+//! The value of `synod start --bootstrap`: whether a node may start on an empty disk as an initial member.
 
 use time::{Date, Duration, Month, OffsetDateTime};
 
-/// How far ahead the end of a founding may be. Until then a node that loses its disk would begin anew, without its promises.
+/// How far in the future the bootstrap deadline may be. Until the deadline, a node that loses its disk would bootstrap
+/// again and forget its promises.
 const LONGEST: Duration = Duration::DAY;
 
-/// The form of a time; `0` is any digit.
+/// The pattern of a timestamp; `0` stands for any digit.
 const FORM: &str = "0000-00-00T00:00:00Z";
 
-/// The permission to found a cluster.
+/// Whether, and until when, this node may bootstrap a cluster.
 #[derive(Copy, Clone, Debug, Default, PartialEq, Eq)]
 pub(super) enum Bootstrap {
     #[default]
     No,
-    /// At this start. A node with data refuses it, so that it is not forgotten.
+    /// Bootstrap at this start. A node with data rejects the flag, so that nobody leaves it set by mistake.
     Now,
-    /// At any start before this time. It ends by itself, so a node with data ignores it.
+    /// Bootstrap at any start before this time. The permission expires by itself, so a node with data ignores it.
     Until(OffsetDateTime),
 }
 
@@ -25,29 +26,27 @@ impl Bootstrap {
             "" | "n" | "no" | "f" | "false" | "off" | "0" => Ok(Self::No),
             "y" | "yes" | "t" | "true" | "on" | "1" => Ok(Self::Now),
             _ => time_of(text).map(Self::Until).ok_or_else(|| {
-                "true, false, or a time in UTC such as 2027-01-31T14:00:00Z: date -u -d '+15 min' +%FT%TZ".to_owned()
+                "expected true, false, or a UTC time such as 2027-01-31T14:00:00Z: date -u -d '+15 min' +%FT%TZ".to_owned()
             }),
         }
     }
 
-    /// Whether this start founds. `begun`: the node has data, or a join document.
+    /// Returns whether this start bootstraps the cluster. `begun` is true if the node has data or a join document.
     ///
-    /// # Errors
-    /// A sentence if the time is too far ahead.
+    /// Fails if the deadline is too far in the future.
     pub(super) fn founds(self, begun: bool, now: OffsetDateTime) -> Result<bool, String> {
         match self {
             Self::No => Ok(false),
             Self::Now => Ok(true),
             Self::Until(_) if begun => Ok(false),
             Self::Until(end) if end - now > LONGEST => Err(format!(
-                "the time of --bootstrap is more than {} hours ahead, and until then a node that loses its disk would vote \
+                "the --bootstrap deadline is more than {} hours ahead, and until then a node that loses its disk would vote \
                  without its promises: name an earlier one",
                 LONGEST.whole_hours()
             )),
             Self::Until(end) if end <= now => {
                 tracing::warn!(
-                    "the time of --bootstrap passed {} s ago: name a later one only if this node has never run",
-                    (now - end).whole_seconds()
+                    seconds_ago = (now - end).whole_seconds(), "--bootstrap deadline has passed; set a later one only if this node has never run"
                 );
                 Ok(false)
             }

@@ -1,4 +1,4 @@
-//! Parsing of the command line, with clear errors.
+//! Parses the command line, and improves some of clap's error messages.
 
 use std::error::Error as _;
 use std::io;
@@ -8,7 +8,8 @@ use std::process::ExitCode;
 use clap::error::{ContextKind, ErrorKind};
 use clap::{Error, Parser};
 
-/// Reads the arguments of this process. Otherwise prints why not and returns the exit code: 2, or 0 after help.
+/// Parses the arguments of this process. On failure, prints the error or the help and returns the exit code: 2, or 0
+/// after help.
 pub(super) fn parse<L: Parser>() -> Result<L, ExitCode> {
     L::try_parse().map_err(|error| {
         let error = worded(error, &mut L::command());
@@ -16,7 +17,7 @@ pub(super) fn parse<L: Parser>() -> Result<L, ExitCode> {
         if error.use_stderr() {
             return ExitCode::from(2);
         }
-        // A reader such as `head` may have enough of the help early.
+        // A reader such as `head` may close the pipe before the help ends.
         if !printed
             .as_ref()
             .is_err_and(|error| error.kind() == io::ErrorKind::BrokenPipe)
@@ -27,7 +28,7 @@ pub(super) fn parse<L: Parser>() -> Result<L, ExitCode> {
     })
 }
 
-/// Replaces Rust's text for an invalid number.
+/// Replaces the standard library's message for an invalid number with a clearer one.
 fn worded(error: Error, command: &mut clap::Command) -> Error {
     let integer = error.source().and_then(|source| source.downcast_ref::<ParseIntError>());
     let expected = match integer.map(ParseIntError::kind) {

@@ -1,4 +1,4 @@
-//! `synod completions`: lets a shell complete commands and options.
+//! `synod completions`: generates shell completion scripts.
 
 use std::io::Write;
 use std::process::ExitCode;
@@ -8,7 +8,7 @@ use clap_complete::{Shell, generate};
 
 use super::CommandLine;
 
-/// Prints the completions of a shell
+/// Prints a shell completion script
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -16,9 +16,9 @@ Examples:
   synod completions zsh >/usr/share/zsh/vendor-completions/_synod
   synod completions fish >~/.config/fish/completions/synod.fish
 
-The Debian package has them already.")]
+The Debian package already installs these files.")]
 pub(super) struct Arguments {
-    /// The shell
+    /// The shell to generate the script for
     shell: Shell,
 }
 

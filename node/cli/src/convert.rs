@@ -1,4 +1,4 @@
-//! `synod snapshot convert`: etcd's backups from Synod's snapshots, and the other way round.
+//! `synod snapshot convert`: converts between etcd backups and Synod snapshots.
 
 use std::path::PathBuf;
 
@@ -13,20 +13,21 @@ use super::snapshot::{bar, show};
 pub(super) struct Convert {
     /// The file to convert: an etcd backup, or a snapshot
     from: PathBuf,
-    /// The file to write; must not exist. Rows are sorted beside it, which needs about the size of the file as free space
+    /// The file to write; must not exist. Sorting needs about as much free space in its directory as the file is large
     into: PathBuf,
     /// The format of the result
     #[arg(long, value_enum, default_value = "synod")]
     to: To,
-    /// Raises the revision of the result by this number; use more than the old cluster can have written since. The store is
-    /// compacted there, so that clients with later revisions get an error and read again
+    /// Raises the revision of the result by this number; use more than the old cluster can have written since the
+    /// backup. The store is compacted at the new revision, so that clients with older revisions get an error and read
+    /// again
     #[arg(long, value_name = "NUMBER", default_value_t = 0)]
     bump_revision: u64,
-    /// Accepts an etcd backup with a missing or wrong checksum, such as the `db` of a data folder. Writes that were only in etcd's
-    /// log are missing in it
+    /// Accepts an etcd backup with a missing or wrong checksum, such as the `db` file of a data directory. Such a file
+    /// lacks the writes that were only in etcd's log
     #[arg(long)]
     skip_hash_check: bool,
-    /// How to print the summary
+    /// Output format
     #[arg(short, long, value_enum, default_value = "table")]
     output: Format,
 }

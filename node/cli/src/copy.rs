@@ -1,4 +1,4 @@
-//! Proposes the steps of a copy to the log of a keyspace, for a restore or a take-over.
+//! Proposes copy steps to the log of a keyspace, for a restore or a migration.
 
 use std::fmt;
 use std::time::{Duration, Instant};
@@ -10,23 +10,23 @@ use storage::machine::{Copied, CopyChange, CopyStep, Objection};
 
 use crate::keyspace::Whom;
 
-/// Timeout for the answer to one step, beyond the node's own timeout.
+/// Timeout for the response to one step. It is longer than the node's own timeout.
 pub(crate) const ANSWER: Duration = Duration::from_secs(30);
 
-/// For how long a step is repeated: a new keyspace needs its first leader, and leaders may change.
+/// How long a step is retried: a new keyspace must elect its first leader, and leaders may change.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Pause between attempts.
+/// The delay between two attempts.
 pub(crate) const PAUSE: Duration = Duration::from_millis(100);
 
-/// Why something was not done.
+/// An error during a restore or migration, classified by how the caller should react.
 #[derive(Debug)]
 pub(crate) enum Trouble {
-    /// It may succeed later. A step may have taken effect.
+    /// A retry may succeed. The step may already have taken effect.
     Passing(String),
-    /// The mirror has refused the step.
+    /// The keyspace's mirror rejected the step.
     Refused(Objection),
-    /// A person must act.
+    /// Retrying will not help; the administrator must act.
     Final(String),
 }
 
@@ -39,7 +39,7 @@ impl fmt::Display for Trouble {
     }
 }
 
-/// Repeats an attempt while its trouble may pass, but begins none after the deadline except the first.
+/// Retries `attempt` after transient errors until `deadline`. The first attempt is always made.
 pub(crate) fn until<A>(deadline: Instant, mut attempt: impl FnMut() -> Result<A, Trouble>) -> Result<A, Trouble> {
     loop {
         match attempt() {
@@ -49,16 +49,16 @@ pub(crate) fn until<A>(deadline: Instant, mut attempt: impl FnMut() -> Result<A,
     }
 }
 
-/// The terms at the first of these endpoints that can copy.
+/// Returns the copy parameters of the first endpoint that supports copying.
 pub(crate) fn terms(endpoints: &[String], timeout: Duration) -> Result<Terms, String> {
     let mut reasons = Vec::new();
     for node in endpoints {
         let reason = match fetch(node, PATH, timeout).map_err(String::from) {
             Ok((200, text)) => return serde_json::from_str(&text).map_err(|error| format!("{node}: {error}")),
             Ok((404, text)) if text.is_empty() => {
-                format!("{node} is of an older build, which cannot copy into a keyspace: upgrade every node first")
+                format!("{node} runs an older version that cannot copy into a keyspace: upgrade every node first")
             }
-            // Each node would say the same about the builds of the others.
+            // Skip duplicates: every node reports the same error about the versions of the others.
             Ok((_, text)) if reasons.iter().any(|reason: &String| reason.ends_with(text.trim())) => continue,
             Ok((_, text)) => format!("{node}: {}", text.trim()),
             Err(reason) => reason,
@@ -68,10 +68,10 @@ pub(crate) fn terms(endpoints: &[String], timeout: Duration) -> Result<Terms, St
     Err(reasons.join("; "))
 }
 
-/// The nodes of one keyspace.
+/// Sends copy requests to the nodes of one keyspace.
 pub(crate) struct Sender<'s> {
     pub(crate) name: &'s str,
-    /// The first is the one that answered last.
+    /// The endpoints to try, starting with the one that responded last.
     pub(crate) endpoints: Vec<String>,
     operator: &'s Operator,
 }
@@ -92,7 +92,7 @@ impl<'s> Sender<'s> {
         self.post::<Reached>(PATH, &json, timeout)?.map_err(Trouble::Refused)
     }
 
-    /// Asks one node after the other, until one of them knows the effect.
+    /// Posts the request to each node in turn, until one returns a definite result.
     pub(crate) fn post<A: DeserializeOwned>(
         &mut self,
         path: &str,

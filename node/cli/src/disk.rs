@@ -1,4 +1,4 @@
-//! `synod disk check`: checks a stopped node's data folder, and whether the node may vote.
+//! `synod disk check`: verifies a stopped node's data directory, and reports whether the node may vote.
 
 mod keyspaces;
 
@@ -34,18 +34,18 @@ enum Command {
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Every entry of the journal and every row of the state is read, of every keyspace, and every checksum verified.
-No file is opened for writing. A running node locks its folder: stop it first.
+The command reads every journal entry and every row of the state, in all keyspaces, and verifies every checksum. It \
+opens no file for writing. A running node locks its directory, so stop the node first.
 
 Examples:
-  synod disk check /var/lib/synod
-  synod disk check /var/lib/synod -o json | jq .verdict
+  synod disk check /var/lib/synod/node
+  synod disk check /var/lib/synod/node -o json | jq .verdict
 
-Exit codes: 0 healthy; 1 damaged, and the verdict says what to do; 2 not checked.")]
+Exit codes: 0 healthy; 1 damaged (the output says what to do); 2 the directory could not be checked.")]
 struct Check {
     /// The node's data folder (data_dir)
     dir: PathBuf,
-    /// How to print the result
+    /// Output format
     #[arg(short, long, value_enum, default_value = "table")]
     output: Format,
 }
@@ -79,9 +79,9 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
     }
 }
 
-/// The findings about a whole data folder.
+/// The results of checking a whole data directory.
 struct Findings {
-    /// Journal and state of `default`.
+    /// The journal and state of the keyspace `default`.
     own: Inspection,
     keyspaces: Vec<Checked>,
 }
@@ -107,7 +107,7 @@ impl Findings {
             .collect()
     }
 
-    /// The verdict about all of it: as a word, its meaning, and the next step.
+    /// Returns the overall result: its JSON value, its description, and the next step.
     fn verdict(&self) -> (&'static str, String, String) {
         let (word, (meaning, next)) = (word(self.own.verdict), sentences(&self.own));
         let damaged = self.damaged();
@@ -122,7 +122,7 @@ impl Findings {
         match self.own.verdict {
             Verdict::Healthy => (
                 "keyspace_damaged",
-                format!("default is whole, but these keyspaces are not: {names}."),
+                format!("default is intact, but these keyspaces are damaged: {names}."),
                 next,
             ),
             _ => (
@@ -134,7 +134,7 @@ impl Findings {
     }
 }
 
-/// The faults of journal and state.
+/// Returns the damage found in the journal and the state.
 fn faults(inspection: &Inspection) -> Vec<String> {
     let journal = inspection
         .journal
@@ -156,7 +156,7 @@ fn show(bar: &ProgressBar, looked: Looked) {
     bar.set_position(looked.bytes);
 }
 
-/// The verdict as a word, for JSON.
+/// Returns the value of the JSON field `verdict`.
 fn word(verdict: Verdict) -> &'static str {
     match verdict {
         Verdict::Healthy => "healthy",
@@ -166,7 +166,7 @@ fn word(verdict: Verdict) -> &'static str {
     }
 }
 
-/// Its meaning, and the next step.
+/// Returns the description of the result, and the next step.
 fn sentences(inspection: &Inspection) -> (&'static str, String) {
     let dir = inspection.dir.display();
     match inspection.verdict {
@@ -179,14 +179,14 @@ fn sentences(inspection: &Inspection) -> (&'static str, String) {
             format!("Check it with the newer build: synod disk check {dir}"),
         ),
         Verdict::FetchState if inspection.foreign => (
-            "the journal is whole, but the state beside it is another node's.",
+            "the journal is intact, but the state next to it belongs to another node.",
             format!(
                 "Find out how it got there. If the journal is this node's, the node may vote: mv {dir}/state {dir}/state.foreign, \
                  then start it as usual; it fetches its state from its peers."
             ),
         ),
         Verdict::FetchState => (
-            "the node may vote, but its state must be fetched again: the journal is whole, the state is not.",
+            "the node may vote, but its state must be fetched again: the journal is intact, but the state is damaged.",
             format!(
                 "Start the node as usual: synod start --settings FILE. It sets {dir}/state aside and fetches it again from a \
                  peer. If it does not notice the damage at its start: stop it, and mv {dir}/state {dir}/state.damaged first. A \
@@ -194,10 +194,10 @@ fn sentences(inspection: &Inspection) -> (&'static str, String) {
             ),
         ),
         Verdict::MustNotVote => (
-            "the node must not vote: its journal is not whole, so it may have forgotten promises and votes.",
+            "the node must not vote: its journal is damaged or incomplete, so it may have forgotten promises and votes.",
             format!(
                 "Leave the node stopped and keep {dir} as it is. The cluster works without it as long as it has its \
-                 quorums; docs/node-down.md, \"A node that must not vote\", tells how it comes back."
+                 quorums; docs/node-down.md, \"A node that must not vote\", explains how to bring it back."
             ),
         ),
     }
@@ -206,7 +206,7 @@ fn sentences(inspection: &Inspection) -> (&'static str, String) {
 fn describe(findings: &Findings) -> String {
     let mut text = String::new();
     let mut line = |name: &str, what: String| {
-        // Writing to a string does not fail.
+        // Writing to a `String` cannot fail.
         let _ = writeln!(text, "{name:9} {what}");
     };
     describe_own(&findings.own, &mut line);
@@ -256,7 +256,7 @@ fn describe_own(inspection: &Inspection, line: &mut impl FnMut(&str, String)) {
         line(
             "",
             format!(
-                "last change {}, durable at least up to {synced}; {} log files, {}, {} bytes behind the last whole record",
+                "last change {}, durable at least up to {synced}; {} log files, {}, {} bytes after the last complete record",
                 journal.last_change,
                 journal.log_files,
                 mib(journal.log_bytes),
@@ -266,9 +266,8 @@ fn describe_own(inspection: &Inspection, line: &mut impl FnMut(&str, String)) {
     }
     for (of, extent) in &journal.heard {
         line(
-            "heard",
-            format!(
-                "the disk of node {} (incarnation {}) had then promised {} and chosen {}",
+            "peer", format!(
+                "the disk of node {} (incarnation {}) last reported promised {} and chosen {}",
                 of.node, of.incarnation, extent.promised, extent.chosen
             ),
         );
@@ -287,7 +286,7 @@ fn describe_own(inspection: &Inspection, line: &mut impl FnMut(&str, String)) {
         );
     }
     for leftover in &inspection.leftovers {
-        line("beside", format!("{}: {}", leftover.name, what(leftover)));
+        line("file", format!("{}: {}", leftover.name, what(leftover)));
     }
     for note in &journal.notes {
         line("note", note.clone());
@@ -369,7 +368,7 @@ fn to_json(findings: &Findings) -> Value {
     })
 }
 
-/// Other files than journal and state, which the store checks itself.
+/// Describes a file other than the journal and the state. The store checks those two itself.
 fn what(leftover: &Leftover) -> &'static str {
     match leftover.name.as_str() {
         KEPT => "the join document; the node needs it at every start",

@@ -1,4 +1,4 @@
-//! The variables of this process that may be settings of a node.
+//! Selects the environment variables that may be node settings.
 
 use std::ffi::OsString;
 
@@ -7,7 +7,8 @@ use settings::is_setting;
 
 use super::CommandLine;
 
-/// All variables except those of commands, such as `SYNOD_ENDPOINTS`: a node and its `synod drain` share an environment.
+/// Returns all variables except those that only commands read, such as `SYNOD_ENDPOINTS`. A node and its `synod drain`
+/// share one environment, and the node must not reject such variables as unknown settings.
 pub(super) fn environment() -> Vec<(OsString, OsString)> {
     let mut own = Vec::new();
     gather(&CommandLine::command(), &mut own);
@@ -15,7 +16,7 @@ pub(super) fn environment() -> Vec<(OsString, OsString)> {
     std::env::vars_os().filter(|(name, _)| !is_commands(name)).collect()
 }
 
-/// All variables that set an argument of a command.
+/// Collects the variables that set an argument of `command` or of its subcommands.
 fn gather(command: &Command, into: &mut Vec<OsString>) {
     let variables = command.get_arguments().filter_map(|argument| argument.get_env());
     into.extend(variables.map(ToOwned::to_owned));
@@ -40,7 +41,7 @@ mod tests {
         ] {
             assert!(own.contains(&name.into()), "{name}");
         }
-        // This variable is for both the node and the commands.
+        // Both the node and the commands read this variable.
         assert!(is_setting("SYNOD_OPERATORS_TOKEN_FILE") && !is_setting("SYNOD_ENDPOINT"));
     }
 }

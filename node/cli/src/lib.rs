@@ -1,9 +1,9 @@
-//! The command line.
+//! The `synod` command line.
 //!
-//! Results go to standard output, errors as sentences to standard error. Exit codes: 0 done; 1 the answer is no (no
-//! node answered, a configuration is unsafe, a node failed); 2 the command itself was wrong.
+//! Results go to standard output, and errors to standard error. The exit code is 0 on success, 1 on failure (for
+//! example, no node responded or a configuration is unsafe), and 2 on invalid usage.
 
-// Its macros take the place of `println!` and its kin.
+// The macros of `base` replace `print!`, `println!`, `eprint!` and `eprintln!` with versions that never panic.
 #[macro_use]
 extern crate base;
 
@@ -45,26 +45,27 @@ use clap::{Parser, Subcommand};
 Examples:
   synod demo
   synod start --settings /etc/synod/synod.toml
-  synod status --endpoint 127.0.0.1:7480 --endpoint 127.0.0.1:7481
+  synod status --endpoints 127.0.0.1:7480,127.0.0.1:7481
   synod quorum check cluster.toml
   synod quorum apply --system 'counts 4/2' --dry-run
   synod member list
   synod keyspace create orders --home eu-west-1
-  synod take-over 10.9.0.1:2379 --keyspace orders
+  synod migrate 10.9.0.1:2379 --keyspace orders
   synod move-leader --to 3
-  synod absence
-  synod drain --leave 5m
-  synod disk check /var/lib/synod
+  synod maintenance
+  synod drain --wait 5m
+  synod disk check /var/lib/synod/node
   synod bench put --endpoints 127.0.0.1:2379 --clients 64
 
-Exit codes: 0 done; 1 the answer is no; 2 the command itself was wrong."
+Exit codes: 0 success; 1 failure; 2 invalid usage."
 )]
 struct CommandLine {
     #[command(subcommand)]
     command: Command,
 }
 
-/// The doc comment of each command's arguments is its help: the first paragraph in the list of commands, everything on its own page.
+/// The top-level commands. The doc comment on each command's arguments is its help text: the list of commands shows the
+/// first paragraph, and the command's own help shows all of it.
 #[derive(Debug, Subcommand)]
 enum Command {
     Start(start::Arguments),
@@ -87,7 +88,7 @@ enum Command {
     Manuals(manuals::Arguments),
 }
 
-/// Runs the command that the arguments of this process name.
+/// Parses the arguments of this process, runs the command, and returns its exit code.
 #[must_use]
 pub fn run() -> ExitCode {
     base::output::end(complaint::parse::<CommandLine>().map_or_else(|code| code, |line| execute(line.command)))
@@ -95,7 +96,7 @@ pub fn run() -> ExitCode {
 
 fn execute(command: Command) -> ExitCode {
     if command.only_talks() {
-        // The reader may close the pipe early, like `head`. Then the command ends, as other tools do.
+        // If a reader such as `head` closes the pipe early, exit silently like other Unix tools.
         sigpipe::reset();
     }
     match command {
@@ -127,7 +128,8 @@ fn execute(command: Command) -> ExitCode {
 }
 
 impl Command {
-    /// Whether the command may end while it prints: it only reads, or can be repeated at any point.
+    /// Returns whether `SIGPIPE` may kill the command, because the command only reads or can be repeated from any
+    /// point.
     fn only_talks(&self) -> bool {
         match self {
             Command::Status(_)

@@ -10,21 +10,21 @@ use settings::parse_log_level;
 
 /// Shows or changes the log level of running nodes
 ///
-/// It asks every endpoint that is named. A change lasts until the node restarts.
+/// The command contacts every given endpoint. A change lasts until the node restarts.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
   synod log-level
-  synod log-level debug --endpoint 10.1.0.1:7480
+  synod log-level debug --endpoints 10.1.0.1:7480
   synod log-level info,synod::transport=debug
   synod log-level --reset
 
-Exit codes: 0 done; 1 a node refused, or did not answer; 2 the level is invalid.")]
+Exit codes: 0 success; 1 a node rejected the request or did not respond; 2 the level is invalid.")]
 pub(super) struct Arguments {
-    /// The new level, or directives, as for log.level
+    /// The new level or filter directives, in the syntax of the setting log.level
     #[arg(value_parser = parse_log_level)]
     level: Option<String>,
-    /// Goes back to the level of the node's settings
+    /// Resets the level to the one in the node's settings
     #[arg(long, conflicts_with = "level")]
     reset: bool,
     #[command(flatten)]
@@ -39,7 +39,7 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
     let level = arguments.level.clone();
     let (method, body) = if level.is_some() || arguments.reset {
         let json = serde_json::to_string(&LogLevelRequest { level });
-        ("POST", json.expect("a text is JSON"))
+        ("POST", json.expect("the request serializes to JSON"))
     } else {
         ("GET", String::new())
     };
@@ -53,7 +53,7 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
                 }
                 Err(error) => format!("{node}: {error}"),
             },
-            Ok((404, _)) => format!("{node} runs an older build, which changes its log level only at a restart"),
+            Ok((404, _)) => format!("{node} runs an older version that can change its log level only with a restart"),
             Ok((_, text)) => format!("{node}: {}", text.trim()),
             Err(reason) => reason,
         };

@@ -1,4 +1,4 @@
-//! `synod manuals`: the help of every command as pages for `man`.
+//! `synod man-pages`: generates a man page from the help of every command.
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -7,17 +7,17 @@ use clap::{Args, CommandFactory};
 
 use super::CommandLine;
 
-/// Writes manual pages
+/// Writes man pages
 ///
-/// There is one for each command: synod.1, synod-start.1 and so on.
+/// There is one page per command: synod.1, synod-start.1 and so on.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Example:
-  synod manuals ~/.local/share/man/man1
+  synod man-pages ~/.local/share/man/man1
 
-The Debian package has them already.")]
+The Debian package already installs these pages.")]
 pub(super) struct Arguments {
-    /// The folder to write to; created if missing
+    /// The output directory; created if missing
     #[arg(value_name = "DIR")]
     dir: PathBuf,
 }

@@ -1,4 +1,4 @@
-//! `synod move-leader`: moves leadership to another node.
+//! `synod move-leader`: transfers leadership to another node.
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -11,22 +11,22 @@ use proto::etcdserverpb::{MemberListRequest, MoveLeaderRequest, StatusRequest};
 use settings::parse_duration;
 use tonic::Request;
 
-/// Moves leadership to another node
+/// Transfers leadership to another node
 ///
-/// The leader waits until its proposals are chosen, and the other node takes over at once. Writes pause for about two round trips; none
-/// is refused.
+/// The leader waits until its proposals are chosen, and the new leader takes over immediately. Writes pause for about
+/// two round trips, and none is rejected.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
   synod move-leader
   synod move-leader --to euw1-a --endpoints 10.1.0.1:2379,10.2.0.1:2379
 
-Exit codes: 0 another node leads; 1 the leader stayed, or no node answered.")]
+Exit codes: 0 leadership was transferred; 1 the transfer failed, or no node responded.")]
 pub(super) struct Arguments {
-    /// The new leader, by name or number; by default the least reluctant and nearest possible one
+    /// The new leader, by name or number [default: the nearest eligible node with the lowest reluctance]
     #[arg(long, value_name = "NODE")]
     to: Option<String>,
-    /// Client addresses of members, host:port; one is enough
+    /// Client addresses (listen.clients) of members, comma-separated; one is enough
     #[arg(
         long,
         value_name = "HOST:PORT",
@@ -35,7 +35,7 @@ pub(super) struct Arguments {
         default_value = "127.0.0.1:2379"
     )]
     endpoints: Vec<String>,
-    /// Maximum time to wait
+    /// Timeout for the transfer
     #[arg(long, value_parser = parse_duration, default_value = "5s")]
     timeout: Duration,
     #[command(flatten)]
@@ -54,7 +54,7 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
     };
     match moved {
         Ok((from, to)) => {
-            println!("node {to} leads instead of node {from}");
+            println!("leadership transferred from node {from} to node {to}");
             ExitCode::SUCCESS
         }
         Err(reason) => {
@@ -64,7 +64,7 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
     }
 }
 
-/// The old and the new leader.
+/// Transfers leadership, and returns the old and the new leader.
 async fn move_leader(arguments: &Arguments) -> Result<(u64, u64), String> {
     let mut reasons = Vec::new();
     for endpoint in &arguments.endpoints {
@@ -76,7 +76,7 @@ async fn move_leader(arguments: &Arguments) -> Result<(u64, u64), String> {
     Err(reasons.join("; "))
 }
 
-/// The leader that the member at `endpoint` knows, and its endpoint for clients.
+/// Returns the leader known to the member at `endpoint`, and that leader's client endpoint.
 async fn find_leader(endpoint: &str, timeout: Duration) -> Result<(u64, String), String> {
     let named = |error: &dyn std::fmt::Display| format!("{endpoint}: {error}");
     let channel = reach::channel(endpoint, timeout).await?;
@@ -84,7 +84,7 @@ async fn find_leader(endpoint: &str, timeout: Duration) -> Result<(u64, String),
     let status = status.map_err(|status| named(&status.message()))?.into_inner();
     let me = status.header.map_or(0, |header| header.member_id);
     match status.leader {
-        0 => Err(named(&"it knows no leader")),
+        0 => Err(named(&"the node has no leader")),
         leader if leader == me => Ok((leader, endpoint.to_owned())),
         leader => {
             let asked = MemberListRequest { linearizable: false };
@@ -94,7 +94,7 @@ async fn find_leader(endpoint: &str, timeout: Duration) -> Result<(u64, String),
             let url = urls.flat_map(|member| member.client_ur_ls).find(|url| !url.is_empty());
             let url = url.ok_or_else(|| {
                 named(&format!(
-                    "node {leader} leads, but the list of members has no client address for it: name its endpoint"
+                    "node {leader} is the leader, but has no client URL in the member list: add its address to --endpoints"
                 ))
             })?;
             Ok((leader, url))
@@ -121,7 +121,7 @@ async fn ask(leader: u64, endpoint: &str, arguments: &Arguments) -> Result<(u64,
     Ok((leader, now))
 }
 
-/// The number of a member, given by number or name.
+/// Resolves a member's name or number to its number.
 async fn number_of(node: &str, channel: reach::Caller) -> Result<u64, String> {
     if let Ok(number) = node.parse() {
         return Ok(number);
@@ -139,5 +139,5 @@ async fn number_of(node: &str, channel: reach::Caller) -> Result<u64, String> {
         .iter()
         .map(|member| format!("{} ({})", member.name, member.id))
         .collect();
-    Err(format!("{node} is no member; the members are {}", known.join(", ")))
+    Err(format!("{node} is not a member; the members are {}", known.join(", ")))
 }

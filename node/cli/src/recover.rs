@@ -1,4 +1,4 @@
-//! `synod recover --unsafe`: makes a snapshot from the remaining disks of a cluster that lost too many.
+//! `synod recover --unsafe`: builds a snapshot from the remaining disks of a cluster that has lost too many disks.
 
 use std::collections::BTreeSet;
 use std::io::IsTerminal;
@@ -14,37 +14,42 @@ use storage::{Content, Store};
 
 use super::environment::environment;
 
-/// Makes a snapshot from the remaining disks of a cluster that lost a quorum of disks. MAY LOSE ACKNOWLEDGED WRITES
+/// Disaster recovery: builds a snapshot from the remaining disks after a quorum of disks is lost. MAY LOSE ACKNOWLEDGED
+/// WRITES
 #[derive(Debug, Args)]
 #[command(after_help = "\
-If a phase-1 and a phase-2 quorum of disks is left, you do not need this command: start those nodes. If there is a recent
-backup, `synod snapshot restore` may be better. Otherwise this command reads the remaining disks, changes none of them, and
-writes two files: the best possible state, and a report of certain, guessed and lost writes.
-Stop every node of the cluster first, and make sure that none of the others starts again.
+If the remaining disks still form a phase 1 and a phase 2 quorum, you do not need this command: start those nodes. \
+If you have a recent backup, `synod snapshot restore` may be the better choice. Otherwise this command reads the \
+remaining disks without changing them, and writes two files: the best recoverable state, and a report of certain, \
+guessed and lost writes.
 
-Example, with nodes 2 and 3 of three gone:
-  synod recover --unsafe --settings node-1.toml --from /var/lib/synod --to rescued.snap
+Stop every node of the cluster first, and make sure that none of the lost nodes starts again.
+
+Example, after losing nodes 2 and 3 of three:
+  synod recover --unsafe --settings node-1.toml --from /var/lib/synod/node --to rescued.snap
   less rescued.snap.report
   synod snapshot restore rescued.snap --settings new-1.toml --data-dir /var/lib/synod-new
 
-If only one keyspace has lost its quorum, no node need stop: nodes close the folder of a deleted keyspace.
+If only one keyspace has lost its quorum, the nodes can keep running, because they close the directory of a deleted \
+keyspace:
   synod keyspace delete orders --accept-risk lost-writes
-  synod recover --unsafe --keyspace orders --settings node-1.toml --from /var/lib/synod --to orders.snap &&
+  synod recover --unsafe --keyspace orders --settings node-1.toml --from /var/lib/synod/node --to orders.snap &&
     synod keyspace purge orders
   synod snapshot restore orders.snap --keyspace orders --home us-east-1 --bump-revision 1000000000 --mark-compacted
 
-Exit codes: 0 the files are written; 1 not; 2 the command itself was wrong.")]
+Exit codes: 0 both files were written; 1 recovery failed; 2 invalid usage.")]
 pub(super) struct Arguments {
     /// Accepts that acknowledged writes may be lost
     #[arg(long = "unsafe")]
     accepted: bool,
-    /// Settings of a node of the lost cluster: its name, first members and quorum system. The disks have the later changes
+    /// The settings file of any node of the lost cluster, for its name, initial members and quorum system. Later
+    /// changes are read from the disks
     #[arg(long, value_name = "FILE")]
     settings: PathBuf,
-    /// The data folder of a remaining node; once for each
+    /// The data directory of a remaining node; repeat for each node
     #[arg(long, value_name = "DIR", required = true)]
     from: Vec<PathBuf>,
-    /// The keyspace to recover: each has a log of its own
+    /// The keyspace to recover; each keyspace has its own log and is recovered separately
     #[arg(long, value_name = "NAME", default_value = DEFAULT)]
     keyspace: String,
     /// The snapshot to write; must not exist
@@ -65,11 +70,11 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
     }
     let (keyspace, is_further) = (&arguments.keyspace, arguments.keyspace != DEFAULT);
     eprintln!(
-        "synod recover: UNSAFE. Writes may be lost that are only on disks which are not named here. No disk is changed."
+        "synod recover: UNSAFE. Writes may be lost if they exist only on disks that are not given with --from. No disk is changed."
     );
     if is_further {
         eprintln!(
-            "synod recover: No node may serve {keyspace}, now or later. If the cluster runs, this has its nodes close the folders: \
+            "synod recover: No node may serve {keyspace}, now or later. If the cluster runs, this command makes its nodes close the directories: \
              synod keyspace delete {keyspace} --accept-risk lost-writes"
         );
     } else {
@@ -92,7 +97,7 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
 }
 
 fn work(arguments: &Arguments) -> Result<(Recovered, PathBuf), String> {
-    // With the environment, like the node itself: the settings of a pod may be variables.
+    // Apply the environment as the node does, because a pod's settings may come from variables.
     let layers = Layers::new()
         .with_file(&arguments.settings)?
         .with_environment(environment());
@@ -152,7 +157,7 @@ fn next_steps(arguments: &Arguments, report: &Path) -> String {
     let (to, report, name) = (arguments.to.display(), report.display(), &arguments.keyspace);
     if name != DEFAULT {
         return format!(
-            "The report is in {report}. Next, while the cluster runs, found {name} anew. The second command erases what is left of the \
+            "The report is in {report}. Next, while the cluster runs, recreate {name}. The second command erases what is left of the \
              old one; in a new cluster, only the third is needed:\n  \
              synod keyspace delete {name} --accept-risk lost-writes\n  \
              synod keyspace purge {name}\n  \
@@ -167,7 +172,7 @@ fn next_steps(arguments: &Arguments, report: &Path) -> String {
     )
 }
 
-/// The record of this keyspace on a disk that has its folder.
+/// Returns the record of `keyspace` on `disk`, and fails if the keyspace's directory is missing there.
 fn record(disk: &Path, keyspace: &str) -> Result<Record, String> {
     let known: Vec<Record> = Record::all(disk).into_iter().flatten().collect();
     let shown = disk.display();
@@ -184,7 +189,8 @@ fn record(disk: &Path, keyspace: &str) -> Result<Record, String> {
     Ok(record.clone())
 }
 
-/// A disk that was away may have a keyspace that was purged, and whose name another one has now.
+/// Checks that all disks hold the same keyspace. A disk that was offline may still hold a purged keyspace whose name
+/// has since been reused.
 fn check_alike(disks: &[PathBuf], records: &[Record]) -> Result<(), String> {
     let newest = records.iter().map(Record::number).max();
     let mut all = disks.iter().zip(records);
@@ -198,14 +204,14 @@ fn check_alike(disks: &[PathBuf], records: &[Record]) -> Result<(), String> {
     }
 }
 
-/// A sentence about the other keyspaces on the disks, if there are any.
+/// Returns a reminder about the other keyspaces on the disks, if there are any.
 fn others(arguments: &Arguments) -> Option<String> {
     let records = arguments.from.iter().flat_map(|disk| Record::all(disk)).flatten();
     let names: BTreeSet<String> = records.map(|record| record.name().to_owned()).collect();
     let names: Vec<String> = names.into_iter().collect();
     (!names.is_empty()).then(|| {
         format!(
-            "This is the keyspace default alone. These have logs of their own, and need the same command with --keyspace: {}",
+            "This covers only the keyspace default. These keyspaces have their own logs, and need the same command with --keyspace: {}",
             names.join(", ")
         )
     })

@@ -16,7 +16,7 @@ use transport::wire::Versions;
 use super::bootstrap::Bootstrap;
 use super::environment::environment;
 
-/// Runs a node until it gets a signal to stop
+/// Runs a node until it receives a signal to stop
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -25,7 +25,7 @@ Examples:
   synod start --settings node-6.toml --join join.toml
   SYNOD_LOG_FORMAT=json synod start --settings cluster.toml --set timing.election_timeout=2s
 
-Exit codes: 0 stopped when told to; 1 the node failed; 2 the settings are faulty.")]
+Exit codes: 0 the node stopped on request; 1 the node failed; 2 the settings are invalid.")]
 pub(super) struct Arguments {
     /// The settings file (TOML); deploy/synod.toml documents every key
     #[arg(long, value_name = "FILE", env = "SYNOD_SETTINGS")]
@@ -36,18 +36,19 @@ pub(super) struct Arguments {
     /// The data folder
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
-    /// Sets any key, for example listen.clients=127.0.0.1:2379; may be repeated
+    /// Overrides any setting, for example listen.clients=127.0.0.1:2379; may be repeated
     #[arg(long = "set", value_name = "KEY=VALUE")]
     set: Vec<String>,
-    /// Starts on an empty disk as a founding member; refused if there is data already. With a time in UTC, such as
-    /// 2027-01-31T14:00:00Z and at most a day ahead: only until then, and ignored if there is data, so it may stay
+    /// Starts on an empty disk as an initial member of a new cluster, and fails if the node has data. With a UTC
+    /// deadline at most a day ahead, such as 2027-01-31T14:00:00Z, the flag applies only until then and is ignored if
+    /// the node has data, so it can stay set
     #[arg(long, value_name = "UNTIL", env = "SYNOD_BOOTSTRAP", value_parser = Bootstrap::parse)]
     #[arg(num_args = 0..=1, default_missing_value = "true")]
     bootstrap: Option<Bootstrap>,
     /// Joins a running cluster with the document that `synod member add` or `replace` wrote
     #[arg(long, value_name = "FILE")]
     join: Option<PathBuf>,
-    /// Stops when standard input ends, and so when the parent process dies
+    /// Stops when standard input closes, for example because the parent process has exited
     #[arg(long, hide = true)]
     exit_with_stdin: bool,
     /// For tests: uses these wire versions instead of this build's, such as 2-3
@@ -56,11 +57,11 @@ pub(super) struct Arguments {
 }
 
 fn parse_versions(text: &str) -> Result<Versions, String> {
-    let (oldest, newest) = text.split_once('-').ok_or("two numbers with a hyphen between them")?;
+    let (oldest, newest) = text.split_once('-').ok_or("expected two numbers separated by a hyphen")?;
     let number = |text: &str| text.parse::<u16>().map_err(|error| error.to_string());
     let (oldest, newest) = (number(oldest)?, number(newest)?);
     if oldest == 0 || newest < oldest || newest - oldest > 255 {
-        return Err("from a version above 0 to one that is not below it".to_owned());
+        return Err("expected an ascending range that starts above 0 and spans at most 256 versions".to_owned());
     }
     Ok(Versions { oldest, newest })
 }
@@ -100,18 +101,19 @@ fn faulty(reason: &str) -> ExitCode {
     ExitCode::from(2)
 }
 
-/// Whether this start is that of a founding member.
+/// Returns whether this start bootstraps a new cluster.
 fn founds(arguments: &Arguments, settings: &Settings) -> Result<bool, String> {
     let bootstrap = arguments.bootstrap.unwrap_or_default();
     if bootstrap == Bootstrap::Now && arguments.join.is_some() {
-        return Err("--join cannot be used with --bootstrap: a node joins a cluster or founds one".to_owned());
+        return Err("--join cannot be used with --bootstrap: a node either joins a cluster or bootstraps one".to_owned());
     }
     let begun = settings.introduced.is_some() || Store::found(&settings.data_dir) == Content::Something;
     bootstrap.founds(begun, OffsetDateTime::now_utc())
 }
 
-/// Ends the process immediately. A failing disk may block threads that still use the journal or the state (A5), and a normal exit
-/// would destroy RocksDB's globals while they run: sometimes one of them would then crash the process with a signal.
+/// Exits immediately, without running destructors. A failing disk may block threads that still use the journal or the
+/// state (A5). A normal exit would destroy RocksDB's globals under those threads, which sometimes crashes the process
+/// with a signal.
 fn leave(code: i32) -> ! {
     signal_hook::low_level::exit(code)
 }
@@ -140,18 +142,18 @@ fn resolve(arguments: &Arguments) -> Result<Settings, String> {
     Settings::resolve(&layers).map_err(|faults| faults.to_string())
 }
 
-/// A path as a setting, which is text.
+/// Converts a path to a setting's value, which must be UTF-8.
 pub(super) fn named(path: &Path) -> Result<&str, String> {
     path.to_str()
-        .ok_or_else(|| format!("the name {} is not text in UTF-8", path.display()))
+        .ok_or_else(|| format!("the path {} is not valid UTF-8", path.display()))
 }
 
-/// Logs go to standard error; standard output belongs to results.
+/// Sets up logging to standard error; standard output is reserved for results.
 fn start_logging(log: &Log) {
     let (filter, handle) = reload::Layer::new(EnvFilter::new(&log.level));
     let lines = tracing_subscriber::fmt::layer()
         .with_writer(std::io::stderr)
-        // The library would report a line that cannot be written to the same place, and panic. The line is dropped instead.
+        // The library would report a failed write to the same stream, and panic. Drop the line instead.
         .log_internal_errors(false)
         .with_ansi(std::io::stderr().is_terminal());
     let filtered = tracing_subscriber::registry().with(filter);
@@ -164,11 +166,12 @@ fn start_logging(log: &Log) {
     base::log_filter::register(&log.level, Box::new(reload));
 }
 
-/// A panic means a broken invariant. The whole process ends at once, so that no thread continues with a broken state.
+/// Makes any panic abort the process. A panic means a violated invariant, and no thread may continue with corrupt
+/// state.
 fn abort_on_panic() {
     std::panic::set_hook(Box::new(|panic| {
         let backtrace = std::backtrace::Backtrace::force_capture();
-        tracing::error!(%panic, "an invariant is broken; the process ends at once. Start the node again, and report this message as a bug\n{backtrace}");
+        tracing::error!(%panic, "panic, aborting the process; restart the node and report this as a bug\n{backtrace}");
         std::process::abort();
     }));
 }

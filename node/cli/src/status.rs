@@ -17,20 +17,20 @@ use super::quorum::now::Now;
 
 /// Shows the state of the cluster and of each node
 ///
-/// The first line summarises whether the cluster works and which losses it can survive; it counts votes, so a node with a full disk is
-/// as good as down. If there are keyspaces besides `default`, a line for
-/// each follows. The command finds the other members at their addresses in the configuration, and also lists nodes that do not answer.
+/// The first line says whether the cluster works and which failures it can still survive. It counts votes, so a node
+/// with a full disk counts as down. If there are keyspaces besides `default`, one line per keyspace follows. The
+/// command finds the other members at their configured addresses, and also lists nodes that do not respond.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-JSON has only the named endpoints; `synod quorum show -o json` has the state of the cluster.
+The JSON output covers only the given endpoints; `synod quorum show -o json` has the state of the whole cluster.
 
 Examples:
   synod status
-  synod status --endpoint 10.1.0.1:7480 --endpoint 10.2.0.1:7480 -o json
+  synod status --endpoints 10.1.0.1:7480,10.2.0.1:7480 -o json
 
-Exit codes: 0 at least one node answered; 1 no node answered.")]
+Exit codes: 0 at least one Synod node responded; 1 none did.")]
 pub(super) struct Arguments {
-    /// How to print the result
+    /// Output format
     #[arg(short, long, value_enum, default_value = "table")]
     output: Format,
     #[command(flatten)]
@@ -76,7 +76,8 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
     }
 }
 
-/// The state of the cluster in a line, and a line for each keyspace. Adds rows for members without a given endpoint.
+/// Returns the cluster summary and one line per keyspace. Also adds rows for the members that were not among the given
+/// endpoints.
 fn overview(asked: &[(&str, Result<String, String>)], timeout: Duration, rows: &mut Vec<Row>) -> (String, Vec<Line>) {
     let parsed = |(endpoint, answer): &(&str, Result<String, String>)| {
         let status = serde_json::from_str::<NodeStatus>(answer.as_ref().ok()?).ok()?;
@@ -94,14 +95,15 @@ fn overview(asked: &[(&str, Result<String, String>)], timeout: Duration, rows: &
             let found = live.nodes[named..].iter();
             rows.extend(found.map(|(endpoint, status)| Row::of(endpoint, status)));
             let now = Now::of(&live);
-            // An endpoint that does not answer may be any of them, and has its own row.
+            // An unreachable endpoint already has a row and may be any of the missing members, so list them only if all
+            // endpoints responded.
             let all_answered = named == asked.len();
             let unheard = live.unheard().into_iter().filter(|_| all_answered);
             rows.extend(unheard.map(|member| {
                 let health = match now.abstention(member.node) {
                     Some(reason) => abstains(reason),
                     None if now.down.contains(&member.node) => "down".to_owned(),
-                    None => "no answer; the other nodes do not report it down".to_owned(),
+                    None => "no response; the other nodes do not report it down".to_owned(),
                 };
                 Row {
                     node: format!("{} ({})", member.name, member.node),
@@ -119,7 +121,7 @@ fn overview(asked: &[(&str, Result<String, String>)], timeout: Duration, rows: &
     }
 }
 
-/// A further line for each keyspace that is read everywhere.
+/// Returns one extra line for each keyspace with local reads.
 fn reads(live: &Live, keyspaces: &[Line]) -> String {
     if keyspaces.is_empty() {
         let told = live.leader().unwrap_or(&live.nodes[0].1).reads_everywhere();
@@ -129,7 +131,7 @@ fn reads(live: &Live, keyspaces: &[Line]) -> String {
     keyspaces.iter().filter_map(line).collect()
 }
 
-/// The end of the first line, which is about `default`, if other keyspaces are worse off.
+/// Returns a suffix for the summary, which describes `default`, if other keyspaces are in a worse condition.
 fn worse_off(keyspaces: &[Line]) -> String {
     let Some((default, others)) = keyspaces.split_first() else {
         return String::new();
@@ -188,10 +190,10 @@ fn table_of(keyspaces: Vec<Line>) -> Table {
     table
 }
 
-/// The node's complete JSON, with the endpoint.
+/// Returns a node's complete status as JSON, together with its endpoint.
 fn to_json(endpoint: &str, answer: &Result<String, String>) -> serde_json::Value {
     let parsed = answer.clone().and_then(|text| {
-        serde_json::from_str::<serde_json::Value>(&text).map_err(|error| format!("the answer is not JSON: {error}"))
+        serde_json::from_str::<serde_json::Value>(&text).map_err(|error| format!("the response is not JSON: {error}"))
     });
     match parsed {
         Ok(status) => serde_json::json!({ "endpoint": endpoint, "status": status }),
@@ -240,12 +242,12 @@ impl Row {
             None => "ok".to_owned(),
         };
         let health = match status.abstention(status.node) {
-            // A disk is trusted as soon as there is a leader, so the lack of one says more.
+            // A disk becomes trusted as soon as there is a leader, so a missing leader is the more useful message.
             Some(reason) if reason != Abstention::Untrusted || status.leader.is_some() => abstains(reason),
             _ => health,
         };
         let health = match status.may_stop {
-            Some(epoch) => format!("left out since epoch {epoch}: may be switched off"),
+            Some(epoch) => format!("removed in epoch {epoch}: may be switched off"),
             None => health,
         };
         let health = if status.draining { "draining".to_owned() } else { health };
@@ -291,19 +293,19 @@ fn abstains(reason: Abstention) -> String {
     format!("does not vote: {reason}")
 }
 
-/// The node's role as a member, if it is more precise than its role in the present ballot.
+/// Returns the node's membership role if that is more specific than its role in the current ballot.
 fn role(status: &NodeStatus) -> &'static str {
     let newest = status.newest().map(|newest| &newest.configuration.members);
     let member = newest.map(|members| members.iter().find(|member| member.node.0 == status.node));
     match (member, status.role) {
-        (Some(None), _) => "no member",
+        (Some(None), _) => "not a member",
         (Some(Some(member)), _) if !member.role.votes() => "learner",
         (Some(Some(member)), Role::Follower) if !member.role.leads() => "acceptor",
         _ => status.role.name(),
     }
 }
 
-/// The number of the configuration in force; during a change, those of the old and the new one.
+/// Formats the epoch in force or, during a reconfiguration, the old and the new epoch.
 fn epoch(status: &NodeStatus) -> String {
     match status.configurations.as_slice() {
         [before, after] => format!("{} > {}", before.configuration.epoch, after.configuration.epoch),
@@ -343,7 +345,7 @@ mod tests {
         learner.role = Role::Follower;
         assert_eq!(Row::of("e", &learner).role, "learner");
         learner.node = 3;
-        assert_eq!(Row::of("e", &learner).role, "no member");
+        assert_eq!(Row::of("e", &learner).role, "not a member");
         assert_eq!(Row::new("e", &Err("refused".to_owned())).health, "unreachable");
         assert_eq!(Row::new("e", &Ok("{}".to_owned())).health, "not a synod node");
     }

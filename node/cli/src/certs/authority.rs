@@ -1,4 +1,4 @@
-//! A cluster's certificate authority, and the certificates that it issues.
+//! A cluster's certificate authority (CA), and the certificates that it issues.
 
 use std::{
     fs, io,
@@ -19,11 +19,11 @@ use rustls_pki_types::{CertificateDer, DnsName};
 use transport::{Identity, identity, pem};
 use x509_parser::parse_x509_certificate;
 
-/// Certificates of a fresh cluster are valid from this long ago, for clocks that lag.
+/// New certificates are backdated by this much, so that machines with slow clocks accept them.
 const CLOCK_SLACK: Duration = Duration::from_secs(3600);
 const DAY: Duration = Duration::from_secs(24 * 3600);
 
-/// Why certificates could not be made. Nothing has been written unless the text says so.
+/// An error while creating certificates. No file has been written, unless the message says so.
 #[derive(Debug, thiserror::Error)]
 pub enum CertsError {
     /// The cluster, region or host is not valid in a certificate.
@@ -32,32 +32,32 @@ pub enum CertsError {
     /// A file exists already.
     #[error("{} already exists; --force replaces it", .0.display())]
     Exists(PathBuf),
-    /// The authority is missing.
-    #[error("there is no {}; create the authority first: synod certs ca --dir {} --cluster {cluster}", path.display(), dir.display())]
+    /// The directory contains no CA.
+    #[error("there is no {}; create the CA first: synod certs ca --dir {} --cluster {cluster}", path.display(), dir.display())]
     NoAuthority {
         /// The missing file.
         path: PathBuf,
         /// The folder that was searched.
         dir: PathBuf,
-        /// The cluster asked for.
+        /// The requested cluster.
         cluster: String,
     },
-    /// One of the authority's two files is missing.
+    /// One of the CA's two files is missing.
     #[error("there is no {}: put the one that belongs to {} beside it", missing.display(), present.display())]
     Incomplete {
         /// The missing file.
         missing: PathBuf,
-        /// The other one.
+        /// The file that exists.
         present: PathBuf,
     },
-    /// The authority in the folder is another cluster's.
-    #[error("{} is the authority of {found:?}, not of cluster {cluster}", path.display())]
+    /// The CA in the directory belongs to another cluster.
+    #[error("{} is the CA of {found:?}, not of cluster {cluster}", path.display())]
     OtherCluster {
-        /// The authority's certificate.
+        /// The path of the CA certificate.
         path: PathBuf,
-        /// The cluster of the authority.
+        /// The common name of the CA.
         found: String,
-        /// The cluster asked for.
+        /// The requested cluster.
         cluster: String,
     },
     /// A file cannot be read or written.
@@ -65,35 +65,35 @@ pub enum CertsError {
     File {
         /// "read", "write" or "create".
         action: &'static str,
-        /// Which file.
+        /// The path of the file.
         path: PathBuf,
-        /// The system's error.
+        /// The underlying I/O error.
         source: io::Error,
     },
     /// A file has invalid content.
     #[error("cannot use {}: {reason}", path.display())]
     Content {
-        /// Which file.
+        /// The path of the file.
         path: PathBuf,
-        /// Its fault.
+        /// What is wrong with the content.
         reason: String,
     },
-    /// The certificate could not be made.
-    #[error("cannot make the certificate: {0}")]
+    /// Generating or signing the certificate failed.
+    #[error("cannot create the certificate: {0}")]
     Make(#[from] rcgen::Error),
 }
 
 /// The paths of a certificate and its key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CertificateFiles {
-    /// The certificate, PEM.
+    /// The certificate, in PEM format.
     pub certificate: PathBuf,
-    /// Its private key, PEM, readable by its owner alone.
+    /// The private key, in PEM format and readable only by its owner.
     pub key: PathBuf,
 }
 
 impl CertificateFiles {
-    /// The files of the authority in a folder.
+    /// Returns the paths of the CA's files in `dir`.
     pub fn of_authority(dir: &Path) -> Self {
         Self {
             certificate: dir.join("ca.pem"),
@@ -101,7 +101,7 @@ impl CertificateFiles {
         }
     }
 
-    /// The files of a node in a folder.
+    /// Returns the paths of a node's files in `dir`.
     pub fn of_node(dir: &Path, node: NodeId) -> Self {
         Self {
             certificate: dir.join(format!("node-{}.pem", node.0)),
@@ -109,7 +109,7 @@ impl CertificateFiles {
         }
     }
 
-    /// The files of a client in a folder.
+    /// Returns the paths of a client's files in `dir`.
     pub fn of_client(dir: &Path, name: &str) -> Self {
         Self {
             certificate: dir.join(format!("client-{name}.pem")),
@@ -118,7 +118,7 @@ impl CertificateFiles {
     }
 }
 
-/// A certificate and its key, PEM, not written yet.
+/// A PEM certificate and its key that have not been written to disk yet.
 pub struct Issued {
     certificate: String,
     key: String,
@@ -141,7 +141,7 @@ impl Issued {
 /// A cluster's certificate authority.
 pub struct Authority {
     cluster: String,
-    /// The content of ca.pem: while an authority is replaced, the certificates of both.
+    /// The content of ca.pem. During a CA rotation it contains both the old and the new certificate.
     certificates: String,
     /// The certificate that belongs to the key.
     issuer: CertificateDer<'static>,
@@ -149,13 +149,13 @@ pub struct Authority {
 }
 
 impl Authority {
-    /// Makes a new authority, valid for `days` days.
+    /// Creates a CA that is valid for `days` days.
     pub fn create(cluster: &str, days: u32) -> Result<Self, CertsError> {
         identity::check_label("cluster name", cluster).map_err(|error| CertsError::Name(error.to_string()))?;
         let key = KeyPair::generate()?;
         let mut params = CertificateParams::default();
         params.distinguished_name = common_name(&authority_name(cluster));
-        // It can issue only end certificates: a stolen node certificate cannot sign another one.
+        // The CA may issue only end-entity certificates, so a stolen node certificate cannot sign others.
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         set_validity(&mut params, days);
@@ -168,7 +168,7 @@ impl Authority {
         })
     }
 
-    /// Reads the authority of `cluster` from ca.pem and ca.key in `dir`.
+    /// Loads the CA of `cluster` from ca.pem and ca.key in `dir`.
     pub fn load(dir: &Path, cluster: &str) -> Result<Self, CertsError> {
         let files = CertificateFiles::of_authority(dir);
         let read = |path: &Path, other: &Path| {
@@ -225,12 +225,12 @@ impl Authority {
         Ok(files)
     }
 
-    /// Issues a certificate for `identity`, valid for `days` days, good for both ends of a peer connection and, under
-    /// the names in `hosts` (DNS names or IP addresses), for serving clients.
+    /// Issues a certificate for `identity` that is valid for `days` days. The node can use it at both ends of a peer
+    /// connection, and to serve clients under the names in `hosts` (DNS names or IP addresses).
     pub fn issue(&self, identity: &Identity, hosts: &[String], days: u32) -> Result<Issued, CertsError> {
         if identity.cluster != self.cluster {
             let text = format!(
-                "the authority of cluster {} cannot sign a certificate for {identity}",
+                "the CA of cluster {} cannot sign a certificate for {identity}",
                 self.cluster
             );
             return Err(CertsError::Name(text));
@@ -248,7 +248,7 @@ impl Authority {
         self.sign(params, days)
     }
 
-    /// Issues a certificate for a client of this name. Peers do not accept it, because it names no node.
+    /// Issues a client certificate for `name`. Peers reject it, because it identifies no node.
     pub fn issue_client(&self, name: &str, days: u32) -> Result<Issued, CertsError> {
         identity::check_label("client's name", name).map_err(|error| CertsError::Name(error.to_string()))?;
         let mut params = CertificateParams::default();
@@ -289,7 +289,7 @@ fn set_validity(params: &mut CertificateParams, days: u32) {
     params.not_after = epoch + now + DAY * days;
 }
 
-/// Refuses a host that no client could find in the certificate.
+/// Rejects a host that no client could match against the certificate.
 fn check_host(host: &str) -> Result<(), CertsError> {
     let domain = host.strip_prefix("*.").unwrap_or(host);
     let is_name = DnsName::try_from(domain).is_ok() && !domain.ends_with('.');
@@ -297,22 +297,22 @@ fn check_host(host: &str) -> Result<(), CertsError> {
         return Ok(());
     }
     Err(CertsError::Name(format!(
-        "host {host:?} cannot stand in a certificate: write a DNS name or an IP address without port, brackets or final dot, and \
+        "host {host:?} is not valid in a certificate: give a DNS name or an IP address without port, brackets or final dot, and \
          each with its own --host"
     )))
 }
 
-/// The certificate of this key among those of a file, and its common name.
+/// Returns the certificate in `file` that belongs to `key`, and its common name.
 fn certificate_of(key: &KeyPair, file: &str) -> Result<(CertificateDer<'static>, String), String> {
     for certificate in pem::certificates("certificate", file.as_bytes())? {
         if let Some(name) = name_with(key, &certificate)? {
             return Ok((certificate, name));
         }
     }
-    Err("ca.key beside it is the key of another authority".to_owned())
+    Err("ca.key beside it is the key of another CA".to_owned())
 }
 
-/// The common name in a certificate; `None` if it has another key.
+/// Returns the common name of `certificate`, or `None` if the certificate is for another key.
 fn name_with(key: &KeyPair, certificate: &CertificateDer<'_>) -> Result<Option<String>, String> {
     let (_, certificate) =
         parse_x509_certificate(certificate).map_err(|error| format!("the certificate does not parse ({error})"))?;

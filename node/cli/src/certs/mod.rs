@@ -1,7 +1,7 @@
-//! `synod certs`: an authority for a cluster, and certificates for its nodes and its clients.
+//! `synod certs`: creates a CA for a cluster, and certificates for its nodes and clients.
 //!
-//! Peers trust every certificate of the cluster's authority, so protect its key most of all. The key is needed only to
-//! issue certificates, not on the nodes.
+//! Peers trust every certificate that the cluster's CA has signed, so the CA key is the most important secret. It is
+//! needed only to issue certificates, never on the nodes.
 
 mod authority;
 
@@ -12,7 +12,7 @@ use clap::Subcommand;
 use quorum::NodeId;
 use transport::Identity;
 
-/// Makes certificates for development
+/// Creates a CA, and certificates for nodes and clients
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
@@ -29,27 +29,27 @@ pub struct Args {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Create the cluster's certificate authority: ca.pem and ca.key
+    /// Creates the cluster's CA: ca.pem and ca.key
     Ca(CaArgs),
-    /// Issue a node's certificate: node-N.pem and node-N.key
+    /// Issues a node certificate: node-N.pem and node-N.key
     Node(NodeArgs),
-    /// Issue a client's certificate: client-NAME.pem and client-NAME.key
+    /// Issues a client certificate: client-NAME.pem and client-NAME.key
     Client(ClientArgs),
 }
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example:\n  synod certs ca --dir certs --cluster orders")]
 struct CaArgs {
-    /// Folder to write to; created if missing
+    /// The output directory; created if missing
     #[arg(long, value_name = "DIR")]
     dir: PathBuf,
     /// Name of the cluster, as in its settings
     #[arg(long, value_name = "NAME")]
     cluster: String,
-    /// Days until the authority expires
+    /// Days until the CA expires
     #[arg(long, default_value_t = 3650, value_parser = clap::value_parser!(u32).range(1..=36500))]
     days: u32,
-    /// Replace an authority that exists: certificates it issued are then no longer trusted
+    /// Replaces an existing CA; the certificates that it issued are then no longer trusted
     #[arg(long)]
     force: bool,
 }
@@ -59,7 +59,7 @@ struct CaArgs {
 Example:
   synod certs node --dir certs --cluster orders --node 1 --region us-east-1 --host db1.example.com")]
 struct NodeArgs {
-    /// Folder that holds ca.pem and ca.key, and to write to
+    /// The directory with ca.pem and ca.key, which is also the output directory
     #[arg(long, value_name = "DIR")]
     dir: PathBuf,
     /// Name of the cluster, as given to `synod certs ca`
@@ -71,13 +71,13 @@ struct NodeArgs {
     /// Region of the node
     #[arg(long, value_name = "REGION")]
     region: String,
-    /// Further DNS name or IP address of the node, for clients over TLS; may be repeated
+    /// An additional DNS name or IP address under which TLS clients reach the node; may be repeated
     #[arg(long, value_name = "HOST")]
     host: Vec<String>,
     /// Days until the certificate expires
     #[arg(long, default_value_t = 730, value_parser = clap::value_parser!(u32).range(1..=36500))]
     days: u32,
-    /// Replace a certificate that exists
+    /// Replaces an existing certificate
     #[arg(long)]
     force: bool,
 }
@@ -88,7 +88,7 @@ Example:
   synod certs client --dir certs --cluster orders --name billing
   etcdctl --endpoints https://db1.example.com:2379 --cacert certs/ca.pem --cert certs/client-billing.pem --key certs/client-billing.key get /")]
 struct ClientArgs {
-    /// Folder that holds ca.pem and ca.key, and to write to
+    /// The directory with ca.pem and ca.key, which is also the output directory
     #[arg(long, value_name = "DIR")]
     dir: PathBuf,
     /// Name of the cluster, as given to `synod certs ca`
@@ -100,7 +100,7 @@ struct ClientArgs {
     /// Days until the certificate expires
     #[arg(long, default_value_t = 730, value_parser = clap::value_parser!(u32).range(1..=36500))]
     days: u32,
-    /// Replace a certificate that exists
+    /// Replaces an existing certificate
     #[arg(long)]
     force: bool,
 }
@@ -174,7 +174,7 @@ mod tests {
     #[test]
     fn issued_files_load_and_carry_the_identity() {
         let dir = tempfile::tempdir().expect("a temporary folder");
-        certs(dir.path(), "ca --cluster orders").expect("an authority");
+        certs(dir.path(), "ca --cluster orders").expect("a CA");
         certs(
             dir.path(),
             "node --cluster orders --node 3 --region eu-west-1 --host db3.example.com --host 10.0.0.3",
@@ -205,7 +205,7 @@ mod tests {
     #[test]
     fn nothing_is_replaced_without_force() {
         let dir = tempfile::tempdir().expect("a temporary folder");
-        certs(dir.path(), "ca --cluster orders").expect("an authority");
+        certs(dir.path(), "ca --cluster orders").expect("a CA");
         let before = fs::read(dir.path().join("ca.pem")).expect("written");
         assert!(matches!(
             certs(dir.path(), "ca --cluster orders"),
@@ -220,10 +220,10 @@ mod tests {
     fn a_certificate_needs_the_authority_of_its_cluster() {
         let dir = tempfile::tempdir().expect("a temporary folder");
         let node = "node --cluster orders --node 1 --region eu-west-1";
-        let error = certs(dir.path(), node).expect_err("no authority");
+        let error = certs(dir.path(), node).expect_err("no CA");
         assert!(error.to_string().contains("synod certs ca --dir"), "{error}");
-        certs(dir.path(), "ca --cluster billing").expect("an authority");
-        let error = certs(dir.path(), node).expect_err("another cluster's authority");
+        certs(dir.path(), "ca --cluster billing").expect("a CA");
+        let error = certs(dir.path(), node).expect_err("another cluster's CA");
         assert!(error.to_string().contains("not of cluster orders"), "{error}");
         fs::write(dir.path().join("ca.key"), "nonsense").expect("overwritten");
         let error = certs(dir.path(), node).expect_err("a broken key");
@@ -239,15 +239,15 @@ mod tests {
             tempfile::tempdir().expect("a folder"),
             tempfile::tempdir().expect("a folder"),
         );
-        certs(old.path(), "ca --cluster billing").expect("an authority");
-        certs(new.path(), "ca --cluster orders").expect("an authority");
+        certs(old.path(), "ca --cluster billing").expect("a CA");
+        certs(new.path(), "ca --cluster orders").expect("a CA");
         let [before, after] = [&old, &new].map(|dir| fs::read_to_string(dir.path().join("ca.pem")).expect("written"));
         let client = "client --cluster orders --name ann";
         fs::write(new.path().join("ca.pem"), format!("{before}{after}")).expect("written");
         certs(new.path(), client).expect("a certificate");
         fs::write(new.path().join("ca.pem"), before).expect("written");
         let error = certs(new.path(), client).expect_err("the key is missing in the file");
-        assert!(error.to_string().contains("the key of another authority"), "{error}");
+        assert!(error.to_string().contains("the key of another CA"), "{error}");
     }
 
     #[test]
@@ -257,7 +257,7 @@ mod tests {
             certs(dir.path(), "ca --cluster Or/ders"),
             Err(CertsError::Name(_))
         ));
-        certs(dir.path(), "ca --cluster orders").expect("an authority");
+        certs(dir.path(), "ca --cluster orders").expect("a CA");
         let bad = "node --cluster orders --node 1 --region eu/west";
         assert!(matches!(certs(dir.path(), bad), Err(CertsError::Name(_))));
         let authority = Authority::load(dir.path(), "orders").expect("it was written");

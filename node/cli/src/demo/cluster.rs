@@ -1,4 +1,4 @@
-//! A cluster of real processes: this binary, started once for each node.
+//! The demo's local cluster: one process of this binary per node.
 
 use std::{
     fmt::Write,
@@ -20,16 +20,16 @@ use status::NodeStatus;
 use super::homes::keyspace_of;
 use super::plan::{CLUSTER, Plan, PlannedNode, PlannedSystem};
 
-/// Timeout for the first leader.
+/// Timeout for the first leader election.
 const ELECTION_PATIENCE: Duration = Duration::from_secs(60);
-/// Time for a node to stop before it is killed.
+/// How long a node may take to stop before it is killed.
 const STOP_PATIENCE: Duration = Duration::from_secs(5);
 const POLL: Duration = Duration::from_millis(50);
 const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
-/// Lines of a node's log shown when it ends early.
+/// The number of log lines to show when a node exits unexpectedly.
 const LOG_TAIL: usize = 20;
 
-/// Running processes and the relay between them. Dropping it stops all of them.
+/// The node processes and the relay between them. Dropping the cluster stops them all.
 pub(super) struct Cluster {
     processes: Vec<Process>,
     /// Dropped after the processes, so that they can close their connections.
@@ -42,13 +42,13 @@ struct Process {
     http: SocketAddr,
     log: PathBuf,
     child: Child,
-    /// The node stops when this closes: because the demo stops it, or because this process has ended.
+    /// The node stops when this pipe closes, either because the demo stops it or because the demo has exited.
     stdin: Option<ChildStdin>,
 }
 
 impl Cluster {
-    /// Starts every node of the plan under this quorum system. Settings, logs and data of each go to its own folder
-    /// in `dir`; certificates are those in `dir/certs`.
+    /// Starts every node of the plan with the given quorum system. Settings, logs and data go into a subdirectory of
+    /// `dir`, and certificates are read from `dir/certs`.
     pub(super) fn start(plan: &Plan, system: &PlannedSystem, dir: &Path) -> Result<Self, String> {
         let folder = dir.join(folder_name(system));
         fs::create_dir_all(&folder).map_err(|error| format!("cannot create {}: {error}", folder.display()))?;
@@ -72,7 +72,7 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// Waits until all nodes follow one leader with a phase 2 quorum; returns it.
+    /// Waits until all nodes follow one leader that has a phase 2 quorum, and returns that leader.
     pub(super) async fn leader(&mut self) -> Result<NodeId, String> {
         let start = Instant::now();
         loop {
@@ -88,7 +88,7 @@ impl Cluster {
         }
     }
 
-    /// Fails, with the tail of its log, if a node has ended.
+    /// Fails if a node has exited. The error includes the tail of the node's log.
     pub(super) fn check(&mut self) -> Result<(), String> {
         for process in &mut self.processes {
             if let Ok(Some(status)) = process.child.try_wait() {
@@ -98,18 +98,18 @@ impl Cluster {
         Ok(())
     }
 
-    /// Removes the nodes that have ended, and returns a sentence about each; the others continue.
+    /// Removes the nodes that have exited, and returns a message for each. The other nodes keep running.
     pub(super) fn bury(&mut self) -> Vec<String> {
         let mut dead = Vec::new();
         self.processes.retain_mut(|process| {
             let ended = process.child.try_wait().ok().flatten();
-            dead.extend(ended.map(|status| format!("node {} ({}) has ended: {status}", process.node, process.name)));
+            dead.extend(ended.map(|status| format!("node {} ({}) has exited: {status}", process.node, process.name)));
             ended.is_none()
         });
         dead
     }
 
-    /// Whether no node is left.
+    /// Returns whether all nodes have exited.
     pub(super) fn is_extinct(&self) -> bool {
         self.processes.is_empty()
     }
@@ -143,7 +143,7 @@ impl Drop for Cluster {
                 thread::sleep(POLL);
             }
             if matches!(process.child.try_wait(), Ok(None)) {
-                // Fails only if it has just ended.
+                // Killing fails only if the process has just exited.
                 let _ = process.child.kill();
             }
             let _ = process.child.wait();
@@ -157,7 +157,7 @@ impl Process {
         let mut child = Command::new(std::env::current_exe()?)
             .args(["start", "--bootstrap", "--exit-with-stdin", "--settings"])
             .arg(settings)
-            // Variables of this shell must not change the settings of these nodes.
+            // The caller's environment variables must not change the settings of these nodes.
             .env_clear()
             .envs(std::env::vars_os().filter(|(name, _)| !name.to_string_lossy().starts_with("SYNOD_")))
             .stdin(Stdio::piped())
@@ -180,23 +180,23 @@ impl Process {
 
     fn obituary(&self, status: ExitStatus) -> String {
         format!(
-            "node {} ({}) has ended early: {status}\n{}",
+            "node {} ({}) exited unexpectedly: {status}\n{}",
             self.node,
             self.name,
             self.tail()
         )
     }
 
-    /// The last lines of the node's log.
+    /// Returns the last lines of the node's log.
     fn tail(&self) -> String {
         let text = fs::read_to_string(&self.log).unwrap_or_default();
         let lines: Vec<&str> = text.lines().collect();
         let tail = &lines[lines.len().saturating_sub(LOG_TAIL)..];
-        format!("--- the end of {}\n{}\n", self.log.display(), tail.join("\n"))
+        format!("--- last lines of {}\n{}\n", self.log.display(), tail.join("\n"))
     }
 }
 
-/// A folder name from the quorum system and, if it is not the first node, the leader.
+/// Derives a directory name from the quorum system and, unless it is node 1, the leader.
 fn folder_name(system: &PlannedSystem) -> String {
     let words: Vec<&str> = system
         .text
@@ -210,7 +210,7 @@ fn folder_name(system: &PlannedSystem) -> String {
     }
 }
 
-/// The settings file of one node, with a link through the relay to every other.
+/// Returns the settings file of one node, which connects to every other node through the relay.
 fn settings(
     plan: &Plan,
     system: &PlannedSystem,
@@ -220,7 +220,7 @@ fn settings(
 ) -> Result<String, String> {
     let leader = plan.nodes.iter().find(|node| node.node == system.leader);
     let home = leader.is_some_and(|leader| leader.region == node.region);
-    // The planned leader stands for election first, its neighbours next.
+    // The planned leader campaigns first, then the other nodes of its region.
     let reluctance = match node.node {
         leader if leader == system.leader => 0,
         _ if home => 2,
@@ -261,7 +261,7 @@ fn settings(
                 )
             })?;
         write!(text, "\n[[dial]]\nnode = {}\naddress = \"{address}\"\n", other.node)
-            .expect("a String takes everything");
+            .expect("writing to a String cannot fail");
     }
     Ok(text)
 }

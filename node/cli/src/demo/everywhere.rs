@@ -1,4 +1,5 @@
-//! `synod demo --homes`: the log of `default` while it is read everywhere, without writes and with one a second in each region.
+//! `synod demo --homes`: measures the keyspace `default` with local reads, first without writes and then with one write
+//! per second in each region.
 
 use std::hash::{BuildHasher, RandomState};
 use std::time::Duration;
@@ -17,24 +18,25 @@ use super::plan::{Plan, PlannedNode, PlannedSystem};
 use super::report::{Measured, cell};
 use crate::keyspace::reads::request;
 
-/// Timeout until the leader lends reads to all.
+/// Timeout for the leader to grant read leases to all nodes.
 const PATIENCE: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(100);
-/// Reads begin at this interval, whether or not the last one has ended: otherwise slow ones would be too few.
+/// A read starts at this interval even if the previous one is still running. Otherwise slow reads would be
+/// underrepresented.
 const READ_EVERY: Duration = Duration::from_millis(20);
-/// The time with reads only, in seconds.
+/// The duration of the read-only phase, in seconds.
 const QUIET: usize = 2;
 
-/// The latency of one region's clients, each with its prediction.
+/// The latencies of one region's clients, each as `[measured, predicted]`.
 pub(super) struct Figures {
-    /// The median while nothing is written.
+    /// The median read latency without concurrent writes.
     quiet_read: [Duration; 2],
-    /// The means while all regions write.
+    /// The mean latencies while all regions write.
     read: [Duration; 2],
     write: [Duration; 2],
 }
 
-/// Has `default` read everywhere, or at its leader, and waits until it is.
+/// Turns local reads on or off for `default`, and waits until the change has taken effect.
 pub(super) async fn switch(leader: &PlannedNode, everywhere: bool) -> Result<(), String> {
     let endpoint = format!("127.0.0.1:{}", leader.http);
     let request = request("default", everywhere.then_some(Duration::ZERO), false);
@@ -54,7 +56,7 @@ pub(super) async fn switch(leader: &PlannedNode, everywhere: bool) -> Result<(),
         });
         match asked.await.map_err(|error| error.to_string())? {
             Err(reason) if begun.elapsed() > PATIENCE => {
-                return Err(format!("the reads of default do not move: {reason}"));
+                return Err(format!("cannot change the read mode of default: {reason}"));
             }
             Err(_) => sleep(POLL).await,
             Ok(()) => return Ok(()),
@@ -90,7 +92,7 @@ pub(super) async fn play(
     Ok(figures.collect())
 }
 
-/// Durations of requests.
+/// The measured request latencies at one node.
 struct Times {
     reads: Vec<Duration>,
     writes: Vec<Duration>,
@@ -108,7 +110,7 @@ async fn load_all(nodes: &[&PlannedNode], seconds: usize, writes: usize) -> Resu
     Ok(all)
 }
 
-/// Reads all the time, and writes at random moments.
+/// Reads continuously for `length`, and writes at random times.
 async fn load(node: PlannedNode, length: Duration, writes: usize) -> Result<Times, String> {
     let (client, key) = (connect(&node).await?, key_of(&node));
     let (begun, random) = (Instant::now(), RandomState::new());
@@ -139,11 +141,11 @@ fn mean(times: &[Duration]) -> Duration {
     times.iter().sum::<Duration>().div_f64(times.len().max(1) as f64)
 }
 
-/// One log for all in both ways.
+/// Formats the table that compares reads at the leader with local reads.
 pub(super) fn report(plan: &Plan, at_leader: &Measured, everywhere: &[Figures]) -> String {
     let mut table = Builder::default();
     table.push_record(
-        ["one log for all, ms".to_owned()]
+        ["one shared log, ms".to_owned()]
             .into_iter()
             .chain(plan.regions.clone()),
     );
@@ -157,18 +159,18 @@ pub(super) fn report(plan: &Plan, at_leader: &Measured, everywhere: &[Figures]) 
         "read, at the leader",
         asking.clone().map(|one| [one.read, one.predicted[1]]).collect(),
     );
-    row("read, everywhere", of(|figures| figures.quiet_read));
-    row("read, everywhere, during writes", of(|figures| figures.read));
+    row("read, local", of(|figures| figures.quiet_read));
+    row("read, local, during writes", of(|figures| figures.read));
     row(
-        "write, at the leader",
+        "write, with reads at the leader",
         asking.map(|one| [one.write, one.predicted[0]]).collect(),
     );
-    row("write, everywhere", of(|figures| figures.write));
+    row("write, with local reads", of(|figures| figures.write));
     let mut table = table.build();
     table.with(Style::sharp()).modify(Columns::new(1..), Alignment::right());
     format!(
-        "{table}\nIn brackets the prediction. During writes each region writes once a second, at random moments; that row and the last \
-         are means.\nTo read everywhere: synod keyspace reads default --everywhere --endpoint 127.0.0.1:{}\n",
+        "{table}\nPredictions are in brackets. During writes, each region writes once per second at random times; that row and the last \
+         are means.\nTo enable local reads: synod keyspace reads default --local --endpoints 127.0.0.1:{}\n",
         at_leader.leader.http
     )
 }

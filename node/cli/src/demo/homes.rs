@@ -1,4 +1,4 @@
-//! `synod demo --homes`: a keyspace with its home in each region, compared with one log for all.
+//! `synod demo --homes`: compares one keyspace per home region with a single shared log.
 
 use std::time::{Duration, Instant};
 
@@ -13,7 +13,7 @@ use super::measure::{Sample, measure_node};
 use super::plan::{Plan, PlannedNode, PlannedSystem};
 use super::report::milliseconds;
 
-/// Timeout until a keyspace is led from its home region.
+/// Timeout for a keyspace to elect a leader in its home region.
 const PATIENCE: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(50);
 const ANSWER: Duration = Duration::from_secs(15);
@@ -26,7 +26,7 @@ pub(super) struct AtHome {
     read: Duration,
 }
 
-/// The name of a region's keyspace, with the characters that host names allow.
+/// Returns the name of a region's keyspace, using only characters that are valid in host names.
 pub(super) fn keyspace_of(region: &str) -> String {
     let letter = |letter: char| {
         if letter.is_ascii_alphanumeric() {
@@ -43,7 +43,7 @@ pub(super) fn keyspace_of(region: &str) -> String {
         .to_owned()
 }
 
-/// Creates a keyspace for each region, and measures clients beside its leader.
+/// Creates a keyspace for each region, and measures clients in the region of its leader.
 pub(super) async fn play(plan: &Plan, system: &PlannedSystem, samples: usize) -> Result<Vec<AtHome>, String> {
     let mut found = Vec::new();
     for region in &plan.regions {
@@ -55,7 +55,7 @@ pub(super) async fn play(plan: &Plan, system: &PlannedSystem, samples: usize) ->
             for_restore: false,
         };
         let leader = create(plan, &name, region, &wish).await?;
-        // Clients use its own port.
+        // Clients reach the keyspace at its dedicated port.
         let there = PlannedNode {
             clients: leader.home,
             ..leader
@@ -71,11 +71,11 @@ pub(super) async fn play(plan: &Plan, system: &PlannedSystem, samples: usize) ->
     Ok(found)
 }
 
-/// Returns the node that leads it.
+/// Creates a keyspace, waits for a leader in `region`, and returns that node.
 async fn create(plan: &Plan, name: &str, region: &str, wish: &KeyspaceRequest) -> Result<PlannedNode, String> {
     let json = serde_json::to_string(wish).map_err(|error| error.to_string())?;
     let begun = Instant::now();
-    let mut reason = "no node leads it yet".to_owned();
+    let mut reason = "it has no leader yet".to_owned();
     let mut there = false;
     let endpoint = format!("127.0.0.1:{}", plan.nodes[0].http);
     while begun.elapsed() < PATIENCE {
@@ -105,16 +105,16 @@ async fn create(plan: &Plan, name: &str, region: &str, wish: &KeyspaceRequest) -
         tokio::time::sleep(POLL).await;
     }
     Err(format!(
-        "the keyspace {name} is not led from {region} within {PATIENCE:?}: {reason}"
+        "the keyspace {name} has no leader in {region} after {PATIENCE:?}: {reason}"
     ))
 }
 
-/// The results side by side, and commands to try next.
+/// Formats the results side by side, followed by commands to try next.
 pub(super) fn report(plan: &Plan, shared: &[Sample], homes: &[AtHome], samples: usize) -> String {
     let mut table = Builder::default();
     table.push_record([
         "clients in",
-        "one log for all\nwrite, ms",
+        "one shared log\nwrite, ms",
         "keyspace at home\nwrite, ms",
         "keyspace at home\nread, ms",
     ]);

@@ -1,4 +1,4 @@
-//! The latency of clients in each region, measured through the etcd API of the node beside them.
+//! Measures client latency in each region, through the etcd API of a node in that region.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -11,27 +11,28 @@ use tonic::transport::{Channel, Endpoint};
 
 use super::plan::{Plan, PlannedNode, PlannedSystem};
 
-/// Duration of the warm-up: for connections, caches, and nodes that have just elected a leader.
+/// The duration of the warm-up, which lets connections, caches and a newly elected leader settle.
 const WARM_UP: Duration = Duration::from_secs(1);
-/// Short requests are repeated for this time, so that noise does not distort the median.
+/// Fast requests are repeated for at least this long, so that noise does not distort the median.
 const LEAST: Duration = Duration::from_secs(1);
 const VALUE_BYTES: usize = 256;
 
 /// The latency of one region's clients.
 #[derive(Clone, Debug)]
 pub(super) struct Sample {
-    /// Whether the node beside them leads.
+    /// Whether the clients' node is the leader.
     pub(super) leads: bool,
     /// Median of the measured writes.
     pub(super) write: Duration,
     /// Median of the measured linearizable reads.
     pub(super) read: Duration,
-    /// The prediction for both from quorum system and round trips. A read travels to the leader and back, and there
-    /// waits for one round of a phase 2 quorum; a write may be done sooner ([`Plan::write_cost`]).
+    /// The predicted write and read latency, computed from the quorum system and the round-trip times. A read travels
+    /// to the leader and back, and waits there for one round trip to a phase 2 quorum. A write may finish sooner
+    /// ([`Plan::write_cost`]).
     pub(super) predicted: [Duration; 2],
 }
 
-/// Measures all regions at once, or in turn. `done` is called after each of the requested samples.
+/// Measures all regions, concurrently or one after the other. `done` is called after each requested sample.
 pub(super) async fn measure(
     plan: &Plan,
     system: &PlannedSystem,
@@ -73,12 +74,12 @@ pub(super) async fn measure(
     Ok(found.into_iter().map(|(_, sample)| sample).collect())
 }
 
-/// The number of times `done` is called for one region.
+/// Returns how often `done` is called for one region.
 pub(super) fn requests_per_region(samples: usize) -> usize {
     2 * samples
 }
 
-/// The latencies of a write and of a read at a node.
+/// Returns the median write and read latency at `node`.
 pub(super) async fn measure_node(
     node: &PlannedNode,
     samples: usize,
@@ -112,12 +113,12 @@ pub(super) async fn connect(node: &PlannedNode) -> Result<KvClient<Channel>, Str
     Ok(KvClient::new(channel.connect().await.map_err(sentence)?))
 }
 
-/// The key of the clients beside a node.
+/// Returns the key that the clients of `node` read and write.
 pub(super) fn key_of(node: &PlannedNode) -> String {
     format!("demo/{}", node.region)
 }
 
-/// Durations of requests.
+/// Collects request latencies until there are enough.
 struct Times {
     list: Vec<Duration>,
     wanted: usize,
@@ -133,7 +134,7 @@ impl Times {
         }
     }
 
-    /// Whether this request was one of the requested samples.
+    /// Records a latency, and returns whether it was one of the requested samples.
     fn take(&mut self, time: Duration) -> bool {
         self.list.push(time);
         self.list.len() <= self.wanted

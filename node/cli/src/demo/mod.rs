@@ -1,17 +1,16 @@
 //! `synod demo`: a geo-distributed cluster on one machine, and the latency of its quorum system.
 //!
-//! Real node processes communicate over QUIC through a [relay] that delays every datagram by half the
-//! round trip between their regions. Clients beside a node of each region then write and read, and their latency is
-//! printed beside the prediction from quorum system and round trips. With another system than majority the same nodes
-//! run under majority first, for comparison.
+//! Real node processes communicate over QUIC through a [relay] that delays every datagram by half the round-trip time
+//! between their regions. Clients in each region then write and read, and their latency is printed next to the
+//! prediction. If the quorum system is not `majority`, the same nodes first run with `majority` for comparison.
 //!
-//! * [`plan`]: the checked arguments
-//! * [`cluster`]: the processes
+//! * [`plan`]: the validated arguments
+//! * [`cluster`]: the node processes
 //! * [`mod@measure`]: the clients
-//! * [`homes`]: a keyspace for each region
-//! * [`everywhere`]: reads at every node
-//! * [`mod@report`]: the table
-//! * [`prediction`]: the planner's figures beside the measured ones
+//! * [`homes`]: one keyspace per region
+//! * [`local_reads`]: reads served by every node
+//! * [`mod@report`]: the result table
+//! * [`prediction`]: the planner's predictions next to the measurements
 
 mod cluster;
 mod everywhere;
@@ -39,15 +38,15 @@ use plan::{Plan, PlannedNode, PlannedSystem};
 use prediction::Overhead;
 use report::{Measured, invitation, report};
 
-/// Interval of checks of a cluster that stays up.
+/// How often the demo checks whether its nodes are still running.
 const WATCH: Duration = Duration::from_millis(500);
 
-/// The folder of the nodes that run without delay between them.
+/// The subdirectory for the baseline run, which has no network delay.
 const NEAR: &str = "without-distance";
 
-/// Starts a cluster over several regions on this machine
+/// Starts a multi-region cluster on this machine
 ///
-/// It measures the latency of clients in each region.
+/// The demo simulates the network delay between regions, and measures client latency in each region.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
@@ -59,9 +58,9 @@ Examples:
   synod demo --planned --nodes 2
   synod demo --homes
 
-Exit codes: 0 done; 1 a node failed; 2 the command itself was wrong.")]
+Exit codes: 0 success; 1 a node failed; 2 invalid usage.")]
 pub struct Args {
-    /// Regions; the leader should be in the first
+    /// The regions to simulate; the first one is the preferred location of the leader
     #[arg(
         long,
         value_delimiter = ',',
@@ -69,16 +68,16 @@ pub struct Args {
         default_value = "us-east-1,eu-west-1,ap-northeast-1"
     )]
     regions: Vec<String>,
-    /// Nodes in each region, or one number for all [default: 2,2,1 for three regions, otherwise 1]
+    /// The number of nodes in each region, or one number for all [default: 2,2,1 for three regions, otherwise 1]
     #[arg(long, value_delimiter = ',', value_name = "N,…")]
     nodes: Vec<usize>,
-    /// Quorum system, for example majority, "counts 4/2", "grid 2x2 columns/rows" [default: any two commit]
+    /// The quorum system, such as majority, "counts 4/2" or "grid 2x2 columns/rows" [default: any two nodes can commit]
     #[arg(long, value_name = "SYSTEM")]
     quorum: Option<String>,
-    /// Round trips between regions: aws, gcp (both of 2020), or a file with lines from,to,milliseconds
+    /// Round-trip times between regions: aws, gcp (both measured in 2020), or a file with lines from,to,milliseconds
     #[arg(long, value_name = "TABLE", default_value = "aws")]
     rtt: String,
-    /// No delay between nodes
+    /// Disables the simulated network delay
     #[arg(long, conflicts_with = "rtt")]
     no_wan: bool,
     /// Keeps settings, logs and data in this folder, which must be new or empty [default: a temporary one]
@@ -87,23 +86,24 @@ pub struct Args {
     /// Keeps the temporary folder
     #[arg(long, conflicts_with = "dir")]
     keep: bool,
-    /// First of the ports to listen on, ten for each node [default: any that are free]
+    /// The first port to listen on; each node uses ten [default: any free ports]
     #[arg(long, value_name = "PORT")]
     base_port: Option<u16>,
-    /// Measured writes and reads in each region
+    /// The number of writes and reads to measure in each region
     #[arg(long, value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u16).range(1..=10_000))]
     samples: u16,
-    /// Measures every quorum system that `synod quorum plan` names for these nodes, with the planned leader, and ends
+    /// Measures every quorum system that `synod quorum plan` suggests for these nodes, each with its planned leader,
+    /// and exits
     #[arg(long, conflicts_with_all = ["quorum", "no_wan", "no_compare"])]
     planned: bool,
-    /// Creates a keyspace for each region, led from there, and measures clients that write in their own region; then
-    /// measures reads at every node
+    /// Creates one keyspace per region with its leader there, and measures clients in their home region; then measures
+    /// local reads
     #[arg(long, conflicts_with_all = ["planned", "quorum"])]
     homes: bool,
-    /// Leaves out the run under majority
+    /// Skips the comparison run with majority quorums
     #[arg(long)]
     no_compare: bool,
-    /// Ends after the table is printed
+    /// Exits after printing the results
     #[arg(long)]
     once: bool,
 }
@@ -116,12 +116,12 @@ enum Failure {
     Node(String),
 }
 
-/// Runs the demo until it is done or told to stop.
+/// Runs the demo until it finishes or receives a signal to stop.
 pub fn run(args: &Args) -> ExitCode {
     let result = prepare(args).map_err(Failure::Command).and_then(|(plan, folder)| {
         let runtime = tokio::runtime::Runtime::new()
             .map_err(|error| Failure::Node(format!("cannot start the runtime: {error}")))?;
-        // The folder goes last, after every process that writes to it.
+        // Remove the directory last, after every process that writes to it has stopped.
         let result = runtime.block_on(until_told(play(args, &plan, folder.path())));
         folder.close();
         result.map_err(Failure::Node)
@@ -149,7 +149,7 @@ fn prepare(args: &Args) -> Result<(Plan, Folder), String> {
     Ok((plan, folder))
 }
 
-/// Runs the work until it is done, or until Ctrl-C or SIGTERM; dropping it stops what it has started.
+/// Runs `work` until it finishes or Ctrl-C or SIGTERM arrives. Dropping `work` stops the nodes that it has started.
 async fn until_told(work: impl Future<Output = Result<(), String>>) -> Result<(), String> {
     let failed = |error: std::io::Error| format!("cannot listen for signals: {error}");
     let mut interrupt = signal(SignalKind::interrupt()).map_err(failed)?;
@@ -167,7 +167,7 @@ async fn play(args: &Args, plan: &Plan, dir: &Path) -> Result<(), String> {
     let mut overheads = Vec::new();
     let mut last = None;
     for system in &plan.systems {
-        // One cluster at a time: they use the same ports, and would compete for the machine.
+        // Run one cluster at a time: the clusters use the same ports, and would compete for the CPU.
         drop(last.take());
         if args.planned {
             let near = plan.without_distance();
@@ -187,7 +187,7 @@ async fn play(args: &Args, plan: &Plan, dir: &Path) -> Result<(), String> {
         return Ok(());
     }
     if let (true, [shared], [system]) = (args.homes, &measured[..], &plan.systems[..]) {
-        // The keyspaces at home are measured beside a log that is read everywhere, which must not slow them.
+        // Measure the home keyspaces while `default` has local reads, which must not slow them down.
         everywhere::switch(&shared.leader, true).await?;
         let homes = homes::play(plan, system, samples).await?;
         println!("{}", homes::report(plan, &shared.samples, &homes, samples));
@@ -209,12 +209,12 @@ async fn play(args: &Args, plan: &Plan, dir: &Path) -> Result<(), String> {
             println!("{sentence}");
         }
         if cluster.is_extinct() {
-            return Err("every node has ended".to_owned());
+            return Err("all nodes have exited".to_owned());
         }
     }
 }
 
-/// Starts the nodes under one system, waits for a leader and measures.
+/// Starts the nodes with one quorum system, waits for a leader, and measures latency.
 async fn play_system(
     plan: &Plan,
     system: &PlannedSystem,
@@ -235,7 +235,7 @@ async fn play_system(
     let bar = progress.clone();
     let figures = measure(plan, system, &leader, samples, move || bar.inc(1)).await;
     progress.finish_and_clear();
-    // If a node has ended, its log explains a failed request better than the request's error.
+    // If a node has exited, its log explains a failed request better than the request's error does.
     cluster.check()?;
     Ok((cluster, leader, figures?))
 }
@@ -248,7 +248,7 @@ fn progress(requests: usize) -> ProgressBar {
     bar
 }
 
-/// The folder of all files of the demo.
+/// The directory that holds all files of the demo.
 enum Folder {
     Given(PathBuf),
     Temporary { dir: TempDir, keep: bool },
@@ -273,7 +273,7 @@ impl Folder {
             }
             other => other.map_err(sentence)?,
         }
-        // Nodes resolve paths from their own settings file.
+        // The path must be absolute, because nodes resolve relative paths against their settings file.
         Ok(Self::Given(path.canonicalize().map_err(sentence)?))
     }
 
@@ -284,11 +284,11 @@ impl Folder {
         }
     }
 
-    /// Removes the folder, or prints its path.
+    /// Removes a temporary directory, or prints its path if `--keep` was given.
     fn close(self) {
         match self {
             Folder::Temporary { dir, keep: false } => {
-                // The system cleans temporary folders.
+                // Ignore errors: the system cleans up temporary directories eventually.
                 let _ = dir.close();
             }
             Folder::Temporary { dir, keep: true } => eprintln!("Kept {}", dir.keep().display()),

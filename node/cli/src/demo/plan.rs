@@ -1,4 +1,4 @@
-//! The plan of the demo, checked completely before any process starts.
+//! The plan of the demo, which is fully validated before any process starts.
 
 use std::{
     fmt::Write,
@@ -22,43 +22,43 @@ use crate::certs::Authority;
 pub(super) const CLUSTER: &str = "demo";
 /// Maximum number of nodes.
 const MAX_NODES: usize = 25;
-/// Number of ports for each node from `--base-port` on.
+/// The number of ports that each node reserves, counted from `--base-port`.
 const PORTS_PER_NODE: u16 = 10;
 
-/// Nodes, distances and quorum systems, all checked.
+/// The validated nodes, round-trip times and quorum systems of a demo.
 #[derive(Clone, Debug)]
 pub(super) struct Plan {
     /// Regions in the given order; the leader should be in the first.
     pub(super) regions: Vec<String>,
     /// All nodes, region by region.
     pub(super) nodes: Vec<PlannedNode>,
-    /// Round trips between regions; `None` without a wide area network.
+    /// The round-trip times between regions, or `None` with `--no-wan`.
     pub(super) table: Option<RttTable>,
     /// Whether the relay runs without delay.
     pub(super) side_by_side: bool,
-    /// Regions are measured one after the other, so that their clients do not compete for the machine.
+    /// Whether regions are measured one after the other, so that their clients do not compete for the CPU.
     pub(super) in_turn: bool,
-    /// The systems to measure, in this order; the last one stays up.
+    /// The quorum systems to measure, in order. The cluster keeps running with the last one.
     pub(super) systems: Vec<PlannedSystem>,
 }
 
-/// A node and where it will listen, on loopback.
+/// A node and the loopback ports on which it will listen.
 #[derive(Clone, Debug)]
 pub(super) struct PlannedNode {
     pub(super) node: NodeId,
     pub(super) name: String,
     pub(super) region: String,
-    /// UDP.
+    /// The peer port (UDP).
     pub(super) peers: u16,
-    /// TCP.
+    /// The client port (TCP).
     pub(super) clients: u16,
-    /// TCP.
+    /// The admin port (TCP).
     pub(super) http: u16,
-    /// TCP, for the keyspace of its region.
+    /// The client port of its region's keyspace (TCP).
     pub(super) home: u16,
 }
 
-/// A quorum system and its text, checked to be safe for the plan's nodes.
+/// A quorum system that is known to be safe for the plan's nodes.
 #[derive(Clone, Debug)]
 pub(super) struct PlannedSystem {
     pub(super) text: String,
@@ -68,7 +68,7 @@ pub(super) struct PlannedSystem {
 }
 
 impl Plan {
-    /// Checks the arguments before a process starts. The error is a sentence.
+    /// Validates the arguments and builds the plan.
     pub(super) fn new(args: &Args) -> Result<Self, String> {
         let regions: Vec<String> = args.regions.iter().map(|region| region.trim().to_owned()).collect();
         if let Some(twice) = regions
@@ -79,7 +79,7 @@ impl Plan {
             return Err(format!("region {} is listed twice", twice.1));
         }
         let counts = match (args.homes, &args.nodes[..]) {
-            // A commit in the home region needs the vote of a neighbour.
+            // A commit within the home region needs the vote of a second node there.
             (true, []) => vec![2; regions.len()],
             (_, nodes) => counts(nodes, regions.len())?,
         };
@@ -155,13 +155,13 @@ impl Plan {
         })
     }
 
-    /// All systems that the planner recommends for these nodes, each with the planned leader.
+    /// Returns all quorum systems that the planner recommends for these nodes, each with its planned leader.
     fn recommended(&self) -> Result<Vec<PlannedSystem>, String> {
         let members = self.system("majority")?.configuration.members().to_vec();
         let table = self
             .table
             .as_ref()
-            .ok_or("without distances there is nothing to plan")?;
+            .ok_or("--planned needs round-trip times")?;
         let trip = |from: &String, to: &String| -> Result<u64, String> {
             let trip = table.round_trip(from, to).map_err(|error| error.to_string())?;
             Ok(trip.as_micros() as u64)
@@ -179,7 +179,7 @@ impl Plan {
         systems.collect()
     }
 
-    /// This plan without delay between its nodes.
+    /// Returns this plan without network delay between its nodes.
     pub(super) fn without_distance(&self) -> Self {
         Self {
             side_by_side: true,
@@ -187,7 +187,7 @@ impl Plan {
         }
     }
 
-    /// The `[[member]]` tables of every node's settings.
+    /// Returns the `[[member]]` tables for the nodes' settings files.
     pub(super) fn members(&self) -> String {
         let mut text = String::new();
         for node in &self.nodes {
@@ -198,7 +198,7 @@ impl Plan {
                  client_url = \"http://127.0.0.1:{}\"\n",
                 node.node, node.peers, node.clients,
             )
-            .expect("a String takes everything");
+            .expect("writing to a String cannot fail");
         }
         text
     }
@@ -218,7 +218,8 @@ impl Plan {
         Ok(())
     }
 
-    /// The round trip between two nodes: 0 to itself, the region's internal one between neighbours.
+    /// Returns the round-trip time between two nodes. It is 0 from a node to itself, and the intra-region time within a
+    /// region.
     pub(super) fn round_trip(&self, from: &PlannedNode, to: &PlannedNode) -> Duration {
         match &self.table {
             Some(table) if from.node != to.node && !self.side_by_side => table
@@ -228,7 +229,7 @@ impl Plan {
         }
     }
 
-    /// The longest round trip between any two nodes.
+    /// Returns the longest round-trip time between any two nodes.
     pub(super) fn longest_round_trip(&self) -> Duration {
         let pairs = self
             .nodes
@@ -237,8 +238,8 @@ impl Plan {
         pairs.max().unwrap_or_default()
     }
 
-    /// The predicted latency of a commit, or of a linearizable read, at `leader`: the smallest, over phase 2 quorums,
-    /// of the largest round trip to a member.
+    /// Returns the predicted latency of a commit or linearizable read at `leader`: the round-trip time to the farthest
+    /// member of the nearest phase 2 quorum.
     pub(super) fn commit_cost(&self, system: &PlannedSystem, leader: &PlannedNode) -> Duration {
         let members = system.configuration.members();
         let from = members.iter().position(|member| member.node == leader.node);
@@ -248,8 +249,10 @@ impl Plan {
         Duration::from_micros(cost.expect("every member answers, and a checked system has a quorum"))
     }
 
-    /// The predicted latency of a write for a client beside `node`: until the leader's `Commit` arrives or, if that is earlier, until the
-    /// votes of a phase 2 quorum have reached the node, on the path from the node to the leader, to each member and back.
+    /// Returns the predicted latency of a write for a client of `node`.
+    ///
+    /// The write completes when the leader's `Commit` arrives, or earlier if the votes of a phase 2 quorum reach `node`
+    /// first. A vote travels from `node` to the leader, to the voter, and back to `node`.
     pub(super) fn write_cost(&self, system: &PlannedSystem, leader: &PlannedNode, node: &PlannedNode) -> Duration {
         let there = self.round_trip(node, leader);
         let told = there + self.commit_cost(system, leader);
@@ -263,7 +266,7 @@ impl Plan {
         told.min(heard.map_or(told, Duration::from_micros))
     }
 
-    /// For each member of the system, in microseconds.
+    /// Evaluates `of` for each member of the quorum system, in microseconds.
     fn costs(&self, system: &PlannedSystem, of: impl Fn(&PlannedNode) -> Duration) -> Vec<u64> {
         let node = |member: NodeId| self.nodes.iter().find(|node| node.node == member);
         let members = system.configuration.members().iter();
@@ -272,7 +275,8 @@ impl Plan {
             .collect()
     }
 
-    /// The node for clients of a region: the leader if it is there, otherwise the region's first node.
+    /// Returns the node that a region's clients use: the leader if it is in that region, otherwise the region's first
+    /// node.
     pub(super) fn nearest<'a>(&'a self, region: &str, leader: &'a PlannedNode) -> &'a PlannedNode {
         if leader.region == region {
             return leader;
@@ -284,7 +288,7 @@ impl Plan {
     }
 }
 
-/// Number of nodes in each region.
+/// Returns the number of nodes in each region.
 fn counts(given: &[usize], regions: usize) -> Result<Vec<usize>, String> {
     let counts = match given {
         [] if regions == 3 => vec![2, 2, 1],
@@ -304,7 +308,7 @@ fn counts(given: &[usize], regions: usize) -> Result<Vec<usize>, String> {
     Ok(counts)
 }
 
-/// Any two nodes commit, unless two are a majority.
+/// Returns the quorum system in which any two nodes can commit, or `majority` if two nodes already are a majority.
 fn default_system(nodes: usize) -> String {
     if nodes > 3 {
         format!("counts {}/2", nodes - 1)
@@ -321,12 +325,12 @@ fn table(name: &str, regions: &[String]) -> Result<RttTable, String> {
     Ok(table)
 }
 
-/// Ports counted up from `base`, each tried now.
+/// Assigns ports counting up from `base`, and checks that each is free.
 fn fixed_ports(base: u16, nodes: usize) -> Result<Vec<[u16; 4]>, String> {
     let last = usize::from(base) + nodes * usize::from(PORTS_PER_NODE);
     if base < 1024 || last > usize::from(u16::MAX) {
         return Err(format!(
-            "--base-port {base} does not leave room: {nodes} nodes take the ports {base} to {last}, of 1024 to 65535"
+            "--base-port {base} is out of range: {nodes} nodes need the ports {base} to {last}, which must lie between 1024 and 65535"
         ));
     }
     let mut ports = Vec::new();
@@ -345,8 +349,8 @@ fn fixed_ports(base: u16, nodes: usize) -> Result<Vec<[u16; 4]>, String> {
     Ok(ports)
 }
 
-/// Consecutive free ports, as with `--base-port`, so that a command with one node's port finds the others. They are below the
-/// system's range for outgoing connections.
+/// Finds consecutive free ports, laid out as with `--base-port`, so that a command that is given one node's port finds
+/// the others. The ports lie below the system's ephemeral range.
 fn free_row(nodes: usize) -> Option<Vec<[u16; 4]>> {
     const BASES: std::ops::Range<u64> = 1_500..3_000;
     let draw = || RandomState::new().build_hasher().finish();
@@ -356,7 +360,7 @@ fn free_row(nodes: usize) -> Option<Vec<[u16; 4]>> {
     })
 }
 
-/// Free ports; all are held until the last one is found, so that they differ.
+/// Finds arbitrary free ports. All sockets stay open until the last port is found, so that the ports are distinct.
 fn free_ports(nodes: usize) -> Result<Vec<[u16; 4]>, String> {
     let sentence = |error: std::io::Error| format!("cannot find free ports on 127.0.0.1: {error}");
     let mut held = Vec::new();
@@ -415,7 +419,8 @@ mod tests {
         let systems: Vec<&str> = plan.systems.iter().map(|system| system.text.as_str()).collect();
         assert_eq!(systems, ["majority", "counts 4/2"]);
         let leader = &plan.nodes[0];
-        // Figures of deploy/rtt/rtt_aws.csv: a neighbour, or the third nearest, which is across an ocean.
+        // Values from deploy/rtt/rtt_aws.csv: a node in the same region, and the third nearest node, which is across an
+        // ocean.
         let table = RttTable::aws();
         let near = table.round_trip("us-east-1", "us-east-1").expect("there");
         let far = table.round_trip("us-east-1", "eu-west-1").expect("there");
@@ -478,7 +483,7 @@ mod tests {
             (&["--quorum", "most"], "quorum system \"most\""),
             (&["--rtt", &table], "cannot read the round trips"),
             (&["--base-port", &base], "cannot be used"),
-            (&["--base-port", "65530"], "does not leave room"),
+            (&["--base-port", "65530"], "is out of range"),
         ] {
             let error = plan(line).expect_err(expected);
             assert!(error.contains(expected), "{error}");

@@ -1,4 +1,4 @@
-//! The planner's predictions, beside the latencies of real nodes.
+//! Compares the planner's predictions with the measured latencies.
 
 use std::fmt::Write;
 use std::time::Duration;
@@ -9,20 +9,20 @@ use super::measure::Sample;
 use super::plan::Plan;
 use super::report::{Measured, cell, milliseconds};
 
-/// A difference up to this, or up to 5 %, counts as predicted.
+/// A measurement matches its prediction if it differs by at most this much, or by at most 5 %.
 const CLOSE: Duration = Duration::from_millis(1);
 
-/// The latency of the same nodes without delay between them: the part of processors and disks.
+/// The latency of the same nodes without network delay, which is the time spent on CPU and disk.
 #[derive(Copy, Clone, Debug)]
 pub(super) struct Overhead {
-    /// For a write and a read at the leader.
+    /// The write and read overhead at the leader.
     leader: [Duration; 2],
-    /// For a write and a read at another node.
+    /// The write and read overhead at any other node.
     others: [Duration; 2],
 }
 
 impl Overhead {
-    /// From measurements without distance.
+    /// Computes the overhead from measurements without network delay.
     pub(super) fn new(samples: &[Sample]) -> Self {
         let of = |leads: bool| {
             let sample = samples.iter().find(|sample| sample.leads == leads);
@@ -35,7 +35,7 @@ impl Overhead {
         }
     }
 
-    /// A write and a read, predicted.
+    /// Returns the predicted write and read latency, including this overhead.
     fn with_distance(self, sample: &Sample) -> [Duration; 2] {
         let overhead = if sample.leads { self.leader } else { self.others };
         let [write, read] = sample.predicted;
@@ -43,12 +43,12 @@ impl Overhead {
     }
 }
 
-/// A row for each system, a column for the clients of each region.
+/// Formats a table with one row per quorum system and one column per client region.
 pub(super) fn table(plan: &Plan, measured: &[Measured], overheads: &[Overhead], samples: usize) -> String {
     let mut table = Builder::default();
     let clients = plan.regions.iter().map(|region| format!("clients in\n{region}"));
     table.push_record(
-        ["quorum system", "leader in", "without\ndistance"]
+        ["quorum system", "leader in", "without\ndelay"]
             .map(str::to_owned)
             .into_iter()
             .chain(clients),
@@ -82,10 +82,10 @@ pub(super) fn table(plan: &Plan, measured: &[Measured], overheads: &[Overhead], 
         table.push_record(row);
     }
     let mut text = format!("{}\n", table.build().with(Style::sharp()));
-    // Writing to a string does not fail.
+    // Writing to a `String` cannot fail.
     let _ = writeln!(
         text,
-        "Milliseconds of a write and a read, in brackets the prediction: the distance, and the latency of the same nodes without any \
+        "Write and read latency in ms. The prediction in brackets is the network delay plus the latency of the same nodes without delay \
          (shown: at the leader). Medians of {samples} requests or more, one at a time, through the etcd API."
     );
     let _ = match off.len() {

@@ -1,4 +1,4 @@
-//! Measured and predicted latencies.
+//! Formats measured and predicted latencies.
 
 use std::{fmt::Write, time::Duration};
 
@@ -12,7 +12,7 @@ use super::{
     plan::{Plan, PlannedNode},
 };
 
-/// One quorum system's figures.
+/// The measurements for one quorum system.
 #[derive(Debug)]
 pub(super) struct Measured {
     pub(super) system: String,
@@ -20,7 +20,7 @@ pub(super) struct Measured {
     pub(super) samples: Vec<Sample>,
 }
 
-/// The table of all systems side by side, and a sentence about the result.
+/// Formats a table of all quorum systems side by side, followed by a summary.
 pub(super) fn report(plan: &Plan, measured: &[Measured], samples: usize) -> String {
     let mut builder = Builder::default();
     let mut header = vec!["clients in".to_owned()];
@@ -54,10 +54,10 @@ pub(super) fn report(plan: &Plan, measured: &[Measured], samples: usize) -> Stri
         text,
         "Medians of {samples} requests or more, one at a time, through the etcd API; {network}."
     )
-    .expect("a String takes everything");
+    .expect("writing to a String cannot fail");
     text.push_str(
-        "In brackets the prediction, from distances alone. A read takes the round trip to the leader, and the leader's to its nearest phase 2 \
-         quorum; a write is done as soon as the votes of such a quorum have come to the client's node.\n",
+        "Predictions in brackets count network delay only. A read takes a round trip to the leader, plus one from there to the nearest phase 2 \
+         quorum; a write completes as soon as the votes of such a quorum reach the client's node.\n",
     );
     for one in measured {
         if one.leader.region != plan.regions[0] {
@@ -66,7 +66,7 @@ pub(super) fn report(plan: &Plan, measured: &[Measured], samples: usize) -> Stri
                 "Under {} the leader is node {} in {}.",
                 one.system, one.leader.node, one.leader.region
             )
-            .expect("a String takes everything");
+            .expect("writing to a String cannot fail");
         }
     }
     if let [before, after] = measured {
@@ -76,20 +76,20 @@ pub(super) fn report(plan: &Plan, measured: &[Measured], samples: usize) -> Stri
         {
             writeln!(
                 text,
-                "Writes beside the leader: {} ms under {}, {} ms under {}: {:.0} times as fast.",
+                "Writes in the leader's region: {} ms under {}, {} ms under {}: {:.0} times as fast.",
                 milliseconds(slow),
                 before.system,
                 milliseconds(fast),
                 after.system,
                 slow.as_secs_f64() / fast.as_secs_f64(),
             )
-            .expect("a String takes everything");
+            .expect("writing to a String cannot fail");
         }
     }
     text
 }
 
-/// The latency of a write beside the leader.
+/// Returns the write latency in the leader's region.
 fn home(measured: &Measured) -> Option<Duration> {
     measured
         .samples
@@ -98,7 +98,7 @@ fn home(measured: &Measured) -> Option<Duration> {
         .map(|sample| sample.write)
 }
 
-/// A median, and in brackets its prediction.
+/// Formats a median, followed by its prediction in brackets.
 pub(super) fn cell(median: Duration, predicted: Duration) -> String {
     format!("{} ({})", milliseconds(median), milliseconds(predicted))
 }
@@ -107,7 +107,7 @@ pub(super) fn milliseconds(time: Duration) -> String {
     format!("{:.1}", time.as_secs_f64() * 1e3)
 }
 
-/// Commands for the cluster that stays up.
+/// Returns commands that the user can try against the running cluster.
 pub(super) fn invitation(plan: &Plan, leader: &PlannedNode) -> String {
     let mut text = String::from("The cluster stays up until Ctrl-C. Try, from the point of view of each region:\n");
     for region in &plan.regions {
@@ -117,14 +117,14 @@ pub(super) fn invitation(plan: &Plan, leader: &PlannedNode) -> String {
             "  etcdctl --endpoints 127.0.0.1:{} put greeting hello    # {region}",
             node.clients
         )
-        .expect("a String takes everything");
+        .expect("writing to a String cannot fail");
     }
     let endpoints: Vec<String> = plan
         .nodes
         .iter()
-        .map(|node| format!("--endpoint 127.0.0.1:{}", node.http))
+        .map(|node| format!("127.0.0.1:{}", node.http))
         .collect();
-    writeln!(text, "  synod status {}", endpoints.join(" ")).expect("a String takes everything");
-    writeln!(text, "or open http://127.0.0.1:{}/ in a browser.", leader.http).expect("a String takes everything");
+    writeln!(text, "  synod status --endpoints {}", endpoints.join(",")).expect("writing to a String cannot fail");
+    writeln!(text, "or open http://127.0.0.1:{}/ in a browser.", leader.http).expect("writing to a String cannot fail");
     text
 }

@@ -1,4 +1,4 @@
-//! The keyspaces in a data folder: each has a journal and a state of its own, and a verdict of its own.
+//! Checks the keyspaces in a data directory. Each has its own journal, state and result.
 
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
@@ -12,17 +12,17 @@ use storage::{InspectError, Inspection, Looked, Verdict};
 
 use super::{faults, word};
 
-/// The findings about one keyspace.
+/// The result of checking one keyspace.
 pub(super) struct Checked {
     number: u64,
-    /// From its record, if that can be read.
+    /// The name from the keyspace's record, if the record is readable.
     name: Option<String>,
     dir: PathBuf,
     pub(super) verdict: Verdict,
     pub(super) faults: Vec<String>,
 }
 
-/// Checks each keyspace that has a folder or a record in the data folder of this node, or is on its roster.
+/// Checks every keyspace that has a directory or a record in `data_dir`, or that the node's roster lists.
 pub(super) fn check(
     data_dir: &Path,
     node: Option<NodeId>,
@@ -33,11 +33,11 @@ pub(super) fn check(
     for number in &numbers(data_dir)? | &enrolled {
         let (record, dir) = (Record::find(data_dir, number), Record::dir(data_dir, number));
         let (verdict, faults) = match Inspection::of(&dir, looked) {
-            // A node writes the record again from a folder that is whole.
+            // A missing record is not an error: the node recreates it from an intact directory.
             Ok(inspection) => judge(&inspection, node),
             Err(InspectError::Missing { .. } | InspectError::HalfMade { .. }) => {
                 if !enrolled.contains(&number) && !dir.with_extension("toml").exists() {
-                    // The node had not begun there.
+                    // The node never started this keyspace.
                     continue;
                 }
                 let fault = format!("its folder {} is missing, or empty", dir.display());
@@ -61,13 +61,13 @@ fn judge(inspection: &Inspection, node: Option<NodeId>) -> (Verdict, Vec<String>
     match owner.zip(node) {
         Some((owner, node)) if owner != node => (
             Verdict::MustNotVote,
-            vec![format!("journal: it is that of node {owner}")],
+            vec![format!("journal: belongs to node {owner}")],
         ),
         _ => (inspection.verdict, faults(inspection)),
     }
 }
 
-/// The numbers in the names of folders and records.
+/// Returns the keyspace numbers that appear in the names of directories and records.
 fn numbers(data_dir: &Path) -> Result<BTreeSet<u64>, InspectError> {
     let path = data_dir.join(FOLDER);
     match std::fs::read_dir(&path).and_then(Iterator::collect::<Result<Vec<_>, _>>) {
@@ -85,12 +85,12 @@ fn numbers(data_dir: &Path) -> Result<BTreeSet<u64>, InspectError> {
 }
 
 impl Checked {
-    /// Its name, or its number without one.
+    /// Returns the keyspace's name, or its number if the name is unknown.
     pub(super) fn title(&self) -> String {
         self.name.clone().unwrap_or_else(|| format!("number {}", self.number))
     }
 
-    /// Its verdict in a few words.
+    /// Returns a one-line summary of the result.
     pub(super) fn summary(&self) -> String {
         let verdict = match self.verdict {
             Verdict::Healthy => "healthy",
@@ -101,7 +101,7 @@ impl Checked {
         format!("{} ({FOLDER}/{}): {verdict}", self.title(), self.number)
     }
 
-    /// The next step, if it needs one.
+    /// Returns the next step, or `None` if the keyspace is healthy.
     pub(super) fn next(&self, node: Option<NodeId>) -> Option<String> {
         let (title, dir) = (self.title(), self.dir.display());
         match self.verdict {
@@ -110,7 +110,7 @@ impl Checked {
                 "For {title}, before the start: mv {dir}/state {dir}/state.damaged; the node fetches the state from a peer."
             )),
             Verdict::MustNotVote => Some(format!(
-                "For {title}: mount its volume if that is missing. Otherwise the node comes back as another member of it: `synod \
+                "For {title}: mount its volume if that is missing. Otherwise replace the node in this keyspace: `synod \
                  member replace {} --keyspace {}`.",
                 node.map_or_else(|| "NODE".to_owned(), |node| node.to_string()),
                 self.name.as_deref().unwrap_or("NAME")

@@ -1,4 +1,4 @@
-//! `synod drain --leave`: the wait until the cluster can spare the node.
+//! `synod drain --wait`: waits for a maintenance permit, which means that the cluster can spare the node.
 
 use std::cell::Cell;
 use std::time::{Duration, Instant};
@@ -12,34 +12,36 @@ use storage::machine::LeaveKind;
 use super::shutdown::ShutdownWatch;
 use super::{GRACE, unrecorded};
 
-/// The time of a leave: for the drain, the stop, a reboot or a new pod, and catching up.
+/// The duration of the requested permit. It covers the drain, the stop, a reboot or a new pod, and catching up.
 const AWAY: Duration = Duration::from_secs(600);
 
-/// Pause after a refusal.
+/// The delay before a rejected request is retried.
 const AGAIN: Duration = Duration::from_millis(500);
 
-/// A node that fails to answer so many times in a row has stopped, or serves nobody.
+/// After this many consecutive failed requests, the node is assumed to have stopped or to serve no clients.
 const SILENCES: u32 = 3;
 
-/// The node that is to stop.
+/// The node that is being drained, and the state of its wait for a permit.
 pub(super) struct Departure<'a> {
     pub(super) endpoint: &'a str,
     pub(super) operator: &'a Operator,
     pub(super) begun: Instant,
-    /// After this time it goes without leave.
+    /// How long to wait before the node stops without a permit.
     pub(super) longest: Duration,
-    /// The latest end of a leave that the node has had during this drain. An administrator may have asked for more than [`AWAY`].
+    /// The latest expiry of any permit that the node has held during this drain. An administrator may have requested
+    /// more than [`AWAY`].
     pub(super) granted_until: Cell<Instant>,
 }
 
-/// The answer to a request for leave.
+/// The response to a request for a permit.
 pub(super) enum Verdict {
     Go,
     Wait(String),
 }
 
 impl Departure<'_> {
-    /// Asks until the node has leave of this kind. False: it goes without, which has been reported.
+    /// Retries until the node holds a permit of this kind. Returns false, after printing why, if the node must stop
+    /// without one.
     pub(super) fn wait_for(&self, kind: LeaveKind, watch: &mut ShutdownWatch) -> bool {
         let (mut told, mut silences) = (String::new(), 0);
         loop {
@@ -47,24 +49,24 @@ impl Departure<'_> {
                 Ok(Verdict::Go) => return true,
                 Ok(Verdict::Wait(reason)) if self.begun.elapsed() >= self.longest => {
                     eprintln!(
-                        "synod drain: WARNING: the time to wait is over, and the node goes without leave: {reason}"
+                        "synod drain: WARNING: --wait has expired, stopping without a maintenance permit: {reason}"
                     );
                     self.record_forced_leave();
                     return false;
                 }
                 Ok(Verdict::Wait(reason)) => {
                     if let Some(cause) = watch.check(self) {
-                        eprintln!("synod drain: the node stops without leave: {cause}");
+                        eprintln!("synod drain: stopping without a maintenance permit: {cause}");
                         self.record_forced_leave();
                         return false;
                     }
                     if reason != told {
-                        eprintln!("synod drain: waits for leave: {reason}");
+                        eprintln!("synod drain: waiting for a maintenance permit: {reason}");
                     }
                     (told, silences) = (reason, 0);
                 }
                 Err(reason) if silences + 1 == SILENCES => {
-                    eprintln!("synod drain: continues without leave: {reason}");
+                    eprintln!("synod drain: continuing without a maintenance permit: {reason}");
                     return false;
                 }
                 Err(_) => silences += 1,
@@ -73,7 +75,7 @@ impl Departure<'_> {
         }
     }
 
-    /// Keeps other nodes from counting on this one. Without a quorum it has no effect.
+    /// Records a forced permit, so that other nodes do not count on this one. This has no effect without a quorum.
     pub(super) fn record_forced_leave(&self) {
         let _ = self.ask(LeaveKind::Forced);
     }
@@ -100,16 +102,16 @@ impl Departure<'_> {
         )?;
         let answer: Value = serde_json::from_str(&body).unwrap_or_default();
         match (code, answer["reason"].as_str()) {
-            // A node that is no member needs no leave.
+            // A node that is not a member needs no permit.
             (200, _) | (404, Some(_)) => Ok(Verdict::Go),
             (409, Some(reason)) => Ok(Verdict::Wait(reason.to_owned())),
-            // This node, or another member, is of an older build.
+            // This node or another member runs a version without permits.
             (404 | 501, _) => unrecorded::judge(self, status, kind),
             _ => Err(format!("{}: HTTP status {code}: {}", self.endpoint, body.trim())),
         }
     }
 
-    /// The time to ask for: a renewal must not shorten a leave.
+    /// Returns the duration to request, chosen so that a renewal never shortens the permit.
     fn length_of_leave(&self, status: &NodeStatus) -> Duration {
         let page = self.page(PATH).ok().flatten().unwrap_or_default();
         let mut page: Value = serde_json::from_str(&page).unwrap_or_default();
@@ -124,7 +126,7 @@ impl Departure<'_> {
         AWAY.max(self.granted_until.get().saturating_duration_since(now))
     }
 
-    /// A page of the node; `None` if it has no such page.
+    /// Fetches `path` from the node's admin port. Returns `None` on status 404.
     pub(super) fn page(&self, path: &str) -> Result<Option<String>, String> {
         match request("GET", self.endpoint, path, "", self.operator, GRACE)? {
             (200, body) => Ok(Some(body)),
@@ -133,9 +135,9 @@ impl Departure<'_> {
         }
     }
 
-    /// The node's status in the log whose pages begin with `log`.
+    /// Returns the node's status in the keyspace with the URL prefix `log`.
     pub(super) fn status(&self, log: &str) -> Result<NodeStatus, String> {
         let page = self.page(&format!("{log}/v1/status"))?.unwrap_or_default();
-        serde_json::from_str(&page).map_err(|error| format!("{}: the status makes no sense: {error}", self.endpoint))
+        serde_json::from_str(&page).map_err(|error| format!("{}: invalid status response: {error}", self.endpoint))
     }
 }

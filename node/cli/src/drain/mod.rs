@@ -1,7 +1,8 @@
 //! `synod drain`: moves a node's clients to other nodes before it is stopped.
 //!
-//! It mostly runs on the node's own machine, in the node's own environment: as the last command of a systemd unit, or before Kubernetes
-//! stops a pod. There it takes the address, the operators' token and a certificate from the node's settings.
+//! The command usually runs on the node's own machine and in its environment: as the stop command of a systemd unit, or
+//! as the `preStop` hook of a pod. It then takes the address, the admin token and a client certificate from the node's
+//! settings.
 
 mod leave;
 mod shutdown;
@@ -28,49 +29,53 @@ use leave::Departure;
 use shutdown::ShutdownWatch;
 use supervisor::Supervisor;
 
-/// The default address of a node.
+/// The default address of the admin port.
 const USUAL: &str = "127.0.0.1:7480";
 
-/// Extra time for the node's answer, beyond the node's own timeout.
+/// Extra time to wait for a response, on top of the node's own timeout.
 const GRACE: Duration = Duration::from_secs(5);
 
 /// Moves a node's clients to other nodes before it is stopped
 ///
-/// The node hands over leadership, reports itself as not ready, continues to serve for a while, and then disconnects its clients when
-/// their requests are done. It votes until it is stopped; only a restart admits clients again.
+/// The node transfers leadership, reports itself as not ready, keeps serving for a while, and then disconnects its
+/// clients as their requests finish. It keeps voting until it is stopped, and accepts clients again only after a
+/// restart.
 ///
-/// With --leave it first waits until the quorums of every keyspace can spare it. So all nodes may be told to restart at once. The wait
-/// ends early when the whole cluster is being stopped, or uninstalled from Kubernetes.
+/// With --wait, the command first waits for a maintenance permit, which is granted when every keyspace keeps its
+/// quorums without the node. It is therefore safe to restart all nodes at once. The wait ends early if the whole
+/// cluster is being stopped or uninstalled from Kubernetes.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
   synod drain
-  synod drain --settings /etc/synod/synod.toml --leave 5m
+  synod drain --settings /etc/synod/synod.toml --wait 5m
   synod drain --force && systemctl stop synod
-  synod drain --endpoint 10.1.0.1:7480 --linger 10s --timeout 1m && systemctl stop synod
+  synod drain --endpoints 10.1.0.1:7480 --linger 10s --timeout 1m && systemctl stop synod
 
-Exit codes: 0 the node has no client and another node leads; 1 not within the time, or the node did not answer.
-With --force: 0 the node may be stopped.")]
+Exit codes: 0 the node has no clients and is not the leader (with --force: the node may be stopped); 1 the drain \
+timed out, or the node did not respond.")]
 pub(super) struct Arguments {
-    /// The node's HTTP address (listen.http), host:port [default: from its settings, otherwise 127.0.0.1:7480]
+    /// The admin address (listen.http) of the one node to drain [default: from its settings, otherwise 127.0.0.1:7480]
     #[arg(long, value_name = "HOST:PORT", env = "SYNOD_ENDPOINT")]
     endpoint: Option<String>,
-    /// The settings file of a node of this machine: its address, operators' token and certificates are used unless others are given
+    /// The settings file of a local node, which provides defaults for the address, the admin token and the certificates
     #[arg(long, value_name = "FILE", env = "SYNOD_SETTINGS")]
     settings: Option<PathBuf>,
-    /// Time to continue serving while load balancers and clients notice that the node is not ready
+    /// How long to keep serving while load balancers and clients notice that the node is not ready
     #[arg(long, value_parser = parse_duration, default_value = "5s")]
     linger: Duration,
-    /// Maximum time for the drain, without the wait for leave
+    /// Timeout for the drain itself, not counting --wait
     #[arg(long, value_parser = parse_duration, default_value = "20s")]
     timeout: Duration,
-    /// Asks for leave of absence first, and waits so long for it; then the node goes anyway, with a warning
+    /// First waits up to this long for a maintenance permit; after that, drains without one and prints a warning
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     leave: Option<Duration>,
-    /// With --leave: stops without leave when all running nodes have been waiting to stop for this long, and none has come back
+    /// With --wait: stops without a permit once all running nodes have been waiting to stop for this long and none has
+    /// come back
     #[arg(long, value_name = "TIME", value_parser = parse_duration, default_value = "40s")]
     cluster_stop_after: Duration,
-    /// Lets the node stop without leave, even if the cluster then loses its quorum; also ends a wait that has begun
+    /// Lets the node stop without a permit, even if the cluster loses its quorum; also ends a --wait that is in
+    /// progress
     #[arg(long, conflicts_with = "leave")]
     force: bool,
     #[command(flatten)]
@@ -105,13 +110,13 @@ fn depart(arguments: &Arguments) -> Result<&'static str, String> {
     };
     if arguments.force {
         departure.record_forced_leave();
-        // The last nodes of a cluster have no successor, and must stop all the same.
+        // The last nodes of a cluster cannot transfer leadership, and must stop regardless.
         if let Err(reason) = drain(arguments, &endpoint, &operator) {
             eprintln!("synod drain: {reason}");
         }
-        // Last, because a waiting command then lets the node be stopped.
+        // Announce last, because this releases a waiting `synod drain`, after which the node is stopped.
         shutdown::announce(&departure, StopIntent::Force).map_err(|error| error.to_string())?;
-        return Ok("the node may be stopped without leave");
+        return Ok("the node may be stopped without a maintenance permit");
     }
     if arguments.leave.is_none() {
         return drain(arguments, &endpoint, &operator);
@@ -120,7 +125,7 @@ fn depart(arguments: &Arguments) -> Result<&'static str, String> {
     let has_leave = departure.wait_for(LeaveKind::Granted, &mut watch);
     let drained = drain(arguments, &endpoint, &operator);
     if has_leave {
-        // V5: others may have died meanwhile.
+        // V5: check again, because other nodes may have failed during the drain.
         departure.wait_for(LeaveKind::Taken, &mut watch);
     }
     drained
@@ -139,21 +144,21 @@ fn drain(arguments: &Arguments, endpoint: &str, operator: &Operator) -> Result<&
         return Err(format!("{endpoint}: HTTP status {code}: {}", body.trim()));
     }
     let drained: Drained =
-        serde_json::from_str(&body).map_err(|error| format!("{endpoint}: the answer makes no sense: {error}"))?;
+        serde_json::from_str(&body).map_err(|error| format!("{endpoint}: invalid response: {error}"))?;
     match drained {
         Drained {
             done: false, waiting, ..
         } => Err(format!(
-            "the time is over, and clients are still connected; {waiting} requests wait for their answer"
+            "timed out with clients still connected and {waiting} requests in flight"
         )),
         Drained { leads: true, .. } => {
-            Err("no client is left, but no other node could take over: this node still leads".to_owned())
+            Err("no client is left, but no other node could take over: this node is still the leader".to_owned())
         }
         Drained { .. } => Ok("drained: no client is left; the node still votes until it is stopped"),
     }
 }
 
-/// The node's settings, if they can be read: a node with faulty settings must be stopped, too.
+/// Loads the node's settings. Errors are only printed, because a node with invalid settings must be stoppable too.
 fn of_node(file: &Path) -> Option<Settings> {
     let layers = Layers::new().with_file(file).map_err(String::from);
     let settings = layers.and_then(|layers| {
@@ -161,22 +166,23 @@ fn of_node(file: &Path) -> Option<Settings> {
         Settings::resolve(&layers).map_err(|faults| faults.to_string())
     });
     settings
-        .inspect_err(|reason| eprintln!("synod drain: continues without the node's settings: {reason}"))
+        .inspect_err(|reason| eprintln!("synod drain: continuing without the node's settings: {reason}"))
         .ok()
 }
 
-/// The endpoint and the operator's credentials: from the arguments, otherwise from the node's settings.
+/// Returns the endpoint and the admin credentials, from the arguments or else from the node's settings.
 fn whom(arguments: &Arguments, settings: Option<&Settings>) -> (String, Operator) {
     let endpoint = arguments.endpoint.clone();
     let endpoint = endpoint.or_else(|| settings.map(|settings| here(settings.listen.http).to_string()));
     let mut operator = arguments.operator.clone();
     if let Some(settings) = settings {
-        // The variable may name a file that only root can read; the settings contain the path of the unit's copy.
+        // The environment variable may name a file that only root can read. The settings then have the path of the
+        // systemd unit's copy.
         let closed = |file: &PathBuf| File::open(file).is_err_and(|error| error.kind() == ErrorKind::PermissionDenied);
         let given = operator.token_file.take();
         let given = given.filter(|file| settings.operator_token.is_none() || !closed(file));
         operator.token_file = given.or_else(|| settings.operator_token.clone());
-        // The node's certificate for peers is valid as a client's certificate, too.
+        // The node's peer certificate is also valid as a client certificate.
         operator.shown = Some(ClientCertificate {
             certificate: settings.certificates.certificate.clone(),
             key: settings.certificates.key.clone(),
@@ -185,7 +191,7 @@ fn whom(arguments: &Arguments, settings: Option<&Settings>) -> (String, Operator
     (endpoint.unwrap_or_else(|| USUAL.to_owned()), operator)
 }
 
-/// The address at which this machine reaches a listener.
+/// Returns the address at which this machine can connect to a listener.
 fn here(listen: SocketAddr) -> SocketAddr {
     let address = match listen.ip() {
         IpAddr::V4(address) if address.is_unspecified() => Ipv4Addr::LOCALHOST.into(),
@@ -224,7 +230,7 @@ mod tests {
         assert!(of_node(&file).is_none(), "there is no token");
         assert_eq!(asked(&[], None).0, USUAL);
         std::fs::write(&token, "0123456789abcdef").expect("written");
-        let settings = of_node(&file).expect("sound");
+        let settings = of_node(&file).expect("valid settings");
         let (endpoint, operator) = asked(&[], Some(&settings));
         assert_eq!(
             (endpoint.as_str(), operator.token_file),

@@ -1,8 +1,8 @@
-//! Notices that the whole cluster is being stopped, so that no leave will ever be granted.
+//! Detects that the whole cluster is being stopped, in which case no maintenance permit will ever be granted.
 //!
-//! The list of leaves cannot tell: a restart of all nodes looks the same there, until the first one is back. So each waiting command
-//! announces a [`StopIntent`] at its node, unless it knows or must assume that the node restarts, and reads those of the others. In doubt
-//! the wait continues.
+//! The list of permits cannot show this, because a restart of all nodes looks the same until the first node is back.
+//! Each waiting command therefore announces a [`StopIntent`] at its node, unless it knows or must assume that the node
+//! restarts, and reads the intents of the other nodes. When in doubt, the command keeps waiting.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -17,16 +17,16 @@ use super::GRACE;
 use super::leave::Departure;
 use super::supervisor::{Supervisor, resolves};
 
-/// The time between two looks at DNS and the other nodes.
+/// How often DNS and the other nodes are checked.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Timeout for the pages of other nodes.
+/// Timeout for requests to other nodes.
 const PEER_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The pods' Service counts as deleted when it is missing in so many checks in a row.
+/// The pods' Service counts as deleted after it was missing in this many consecutive checks.
 const MISSING_SERVICE_CHECKS: u32 = 6;
 
-/// Why a node stops waiting for leave.
+/// The reason why a node stops waiting for a permit.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub(super) enum ShutdownCause {
     Forced,
@@ -44,18 +44,18 @@ impl fmt::Display for ShutdownCause {
     }
 }
 
-/// Why a node has not accepted an intent.
+/// An error while announcing a stop intent.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum AnnounceError {
     #[error("{0}")]
     Unreachable(String),
-    #[error("the running node is too old for --force; to end its wait for leave, send it SIGTERM")]
+    #[error("the running node is too old for --force; to end its wait for a maintenance permit, send it SIGTERM")]
     Unsupported,
     #[error("HTTP status {code}: {body}")]
     Refused { code: u16, body: String },
 }
 
-/// Sets the intent of the departing node.
+/// Sets the stop intent of the draining node.
 pub(super) fn announce(node: &Departure<'_>, intent: StopIntent) -> Result<(), AnnounceError> {
     let json = serde_json::json!(intent).to_string();
     match post(node.endpoint, INTENT_PATH, &json, node.operator, GRACE)
@@ -71,15 +71,15 @@ pub(super) fn announce(node: &Departure<'_>, intent: StopIntent) -> Result<(), A
     }
 }
 
-/// `None` if the node does not answer, or is too old to have an intent.
+/// Returns a node's stop intent, or `None` if the node does not respond or is too old to have one.
 fn intent_of(endpoint: &str) -> Option<StopIntent> {
     serde_json::from_str(&get(endpoint, INTENT_PATH, PEER_TIMEOUT).ok()?).ok()
 }
 
-/// Watches for the signs of a shutdown while a node waits for leave.
+/// Watches for signs of a cluster shutdown while a node waits for a permit.
 pub(super) struct ShutdownWatch {
     supervisor: Supervisor,
-    /// How long all running nodes must have been waiting: a node that restarts is back sooner.
+    /// How long all running nodes must have been waiting. A node that only restarts is back sooner than this.
     delay: Duration,
     next_check: Instant,
     missing_service_checks: u32,
@@ -100,7 +100,7 @@ impl ShutdownWatch {
         }
     }
 
-    /// Called after each refusal of leave.
+    /// Returns the reason to stop waiting, if there is one. Called after each rejected request for a permit.
     pub(super) fn check(&mut self, node: &Departure<'_>) -> Option<ShutdownCause> {
         if Instant::now() < self.next_check {
             return None;
@@ -129,7 +129,7 @@ impl ShutdownWatch {
             .then_some(ShutdownCause::AllNodesStop)
     }
 
-    /// Whether the whole cluster stops. `intents` has an entry for each node whose admin port has answered.
+    /// Returns whether the whole cluster is stopping. `intents` has an entry for each node whose admin port responded.
     fn observe(
         &mut self,
         status: &NodeStatus,
@@ -165,7 +165,7 @@ impl ShutdownWatch {
         has_ended
     }
 
-    /// Whether more nodes stop than a partition, a rolling update or evictions would explain.
+    /// Returns whether more nodes are stopping than a partition, a rolling update or evictions would explain.
     fn is_widespread(&self, status: &NodeStatus) -> bool {
         let voters = || status.members.iter().filter(|member| member.voter);
         let stopping: Vec<_> = voters()
@@ -188,8 +188,8 @@ mod tests {
     const DELAY: Duration = Duration::from_secs(40);
     const POD: Supervisor = Supervisor::Kubernetes { peers_service: None };
 
-    /// The verdict after `rounds`, which are `DELAY` apart. Each has a letter for each node: it is `s`topping, `r`unning, connected with
-    /// an `u`nreachable admin port, `-` absent, or absent with a new `p`od.
+    /// Returns the result after `rounds`, which are `DELAY` apart. A round has one letter per node: `s`topping,
+    /// `r`unning, connected but with an `u`nreachable admin port, `-` absent, or absent with a new `p`od.
     fn has_ended(supervisor: Supervisor, regions: &str, rounds: &[&str]) -> bool {
         let (mut watch, mut now, mut verdict) = (ShutdownWatch::new(supervisor, DELAY), Instant::now(), false);
         for round in rounds {

@@ -1,4 +1,4 @@
-//! What the process that runs `synod drain` reveals about the stop: whether the node is meant to come back.
+//! Detects which supervisor runs `synod drain`, and so whether the node is expected to come back.
 
 use std::env;
 use std::net::ToSocketAddrs;
@@ -10,7 +10,7 @@ const API_SERVICE: &str = "kubernetes.default";
 /// The systemd targets after which the machine starts again.
 const REBOOT_TARGETS: [&str; 3] = ["reboot.target", "soft-reboot.target", "kexec.target"];
 
-/// The context of the drain.
+/// The process supervisor that runs the drain.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Supervisor {
     /// The `preStop` hook of a pod, which is not told why the pod is deleted.
@@ -20,7 +20,7 @@ pub(super) enum Supervisor {
     },
     /// `ExecStop` of a unit that is stopped, and neither restarted nor rebooted.
     SystemdStop,
-    /// A restart, or a caller whose plans are unknown.
+    /// A restart, or an unknown caller.
     Other,
 }
 
@@ -43,7 +43,7 @@ impl Supervisor {
         Supervisor::Other
     }
 
-    /// Reads the lines of `systemctl list-jobs`: number, unit, type and state.
+    /// Parses the output of `systemctl list-jobs`, whose columns are number, unit, type and state.
     fn from_jobs(jobs: &str) -> Supervisor {
         let mut supervisor = Supervisor::Other;
         for job in jobs.lines() {
@@ -60,7 +60,7 @@ impl Supervisor {
         supervisor
     }
 
-    /// Whether DNS works and does not know the pods' Service.
+    /// Returns whether DNS works but does not resolve the pods' Service.
     pub(super) fn service_is_missing(&self, resolves: impl Fn(&str) -> bool) -> bool {
         let Supervisor::Kubernetes {
             peers_service: Some(service),
@@ -68,12 +68,12 @@ impl Supervisor {
         else {
             return false;
         };
-        // The standard library does not tell an unknown name from a failed lookup.
+        // The standard library does not distinguish an unknown name from a failed lookup.
         resolves(API_SERVICE) && !resolves(service) && resolves(API_SERVICE)
     }
 }
 
-/// Whether a host name has an address.
+/// Returns whether `host` resolves to an address.
 pub(super) fn resolves(host: &str) -> bool {
     (host, 0).to_socket_addrs().is_ok()
 }

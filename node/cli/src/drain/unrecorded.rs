@@ -1,7 +1,8 @@
-//! The wait for leave while a member is of a build that knows no leaves.
+//! Decides whether a node may stop while some member runs a version without maintenance permits.
 //!
-//! Nothing can be recorded then, so the command itself judges (V2, V3): by whom the leaders hear, and by which nodes are ready. Where it
-//! cannot read the pages of a leader, the node's own connections stand in.
+//! No permit can be recorded in the log then, so the command applies the rules itself (V2, V3), based on which members
+//! the leaders are in contact with and which nodes are ready. If a leader's status is unavailable, the draining node's
+//! own connections are used instead.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -15,16 +16,16 @@ use storage::machine::{Hearing, LeaveKind, Leaves};
 
 use super::leave::{Departure, Verdict};
 
-/// Timeout for the pages of other nodes.
+/// Timeout for requests to other nodes.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// `own` is the status of the node in `default`.
+/// Decides whether the node may stop now. `own` is its status in the keyspace `default`.
 pub(super) fn judge(departure: &Departure<'_>, own: NodeStatus, kind: LeaveKind) -> Result<Verdict, String> {
     let me = own.node;
     let mut live = Live::of(vec![(departure.endpoint.to_owned(), own)], Vec::new())?;
     live.look_around(PATIENCE);
     let is_away = |(endpoint, other): &&(String, NodeStatus)| {
-        // Of nodes that have begun to drain at the same moment, the one with the lowest number goes first.
+        // If several nodes start draining at the same time, the one with the lowest number goes first.
         let gives_way = kind == LeaveKind::Taken && other.draining && other.node > me;
         !gives_way && !matches!(fetch(endpoint, "/readyz", PATIENCE), Ok((200, _)))
     };
@@ -64,7 +65,7 @@ pub(super) fn judge(departure: &Departure<'_>, own: NodeStatus, kind: LeaveKind)
     })
 }
 
-/// The status of the leader that a node follows in the log with these `pages`.
+/// Returns the status of the node's leader in the keyspace with the URL prefix `pages`.
 fn leaders_view(live: &Live, own: &NodeStatus, pages: &str) -> Option<NodeStatus> {
     let mut others = live.nodes[1..].iter();
     let (endpoint, _) = others.find(|(_, other)| Some(other.node) == own.leader)?;

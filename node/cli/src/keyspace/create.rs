@@ -1,4 +1,4 @@
-//! `synod keyspace create`, also for commands that need a keyspace.
+//! `synod keyspace create`. Restores and migrations also use this code to create their keyspace.
 
 use clap::Args;
 use client::survey::live::Live;
@@ -18,21 +18,21 @@ use crate::quorum::target::target;
 
 #[derive(Debug, Args)]
 pub(super) struct Create {
-    /// Its name: small letters, digits and -
+    /// The name of the keyspace: lowercase letters, digits and -
     pub(super) name: String,
-    /// The region where it is led
+    /// The home region, where the leader runs
     #[arg(long, value_name = "REGION")]
     home: String,
-    /// Its quorum system [default: that of `default`, unless another has noticeably faster writes at home; it survives the loss of a
-    /// node, and of a region if there are three]
+    /// The quorum system [default: that of `default`, unless another one has noticeably faster writes in the home
+    /// region and still survives the loss of a node, and of a region if there are three]
     #[arg(long, value_name = "SYSTEM")]
     system: Option<String>,
-    /// Every node serves its reads by itself; each write waits about a round trip to the farthest node
+    /// Lets every node serve reads locally; each write then waits about one round trip to the farthest node
     #[arg(long = "read-everywhere")]
     everywhere: bool,
     #[command(flatten)]
     writes: Writes,
-    /// Shows what it costs and survives, and creates nothing
+    /// Shows the latency and fault tolerance, without creating the keyspace
     #[arg(long)]
     dry_run: bool,
     /// Accepts a risk; may be repeated
@@ -58,7 +58,7 @@ impl Create {
             return wanted.create(&self.whom);
         }
         let (nodes, write_within) = (self.whom.nodes(), Some(self.writes.write_within.unwrap_or_default()));
-        // What the cluster would refuse, it refuses before anything is created.
+        // Validate the read mode first, so that nothing is created if the cluster rejects it.
         nodes.ask(&reads::request(DEFAULT, write_within, true))?;
         wanted.create(&self.whom)?;
         if self.dry_run {
@@ -68,39 +68,41 @@ impl Create {
     }
 }
 
-/// A keyspace that is to exist.
+/// Describes a keyspace that must exist.
 #[derive(Default)]
 pub(crate) struct Wanted<'a> {
     pub(crate) name: &'a str,
-    /// Without one, any home will do; a new keyspace gets the region from which `default` is led.
+    /// The home region. With `None`, an existing keyspace may have any home, and a new one gets the region of the
+    /// leader of `default`.
     pub(crate) home: Option<&'a str>,
-    /// Without one, any quorum system will do; a new keyspace gets the planner's choice.
+    /// The quorum system. With `None`, an existing keyspace may have any system, and a new one gets the planner's
+    /// choice.
     pub(crate) system: Option<&'a str>,
     pub(crate) accept: &'a [Accepted],
     pub(crate) dry_run: bool,
-    /// A new keyspace refuses clients until a backup or a live etcd is copied into it.
+    /// Whether a new keyspace rejects clients until a backup or a live etcd has been copied into it.
     pub(crate) for_restore: bool,
-    /// A dry run has the nodes check the request. Nodes of version 0.2.0 cannot.
+    /// Whether a dry run asks the nodes to validate the request. Nodes of version 0.2.0 do not support this.
     pub(crate) nodes_check: bool,
-    /// Shows the price of reads at every node, too.
+    /// If set, the cost of local reads under this write load is shown too.
     pub(crate) everywhere: Option<&'a Writes>,
 }
 
 impl Wanted<'_> {
-    /// Creates it unless it is there, and returns when it has a leader. Prints what it does.
+    /// Creates the keyspace unless it exists, waits until it has a leader, and prints the progress.
     pub(crate) fn create(&self, whom: &Whom) -> Result<(), String> {
         let (name, nodes) = (self.name, whom.nodes());
         let present = nodes.find(name);
         if let Some(present) = present.as_ref().filter(|present| self.is_met_by(present)) {
             self.say(&format!(
-                "{name} is there already, at home in {}, with the quorum system {}",
+                "{name} already exists, with the home region {} and the quorum system {}",
                 present.home, present.quorum_system
             ));
         } else {
             let live = Live::ask_all(&nodes.whom)?;
             let home = self.home.map_or_else(|| led_from(&live), Ok)?;
             let configuration = self.configuration(&live, home)?;
-            // If the name is taken, the nodes create nothing, and say what to do.
+            // If the name is taken, the nodes reject the request and explain what to do.
             if present.is_none() || self.dry_run {
                 self.show(&live, &configuration, home)?;
             }
@@ -117,7 +119,7 @@ impl Wanted<'_> {
                 configuration: configuration.proposal().clone(),
                 for_restore: self.for_restore,
             };
-            // A second command may have created it meanwhile, with other defaults.
+            // A concurrent command may have created the keyspace, possibly with other defaults.
             if !self.dry_run
                 && let Err(reason) = nodes.ask(&wish)
                 && !nodes.find(name).is_some_and(|present| self.is_met_by(&present))
@@ -146,7 +148,7 @@ impl Wanted<'_> {
             && self.system.is_none_or(|system| system == present.quorum_system)
     }
 
-    /// The members of the cluster, with its quorum system.
+    /// Returns the keyspace's configuration: the cluster's members with the keyspace's quorum system.
     fn configuration(&self, live: &Live, home: &str) -> Result<Configuration, String> {
         let now = live.newest();
         if let Some(system) = self.system {
@@ -157,7 +159,7 @@ impl Wanted<'_> {
             });
         }
         let system = at_home(now, home, &live.round_trips()).unwrap_or_else(|reason| {
-            self.say(&format!("the quorum system is that of default, because {reason}"));
+            self.say(&format!("using the quorum system of default, because {reason}"));
             now.spec().clone()
         });
         let proposal = Proposal {
@@ -167,7 +169,7 @@ impl Wanted<'_> {
         now.followed_by(proposal).map_err(|faults| faults.to_string())
     }
 
-    /// Beside the keyspace `default`, with the risks that are to be accepted.
+    /// Prints the configuration next to that of `default`, and fails if it has risks that are not accepted.
     fn show(&self, live: &Live, wanted: &Configuration, home: &str) -> Result<(), String> {
         let round_trips = live.round_trips();
         let comparison = Comparison {
@@ -189,12 +191,12 @@ impl Wanted<'_> {
             let trades = planned.trades(wanted, leader, &round_trips, known.leases);
             self.say(&reads::table(&trades, &planned));
         }
-        // The dry run of a migration refuses whatever its real run would.
+        // The dry run of a migration must reject everything that the real run would reject.
         object(&comparison, self.accept, self.dry_run && !self.for_restore)
     }
 }
 
-/// The region of the leader of `default`.
+/// Returns the region of the leader of `default`.
 fn led_from(live: &Live) -> Result<&str, String> {
     let mut statuses = live.nodes.iter().map(|(_, status)| status);
     let leader = statuses.find_map(|status| status.member(status.leader?));

@@ -1,4 +1,4 @@
-//! Watches the members of the keyspaces follow those of the cluster, and finds the keyspaces that cannot.
+//! Tracks how the keyspaces adopt a change of the cluster's members, and finds the keyspaces that are stuck.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -11,49 +11,49 @@ use status::{KeyspaceStatus, Role};
 
 use super::nodes::seen_by;
 
-/// How long a keyspace may be without a leader, or without a learner that it needs: several elections.
+/// How long a keyspace may lack a leader or a required learner before it counts as stuck. This allows for several
+/// elections.
 const ABSENCE: Duration = Duration::from_secs(10);
 
-/// How long a keyspace may stand still without a known cause.
+/// How long a keyspace may make no progress, for no known reason, before it counts as stuck.
 const STANDSTILL: Duration = Duration::from_secs(60);
 
 const DOWN: &str = "it is down: start it";
 
-/// A keyspace that does not follow without help.
+/// A keyspace that cannot adopt the new members without the administrator's help.
 #[derive(Debug, PartialEq)]
 pub(crate) struct Stuck {
     pub(crate) name: String,
-    /// Why, and the next step.
+    /// The cause, and the next step.
     pub(crate) reason: String,
-    /// Its members that have left the cluster.
+    /// The keyspace's members that have left the cluster.
     pub(crate) leaving: Vec<String>,
 }
 
-/// Since when each keyspace is as it is: at this epoch, with this hindrance.
+/// Records each keyspace's epoch and blocker, and since when both have been unchanged.
 #[derive(Default)]
 pub(crate) struct Following(BTreeMap<String, (u64, Hindrance, Instant)>);
 
-/// What keeps a keyspace from its next change.
+/// The reason why a keyspace has not made its next membership change.
 #[derive(Clone, Debug, PartialEq)]
 enum Hindrance {
-    /// Its quorum system does not allow the change.
+    /// The keyspace's quorum system does not allow the change.
     System,
     NoLeader,
-    /// A learner that has to catch up is not there: its name, and why.
+    /// A learner that must catch up is unavailable. The fields are its name and the reason.
     Absent(String, String),
-    /// A learner catches up, which may take hours.
+    /// A learner is catching up, which may take hours.
     CatchingUp,
     Unknown,
 }
 
-/// The lists of the nodes that have answered, the best informed first.
+/// The keyspace lists of the nodes that responded, the most up-to-date first.
 struct Lists(Vec<(u64, Vec<KeyspaceStatus>)>);
 
 impl Following {
-    /// Once each keyspace has followed or is stuck: those that are stuck.
+    /// Returns the stuck keyspaces, once every keyspace has either adopted the change or is stuck.
     ///
-    /// # Errors
-    /// What there is to wait for.
+    /// Until then, the error describes what is still pending.
     pub(crate) fn look(&mut self, live: &Live, timeout: Duration) -> Result<Vec<Stuck>, String> {
         let lists = Lists::of(live, timeout)?;
         let now = Now::of(live);
@@ -68,7 +68,8 @@ impl Following {
         self.judge(&lists, &absent, Instant::now())
     }
 
-    /// `member` gives the name of a node, and why it is away, if it is.
+    /// Evaluates one round of keyspace lists. `member` returns a node's name and, if the node is unavailable, the
+    /// reason.
     fn judge(
         &mut self,
         lists: &Lists,
@@ -102,7 +103,7 @@ impl Following {
 }
 
 impl Hindrance {
-    /// The reason and the next step, if it has lasted too long.
+    /// Returns the cause and the next step if this blocker has lasted too long.
     fn verdict(&self, name: &str, changes: &str, lasted: Duration) -> Option<String> {
         match self {
             Hindrance::System => Some(changes.to_owned()),
@@ -111,8 +112,8 @@ impl Hindrance {
                 Some(format!("{learner} must catch up in it, but {why}"))
             }
             Hindrance::Unknown if lasted >= STANDSTILL => Some(format!(
-                "it has made no step for {STANDSTILL:?} (left: {changes}). `synod member list --keyspace {name}` shows the members \
-                 that are behind, and the log of its leader says what it waits for"
+                "it has made no progress for {STANDSTILL:?} (remaining: {changes}). `synod member list --keyspace {name}` shows the members \
+                 that are behind, and the leader's log shows what it is waiting for"
             )),
             _ => None,
         }
@@ -122,7 +123,7 @@ impl Hindrance {
 impl Lists {
     fn of(live: &Live, timeout: Duration) -> Result<Lists, String> {
         let mut nodes: Vec<_> = live.nodes.iter().collect();
-        // The leader knows best; a node that was removed hears no more of the keyspaces.
+        // Ask the leader first and removed nodes last, because a removed node gets no more updates about keyspaces.
         nodes.sort_by_key(|(_, status)| {
             let is_member = live.newest().member(NodeId(status.node)).is_some();
             (status.role != Role::Leader, !is_member)
@@ -159,7 +160,7 @@ impl Lists {
             let unserved = views().find(|(node, _)| node == learner);
             let unserved = unserved.and_then(|(_, view)| view.unserved.as_ref());
             let why = match unserved {
-                Some(reason) => format!("it says: {reason}"),
+                Some(reason) => format!("it reports: {reason}"),
                 None => away?,
             };
             Some(Hindrance::Absent(name, why))
@@ -192,7 +193,8 @@ mod tests {
         shown
     }
 
-    /// The verdict after these looks, each with the views of nodes 1 and 4 at its second. Node 5 is down.
+    /// Returns the result after these polls. Each poll has a time in seconds, and the views of nodes 1 and 4. Node 5 is
+    /// down.
     fn verdict(looks: &[(u64, [KeyspaceStatus; 2])]) -> Option<String> {
         let (mut following, begun) = (Following::default(), Instant::now());
         let mut last = None;
@@ -222,11 +224,11 @@ mod tests {
             (
                 [awaits(4), closed],
                 10,
-                Some("n4 must catch up in it, but it says: too many"),
+                Some("n4 must catch up in it, but it reports: too many"),
             ),
             ([awaits(5), led()], 10, Some("n5 must catch up in it, but it is down")),
             ([led(), led()], 59, None),
-            ([led(), led()], 60, Some("no step")),
+            ([led(), led()], 60, Some("no progress")),
         ] {
             match (verdict(&[(0, views.clone()), (seconds, views.clone())]), expected) {
                 (None, None) => {}

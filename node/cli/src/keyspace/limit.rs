@@ -9,19 +9,20 @@ use super::Whom;
 
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("limit").required(true), after_help = "\
-The limit counts the puts, deletions, writing transactions and compactions at all nodes together. A write beyond it waits for up to a second;
-if it would wait longer, it is refused with \"etcdserver: too many requests\". `synod keyspace list` shows the limits.
+The limit counts puts, deletions, writing transactions and compactions across all nodes. A write above the limit \
+waits for up to a second. If it would wait longer, it is rejected with \"etcdserver: too many requests\". `synod \
+keyspace list` shows the limits.
 
 Examples:
   synod keyspace limit orders --writes 500
   synod keyspace limit orders --none")]
 pub(super) struct Limit {
-    /// Which; also `default`
+    /// The keyspace; may be `default`
     name: String,
-    /// Writes a second
+    /// The maximum number of writes per second
     #[arg(long, value_name = "N", value_parser = writes, group = "limit")]
     writes: Option<NonZeroU32>,
-    /// Lifts the limit
+    /// Removes the limit
     #[arg(long, group = "limit")]
     none: bool,
     #[command(flatten)]
@@ -30,7 +31,7 @@ pub(super) struct Limit {
 
 fn writes(text: &str) -> Result<NonZeroU32, &'static str> {
     text.parse()
-        .map_err(|_| "write a whole number of 1 or more, such as 500; --none lifts the limit")
+        .map_err(|_| "expected a whole number of 1 or more, such as 500; --none removes the limit")
 }
 
 impl Limit {
@@ -38,7 +39,7 @@ impl Limit {
         let (name, writes) = (self.name.clone(), self.writes);
         self.whom.nodes().ask(&KeyspaceRequest::Limit { name, writes })?;
         match writes {
-            Some(writes) => println!("{} takes at most {writes} writes a second", self.name),
+            Some(writes) => println!("{} is limited to {writes} writes per second", self.name),
             None => println!("{} has no limit", self.name),
         }
         Ok(())

@@ -12,7 +12,7 @@ use crate::Format;
 
 #[derive(Debug, Args)]
 pub(super) struct List {
-    /// How to print the result
+    /// Output format
     #[arg(short, long, value_enum, default_value = "table")]
     output: Format,
     #[command(flatten)]
@@ -53,7 +53,7 @@ impl List {
         Ok(())
     }
 
-    /// All keyspaces, as the first node that answers sees them.
+    /// Returns all keyspaces, as reported by the first node that responds.
     fn first_answer(&self) -> Result<Vec<KeyspaceStatus>, String> {
         self.whom.trust.rule();
         let mut reasons = Vec::new();
@@ -68,7 +68,7 @@ impl List {
     }
 }
 
-/// What an operator should know about a keyspace.
+/// Returns the notes column: everything unusual about a keyspace.
 fn remark(shown: &KeyspaceStatus) -> String {
     if shown.deleted.is_some() {
         return "deleted".to_owned();
@@ -77,25 +77,25 @@ fn remark(shown: &KeyspaceStatus) -> String {
         let told = format!("no quorum: see synod status --keyspace {}", shown.name);
         (!shown.is_led()).then_some(told)
     });
-    let changes = shown.following.iter().map(|left| format!("members change: {left}"));
+    let changes = shown.following.iter().map(|left| format!("membership change: {left}"));
     let restoring = shown.restoring.then(|| match &shown.take_over {
         Some(take_over) => take_over.to_string(),
-        None => "being restored; if that has stopped, repeat its command".to_owned(),
+        None => "being restored; if the restore was interrupted, run it again".to_owned(),
     });
-    let reads = shown.read_everywhere.then(|| "read everywhere".to_owned());
+    let reads = shown.read_everywhere.then(|| "local reads".to_owned());
     fault
         .into_iter()
         .chain(reads)
         .chain(
             shown
                 .write_limit
-                .map(|writes| format!("at most {writes} writes a second")),
+                .map(|writes| format!("at most {writes} writes per second")),
         )
         .chain(restoring)
         .chain(
             shown
                 .handed_back
-                .then(|| "its clients are sent back to etcd".to_owned()),
+                .then(|| "rolled back to etcd".to_owned()),
         )
         .chain(changes)
         .collect::<Vec<_>>()

@@ -1,4 +1,4 @@
-//! `synod keyspace`: many etcds in one cluster, each at home in its region.
+//! `synod keyspace`: manages keyspaces, which are independent etcd stores in one cluster, each with a home region.
 
 mod create;
 mod following;
@@ -26,23 +26,24 @@ use list::List;
 use nodes::Nodes;
 use reads::Reads;
 
-/// Shows, creates, moves and deletes keyspaces: many etcds in one cluster, each at home in its region
+/// Manages keyspaces: independent etcd stores in one cluster, each with a home region
 #[derive(Debug, Args)]
 #[command(after_help = "\
-A keyspace is an etcd of its own: keys, revisions, leases, users, watches, and a log whose leader is at home in one region. Clients there
-write within the region, if the quorum system lets them. Clients name it by host name (listen.domain) or port (listen.keyspaces).
-Commands about one log take --keyspace orders, or the endpoint 127.0.0.1:7480/keyspaces/orders.
+A keyspace behaves like a separate etcd. It has its own keys, revisions, leases, users and watches, and its own log \
+with a leader in its home region. If the quorum system allows it, writes commit within that region. Clients select a \
+keyspace by host name (listen.domain) or by port (listen.keyspaces). Commands that work on one keyspace take \
+--keyspace orders, or an endpoint such as 127.0.0.1:7480/keyspaces/orders.
 
 Examples:
   synod keyspace create orders --home eu-west-1 --system 'counts 5/2' --accept-risk one-region
-  synod keyspace create flags --home us-east-1 --read-everywhere
+  synod keyspace create flags --home us-east-1 --local-reads
   synod keyspace list
   synod keyspace move orders --home us-east-1
   synod keyspace delete orders
 
-For a keyspace that has lost its quorum for good, see synod keyspace delete --help.
+If a keyspace has permanently lost its quorum, see `synod keyspace delete --help`.
 
-Exit codes: 0 done; 1 it is refused, or no node answers; 2 the command itself was wrong.")]
+Exit codes: 0 success; 1 the request was rejected, or no node responded; 2 invalid usage.")]
 pub(super) struct Arguments {
     #[command(subcommand)]
     command: Command,
@@ -50,19 +51,19 @@ pub(super) struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Creates a keyspace, after showing what it costs and survives; if there is that one already, all is well
+    /// Shows a new keyspace's latency and fault tolerance, and creates it; succeeds if an equal keyspace already exists
     Create(Create),
-    /// Shows all keyspaces
+    /// Lists all keyspaces
     List(List),
-    /// Has a keyspace led from another region
+    /// Moves a keyspace's leader to another home region
     Move(Move),
-    /// Has a keyspace read at every node, or at its leader, after showing what reads save and writes pay
+    /// Shows the cost of local reads and of reads at the leader, and switches between the two
     Reads(Reads),
-    /// Limits the writes a second of a keyspace
+    /// Sets or removes a keyspace's write rate limit
     Limit(Limit),
-    /// Deletes a keyspace: at once for clients, and for good after a day
+    /// Deletes a keyspace; clients lose access immediately, and the data is erased after a day
     Delete(Delete),
-    /// Has a deleted keyspace back
+    /// Restores a deleted keyspace
     Undelete(Named),
     /// Erases a deleted keyspace now, on all nodes, and frees its name. CANNOT BE UNDONE
     Purge(Named),
@@ -70,9 +71,9 @@ enum Command {
 
 #[derive(Debug, Args)]
 struct Move {
-    /// Which; `default` moves as well
+    /// The keyspace; may be `default`
     name: String,
-    /// The region where it is to be led
+    /// The new home region
     #[arg(long, value_name = "REGION")]
     home: String,
     #[command(flatten)]
@@ -81,15 +82,15 @@ struct Move {
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Example, for a keyspace that has lost its quorum for good, while `default` works:
+To recover a keyspace that has permanently lost its quorum, while `default` still works:
   synod keyspace delete orders --accept-risk lost-writes
-  synod recover --unsafe --keyspace orders --settings synod.toml --from /var/lib/synod --to orders.snap
+  synod recover --unsafe --keyspace orders --settings synod.toml --from /var/lib/synod/node --to orders.snap
   synod keyspace purge orders
   synod snapshot restore orders.snap --keyspace orders --home us-east-1 --bump-revision 1000000000 --mark-compacted")]
 struct Delete {
-    /// Which
+    /// The keyspace
     name: String,
-    /// Accepts a risk
+    /// Accepts a risk; may be repeated
     #[arg(long = "accept-risk", value_name = "RISK", value_enum)]
     accept: Vec<Risk>,
     #[command(flatten)]
@@ -98,13 +99,13 @@ struct Delete {
 
 #[derive(Debug, Args)]
 struct Named {
-    /// Which
+    /// The keyspace
     name: String,
     #[command(flatten)]
     whom: Whom,
 }
 
-/// The nodes to ask for a change, and the operator's credentials.
+/// The nodes to send a change to, and the admin credentials.
 #[derive(Debug, Args)]
 pub(super) struct Whom {
     #[command(flatten)]
@@ -171,7 +172,7 @@ impl Delete {
             name: name.clone(),
             accept: self.accept.clone(),
         })?;
-        println!("{name} is deleted; until tomorrow `synod keyspace undelete {name}` has it back");
+        println!("{name} is deleted; for one day, `synod keyspace undelete {name}` restores it");
         println!("its data takes disk space until then; `synod keyspace purge {name}` erases it now");
         if let Some(warning) = warning {
             println!("WARNING: {warning}");
@@ -184,7 +185,7 @@ impl Named {
     fn undelete(&self) -> Result<(), String> {
         let name = self.name.clone();
         self.whom.nodes().ask(&KeyspaceRequest::Undelete { name })?;
-        println!("{} is there again", self.name);
+        println!("{} is restored", self.name);
         Ok(())
     }
 

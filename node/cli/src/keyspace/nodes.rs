@@ -1,4 +1,4 @@
-//! Questions and requests about keyspaces to the nodes that an operator has named.
+//! Sends keyspace queries and changes to the admin ports given on the command line.
 
 use std::time::{Duration, Instant};
 
@@ -8,16 +8,16 @@ use serde_json::Value;
 use server::http::keyspaces::{KeyspaceRequest, without_quorum};
 use status::KeyspaceStatus;
 
-/// Extra time for a node's answer, beyond the node's own timeout.
+/// Timeout for the response to a change. It is longer than the node's own timeout.
 const ANSWER: Duration = Duration::from_secs(30);
 
-/// Interval of checks whether a keyspace has a leader.
+/// How often to check whether a keyspace has a leader.
 const POLL: Duration = Duration::from_millis(100);
 
-/// How long a new keyspace may take until it has one.
+/// How long a new keyspace may take to elect a leader.
 const FIRST_LEADER: Duration = Duration::from_secs(20);
 
-/// The nodes to ask for a change, and the operator's credentials.
+/// A client for the keyspace routes of the admin API.
 pub(super) struct Nodes<'a> {
     pub(super) whom: Endpoints,
     operator: &'a Operator,
@@ -26,14 +26,15 @@ pub(super) struct Nodes<'a> {
 impl<'a> Nodes<'a> {
     pub(super) fn new(named: &Endpoints, operator: &'a Operator) -> Nodes<'a> {
         let mut whom = named.clone();
-        // An endpoint may name a keyspace, and these commands are about all.
+        // An endpoint may name a keyspace, but these routes belong to the node as a whole.
         for endpoint in &mut whom.endpoints {
             *endpoint = parted(endpoint).0.to_owned();
         }
         Nodes { whom, operator }
     }
 
-    /// Asks the nodes one after the other, until one says yes or no. A yes may come with a remark.
+    /// Tries each node until one accepts the request or rejects it permanently. Returns the node's remark, if it made
+    /// one.
     pub(super) fn ask(&self, wish: &KeyspaceRequest) -> Result<Option<String>, String> {
         self.whom.trust.rule();
         let json = serde_json::to_string(wish).map_err(|error| error.to_string())?;
@@ -62,7 +63,7 @@ impl<'a> Nodes<'a> {
         Err(reasons.join("\n"))
     }
 
-    /// The status of a keyspace at all its members that are found.
+    /// Returns the keyspace's status at every member that can be reached.
     pub(super) fn live(&self, name: &str) -> Result<Live, String> {
         let mut whom = self.whom.clone();
         for endpoint in &mut whom.endpoints {
@@ -71,7 +72,8 @@ impl<'a> Nodes<'a> {
         Live::ask_all(&whom).map_err(String::from)
     }
 
-    /// A keyspace as each node that answers sees it; nothing from one that does not know it.
+    /// Returns the keyspace's status from each node that responds, or `None` for a node that does not know the
+    /// keyspace.
     fn views(&self, name: &str) -> impl Iterator<Item = Option<KeyspaceStatus>> {
         self.whom.trust.rule();
         let endpoints = self.whom.endpoints.iter();
@@ -79,13 +81,13 @@ impl<'a> Nodes<'a> {
         lists.map(move |list| list.into_iter().find(|shown| shown.name == name))
     }
 
-    /// A keyspace as the first node that answers sees it.
+    /// Returns the keyspace's status from the first node that responds.
     pub(super) fn find(&self, name: &str) -> Option<KeyspaceStatus> {
         self.views(name).next().flatten()
     }
 
-    /// Waits for a leader at `home`, or at the present home, and names its node and region. The region is another one if no node
-    /// at home can lead.
+    /// Waits for a leader in `home` (by default the current home region), and returns a message that names the leader
+    /// and its region. The leader is in another region if no node in the home region can lead.
     pub(super) fn wait_for_leader(&self, name: &str, home: Option<&str>) -> Result<String, String> {
         let begun = Instant::now();
         let is_at_home = |shown: &KeyspaceStatus| shown.led_from.as_deref() == Some(home.unwrap_or(&shown.home));
@@ -103,32 +105,33 @@ impl<'a> Nodes<'a> {
             let unserved = self.find(name).and_then(|shown| shown.unserved);
             let unserved = unserved.map_or(String::new(), |reason| format!(" ({reason})"));
             return Err(format!(
-                "{name} is there, and has no leader yet{unserved}. {}",
+                "{name} exists, but has no leader yet{unserved}. {}",
                 without_quorum(name)
             ));
         };
         let mut text = format!("{name} is led from {region}, by node {leader}");
         if !led.as_ref().is_some_and(is_at_home) {
-            text += "\nno node at home can lead it now; one takes over when it can";
+            text += "\nno node in the home region can lead now; leadership moves there as soon as one can";
         }
         Ok(text)
     }
 }
 
-/// All keyspaces, as a node sees them; one of an older build has none, not even `default`.
+/// Returns all keyspaces that a node knows. The list is empty, without even `default`, if the node's version has no
+/// keyspaces.
 pub(crate) fn seen_by(endpoint: &str, timeout: Duration) -> Result<Vec<KeyspaceStatus>, String> {
     match fetch(parted(endpoint).0, "/v1/keyspaces", timeout)? {
         (200, text) => {
-            serde_json::from_str(&text).map_err(|_| format!("{endpoint}: the answer is no list of keyspaces"))
+            serde_json::from_str(&text).map_err(|_| format!("{endpoint}: the response is not a list of keyspaces"))
         }
         (404, _) => Ok(Vec::new()),
         (code, text) => Err(format!("{endpoint}: HTTP status {code}: {}", text.trim())),
     }
 }
 
-/// A node does not know the request.
+/// Returns the error for a node that is too old to know a request.
 pub(super) fn older(endpoint: &str) -> String {
     format!(
-        "{endpoint} is of an older build, which does not know this command: upgrade it, or ask another node (--endpoint)"
+        "{endpoint} runs an older version that does not support this command: upgrade it, or use another node (--endpoints)"
     )
 }

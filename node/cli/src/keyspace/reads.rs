@@ -17,54 +17,55 @@ use super::Whom;
 use super::nodes::Nodes;
 use crate::quorum::comparison::millis;
 
-/// The rate of writes that is assumed where none was counted.
+/// The number of writes per second to assume if no rate was measured.
 pub(crate) const ASSUMED_WRITES: f64 = 1.0;
 
-/// How long the command waits for the leader to act on a change, and how often it looks.
+/// How long the command waits for the leader to apply a change of the read mode.
 const SETTLING: Duration = Duration::from_secs(10);
 const POLL: Duration = Duration::from_millis(200);
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Without --everywhere or --at-leader, it shows both ways and changes nothing. Reads are linearizable in both.
+Without --local or --at-leader, the command compares both read modes and changes nothing. Reads are linearizable in \
+both modes.
 
 Examples:
   synod keyspace reads default
-  synod keyspace reads flags --everywhere
-  synod keyspace reads services --everywhere --write-within 1s --dry-run
+  synod keyspace reads flags --local
+  synod keyspace reads services --local --max-write-delay 1s --dry-run
   synod keyspace reads flags --at-leader")]
 pub(super) struct Reads {
-    /// Which; also `default`
+    /// The keyspace; may be `default`
     name: String,
-    /// Every node serves reads by itself; each write waits about a round trip to the farthest node
+    /// Lets every node serve reads locally; each write then waits about one round trip to the farthest node
     #[arg(long)]
     everywhere: bool,
-    /// Every node asks the leader, as in a new keyspace
+    /// Lets every node confirm reads with the leader, which is the default for a new keyspace
     #[arg(long, conflicts_with = "everywhere")]
     at_leader: bool,
     #[command(flatten)]
     writes: Writes,
-    /// Shows what reads save and writes pay, and changes nothing
+    /// Shows the effect on read and write latency, without changing anything
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
     whom: Whom,
 }
 
-/// The writes of a keyspace that is read everywhere.
+/// The write options of a keyspace with local reads.
 #[derive(Debug, Args)]
 pub(crate) struct Writes {
-    /// Lets a write wait so long, so that many show together and reads wait less often
+    /// Lets a write wait up to this long, so that writes become visible in batches and reads wait less often
     #[arg(long, value_name = "TIME", value_parser = parse_duration, requires = "everywhere")]
     pub(crate) write_within: Option<Duration>,
-    /// Predicts for so many writes of all clients [default: as in the last minute; 1 for a new keyspace]
+    /// The total write rate to assume in the prediction [default: the rate of the last minute; 1 for a new keyspace]
     #[arg(long, value_name = "N", value_parser = rate, requires = "everywhere")]
     pub(crate) writes_per_second: Option<f64>,
 }
 
 fn rate(text: &str) -> Result<f64, String> {
     let rate = text.parse().ok().filter(|rate| (0.0..=1e6).contains(rate));
-    rate.ok_or_else(|| "write a number from 0 to a million, such as 0.5".to_owned())
+    rate.ok_or_else(|| "expected a number from 0 to a million, such as 0.5".to_owned())
 }
 
 impl Reads {
@@ -73,7 +74,7 @@ impl Reads {
         let write_within = self.everywhere.then(|| self.writes.write_within.unwrap_or_default());
         let changes = self.everywhere || self.at_leader;
         if changes {
-            // A refusal comes first, with its own words.
+            // Validate first, so that a rejection is reported with the node's own message.
             nodes.ask(&request(name, write_within, true))?;
         }
         let live = nodes.live(name)?;
@@ -101,7 +102,8 @@ pub(crate) fn request(name: &str, write_within: Option<Duration>, dry_run: bool)
     }
 }
 
-/// With `write_within` at every node, otherwise at the leader. Waits until the leader does so, and says how reads are served.
+/// Enables local reads if `write_within` is set, and otherwise reads at the leader. Waits until the leader has applied
+/// the change, and prints the resulting read mode.
 pub(super) fn place(nodes: &Nodes<'_>, name: &str, write_within: Option<Duration>) -> Result<(), String> {
     nodes.ask(&request(name, write_within, false))?;
     let is_settled = |status: &NodeStatus| {
@@ -130,15 +132,15 @@ fn sentence(name: &str, status: &NodeStatus) -> String {
     format!("{name} is read {}", place.as_deref().unwrap_or("at its leader"))
 }
 
-/// Both ways side by side.
+/// Formats the latencies of both read modes side by side.
 pub(crate) fn table(trades: &[Trade], planned: &Everywhere) -> String {
     let mut table = Builder::default();
     table.push_record([
         "clients in",
         "read\nat the leader",
-        "read\neverywhere",
+        "read\nlocally",
         "write, if read\nat the leader",
-        "write, if read\neverywhere",
+        "write, if read\nlocally",
     ]);
     for trade in trades {
         let both = |wait: fn(Waits) -> u64| {
@@ -153,5 +155,5 @@ pub(crate) fn table(trades: &[Trade], planned: &Everywhere) -> String {
     let rate = planned
         .write_every
         .map_or(0.0, |every| (1e8 / every as f64).round() / 100.0);
-    format!("{table}\nMean waits for the network, with writes at {rate}/s (--writes-per-second).")
+    format!("{table}\nMean network latency, with writes at {rate}/s (--writes-per-second).")
 }

@@ -1,7 +1,7 @@
-//! Whether a member has ever run, and whether it runs now.
+//! Determines whether a member has ever run, and whether it is running now.
 //!
-//! A join document is for a member that has never run: any other may have promised something, and an empty disk would forget it (A6). A new
-//! identity is for one that has run, and has stopped.
+//! A join document is only safe for a member that has never run. Any other member may have made a promise, which an
+//! empty disk would forget (A6). A member that has run and stopped needs a new incarnation instead.
 
 use std::time::{Duration, Instant};
 
@@ -15,22 +15,22 @@ use status::{Abstention, MemberStatus, NodeStatus};
 
 use super::goal::Goal;
 
-/// Time in which peers notice that a node has died, elect a leader, or open a keyspace.
+/// How long peers may take to notice a failed node, elect a leader, or open a keyspace.
 const SETTLING: Duration = Duration::from_secs(8);
 const POLL: Duration = Duration::from_millis(200);
 
-/// What is known of a member's present incarnation.
+/// The known state of a member's current incarnation.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub(super) enum Activity {
-    /// It has never run.
+    /// The member has never run.
     Unstarted,
-    /// It takes part in the log.
+    /// The member takes part in the log.
     Running,
-    /// It has run, or may have, and takes no part now.
+    /// The member has run, or may have, and does not take part now.
     Away,
 }
 
-/// Asks the nodes about a member, for some seconds if their answer may be about to change.
+/// Queries the nodes for a member's activity. Polls for a few seconds if the result may be about to change.
 pub(super) fn ask(whom: &Endpoints, member: &str) -> Result<(Live, Activity), String> {
     let begun = Instant::now();
     loop {
@@ -43,18 +43,18 @@ pub(super) fn ask(whom: &Endpoints, member: &str) -> Result<(Live, Activity), St
     }
 }
 
-/// Whether the member founded the log, or any node has heard from it.
+/// Returns whether the member is an initial member of the log, or any node has had contact with it.
 pub(super) fn has_run(live: &Live, member: &Member) -> bool {
     let is_founder = |status: &NodeStatus| {
         let mut founders = status.genesis.iter().flat_map(|genesis| &genesis.members);
         founders.any(|founder| MemberId::of(founder) == MemberId::of(member))
     };
-    // Of older builds only the leader tells.
+    // In older versions, only the leader reports this.
     let is_heard = |seen: &MemberStatus| seen.started == Some(true) || seen.kept.is_some_and(|kept| kept > 0);
     live.nodes.iter().any(|(_, status)| is_founder(status)) || reports(live, member).any(|(_, seen)| is_heard(seen))
 }
 
-/// The nodes that know this incarnation, each with its report of it.
+/// Returns each node that knows this incarnation, with its report about the member.
 fn reports<'l>(live: &'l Live, member: &'l Member) -> impl Iterator<Item = (&'l NodeStatus, &'l MemberStatus)> {
     live.nodes.iter().filter_map(|(_, status)| {
         let seen = status.member(member.node.0)?;
@@ -62,19 +62,20 @@ fn reports<'l>(live: &'l Live, member: &'l Member) -> impl Iterator<Item = (&'l 
     })
 }
 
-/// The activity, and whether waiting would tell no more.
+/// Returns the member's activity, and whether that result is final.
 fn judge(live: &Live, member: &Member) -> (Activity, bool) {
     let mut told = reports(live, member)
         .filter(|(_, seen)| seen.started.is_some())
         .peekable();
     if told.peek().is_none() {
-        // Older builds do not tell.
+        // Older versions do not report whether a member has started.
         return (Activity::Away, true);
     }
     let now = Now::of(live);
     let is_connected = !now.down.contains(&member.node);
     if !has_run(live, member) {
-        // A node without a leader may have missed the start. In a keyspace a connected node begins by itself, unless it has lost its folder.
+        // A node without a leader may have missed the member's start. In a keyspace, a connected node starts by itself
+        // unless it has lost its directory.
         let is_certain = told.any(|(status, _)| status.is_current() && status.healthy)
             && !(is_connected && keyspace_of(&live.nodes[0].0).is_some());
         let activity = if is_certain {
@@ -87,7 +88,7 @@ fn judge(live: &Live, member: &Member) -> (Activity, bool) {
     if !is_connected || !now.abstention(member.node).is_none_or(Abstention::takes_part) {
         return (Activity::Away, true);
     }
-    // A connection outlives its process by seconds, and that of an older build says nothing about a keyspace.
+    // A connection outlives its process by seconds, and a connection of an older version says nothing about a keyspace.
     if reports(live, member).any(|(status, _)| status.node == member.node.0) {
         (Activity::Running, true)
     } else if told.any(|(_, seen)| seen.wire_version >= Some(ROLLS_SINCE)) {

@@ -1,14 +1,14 @@
-//! The configuration that a change of one member leads to.
+//! Computes the configuration that results from changing one member.
 
 use quorum::{Configuration, Fault, Incarnation, Member, NodeId, Place, Proposal, Role};
 use settings::spelling::{host_and_port, tidy, trimmed};
 
-/// The configuration before a change of one member.
+/// Derives new configurations from the current one, changing one member at a time.
 pub(super) struct Goal<'a> {
     now: &'a Configuration,
 }
 
-/// A node that is to be added.
+/// A node to add to the cluster.
 pub(super) struct Newcomer<'a> {
     pub(super) name: &'a str,
     pub(super) node: Option<NodeId>,
@@ -23,7 +23,7 @@ impl Goal<'_> {
         Goal { now }
     }
 
-    /// The member with this name or number.
+    /// Returns the member with this name or number.
     pub(super) fn find(&self, member: &str) -> Result<&Member, String> {
         let member = trimmed(member);
         let members = self.now.members();
@@ -34,7 +34,7 @@ impl Goal<'_> {
                 .iter()
                 .map(|known| format!("{} ({})", known.name, known.node))
                 .collect();
-            format!("{member} is no member; the members are {}", known.join(", "))
+            format!("{member} is not a member; the members are {}", known.join(", "))
         })
     }
 
@@ -69,8 +69,8 @@ impl Goal<'_> {
         self.checked(proposal)
     }
 
-    /// Gives a member a new incarnation. It keeps its role: the old incarnation does not answer any more, so the change
-    /// costs no availability.
+    /// Gives a member a new incarnation. The member keeps its role: the old incarnation no longer responds, so the
+    /// change does not reduce availability.
     pub(super) fn replace(&self, member: &str, address: Option<&str>) -> Result<Configuration, String> {
         self.update(member, |member| {
             member.incarnation = self.now.next_incarnation(member.node);
@@ -96,7 +96,7 @@ impl Goal<'_> {
                 return mistakes.join("\n");
             }
             format!(
-                "the quorum system {} does not fit then: {faults}. Change both together: synod quorum apply FILE",
+                "the quorum system {} would not fit the new members: {faults}. Change both together: synod quorum apply FILE",
                 self.now.spec(),
             )
         })
@@ -151,11 +151,11 @@ mod tests {
     #[test]
     fn strangers_and_misfits_are_told_in_a_sentence() {
         let now = now("grid [1 2 4] rows/columns");
-        let stranger = Goal::new(&now).give_role("n9", Role::Voter).expect_err("a stranger");
-        assert_eq!(stranger, "n9 is no member; the members are n1 (1), n2 (2), n4 (4)");
+        let stranger = Goal::new(&now).give_role("n9", Role::Voter).expect_err("an unknown member");
+        assert_eq!(stranger, "n9 is not a member; the members are n1 (1), n2 (2), n4 (4)");
         let misfit = Goal::new(&now).remove("n4").expect_err("a hole in the grid");
         assert!(
-            misfit.contains("does not fit then: row 1, column 3 of the grid holds node 4"),
+            misfit.contains("would not fit the new members: row 1, column 3 of the grid holds node 4"),
             "{misfit}"
         );
     }

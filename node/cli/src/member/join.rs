@@ -1,4 +1,4 @@
-//! The commands that end with a join document: `add`, `replace` and `join`. Each is safe to repeat.
+//! The commands that produce a join document: `add`, `replace` and `join`. All three are safe to repeat.
 
 use std::path::Path;
 
@@ -21,7 +21,7 @@ pub(super) fn add(add: &Add) -> Result<(), String> {
     let live = Live::ask(whom)?;
     let mut has_run = false;
     if let Some(known) = live.newest().members().iter().find(|member| member.name == name) {
-        // The command was repeated: perhaps the document was lost, or the promotion is not done yet.
+        // The command is being repeated, perhaps because the document was lost or the promotion has not finished.
         if known.address != host_and_port(&add.address) {
             return Err(format!(
                 "{name} is already a member, at {}. If it has moved with its disk: synod member update {name} --address {address}. If \
@@ -67,7 +67,8 @@ pub(super) fn add(add: &Add) -> Result<(), String> {
     Ok(())
 }
 
-/// A node that has lost its disk must not come back as a new member beside its old self.
+/// Rejects a number or address that is in use. A node that lost its disk must not rejoin as a second member next to its
+/// old entry.
 fn check_vacant(newest: &Configuration, add: &Add) -> Result<(), String> {
     let is_taken = |known: &&Member| Some(known.node.0) == add.node || known.address == host_and_port(&add.address);
     match newest.members().iter().find(is_taken) {
@@ -94,13 +95,13 @@ pub(super) fn replace(replace: &Replace) -> Result<(), String> {
                 "{name} runs, as incarnation {life}, and is not replaced. To give it an empty disk, stop it first"
             );
             if keyspace(&how.going.whom).is_none() {
-                // The caller waits for a document.
+                // Fail, because the caller expects a join document.
                 return Err(words);
             }
             say_running(&words, how.output);
             return walk(&live, live.newest(), &how.going, how.dry_run, how.output);
         }
-        // Its identity is unused, so it is as good as a new one.
+        // The incarnation has never been used, so it can be kept.
         Activity::Unstarted => goal.update(name, |member| {
             if let Some(address) = address {
                 host_and_port(address).clone_into(&mut member.address);
@@ -127,7 +128,7 @@ pub(super) fn again(join: &JoinAgain) -> Result<(), String> {
             None => format!(". If it has lost only join.toml of its data folder: synod member join {name} --has-data"),
         };
         return Err(format!(
-            "{name} has run, or is a founder: on an empty disk it would vote without its promises. If its disk is lost: {}{kept}",
+            "{name} has run, or is an initial member: on an empty disk it would vote without its promises. If its disk is lost: {}{kept}",
             replacing(&join.whom, name)
         ));
     }
@@ -135,7 +136,7 @@ pub(super) fn again(join: &JoinAgain) -> Result<(), String> {
     write(&live, name, disk, join.out.as_deref(), Format::Table)
 }
 
-/// The disk that a document is for.
+/// The state of the disk that a join document is meant for.
 #[derive(Copy, Clone)]
 enum Disk {
     Empty,
@@ -146,7 +147,7 @@ fn keyspace(whom: &Endpoints) -> Option<&str> {
     keyspace_of(whom.endpoints.first()?)
 }
 
-/// The command that gives a member a new identity.
+/// Returns the command line that gives a member a new incarnation.
 fn replacing(whom: &Endpoints, name: &str) -> String {
     let keyspace = keyspace(whom).map(|keyspace| format!(" --keyspace {keyspace}"));
     format!("synod member replace {name}{}", keyspace.unwrap_or_default())
@@ -168,7 +169,7 @@ fn write(live: &Live, member: &str, disk: Disk, out: Option<&Path>, output: Form
     let (endpoint, status) = &live.nodes[0];
     if keyspace_of(endpoint).is_some() {
         if output == Format::Table {
-            println!("node {node} ({name}) takes part in this keyspace by itself");
+            println!("node {node} ({name}) joins this keyspace automatically");
         }
         return Ok(());
     }
@@ -177,7 +178,7 @@ fn write(live: &Live, member: &str, disk: Disk, out: Option<&Path>, output: Form
         cluster: status.cluster.clone(),
         node,
         genesis: genesis.ok_or_else(|| {
-            format!("{endpoint} does not know the cluster's first configuration: name another node with --endpoint")
+            format!("{endpoint} does not know the cluster's first configuration: use another node (--endpoints)")
         })?,
         introduced: newest.proposal().clone(),
     };

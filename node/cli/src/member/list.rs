@@ -11,7 +11,7 @@ use crate::quorum::live::Live;
 
 #[derive(Debug, Args)]
 pub(super) struct List {
-    /// How to print the result
+    /// Output format
     #[arg(short, long, value_enum, default_value = "table")]
     output: Format,
     #[command(flatten)]
@@ -29,7 +29,7 @@ pub(super) fn run(list: &List) -> Result<(), String> {
                 "region",
                 "role",
                 "incarnation",
-                "peers reach it at",
+                "peer address",
                 "chosen",
             ]);
             for member in live.newest().members() {
@@ -45,7 +45,7 @@ pub(super) fn run(list: &List) -> Result<(), String> {
             }
             println!("{}", table.build().with(Style::sharp()));
             println!(
-                "epoch {}; \"chosen\" is the last slot of the log that the member has, as it or the leader says",
+                "epoch {}; \"chosen\" is the last slot of the log that the member has, as reported by the member or the leader",
                 live.newest().epoch()
             );
         }
@@ -64,7 +64,7 @@ pub(super) fn run(list: &List) -> Result<(), String> {
     Ok(())
 }
 
-/// A node's progress, from its own status or its leader's.
+/// Returns a node's last chosen slot, from its own status or else from its leader's.
 fn chosen(live: &Live, node: u64) -> Option<u64> {
     let own = live.nodes.iter().find(|(_, status)| status.node == node);
     let own = own.map(|(_, status)| status.chosen);

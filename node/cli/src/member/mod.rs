@@ -1,6 +1,6 @@
-//! `synod member`: the members of a running cluster.
+//! `synod member`: lists and changes the members of a running cluster.
 //!
-//! Each command is a change of the configuration ([`walk`]) in a short form for one member.
+//! Each change is shorthand for a reconfiguration ([`walk`]) that affects one member.
 
 mod activity;
 mod goal;
@@ -29,13 +29,13 @@ pub(super) struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Lists the members, and their progress
+    /// Lists the members and their progress
     List(list::List),
-    /// Adds a node, as a learner, and writes its join document
+    /// Adds a node as a learner, and writes its join document
     Add(Add),
-    /// Makes a learner a voter, once it has caught up
+    /// Promotes a learner to a voter, once it has caught up
     Promote(Change),
-    /// Makes a voter a learner
+    /// Demotes a voter to a learner
     Demote(Change),
     /// Sets the role of a member: voter, acceptor (never leads) or learner
     Role(GiveRole),
@@ -57,26 +57,26 @@ Example:
   synod start --settings eu-3.toml --join eu-3.join.toml
   synod member promote eu-3
 
-Exit codes: 0 done; 1 refused, or no node answers.")]
+Exit codes: 0 success; 1 the change was rejected, or no node responded.")]
 struct Add {
-    /// A new name
+    /// The name of the new node; must be unique
     name: String,
-    /// Its number [default: the first free one]
+    /// The node number [default: the first unused one]
     #[arg(long)]
     node: Option<u64>,
-    /// The region
+    /// The node's region
     #[arg(long)]
     region: String,
     /// The failure domain within the region [default: the region itself]
     #[arg(long)]
     zone: Option<String>,
-    /// The address for peers, host:port (QUIC)
+    /// The peer address (QUIC)
     #[arg(long, value_name = "HOST:PORT")]
     address: String,
-    /// The URL for clients
+    /// The client URL to advertise
     #[arg(long, value_name = "URL", default_value = "")]
     client_url: String,
-    /// Waits until it has caught up, and makes it a voter
+    /// Waits until the node has caught up, and promotes it to a voter
     #[arg(long)]
     voter: bool,
     /// The file for the join document [default: standard output]
@@ -96,11 +96,12 @@ struct Change {
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Example, for a node that is far from all writers: its disk counts, and it never leads:
+Example, for a node far from all writers that should vote but never lead:
   synod member role ap-1 acceptor
-  synod member role ap-1 voter       # it may lead again
+  synod member role ap-1 voter       # the node may lead again
 
-A learner must have caught up before it can vote, as with `promote`. A leader that becomes an acceptor hands over.")]
+As with `promote`, a learner must catch up before it can vote. A leader that becomes an acceptor transfers its \
+leadership.")]
 struct GiveRole {
     /// The member, by name or number
     member: String,
@@ -111,7 +112,7 @@ struct GiveRole {
     how: How,
 }
 
-/// [`Role`], as it is written on the command line.
+/// The command-line spelling of a [`Role`].
 #[derive(Copy, Clone, Debug, ValueEnum)]
 enum RoleName {
     /// Votes, and may lead
@@ -139,11 +140,12 @@ Example, for a stopped node that has lost its disk:
   # on the machine with the new, empty disk
   synod start --settings eu-2.toml --join eu-2.join.toml
 
-It is safe to repeat: a member that has not started since keeps its identity and gets the same document, and one that runs is not replaced.")]
+The command is safe to repeat. A member that has not started since the last run keeps its incarnation and gets the \
+same document, and a running member is not replaced.")]
 struct Replace {
     /// The member, by name or number
     member: String,
-    /// The new address for peers, host:port [default: the old one]
+    /// The new peer address [default: the old one]
     #[arg(long, value_name = "HOST:PORT")]
     address: Option<String>,
     /// The file for the join document [default: standard output]
@@ -157,16 +159,16 @@ struct Replace {
 struct Update {
     /// The member, by name or number
     member: String,
-    /// The address for peers, host:port
+    /// The new peer address
     #[arg(long, value_name = "HOST:PORT")]
     address: Option<String>,
-    /// The region
+    /// The new region
     #[arg(long)]
     region: Option<String>,
-    /// The failure domain within the region
+    /// The new zone, which is the failure domain within the region
     #[arg(long)]
     zone: Option<String>,
-    /// The URL for clients
+    /// The new client URL
     #[arg(long, value_name = "URL")]
     client_url: Option<String>,
     #[command(flatten)]
@@ -180,20 +182,21 @@ struct JoinAgain {
     /// The file to write [default: standard output]
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
-    /// For a node that has run and still has its data folder, but has lost join.toml in it. Never for an empty disk
+    /// Writes the document for a node that has run and still has its data directory, but has lost join.toml. Never use
+    /// this for an empty disk
     #[arg(long)]
     has_data: bool,
     #[command(flatten)]
     whom: OneLog,
 }
 
-/// The common arguments of all changes.
+/// The options that all member changes share.
 #[derive(Debug, Args)]
 struct How {
-    /// Shows the effect of the change, and changes nothing
+    /// Shows the effect of the change without making it
     #[arg(long)]
     dry_run: bool,
-    /// How to print the result
+    /// Output format
     #[arg(short, long, value_enum, default_value = "table")]
     output: Format,
     #[command(flatten)]
@@ -221,7 +224,7 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
     }
 }
 
-/// Changes the present configuration as `wish` describes.
+/// Applies `edit` to the current configuration, and reconfigures the cluster to the result.
 fn go(how: &How, wish: impl Fn(&Goal<'_>) -> Result<Configuration, String>) -> Result<(), String> {
     let live = Live::ask_all(&how.going.whom)?;
     let after = wish(&Goal::new(live.newest()))?;
@@ -236,7 +239,7 @@ fn run_remove(change: &Change) -> Result<(), String> {
         .older()
         .is_some_and(|older| Goal::new(&older).find(&change.member).is_ok());
     if is_gone && was_there {
-        // The command was repeated, and the change is not at its end.
+        // The command is being repeated, and the earlier change has not finished.
         return walk(&live, live.newest(), &how.going, how.dry_run, how.output);
     }
     go(how, |goal| goal.remove(&change.member))

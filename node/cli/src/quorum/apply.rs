@@ -22,20 +22,25 @@ use crate::Format;
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-The file is TOML with `system` and a [[member]] table for each node. Parts that it leaves out stay as they are, so a file of one
-line may change the quorum system alone; but a learner without `role` becomes a voter. The cluster counts epochs and incarnations. New
-voters join as learners and become voters once they have caught up.
+The file is TOML, with `system` and one [[member]] table per node. Omitted values stay as they are, so a one-line \
+file can change only the quorum system. The exception is a learner without `role`, which becomes a voter. The \
+cluster assigns epochs and incarnations itself. New voters join as learners, and are promoted once they have caught \
+up.
 
-A change is refused if afterwards the loss of one disk, zone or region could lose acknowledged writes, or its failure could stop the
-cluster. To accept such a risk, name it as the refusal does: --accept-risk one-zone. The cluster works during the change. Ctrl-C leaves the
-change as it is; the same command continues it.
+A change is rejected if losing one disk, zone or region could then lose acknowledged writes or stop the cluster. To \
+accept such a risk, pass the name from the error message, such as --accept-risk one-zone. The cluster stays \
+available during the change. Ctrl-C does not roll the change back, and running the command again resumes it.
+
+With -o json, a failure ends with the line {\"step\":\"failed\",\"text\":\"…\",\"risks\":[…]}, where `risks` lists \
+the values for --accept-risk that the change needs.
 
 Examples:
   synod quorum apply --system 'counts 4/2' --dry-run
   synod quorum apply --system 'counts 4/2' --accept-risk one-zone
   synod quorum apply cluster.toml -o json
 
-Exit codes: 0 the change is done (with --dry-run: possible); 1 it is refused, or no node answers; 2 the file cannot be read.")]
+Exit codes: 0 the change is complete (with --dry-run: possible); 1 the change was rejected, or no node responded; 2 \
+the file cannot be read.")]
 pub(super) struct Apply {
     /// The file with the new configuration
     #[arg(required_unless_present = "system")]
@@ -43,17 +48,17 @@ pub(super) struct Apply {
     /// The new quorum system, instead of a file
     #[arg(long, value_name = "SYSTEM", conflicts_with = "file")]
     system: Option<String>,
-    /// Shows the effect of the change, and changes nothing
+    /// Shows the effect of the change without making it
     #[arg(long)]
     dry_run: bool,
-    /// How to print the result; JSON is one object for the effect of the change, and one a line for each step
+    /// Output format; JSON has one object for the effect of the change, then one line per step
     #[arg(short, long, value_enum, default_value = "table")]
     output: Format,
     #[command(flatten)]
     going: Going,
 }
 
-/// Common arguments of changes, also for `synod member`.
+/// The options that all reconfigurations share, including those of `synod member`.
 #[derive(Debug, Args)]
 pub(crate) struct Going {
     #[command(flatten)]
@@ -61,7 +66,7 @@ pub(crate) struct Going {
     /// Accepts a risk; may be repeated
     #[arg(long = "accept-risk", value_name = "RISK", value_enum)]
     pub(crate) accept: Vec<Accepted>,
-    /// Maximum time to wait for the end of the change; after that the change stays unfinished
+    /// How long to wait for the change to finish. After that the command fails, and running it again resumes the change
     #[arg(long, value_parser = parse_duration, default_value = "1h")]
     pub(crate) patience: Duration,
     #[command(flatten)]
@@ -95,7 +100,7 @@ pub(super) fn run(apply: &Apply) -> ExitCode {
     }
 }
 
-/// Shows the effect of `after` on the cluster, and makes the change unless it is a dry run. The error is a sentence.
+/// Shows how `after` would affect the cluster, and then reconfigures the cluster unless this is a dry run.
 pub(crate) fn walk(
     live: &Live,
     after: &Configuration,
@@ -141,11 +146,12 @@ pub(crate) fn walk(
     way.go(before, live.older().as_ref().unwrap_or(before), after)
 }
 
-/// The objections to the change that are not accepted. New voters are no obstacle: they join as learners first.
+/// Fails if the change is invalid, or has risks that are not accepted. New voters are not an obstacle, because they
+/// join as learners first.
 pub(crate) fn object(change: &Comparison<'_>, accept: &[Accepted], dry_run: bool) -> Result<(), String> {
     for obstacle in change.after.obstacles(change.before) {
         if !matches!(obstacle, Obstacle::Risk { .. } | Obstacle::Unready { .. }) {
-            return Err(format!("refused: {obstacle}"));
+            return Err(format!("rejected: {obstacle}"));
         }
     }
     let open = change.dangers().into_iter();
@@ -170,7 +176,7 @@ pub(crate) fn object(change: &Comparison<'_>, accept: &[Accepted], dry_run: bool
     ))
 }
 
-/// The operator's input as text, and its name.
+/// Returns the name and the TOML text of the requested configuration.
 fn read(apply: &Apply) -> Result<(String, String), String> {
     match (&apply.file, &apply.system) {
         (_, Some(system)) => Ok((
@@ -181,6 +187,6 @@ fn read(apply: &Apply) -> Result<(String, String), String> {
             let text = text::read(file).map_err(|reason| format!("{} {reason}", file.display()))?;
             Ok((file.display().to_string(), text))
         }
-        (None, None) => Err("name a file, or a quorum system with --system".to_owned()),
+        (None, None) => Err("give a file, or a quorum system with --system".to_owned()),
     }
 }

@@ -1,4 +1,4 @@
-//! `synod quorum check`: checks that a quorum system is safe, and shows the losses that it survives.
+//! `synod quorum check`: verifies that a quorum system is safe, and shows which failures it tolerates.
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -13,17 +13,18 @@ use crate::Format;
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-The file is TOML with `system`, optionally `alpha`, and a [[member]] table for each node; a node's settings file works, too.
+The file is TOML, with `system`, an optional `alpha`, and one [[member]] table per node. A node's settings file \
+works too.
 
 Examples:
   synod quorum check deploy/synod.toml
   synod quorum check cluster.toml -o json
 
-Exit codes: 0 the configuration is safe; 1 it is not, or the file is faulty; 2 the file cannot be read.")]
+Exit codes: 0 the configuration is safe; 1 it is unsafe, or the file is invalid; 2 the file cannot be read.")]
 pub(super) struct Check {
     /// The file to check
     file: PathBuf,
-    /// How to print the result
+    /// Output format
     #[arg(short, long, value_enum, default_value = "table")]
     output: Format,
 }
@@ -63,7 +64,7 @@ pub(super) fn run(check: &Check) -> ExitCode {
     }
 }
 
-/// The configuration in a file, or all its faults.
+/// Parses the configuration in a file, or returns all of its errors.
 fn read(path: &Path, text: &str) -> Result<Configuration, Vec<Fault>> {
     let (values, mut faults) = document::parse(&path.display().to_string(), text);
     let checked = genesis::check(&values);
@@ -131,7 +132,7 @@ mod tests {
         assert!(text.contains(warning), "{text}");
     }
 
-    /// Three nodes in one region, with extra blanks as from a spreadsheet.
+    /// Three nodes in one region, whose name has stray white space as if pasted from a spreadsheet.
     #[test]
     fn blanks_make_no_regions_and_capitals_are_told() {
         let cells = ["us-east-1", "us-east-1 ", "\u{a0}us-east-1"];

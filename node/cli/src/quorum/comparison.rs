@@ -1,4 +1,4 @@
-//! Two configurations side by side: cost and survivable losses, the effect on each member, and objections to the change.
+//! Compares two configurations: latency, fault tolerance, the effect on each member, and obstacles to the change.
 
 use std::fmt::Write;
 
@@ -13,27 +13,27 @@ use super::danger::{Danger, dangers};
 use super::describe;
 use super::estimate::predict;
 
-/// The effect of a change.
+/// The configurations before and after a change.
 pub(crate) struct Comparison<'a> {
     pub(crate) before: &'a Configuration,
     pub(crate) after: &'a Configuration,
     pub(crate) round_trips: &'a RoundTrips,
-    /// Nodes that do not answer, or do not vote.
+    /// The nodes that are unreachable or do not vote.
     pub(crate) down: &'a [NodeId],
 }
 
 impl Comparison<'_> {
-    /// As text.
+    /// Formats the comparison as a table.
     pub(crate) fn table(&self) -> String {
         let now = format!("now (epoch {})", self.before.epoch());
         let after = format!("after (epoch {})", self.after.epoch());
         self.table_of([&now, &after])
     }
 
-    /// The comparison as text, with these titles.
+    /// Formats the comparison as a table with these column titles.
     pub(crate) fn table_of(&self, titles: [&str; 2]) -> String {
         let mut text = String::new();
-        // Writing to a string does not fail.
+        // Writing to a `String` cannot fail.
         let _ = self.write(titles, &mut text);
         text
     }
@@ -88,19 +88,20 @@ impl Comparison<'_> {
         }
         for Danger { sentence, name } in self.dangers() {
             writeln!(out, "RISK: {sentence}")?;
-            writeln!(out, "      this needs your consent: --accept-risk {}", name.name())?;
+            writeln!(out, "      to accept it, add --accept-risk {}", name.name())?;
         }
         Ok(())
     }
 
-    /// Objections that cannot be accepted. New voters are none: they join as learners first.
+    /// Returns the obstacles that `--accept-risk` cannot override. New voters are not among them, because they join as
+    /// learners first.
     fn refusals(&self) -> Vec<Obstacle> {
         let mut obstacles = self.after.obstacles(self.before);
         obstacles.retain(|obstacle| !matches!(obstacle, Obstacle::Risk { .. } | Obstacle::Unready { .. }));
         obstacles
     }
 
-    /// The risks that must be accepted by name.
+    /// Returns the risks that must be accepted with `--accept-risk`.
     pub(crate) fn dangers(&self) -> Vec<Danger> {
         dangers(self.before, self.after, self.down)
     }
@@ -110,7 +111,7 @@ impl Comparison<'_> {
         newcomers.iter().map(|member| member.name.clone()).collect()
     }
 
-    /// The regions of both, in their order.
+    /// Returns the regions of both configurations, in order of appearance.
     fn regions(&self) -> Vec<String> {
         let mut regions: Vec<String> = Vec::new();
         for configuration in [self.before, self.after] {
@@ -131,7 +132,7 @@ impl Comparison<'_> {
         }
     }
 
-    /// As JSON.
+    /// Returns the comparison as JSON.
     pub(crate) fn json(&self) -> Value {
         let fates = self.after.fates(self.before).into_iter().map(|(member, fates)| {
             let fates: Vec<String> = fates.iter().map(ToString::to_string).collect();
@@ -168,16 +169,16 @@ fn smallest(configuration: &Configuration, phase: Phase) -> String {
 fn survives(configuration: &Configuration, phase: Phase, domain: Domain) -> String {
     match configuration.tolerance(phase, domain) {
         Ok(tolerance) => tolerance.survives.to_string(),
-        Err(_) => "too many to tell".to_owned(),
+        Err(_) => "too many to count".to_owned(),
     }
 }
 
-/// Microseconds as milliseconds.
+/// Formats microseconds as milliseconds.
 pub(crate) fn millis(micros: u64) -> String {
     format!("{:.1} ms", micros as f64 / 1000.0)
 }
 
-/// Predictions as JSON; times in milliseconds.
+/// Returns the predictions as JSON, with times in milliseconds.
 pub(super) fn predictions_json(predictions: &[Prediction]) -> Value {
     let millis = |micros: Option<u64>| micros.map(|micros| micros as f64 / 1000.0);
     let told = predictions.iter().map(|prediction| {

@@ -1,8 +1,9 @@
-//! The risks that a change adds, and their acceptance by the operator.
+//! The risks that a change adds, and how the administrator accepts them.
 //!
-//! The nodes refuse changes after which the loss of one disk or one zone could lose acknowledged writes (R7). This module also
-//! checks for the loss of acknowledged writes with one region, and for a single node, zone or region whose failure would newly
-//! stop the cluster. Only the commands check these, not the nodes: such configurations are safe, but seldom intended.
+//! The nodes reject changes after which losing one disk or one zone could lose acknowledged writes (R7). This module
+//! also checks whether losing one region could lose acknowledged writes, and whether the failure of a single node, zone
+//! or region would newly stop the cluster. Only the CLI makes these extra checks, because such configurations are safe
+//! but seldom intended.
 
 use clap::ValueEnum;
 use client::survey::region::newly_decisive;
@@ -10,7 +11,7 @@ use quorum::resilience::Domain;
 use quorum::{Configuration, NodeId, NodeSet, Obstacle, Phase, QuorumSystem};
 use server::http::reconfigure::Risk;
 
-/// The risks that an operator may accept, each by its name.
+/// A value of `--accept-risk`.
 #[derive(Copy, Clone, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Accepted {
     /// Too few new members have caught up, so commits may wait until they have
@@ -30,7 +31,7 @@ pub(crate) enum Accepted {
 }
 
 impl Accepted {
-    /// The risks in the request to the nodes.
+    /// Returns the accepted risks that the nodes check too, for the reconfiguration request.
     pub(crate) fn to_nodes(accepted: &[Accepted]) -> Vec<Risk> {
         let told = accepted.iter().filter_map(|accepted| match accepted {
             Accepted::Behind => Some(Risk::Behind),
@@ -41,7 +42,7 @@ impl Accepted {
         told.collect()
     }
 
-    /// As it is written on the command line.
+    /// Returns the name that is used on the command line.
     pub(crate) fn name(self) -> String {
         let value = self.to_possible_value();
         value.map(|value| value.get_name().to_owned()).unwrap_or_default()
@@ -63,7 +64,7 @@ impl Accepted {
         }
     }
 
-    /// The domain of the risk, and whether writes are lost.
+    /// Returns the failure domain of the risk, and whether the risk is data loss.
     fn meaning(self) -> Option<(Domain, bool)> {
         Some(match self {
             Accepted::Behind => return None,
@@ -76,7 +77,8 @@ impl Accepted {
         })
     }
 
-    /// Accepting the loss of writes with one disk includes the loss with its zone, and that the cluster stops without that disk.
+    /// Returns whether accepting this risk implies accepting `other`. For example, accepting data loss with one disk
+    /// implies accepting data loss with its zone, and an outage without that disk.
     fn covers(self, other: Accepted) -> bool {
         match (self.meaning(), other.meaning()) {
             (Some((mine, loses)), Some((theirs, lost))) => mine <= theirs && (loses || !lost),
@@ -85,23 +87,23 @@ impl Accepted {
     }
 }
 
-/// A risk that the operator must accept.
+/// A risk that a change adds, and that the administrator must accept.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Danger {
-    /// The risk, in a sentence.
+    /// The description of the risk.
     pub(crate) sentence: String,
-    /// The option that accepts it.
+    /// The `--accept-risk` value that accepts it.
     pub(crate) name: Accepted,
 }
 
 impl Danger {
-    /// Whether one of these accepts it.
+    /// Returns whether any of `accepted` covers this risk.
     pub(crate) fn is_accepted(&self, accepted: &[Accepted]) -> bool {
         accepted.iter().any(|accepted| accepted.covers(self.name))
     }
 }
 
-/// The new risks after a change. `down` are nodes that do not answer, or do not vote.
+/// Returns the risks that the change adds. `down` lists the nodes that are unreachable or do not vote.
 pub(crate) fn dangers(before: &Configuration, after: &Configuration, down: &[NodeId]) -> Vec<Danger> {
     let mut dangers = Vec::new();
     for obstacle in after.obstacles(before) {
@@ -122,7 +124,8 @@ pub(crate) fn dangers(before: &Configuration, after: &Configuration, down: &[Nod
     dangers
 }
 
-/// The smallest domain whose loss would stop the cluster after the change, but not now.
+/// Returns the risk for the smallest failure domain whose loss would stop the cluster after the change, but not before
+/// it.
 fn stop(before: &Configuration, after: &Configuration, down: &[NodeId]) -> Option<Danger> {
     // Removing a failed member does not reduce the present availability.
     let leaves = |node: &NodeId| down.contains(node) && after.member(*node).is_none();
@@ -154,7 +157,8 @@ fn stop(before: &Configuration, after: &Configuration, down: &[NodeId]) -> Optio
     })
 }
 
-/// The names, if they are known and few.
+/// Lists the units of `domain` whose loss alone stops the cluster. Returns an empty string if they are unknown, or if
+/// that is true of every unit.
 fn named(configuration: &Configuration, domain: Domain) -> String {
     let units = configuration.units(domain);
     let tolerances = Phase::BOTH.map(|phase| configuration.tolerance(phase, domain));
@@ -180,7 +184,7 @@ fn named(configuration: &Configuration, domain: Domain) -> String {
 mod tests {
     use super::*;
 
-    /// Nodes of these regions, each in a zone of its own.
+    /// Returns a configuration with one node per entry of `regions`, each in its own zone.
     fn cluster(epoch: u64, system: &str, regions: &[&str]) -> Configuration {
         let mut text = format!("epoch = {epoch}\nsystem = \"{system}\"\n");
         for (node, region) in (1..).zip(regions) {
@@ -210,7 +214,7 @@ mod tests {
                 .starts_with("phase 2 quorum {n1, n2} lies within one region: losing us"),
             "{found:?}"
         );
-        // An election needs four, and two regions have two.
+        // An election needs four nodes, and two of the regions have two nodes each.
         assert_eq!(names(&before, &after, &[]), ["one-region", "one-region-stops"]);
         for accepted in [Accepted::OneRegion, Accepted::OneZone, Accepted::OneDisk] {
             assert!(
@@ -220,7 +224,7 @@ mod tests {
         }
         let stops = [Accepted::OneNodeStops, Accepted::Behind];
         assert!(!found[0].is_accepted(&stops) && found[1].is_accepted(&stops));
-        // A risk that the cluster has already counts as accepted.
+        // A risk that the cluster already has counts as accepted.
         assert_eq!(
             names(&after, &cluster(3, "counts 4/2", &FIVE), &[]),
             Vec::<String>::new()
@@ -236,7 +240,7 @@ mod tests {
             found[0].sentence,
             "the loss of one node would stop writes; now it would not"
         );
-        // Three of six in one region: the other three are no majority.
+        // With three of six nodes in one region, the other three are not a majority.
         let six = cluster(2, "majority", &["us", "us", "eu", "eu", "ap", "us"]);
         let found = dangers(&before, &six, &[]);
         assert_eq!(

@@ -1,4 +1,4 @@
-//! Describes a configuration and the losses that it survives, as text and JSON.
+//! Describes a configuration and its fault tolerance, as text or JSON.
 
 use std::fmt::Write;
 
@@ -7,13 +7,13 @@ use quorum::{Configuration, Phase, QuorumSystem, TooMany};
 use serde_json::{Value, json};
 use settings::spelling::trimmed;
 
-/// Maximum number of fatal sets in the table; JSON has all of them.
+/// The maximum number of fatal failure sets in the text output. JSON lists all of them.
 const SHOWN_SETS: usize = 8;
 
-/// The losses that a configuration survives, in words.
+/// Describes the failures that a configuration tolerates.
 pub(super) fn describe(configuration: &Configuration) -> String {
     let mut text = String::new();
-    // Writing to a string does not fail.
+    // Writing to a `String` cannot fail.
     let _ = report(configuration, &mut text);
     text
 }
@@ -58,7 +58,7 @@ fn report(configuration: &Configuration, out: &mut String) -> std::fmt::Result {
     for regions in lookalikes(configuration) {
         writeln!(
             out,
-            "\nwarning: the regions {regions} count as different regions: if they are the same, write them alike"
+            "\nwarning: the regions {regions} count as different regions: if they are the same, spell them identically"
         )?;
     }
     Ok(())
@@ -67,7 +67,7 @@ fn report(configuration: &Configuration, out: &mut String) -> std::fmt::Result {
 fn report_tolerance(configuration: &Configuration, phase: Phase, domain: Domain, out: &mut String) -> std::fmt::Result {
     let tolerance = match configuration.tolerance(phase, domain) {
         Ok(tolerance) => tolerance,
-        Err(TooMany { .. }) => return writeln!(out, "  {domain}s: too many combinations to tell"),
+        Err(TooMany { .. }) => return writeln!(out, "  {domain}s: too many combinations to count"),
     };
     match tolerance.survives {
         0 => write!(out, "  does not survive the loss of one {domain}")?,
@@ -90,7 +90,7 @@ fn report_tolerance(configuration: &Configuration, phase: Phase, domain: Domain,
     writeln!(out)
 }
 
-/// Regions whose names are nearly equal, if there are any.
+/// Returns the pairs of region names that differ only in case or white space.
 fn lookalikes(configuration: &Configuration) -> Vec<String> {
     let regions = configuration.units(Domain::Region);
     let mut found = Vec::new();
@@ -103,7 +103,7 @@ fn lookalikes(configuration: &Configuration) -> Vec<String> {
     found
 }
 
-/// The description of a configuration, as JSON.
+/// Returns the description of a configuration as JSON.
 pub(super) fn to_json(configuration: &Configuration) -> Value {
     let phases = [("phase1", Phase::One), ("phase2", Phase::Two)].map(|(key, phase)| {
         let tolerances = Domain::ALL.map(|domain| {

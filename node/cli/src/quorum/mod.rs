@@ -1,4 +1,4 @@
-//! `synod quorum`: cost and survivable losses of quorum systems, comparison, planning and changes.
+//! `synod quorum`: checks, plans, shows and changes quorum systems.
 
 pub(crate) mod apply;
 mod check;
@@ -26,11 +26,11 @@ pub(super) struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Proves that a quorum system is safe, or shows two quorums that do not meet
+    /// Proves that a quorum system is safe, or shows two quorums that do not intersect
     Check(check::Check),
-    /// Finds the best quorum system and region for the leader, with their latencies and survivable losses
+    /// Finds the best quorum system and leader region, and shows their latency and fault tolerance
     Plan(plan::Plan),
-    /// Shows the quorum system of a running cluster, its survivable losses and its latencies
+    /// Shows the quorum system of a running cluster, with its fault tolerance and latency
     Show(show::Show),
     /// Changes the quorum system or the members of a running cluster, after showing the effect
     Apply(apply::Apply),

@@ -23,19 +23,22 @@ use crate::keyspace::reads::{ASSUMED_WRITES, Writes};
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-The nodes come from one of three sources: the running cluster, with its present round trips (name one endpoint in each region); a file as for
-`synod quorum check`; or a number of nodes in each of --regions. Latencies are round trips, without disks.
+The nodes come from one of three sources: the running cluster with its measured round-trip times (give one endpoint \
+per region), a file as for `synod quorum check`, or a number of nodes in each of --regions. Latencies count network \
+round trips only, not disks.
 
-Write losses as `region`, `2 nodes`, `1 region, 2 nodes` or `nothing`; they may hit any node. Electing: a leader can be elected
-without these nodes, and no acknowledged write is lost with them. Committing: a running leader continues without them.
+Write failures as `region`, `2 nodes`, `1 region, 2 nodes` or `nothing`; they may hit any nodes. Elections survive a \
+failure if a leader can still be elected and no acknowledged write is lost. Commits survive a failure if a running \
+leader can continue.
 
 Examples:
-  synod quorum plan --endpoint 10.1.0.1:7480 --endpoint 10.2.0.1:7480 --endpoint 10.3.0.1:7480
+  synod quorum plan --endpoints 10.1.0.1:7480,10.2.0.1:7480,10.3.0.1:7480
   synod quorum plan --regions us-east-1,eu-west-1,ap-northeast-1 --nodes 2,2,1 --survive region
   synod quorum plan --regions us-east-1,eu-west-1,ap-northeast-1 --nodes 3 --system 'zones 2x2/2x2'
-  synod quorum plan cluster.toml --rtt gcp --clients us-east4=3,europe-west2=1 --electing node --committing 'region, 2 nodes'
+  synod quorum plan cluster.toml --rtt gcp --clients us-east4=3,europe-west2=1
+  synod quorum plan cluster.toml --elections-survive node --commits-survive 'region, 2 nodes'
 
-Exit codes: 0 there is a plan; 1 the requirements are impossible, or no node answers; 2 the command itself was wrong.")]
+Exit codes: 0 a plan was found; 1 the requirements cannot be met, or no node responded; 2 invalid usage.")]
 pub(super) struct Plan {
     /// A file with the members; by default the members of the running cluster
     #[arg(conflicts_with = "regions")]
@@ -43,66 +46,68 @@ pub(super) struct Plan {
     /// Regions to plan for
     #[arg(long, value_delimiter = ',', value_name = "REGION,…")]
     regions: Vec<String>,
-    /// Nodes in each of --regions, or one number for all [default: 1]
+    /// The number of nodes in each of --regions, or one number for all [default: 1]
     #[arg(long, value_delimiter = ',', value_name = "N,…", requires = "regions")]
     nodes: Vec<usize>,
-    /// Round trips between regions: aws, gcp (both of 2020), or a file with lines from,to,milliseconds [default: those of the
-    /// running cluster, otherwise aws]
+    /// Round-trip times between regions: aws, gcp (both measured in 2020), or a file with lines from,to,milliseconds
+    /// [default: measured by the running cluster, otherwise aws]
     #[arg(long, value_name = "TABLE")]
     rtt: Option<String>,
     /// Regions of the clients, with their shares of the requests [default: all regions, equal shares]
     #[arg(long, value_delimiter = ',', value_name = "REGION=PART,…", value_parser = clients)]
     clients: Vec<Clients>,
-    /// Percentage of reads among the requests; matters with --leases and --read-everywhere, otherwise a read takes as long as a write
+    /// The percentage of requests that are reads. It matters only with --leases or --local-reads; otherwise a read
+    /// takes as long as a write
     #[arg(long, value_name = "PERCENT", default_value_t = 0, value_parser = clap::value_parser!(u32).range(0..=100))]
     reads: u32,
-    /// The leader answers reads under a lease, without other nodes
+    /// Assumes that the leader serves reads under a lease, without contacting other nodes
     #[arg(long)]
     leases: bool,
-    /// Every node serves reads by itself, and writes wait for that [default: as in the running keyspace]
+    /// Assumes that every node serves reads locally, which makes writes slower [default: as in the running keyspace]
     #[arg(long = "read-everywhere")]
     everywhere: bool,
     #[command(flatten)]
     writes: Writes,
-    /// Losses to survive, electing and committing [default: a region and a node if there are three regions, otherwise a node]
+    /// The failures that elections and commits must survive [default: a region and a node if there are three regions,
+    /// otherwise a node]
     #[arg(long, value_name = "LOSSES")]
     survive: Option<Losses>,
-    /// Losses to survive while electing, if they differ
+    /// The failures that elections must survive; overrides --survive
     #[arg(long, value_name = "LOSSES")]
     electing: Option<Losses>,
-    /// Losses to survive while committing, if they differ
+    /// The failures that commits must survive; overrides --survive
     #[arg(long, value_name = "LOSSES")]
     committing: Option<Losses>,
-    /// The longest that a commit may take
+    /// The maximum commit latency
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     commit_within: Option<Duration>,
     /// Adds this quorum system to the comparison; may be repeated
     #[arg(long = "system", value_name = "SYSTEM")]
     systems: Vec<String>,
-    /// How to print the result
+    /// Output format
     #[arg(short, long, value_enum, default_value = "table")]
     output: Format,
     #[command(flatten)]
     whom: OneLog,
 }
 
-/// The nodes to plan for, and the known round trips between them.
+/// The nodes to plan for, and what is known about the running cluster.
 pub(super) struct Ground {
     members: Vec<Member>,
     measured: Option<RoundTrips>,
-    /// The present configuration, if there is a cluster.
+    /// The current configuration, if there is a running cluster.
     pub(super) now: Option<Configuration>,
-    /// The region of the present leader, if it is known.
+    /// The region of the current leader, if it is known.
     pub(super) led_from: Option<String>,
     /// The keyspace, if it is not `default`.
     pub(super) keyspace: Option<String>,
-    /// Where its reads are served now.
+    /// The keyspace's current read mode.
     pub(super) reads: ReadsStatus,
     writes_per_second: f64,
 }
 
 impl Ground {
-    /// Without a cluster.
+    /// Creates the input for a cluster that does not exist yet.
     fn planned(members: Vec<Member>) -> Ground {
         Ground {
             members,
@@ -165,7 +170,7 @@ impl Plan {
             return Ok(Ground::planned(in_file(file)?));
         }
         let live = Live::ask(&self.whom).map_err(|reason| {
-            format!("{reason}\nWithout a cluster, say which nodes there will be: --regions us-east-1,eu-west-1,ap-northeast-1 --nodes 2,2,1")
+            format!("{reason}\nTo plan without a running cluster, list the nodes: --regions us-east-1,eu-west-1,ap-northeast-1 --nodes 2,2,1")
         })?;
         let leader = live
             .leader()
@@ -213,7 +218,7 @@ impl Plan {
     }
 }
 
-/// The cost of a system led from `region`, otherwise from the best region.
+/// Evaluates a quorum system with its leader in `region`, or else in the best region.
 fn appraised(wish: &Wish, text: &str, region: Option<&String>) -> Result<Choice, String> {
     let system = SystemSpec::read(text, &wish.members).map_err(|error| error.to_string())?;
     let choices = appraise(wish, &system).map_err(|reason| reason.to_string())?;
@@ -233,7 +238,7 @@ fn clients(text: &str) -> Result<Clients, String> {
     }
 }
 
-/// Planned members, with the names that `synod demo` uses.
+/// Returns hypothetical members, named like those of `synod demo`.
 fn on_paper(regions: &[String], nodes: &[usize]) -> Result<Vec<Member>, String> {
     let count = |position: usize| match nodes {
         [] => Ok(1),
@@ -276,7 +281,7 @@ fn in_file(path: &Path) -> Result<Vec<Member>, String> {
     let name = path.display().to_string();
     let text = std::fs::read_to_string(path).map_err(|error| format!("cannot read {name}: {error}"))?;
     let (mut values, faults) = document::parse(&name, &text);
-    // The present system does not matter for the plan.
+    // The file's quorum system is irrelevant to the plan.
     values.remove("system");
     let checked = if faults.is_empty() {
         genesis::check(&values)
@@ -304,7 +309,7 @@ fn trips_of_table(name: &str, regions: &[String]) -> Result<Vec<Vec<u64>>, Strin
         .collect()
 }
 
-/// The shortest measured round trip between two nodes of each pair of regions.
+/// Returns the shortest measured round-trip time for each pair of regions.
 fn trips_measured(regions: &[String], members: &[Member], measured: &RoundTrips) -> Result<Vec<Vec<u64>>, String> {
     let trip = |from: &String, to: &String| {
         let of = |region: &String| {
@@ -316,7 +321,7 @@ fn trips_measured(regions: &[String], members: &[Member], measured: &RoundTrips)
         let (ours, theirs) = (of(from), of(to));
         if ours.is_empty() || theirs.is_empty() {
             return Err(format!(
-                "no node measures round trips between {from} and {to}: name a table with --rtt"
+                "no node measures round trips between {from} and {to}: give a table with --rtt"
             ));
         }
         let pairs = ours
@@ -331,10 +336,10 @@ fn trips_measured(regions: &[String], members: &[Member], measured: &RoundTrips)
             Some(micros) => Ok(micros),
             None if pairs.count() == 0 => Ok(0),
             None if from == to => Err(format!(
-                "the round trip between the nodes of {from} is not known: ask one of them too (--endpoint), or name a table (--rtt)"
+                "the round trip between the nodes of {from} is not known: add one of them to --endpoints, or give a table with --rtt"
             )),
             None => Err(format!(
-                "the round trip between {from} and {to} is not known: ask a node in one of them too (--endpoint), or name a table (--rtt)"
+                "the round trip between {from} and {to} is not known: add a node in one of them to --endpoints, or give a table with --rtt"
             )),
         }
     };
@@ -425,14 +430,14 @@ mod tests {
     #[test]
     fn reads_everywhere_are_shown_beside_reads_at_the_leader() {
         let three = ["--regions", "us-east-1,eu-west-1,ap-northeast-1", "--nodes", "2,2,1"];
-        let more = ["--read-everywhere", "--writes-per-second", "3", "--write-within", "1s"];
+        let more = ["--local-reads", "--writes-per-second", "3", "--max-write-delay", "1s"];
         let (ground, wish, plan) = planned(&[&three[..], &more].concat()).expect("possible");
         let text = table(&ground, &wish, &plan);
         let squeezed = text.split_whitespace().collect::<Vec<_>>().join(" ").replace("│ ", "");
         for part in [
             "ap-northeast-1 222.9 ms 14.3 ms",
             "writes at 3/s",
-            "synod keyspace reads default --everywhere --write-within 1000ms",
+            "synod keyspace reads default --local --max-write-delay 1000ms",
         ] {
             assert!(squeezed.contains(part), "{part} is missing in\n{text}");
         }
@@ -468,7 +473,7 @@ mod tests {
                 "takes 5 regions with voters, and there are 3",
             ),
             (
-                &["--regions", three, "--nodes", "2", "--commit-within", "5ms"],
+                &["--regions", three, "--nodes", "2", "--max-commit-latency", "5ms"],
                 "commits must leave the region: 70.5 ms at least",
             ),
             (

@@ -1,4 +1,4 @@
-//! A plan as text: cost and survivable losses of each choice, and the commands for the recommended one.
+//! Formats a plan: the latency and fault tolerance of each choice, and the commands that apply the recommended one.
 
 use std::fmt::Write;
 
@@ -14,13 +14,13 @@ use super::danger::dangers;
 use super::plan::Ground;
 use crate::keyspace::reads;
 
-/// The kinds of losses in the order of the text.
+/// The failure domains, in the order in which they are printed.
 const KINDS: [Domain; 3] = [Domain::Region, Domain::Zone, Domain::Node];
 
-/// The plan in words and tables.
+/// Formats the plan as text and tables.
 pub(super) fn table(ground: &Ground, wish: &Wish, plan: &Plan) -> String {
     let mut text = String::new();
-    // Writing to a string does not fail.
+    // Writing to a `String` cannot fail.
     let _ = write(ground, wish, plan, &mut text);
     text
 }
@@ -57,7 +57,7 @@ fn write(ground: &Ground, wish: &Wish, plan: &Plan, out: &mut String) -> std::fm
     };
     writeln!(out, "\nclients wait for {what}:\n{}", waits(wish, plan))?;
     if let Some((planned, trades)) = wish.everywhere.zip(best.trades(wish)) {
-        writeln!(out, "\nwith 1, in both ways:\n{}", reads::table(&trades, &planned))?;
+        writeln!(out, "\nchoice 1 in both read modes:\n{}", reads::table(&trades, &planned))?;
     }
     for hazard in &best.hazards {
         writeln!(out, "\nwarning: {hazard}")?;
@@ -65,8 +65,8 @@ fn write(ground: &Ground, wish: &Wish, plan: &Plan, out: &mut String) -> std::fm
     let commands = commands(ground, wish, plan);
     let heading = match &ground.now {
         Some(_) if commands.is_empty() => "the cluster already has this system",
-        Some(_) => "to have it:",
-        None => "to have it in a running cluster:",
+        Some(_) => "to apply it:",
+        None => "to apply it to a running cluster:",
     };
     writeln!(out, "\n{heading}")?;
     for command in commands {
@@ -75,7 +75,7 @@ fn write(ground: &Ground, wish: &Wish, plan: &Plan, out: &mut String) -> std::fm
     if ground.now.is_none() {
         writeln!(
             out,
-            "in a new one, in the settings of every node that founds it:\n  system = {}",
+            "for a new cluster, in the settings of every initial member:\n  system = {}",
             toml::Value::from(best.system.to_string())
         )?;
     }
@@ -86,7 +86,7 @@ fn tells_reads_apart(wish: &Wish) -> bool {
     wish.leases || wish.everywhere.is_some()
 }
 
-/// `nodes: 2 in us-east-1, 1 in eu-west-1`.
+/// Formats the voters per region, such as `nodes: 2 in us-east-1, 1 in eu-west-1`.
 fn places(wish: &Wish) -> String {
     let count = |region: &String| {
         let voters = wish
@@ -167,7 +167,7 @@ fn waits(wish: &Wish, plan: &Plan) -> String {
     table.build().with(Style::sharp()).to_string()
 }
 
-/// The largest unit first; zones only where they are not regions.
+/// Formats tolerated failures with the largest domain first. Zones appear only if they differ from regions.
 fn short(losses: Losses) -> String {
     let there = KINDS.into_iter().filter(|domain| losses.of(*domain) > 0);
     let mut last = 0;
@@ -202,7 +202,7 @@ fn reason(ground: &Ground, choice: &Choice) -> String {
     }
 }
 
-/// The commands that bring a running cluster to the recommended choice.
+/// Returns the commands that change a running cluster to the recommended choice.
 pub(super) fn commands(ground: &Ground, wish: &Wish, plan: &Plan) -> Vec<String> {
     let best = &plan.choices[0];
     let mut commands = Vec::new();
@@ -229,17 +229,17 @@ pub(super) fn commands(ground: &Ground, wish: &Wish, plan: &Plan) -> Vec<String>
     let within = wish.everywhere.map(|planned| planned.write_within / 1000);
     if let Some(within) = within.filter(|within| !ground.reads.everywhere || *within != ground.reads.write_within_ms) {
         let name = keyspace.map_or(DEFAULT, String::as_str);
-        let within = (within > 0).then(|| format!(" --write-within {within}ms"));
+        let within = (within > 0).then(|| format!(" --max-write-delay {within}ms"));
         commands.push(format!(
-            "synod keyspace reads {name} --everywhere{}",
+            "synod keyspace reads {name} --local{}",
             within.unwrap_or_default()
         ));
     }
     commands
 }
 
-/// The risks that `synod quorum apply` requires to be accepted: those that the change adds or, without a present configuration, all risks
-/// of the system.
+/// Returns the risks that `synod quorum apply` will ask to accept: those that the change adds or, without a current
+/// configuration, all risks of the system.
 fn risks(ground: &Ground, best: &Choice) -> Vec<String> {
     let Some(now) = &ground.now else {
         return best.risk.iter().cloned().collect();

@@ -18,17 +18,17 @@ use crate::Format;
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-One endpoint is enough: the command finds the other members at the addresses that the cluster knows. Commit and election latency are
-predicted from the nodes' present round trips, and unknown if no reachable node has measured them. They do not include disks, nor
-the time that the nodes need to notice a missing leader.
+One endpoint is enough, because the command finds the other members at their configured addresses. Commit and \
+election latency are predicted from the round-trip times that the nodes measure, and are unknown if no reachable \
+node has measured them. The predictions exclude disk latency and the time needed to detect a failed leader.
 
 Examples:
   synod quorum show
-  synod quorum show --endpoint 10.1.0.1:7480 --endpoint 10.2.0.1:7480 -o json
+  synod quorum show --endpoints 10.1.0.1:7480,10.2.0.1:7480 -o json
 
-Exit codes: 0 a node answered; 1 no node answered.")]
+Exit codes: 0 at least one node responded; 1 no node responded.")]
 pub(super) struct Show {
-    /// How to print the result
+    /// Output format
     #[arg(short, long, value_enum, default_value = "table")]
     output: Format,
     #[command(flatten)]
@@ -55,7 +55,7 @@ pub(super) fn run(show: &Show) -> ExitCode {
 
 fn table(live: &Live) -> String {
     let mut text = String::new();
-    // Writing to a string does not fail.
+    // Writing to a `String` cannot fail.
     let _ = write(live, &mut text);
     text
 }
@@ -66,7 +66,7 @@ fn write(live: &Live, out: &mut String) -> std::fmt::Result {
     writeln!(out, "{}", now.sentence())?;
     writeln!(out, "epoch {}: {}", newest.epoch(), standing(live))?;
     let mut members = Builder::default();
-    members.push_record(["member", "region", "zone", "role", "incarnation", "peers reach it at"]);
+    members.push_record(["member", "region", "zone", "role", "incarnation", "peer address"]);
     for member in newest.members() {
         members.push_record([
             format!("{} ({})", member.name, member.node),
@@ -105,7 +105,7 @@ fn write(live: &Live, out: &mut String) -> std::fmt::Result {
     if unknown && !unheard.is_empty() {
         writeln!(
             out,
-            "{} did not answer: name the operators' ports with --endpoint",
+            "{} did not respond: add their admin addresses to --endpoints",
             unheard.join(", ")
         )?;
     }
@@ -119,7 +119,7 @@ fn counted(nodes: usize) -> String {
     }
 }
 
-/// Whether the newest configuration is in force, in words.
+/// Describes whether the newest configuration is in force yet.
 pub(super) fn standing(live: &Live) -> String {
     let (from, chosen) = (live.newest_from(), live.chosen());
     if chosen + 1 >= from {

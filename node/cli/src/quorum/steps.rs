@@ -1,7 +1,7 @@
-//! Requests a change of configuration, and reports its steps.
+//! Requests a reconfiguration, and reports its progress.
 //!
-//! This process keeps no state of its own. The nodes report the progress of a change, so the
-//! same command, started again, continues from there.
+//! The command keeps no state of its own. The nodes report the progress of a change, so running the same command again
+//! resumes it.
 
 use std::collections::BTreeSet;
 use std::io::{IsTerminal, Write};
@@ -19,30 +19,31 @@ use super::live::{Endpoints, Live};
 use crate::Format;
 use crate::keyspace::{Following, Stuck};
 
-/// Interval of requests to the nodes.
+/// How often the nodes are polled.
 const POLL: Duration = Duration::from_millis(150);
-/// Extra time for a node's answer, beyond the node's own timeout.
+/// Timeout for the response to a change request. It is longer than the node's own timeout.
 const ANSWER: Duration = Duration::from_secs(15);
-/// After a lost answer, time to look for the change before it is requested again.
+/// After a lost response, how long to watch for the change before requesting it again.
 const SETTLING: Duration = Duration::from_secs(3);
 
-/// Options of a change.
+/// Drives one reconfiguration to completion.
 pub(crate) struct Way<'a> {
     /// The nodes whose status is read.
     pub(crate) whom: &'a Endpoints,
-    /// The nodes that get the request: others may refuse changes from here, and must not receive the operators' token.
+    /// The nodes that may receive the request. Nodes that were only discovered may reject changes from this machine,
+    /// and must not receive the admin token.
     pub(crate) named: &'a Endpoints,
-    /// The origin.
+    /// The admin credentials.
     pub(crate) operator: &'a Operator,
     /// The accepted risks.
     pub(crate) accept: &'a [Accepted],
-    /// Maximum time to wait; after that the change stays unfinished.
+    /// How long to wait. After that the command fails and leaves the change unfinished.
     pub(crate) patience: Duration,
     /// The output format.
     pub(crate) output: Format,
 }
 
-/// The steps that have been reported.
+/// Prints the steps of a change, and remembers which ones it has printed.
 struct Reported {
     output: Format,
     bar: ProgressBar,
@@ -52,7 +53,7 @@ struct Reported {
     last_wait: String,
 }
 
-/// The next step.
+/// The next action towards the target configuration.
 enum Next {
     /// Request this configuration.
     Ask(Configuration),
@@ -78,7 +79,7 @@ impl Reported {
         }
     }
 
-    /// A step is done.
+    /// Reports a completed step.
     fn step(&self, step: &str, facts: Value, words: &str) {
         self.bar.suspend(|| {
             match self.output {
@@ -91,7 +92,7 @@ impl Reported {
                     println!("{line}");
                 }
             }
-            // Flushed, so that the reader of a pipe gets the line now.
+            // Flush, so that a process that reads the pipe gets the line immediately.
             let _ = std::io::stdout().flush();
         });
     }
@@ -100,7 +101,7 @@ impl Reported {
     fn waiting(&mut self, what: &str) {
         self.bar.set_message(what.to_owned());
         let kind = |text: &str| text.split(|c: char| c.is_ascii_digit()).next().unwrap_or("").to_owned();
-        // Without a terminal, once for each condition, not for each change of its numbers.
+        // Without a terminal, print each condition once, and not again when only its numbers change.
         if self.bar.is_hidden() && kind(what) != kind(&self.last_wait) {
             self.step("waiting", json!({}), what);
         }
@@ -109,10 +110,10 @@ impl Reported {
 }
 
 impl Way<'_> {
-    /// Changes `before` to members and quorum system of `goal`, and returns when the old configuration is retired. Says who has left
-    /// since `oldest`.
+    /// Changes the cluster from `before` to the members and quorum system of `goal`, and returns once the old
+    /// configuration is retired. Reports the members that have left since `oldest`.
     ///
-    /// The error is a sentence about finished and unfinished steps.
+    /// An error says which steps have finished and which have not.
     pub(crate) fn go(
         &self,
         before: &Configuration,
@@ -122,19 +123,19 @@ impl Way<'_> {
         let begun = Instant::now();
         let (mut told, mut following) = (Reported::new(self.output), Following::default());
         let mut expected = before.clone();
-        // The last request: it may be chosen long after its answer was lost.
+        // The last requested configuration. It may be chosen long after its response was lost.
         let mut asked: Option<Configuration> = None;
         loop {
             if begun.elapsed() > self.patience {
                 return Err(format!(
-                    "not finished within {:?}; the change is not undone, and the same command continues it (now: {})",
+                    "not finished within {:?}; the change is not rolled back, and running the command again resumes it (waiting for: {})",
                     self.patience, told.last_wait
                 ));
             }
             match Live::ask(self.whom).map_err(String::from) {
                 Err(reason) => told.waiting(&reason),
                 Ok(live) if live.newest().epoch() < expected.epoch() => {
-                    told.waiting("the nodes asked do not know of it yet")
+                    told.waiting("the nodes have not learned of the change yet")
                 }
                 Ok(live) if asked.as_ref() == Some(live.newest()) => {
                     expected = live.newest().clone();
@@ -147,7 +148,7 @@ impl Way<'_> {
                 }
                 Ok(live) if live.newest() != &expected => {
                     return Err(format!(
-                        "another operator has changed the configuration meanwhile: it is now epoch {} ({}). See `synod member list`, \
+                        "the configuration was changed concurrently: it is now epoch {} ({}). See `synod member list`, \
                          and repeat the command if it is still wanted",
                         live.newest().epoch(),
                         live.newest().spec()
@@ -183,18 +184,19 @@ impl Way<'_> {
         endpoints.any(|endpoint| !parted(endpoint).1.is_empty())
     }
 
-    /// Once the members of every keyspace are those of the cluster, or cannot become so: the keyspaces that cannot.
+    /// Returns the stuck keyspaces once every keyspace has either adopted the cluster's members or is stuck, and `None`
+    /// until then.
     fn keyspaces_follow(&self, live: &Live, following: &mut Following, told: &mut Reported) -> Option<Vec<Stuck>> {
         if self.is_about_a_keyspace() {
             return Some(Vec::new());
         }
         let looked = following.look(live, self.whom.timeout);
         looked
-            .inspect_err(|left| told.waiting(&format!("the keyspaces follow: {left}")))
+            .inspect_err(|left| told.waiting(&format!("keyspaces are updating their members: {left}")))
             .ok()
     }
 
-    /// Requests a configuration. Returns whether it may be chosen; if not, request it again.
+    /// Requests a configuration. Returns true if it was chosen, and false if the request must be repeated.
     fn ask(&self, live: &Live, configuration: &Configuration, told: &mut Reported) -> Result<bool, String> {
         let leader = live.leader().map(|status| status.node);
         let leads = |status: &NodeStatus| Some(status.node) == leader;
@@ -205,7 +207,7 @@ impl Way<'_> {
         };
         let whom = named().find(|(_, status)| leads(status)).or(named().next());
         let Some((endpoint, _)) = whom else {
-            told.waiting(&format!("no endpoint answers: {}", live.silent.join("; ")));
+            told.waiting(&format!("no endpoint responds: {}", live.silent.join("; ")));
             std::thread::sleep(POLL);
             return Ok(false);
         };
@@ -216,7 +218,7 @@ impl Way<'_> {
         let wish = serde_json::to_string(&wish).map_err(|error| error.to_string())?;
         let answer = match post(endpoint, "/v1/reconfigure", &wish, self.operator, ANSWER).map_err(String::from) {
             Ok((_, body)) => {
-                serde_json::from_str::<Said>(&body).map_err(|_| format!("{endpoint} answers: {}", body.trim()))?
+                serde_json::from_str::<Said>(&body).map_err(|_| format!("unexpected response from {endpoint}: {}", body.trim()))?
             }
             Err(reason) => Said::Unknown { reason },
         };
@@ -239,23 +241,23 @@ impl Way<'_> {
                 Ok(false)
             }
             Said::Refused { reason, again: false } => {
-                // An earlier request for the same change may have succeeded, and its answer may be lost.
+                // An earlier request for the same change may have succeeded without its response arriving.
                 let live = Live::ask(self.whom);
                 if live.is_ok_and(|live| live.newest() == configuration) {
                     Ok(true)
                 } else {
-                    Err(format!("epoch {epoch} is refused: {reason}"))
+                    Err(format!("epoch {epoch} is rejected: {reason}"))
                 }
             }
             Said::Unknown { reason } => {
-                told.waiting(&format!("whether epoch {epoch} is chosen is not known yet: {reason}"));
+                told.waiting(&format!("it is not yet known whether epoch {epoch} is chosen: {reason}"));
                 self.settle(configuration, told)
             }
         }
     }
 
-    /// After a lost answer: whether the configuration was chosen, as far as the nodes' status shows in time. If not, it may
-    /// be requested again, because it can be chosen only once (R2).
+    /// After a lost response, returns whether the nodes report the configuration as chosen in time. If they do not,
+    /// requesting it again is safe, because it can be chosen only once (R2).
     fn settle(&self, configuration: &Configuration, told: &mut Reported) -> Result<bool, String> {
         let begun = Instant::now();
         while begun.elapsed() < SETTLING {
@@ -266,7 +268,7 @@ impl Way<'_> {
                 return Ok(true);
             }
             told.waiting(&format!(
-                "whether epoch {} is chosen is not known yet",
+                "it is not yet known whether epoch {} is chosen",
                 configuration.epoch()
             ));
         }
@@ -317,11 +319,13 @@ impl Way<'_> {
     }
 }
 
-/// Names the keyspaces that cannot follow, and the nodes that may be switched off. Fails if a keyspace still counts on a node that has
-/// left, unless the change takes in a node: the command must go on, and write the document with which that one starts.
+/// Reports the stuck keyspaces, and the nodes that may be switched off.
+///
+/// Fails if a keyspace still depends on a removed node. A change that adds a node never fails here, because the command
+/// must go on to write that node's join document.
 fn conclude(told: &Reported, before: &Configuration, after: &Configuration, stuck: &[Stuck]) -> Result<(), String> {
     for Stuck { name, reason, .. } in stuck {
-        let words = format!("WARNING: the keyspace {name} cannot follow: {reason}");
+        let words = format!("WARNING: the keyspace {name} cannot update its members: {reason}");
         told.step("keyspace_stuck", json!({ "keyspace": name }), &words);
     }
     let needed: BTreeSet<&str> = stuck.iter().flat_map(|it| &it.leaving).map(String::as_str).collect();
@@ -333,20 +337,20 @@ fn conclude(told: &Reported, before: &Configuration, after: &Configuration, stuc
     let holding = stuck.iter().filter(|stuck| !stuck.leaving.is_empty());
     let holding: Vec<&str> = holding.map(|stuck| stuck.name.as_str()).collect();
     Err(format!(
-        "the cluster has changed, but these keyspaces cannot follow: {}. Take the steps above; each then follows by itself. \
+        "the cluster has changed, but these keyspaces cannot update their members: {}. Take the steps above; each then updates automatically. \
          Until `synod keyspace list` shows no more changes, do not switch off or wipe {}",
         holding.join(", "),
         Vec::from_iter(needed).join(", ")
     ))
 }
 
-/// `needed` are the names of nodes on which a keyspace still counts.
+/// Reports the removed nodes that may be switched off. `needed` names those on which a keyspace still depends.
 fn tell_who_left(told: &Reported, before: &Configuration, after: &Configuration, needed: &BTreeSet<&str>) {
     for member in before.members() {
         if after.index_of(member.node, member.incarnation).is_none() && !needed.contains(member.name.as_str()) {
             let facts = json!({ "node": member.node, "incarnation": member.incarnation, "name": member.name });
             let life = match after.member(member.node) {
-                Some(_) => format!("the earlier life (incarnation {}) of ", member.incarnation),
+                Some(_) => format!("the old incarnation {} of ", member.incarnation),
                 None => String::new(),
             };
             let words = format!("{life}node {} ({}) may be switched off", member.node, member.name);
@@ -355,7 +359,8 @@ fn tell_who_left(told: &Reported, before: &Configuration, after: &Configuration,
     }
 }
 
-/// Whether the previous configuration is still needed, according to the leader or, without one, to all nodes that answered.
+/// Returns whether the previous configuration is still needed, according to the leader or, without a leader, to all
+/// nodes that responded.
 fn is_changing(live: &Live) -> bool {
     match live.leader() {
         Some(leader) => leader.is_changing(),
@@ -363,7 +368,7 @@ fn is_changing(live: &Live) -> bool {
     }
 }
 
-/// The next configuration towards `goal`, or the condition for it.
+/// Returns the next configuration on the way to `goal`, or the condition to wait for first.
 fn next(live: &Live, goal: &Configuration) -> Result<Next, String> {
     let newest = live.newest();
     let next = newest.towards(goal).map_err(|faults| faults.to_string())?;
@@ -371,13 +376,13 @@ fn next(live: &Live, goal: &Configuration) -> Result<Next, String> {
         let voters = next.new_voters(newest).into_iter();
         let late: Vec<String> = voters.filter_map(|member| lag(leader, newest, member)).collect();
         if !late.is_empty() {
-            return Ok(Next::Wait(format!("learners catch up: {}", late.join(", "))));
+            return Ok(Next::Wait(format!("learners are catching up: {}", late.join(", "))));
         }
     }
     Ok(Next::Ask(next))
 }
 
-/// The lag of a learner behind its leader, if it is more than a window.
+/// Describes how far a learner lags behind the leader, if that is more than `alpha` slots.
 fn lag(leader: &NodeStatus, newest: &Configuration, member: &Member) -> Option<String> {
     newest.index_of(member.node, member.incarnation)?;
     leader.member(member.node.0)?;

@@ -1,17 +1,17 @@
-//! The operator's wanted configuration: a file or a quorum system, completed from the present configuration.
+//! Builds the target configuration from a file or a quorum system, filling in omitted values from the current
+//! configuration.
 
 use config::{Map, Value, ValueKind};
 use quorum::{Configuration, NodeId};
 use settings::spelling::trimmed;
 use settings::{Fault, document, genesis};
 
-/// The keys of a configuration that a file may omit: they then keep their present values.
+/// The keys that keep their current values if a file omits them.
 const KEYS: [&str; 3] = ["system", "alpha", "member"];
 
-/// The configuration after `now`: from the text, with missing values from `now`.
+/// Parses `text` into the configuration that follows `now`, taking omitted values from `now`.
 ///
-/// # Errors
-/// Every fault, with the line it is on.
+/// On failure, returns every error with its line number.
 pub(crate) fn target(name: &str, text: &str, now: &Configuration) -> Result<Configuration, Vec<Fault>> {
     let (mut values, mut faults) = document::parse(name, text);
     let (present, _) = document::parse("the cluster", &as_toml(now));
@@ -23,7 +23,7 @@ pub(crate) fn target(name: &str, text: &str, now: &Configuration) -> Result<Conf
     if let Some(ValueKind::Array(members)) = values.get_mut("member").map(|members| &mut members.kind) {
         members.iter_mut().for_each(|member| complete(member, now));
     }
-    // The epoch in the file is ignored, so a wrong one is no fault.
+    // The epoch in the file is ignored, so a wrong one is not an error.
     values.remove("epoch");
     faults.extend(strangers(&values));
     match genesis::check(&values) {
@@ -40,7 +40,7 @@ pub(crate) fn target(name: &str, text: &str, now: &Configuration) -> Result<Conf
     }
 }
 
-/// Adds the keys that a member's table leaves out, with their present values.
+/// Fills the keys that a member's table omits with their current values.
 fn complete(member: &mut Value, now: &Configuration) {
     let ValueKind::Table(keys) = &mut member.kind else {
         return;
@@ -50,11 +50,12 @@ fn complete(member: &mut Value, now: &Configuration) {
         return;
     };
     let mut kept = vec![("client_url", present.client_url.clone())];
-    // An interrupted change to this very file may have left a new member a learner, so that one becomes a voter.
+    // A learner's role is not kept: an interrupted run with the same file may have left a new member as a learner, and
+    // it must still become a voter.
     if present.role.votes() {
         kept.push(("role", present.role.to_string()));
     }
-    // A zone belongs to its region.
+    // Keep the zone only if the region is unchanged, because a zone belongs to its region.
     let region = keys.get("region").and_then(|region| region.clone().into_string().ok());
     if region.is_some_and(|region| trimmed(&region) == present.region) {
         kept.push(("zone", present.zone.clone()));
@@ -68,7 +69,7 @@ fn strangers(values: &Map<String, Value>) -> Vec<Fault> {
     genesis::strangers(values)
 }
 
-/// A configuration as a file that [`target`] reads.
+/// Serializes a configuration as a file that [`target`] can read.
 pub(crate) fn as_toml(configuration: &Configuration) -> String {
     toml::to_string(configuration.proposal()).expect("a configuration is plain data")
 }
@@ -101,7 +102,7 @@ mod tests {
         assert_eq!(named.spec().to_string(), "grid [1 2 3] rows/columns");
     }
 
-    /// Only the required keys of three members, each in a region of its own.
+    /// Returns the tables of three members in separate regions, with only the required keys.
     fn tables(region: &str) -> String {
         let table = |node: u64| {
             format!(

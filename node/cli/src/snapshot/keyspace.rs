@@ -16,19 +16,19 @@ use crate::copy::{ANSWER, PATIENCE, Sender, Trouble, terms, until};
 use crate::keyspace::{Wanted, Whom};
 use crate::quorum::danger::Accepted;
 
-/// How much of a restore the journal and compactions may hold at a time, beside the store.
+/// The most disk space that the journal and compactions use during a restore, in addition to the store.
 const JOURNAL_BYTES: u64 = 512 << 20;
 
-/// The running cluster, and the keyspace as it is to be created.
+/// The running cluster to restore into, and the options for a new keyspace.
 #[derive(Debug, Args)]
 pub(super) struct Target {
-    /// The region where a new keyspace is led [default: where `default` is led]
+    /// The home region of a new keyspace [default: the region of the leader of `default`]
     #[arg(long, value_name = "REGION", conflicts_with = "settings")]
     home: Option<String>,
-    /// Its quorum system [default: as for `synod keyspace create`]
+    /// The quorum system of a new keyspace [default: as for `synod keyspace create`]
     #[arg(long, value_name = "SYSTEM", conflicts_with = "settings")]
     system: Option<String>,
-    /// Accepts a risk of that system; may be repeated
+    /// Accepts a risk of that quorum system; may be repeated
     #[arg(long = "accept-risk", value_name = "RISK", value_enum, conflicts_with = "settings")]
     accept: Vec<Accepted>,
     #[command(flatten)]
@@ -48,7 +48,7 @@ impl Target {
         let endpoints: Vec<String> = endpoints.collect();
         // The whole file is checked before anything changes.
         let steps = Steps::check(file, bump, terms(&endpoints, nodes.timeout)?.max_request_bytes)?;
-        // The keyspace may be missing; or an earlier command has copied a part.
+        // The keyspace may not exist yet, or an earlier run may have copied part of the file.
         let present = terms(&sender.endpoints, nodes.timeout).ok();
         let capacity = terms(&endpoints, nodes.timeout)?.capacity;
         check_capacity(&steps, &capacity, present).map_err(|error| format!("nothing is restored, because {error}"))?;
@@ -68,7 +68,8 @@ impl Target {
     }
 }
 
-/// Checks that what is still to be copied fits on every disk, and the whole within the quota. `present` are the terms of an existing keyspace.
+/// Checks that the remaining data fits on every disk, and that all data fits the quota. `present` describes the
+/// keyspace if it already exists.
 fn check_capacity(steps: &Steps, capacity: &Capacity, present: Option<Terms>) -> Result<(), CapacityError> {
     let overhead = if present.is_some() { 0 } else { KEYSPACE_BYTES };
     let copied = present.and_then(|terms| terms.copied);
@@ -86,7 +87,7 @@ fn send_all(sender: &mut Sender<'_>, steps: &Steps) -> Result<(), String> {
         });
         sent.map_err(|trouble| match trouble {
             Trouble::Final(reason) => reason,
-            trouble => format!("{name} is not restored yet, and the same command goes on with it: {trouble}"),
+            trouble => format!("{name} is not restored yet, and running the command again resumes the restore: {trouble}"),
         })
     };
     let mut reached = send(steps.begin())?;
@@ -97,7 +98,7 @@ fn send_all(sender: &mut Sender<'_>, steps: &Steps) -> Result<(), String> {
     let bar = bar("{bar:24} {human_pos} of {human_len} versions");
     bar.set_length(steps.inventory.versions);
     let sent = steps.rest(&mut |step| {
-        // An earlier or a second command may have sent it.
+        // An earlier or concurrent run may already have sent this step.
         let is_known = match &step {
             CopyStep::Page { after, versions } => after + versions.len() as u64 <= reached.versions,
             _ => reached.open,

@@ -1,4 +1,4 @@
-//! `synod snapshot`: backups.
+//! `synod snapshot`: backup and restore.
 
 mod keyspace;
 mod save;
@@ -20,13 +20,13 @@ use super::convert::Convert;
 use super::environment::environment;
 use super::start::named;
 
-/// Saves keyspaces to files, checks such files, restores them into a keyspace or a new cluster, and converts etcd's backups
+/// Backs up and restores keyspaces, verifies backup files, and converts etcd backups
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
   synod snapshot save monday.snap --endpoints 10.1.0.1:2379,10.2.0.1:2379
   synod snapshot save --into /backups --keep 14 && synod snapshot status /backups
-  synod snapshot save --all-keyspaces --into /backups --keep 14 --endpoint 127.0.0.1:7480
+  synod snapshot save --all-keyspaces --into /backups --keep 14 --endpoints 127.0.0.1:7480
   ETCDCTL_USER=backup:secret synod snapshot save monday.snap
   synod snapshot status monday.snap -o json
   synod snapshot restore monday.snap --keyspace orders --home eu-west-1
@@ -35,13 +35,14 @@ Examples:
   synod snapshot convert etcd.db orders.snap
   synod snapshot convert monday.snap monday.db --to etcd
 
-With --keyspace a snapshot is restored into a running cluster. The keyspace must be missing or empty, and refuses clients
-until it is complete. If the command is interrupted, repeat it.
+With --keyspace, `restore` writes into a running cluster. The keyspace must be missing or empty, and rejects clients \
+until the restore is complete. If the command is interrupted, run it again.
 
-With --settings it is restored into a new cluster: other name, other certificates, same file and same flags for every
-node. Then each node is started, without --bootstrap. Nodes that were restored differently refuse each other.
+With --settings, `restore` prepares one node of a new cluster, which needs a new name and new certificates. Use the \
+same file and flags for every node, and then start the nodes without --bootstrap. Nodes that were restored \
+differently reject each other.
 
-Exit codes: 0 done; 1 a keyspace was not saved, the file is damaged, or it cannot be restored there.")]
+Exit codes: 0 success; 1 a keyspace was not saved, the file is damaged, or the restore failed.")]
 pub(super) struct Arguments {
     #[command(subcommand)]
     command: Command,
@@ -49,50 +50,50 @@ pub(super) struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Saves one keyspace, or all, from the first node that answers
+    /// Saves one keyspace or all of them, from the first node that responds
     Save(Box<Save>),
-    /// Checks a file completely and prints a summary
+    /// Verifies a backup file and prints a summary
     Status(Status),
-    /// Restores a keyspace of a running cluster, or makes the data folder of one node of a new cluster
+    /// Restores a keyspace in a running cluster, or creates the data directory of one node of a new cluster
     Restore(Box<Restore>),
-    /// Makes a snapshot of an etcd backup, or an etcd backup of a snapshot
+    /// Converts an etcd backup to a Synod snapshot, or the reverse
     Convert(Convert),
 }
 
 #[derive(Debug, Args)]
 struct Status {
-    /// The file, or a folder of backups for its newest one
+    /// The backup file, or a directory of backups, in which case the newest is used
     file: PathBuf,
-    /// How to print the result
+    /// Output format
     #[arg(short, long, value_enum, default_value = "table")]
     output: Format,
 }
 
 #[derive(Debug, Args)]
 struct Restore {
-    /// The file: a snapshot, or an etcd backup; with --keyspace also a folder of backups, for its newest one
+    /// A snapshot or an etcd backup. With --keyspace it may be a directory of backups, in which case the newest is used
     file: PathBuf,
-    /// The keyspace of a running cluster that gets the content; it is created if it is missing
+    /// The keyspace of a running cluster to restore into; created if missing
     #[arg(long, value_name = "NAME", conflicts_with_all = ["settings", "data_dir", "node"])]
     keyspace: Option<String>,
     /// The settings of the node in the new cluster
     #[arg(long, value_name = "FILE", required_unless_present = "keyspace")]
     settings: Option<PathBuf>,
-    /// Its data folder, if not the one in the settings; must not exist, or be empty
+    /// The node's data directory, which must be missing or empty [default: from the settings]
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
-    /// The member, by number or name, if the settings do not contain it
+    /// The member to restore, by number or name [default: from the settings]
     #[arg(long)]
     node: Option<String>,
-    /// Raises the revision by this number; use more than the old cluster can have written since, so that clients do not wait for
-    /// revisions that they have seen already
+    /// Raises the revision by this number. Use more than the old cluster can have written since the backup, so that
+    /// clients do not wait for revisions that they have already seen
     #[arg(long, value_name = "NUMBER", default_value_t = 0)]
     bump_revision: u64,
-    /// Makes the latest revision the compacted one, so that clients that continue from an earlier one get an error and read again;
-    /// belongs to --bump-revision
+    /// Marks the new revision as compacted, so that clients that resume from an earlier one get an error and read
+    /// again; must be used with --bump-revision
     #[arg(long)]
     mark_compacted: bool,
-    /// How to print what was restored
+    /// Output format
     #[arg(short, long, value_enum, default_value = "table")]
     output: Format,
     #[command(flatten, next_help_heading = "With --keyspace")]
@@ -121,7 +122,7 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
     }
 }
 
-/// The file itself, or the newest backup in a folder.
+/// Returns `path`, or the newest backup in it if it is a directory.
 fn newest(path: &Path) -> Result<PathBuf, String> {
     if !path.is_dir() {
         return Ok(path.to_owned());
@@ -131,7 +132,7 @@ fn newest(path: &Path) -> Result<PathBuf, String> {
     Ok(newest)
 }
 
-/// Progress is only for terminals.
+/// Creates a progress bar, which is hidden unless standard error is a terminal.
 pub(super) fn bar(template: &str) -> ProgressBar {
     let bar = ProgressBar::new(0);
     if !std::io::stderr().is_terminal() {
@@ -142,19 +143,20 @@ pub(super) fn bar(template: &str) -> ProgressBar {
 }
 
 fn restore(told: &Restore) -> Result<Facts, String> {
-    // As in etcd. Without a compaction, a client that continues from an earlier revision would miss changes without an error.
+    // etcd has the same rule. Without a compaction, a client that resumes from an earlier revision would silently miss
+    // changes.
     if told.mark_compacted != (told.bump_revision > 0) {
-        return Err("--mark-compacted and --bump-revision, above 0, belong together".to_owned());
+        return Err("--mark-compacted and a --bump-revision above 0 must be used together".to_owned());
     }
     match (&told.keyspace, &told.settings) {
         (Some(name), _) => told.target.restore(name, &newest(&told.file)?, told.bump_revision),
         (None, Some(settings)) => restore_node(told, settings),
-        (None, None) => Err("name a keyspace with --keyspace, or a node's settings with --settings".to_owned()),
+        (None, None) => Err("give a keyspace with --keyspace, or a node's settings with --settings".to_owned()),
     }
 }
 
 fn restore_node(told: &Restore, settings: &Path) -> Result<Facts, String> {
-    // With the environment, like the node itself: the settings of a pod may be variables.
+    // Apply the environment as the node does, because a pod's settings may come from variables.
     let mut layers = Layers::new().with_file(settings)?.with_environment(environment());
     let folder = told.data_dir.as_deref().map(named).transpose()?;
     for (key, value) in [("node", told.node.as_deref()), ("data_dir", folder)] {

@@ -1,4 +1,5 @@
-//! `synod snapshot save`: one keyspace at its address for clients, or any and all at the port for operators.
+//! `synod snapshot save`: backs up one keyspace through its client port, or any or all keyspaces through the admin
+//! port.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -17,7 +18,7 @@ use time::OffsetDateTime;
 use super::{bar, show};
 use crate::Format;
 
-/// Timeout for the next bytes from a port for operators, beyond the node's own timeout.
+/// Timeout for the next bytes from an admin port. It is longer than the node's own timeout.
 const SILENCE: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Args)]
@@ -26,19 +27,21 @@ pub(super) struct Save {
     /// The file to write; must not exist
     #[arg(required_unless_present = "into", conflicts_with = "all_keyspaces")]
     file: Option<PathBuf>,
-    /// A folder that gets the file, named by the time: backup-20261121T231500Z.snap
+    /// Writes the backup into this directory, with a timestamped name such as backup-20261121T231500Z.snap
     #[arg(long, value_name = "DIR", conflicts_with = "file")]
     into: Option<PathBuf>,
-    /// Removes all but this number of the newest backups in the folder, after the new one is complete
+    /// Keeps only this many of the newest backups in the directory; older ones are removed once the new one is complete
     #[arg(long, value_name = "NUMBER", requires = "into", value_parser = clap::value_parser!(u32).range(1..))]
     keep: Option<u32>,
-    /// Addresses of nodes for clients (listen.clients), host:port [default: 127.0.0.1:2379]
+    /// Addresses of nodes, comma-separated: client addresses (listen.clients), or admin addresses (listen.http) with
+    /// --keyspace or --all-keyspaces [default: SYNOD_CLIENT_ENDPOINTS or 127.0.0.1:2379; for admin addresses
+    /// SYNOD_ENDPOINTS or 127.0.0.1:7480]
     #[arg(long, value_name = "HOST:PORT", value_delimiter = ',')]
     endpoints: Vec<String>,
-    /// Saves every keyspace, each into DIR/NAME, through the port for operators
+    /// Saves every keyspace into DIR/NAME, through the admin port
     #[arg(long, requires = "into")]
     all_keyspaces: bool,
-    /// Saves this keyspace, through the port for operators
+    /// Saves this keyspace, through the admin port
     #[arg(long, value_name = "NAME")]
     keyspace: Option<String>,
     /// For those two: a node's HTTP address (listen.http); may be repeated [default: SYNOD_ENDPOINTS, or 127.0.0.1:7480]
@@ -51,7 +54,7 @@ pub(super) struct Save {
     nodes: Vec<String>,
     #[command(flatten)]
     operator: Operator,
-    /// How to print what was saved
+    /// Output format
     #[arg(short, long, value_enum, default_value = "table")]
     output: Format,
     #[command(flatten)]
@@ -60,11 +63,11 @@ pub(super) struct Save {
     login: Login,
 }
 
-/// Writes a backup to a file.
+/// A function that downloads a backup into the given file.
 type Fetch<'f> = dyn Fn(&Path) -> Result<Facts, String> + 'f;
 
 impl Save {
-    /// The text to print.
+    /// Saves the backups, and returns the summary to print.
     pub(super) fn run(&self) -> Result<String, String> {
         self.trust.rule();
         let fetch = |file: &Path| match &self.keyspace {
@@ -74,12 +77,12 @@ impl Save {
         let facts = match (&self.into, &self.file) {
             (Some(dir), _) if self.all_keyspaces => return self.all(dir),
             (Some(dir), _) => self.add_to(dir, &fetch)?.1,
-            (None, file) => fetch(file.as_deref().ok_or("name a file, or a folder with --into")?)?,
+            (None, file) => fetch(file.as_deref().ok_or("give a file, or a folder with --into")?)?,
         };
         Ok(show(&facts, self.output))
     }
 
-    /// Adds a backup to a folder, and removes those that are too many.
+    /// Adds a backup to a directory, and removes the oldest ones beyond `--keep`.
     fn add_to(&self, dir: &Path, fetch: &Fetch<'_>) -> Result<(PathBuf, Facts), String> {
         let backups = BackupFolder::open(dir)?;
         let file = backups.place(OffsetDateTime::now_utc())?;
@@ -127,7 +130,8 @@ impl Save {
         usual.split(',').map(str::to_owned).collect()
     }
 
-    /// The present state if any node has a quorum; otherwise that of the first node that has one at all.
+    /// Saves a keyspace through the admin port. The backup is linearizable if any node has a quorum; otherwise it is
+    /// the local state of the first node that has one.
     fn as_operator(&self, name: &str, file: &Path) -> Result<Facts, String> {
         if name != DEFAULT {
             check_name(name)?;
@@ -149,7 +153,7 @@ impl Save {
         })
     }
 
-    /// Saves as many keyspaces as possible; fails if that is not all.
+    /// Saves as many keyspaces as possible, and fails if any could not be saved.
     fn all(&self, dir: &Path) -> Result<String, String> {
         BackupFolder::open(dir)?;
         let (mut saved, mut failed) = (Vec::new(), Vec::new());
@@ -164,7 +168,7 @@ impl Save {
                 }
             }
         };
-        // First, so that a node's list is as new as this backup.
+        // Save `default` first, so that the list of keyspaces read next is at least as new as this backup.
         save(DEFAULT);
         self.others()?.iter().for_each(|name| save(name));
         let text = self.summary(&saved);
@@ -173,12 +177,13 @@ impl Save {
         }
         print!("{text}");
         Err(format!(
-            "not saved: {}. `synod keyspace list` shows their state; name more nodes with --endpoint if others serve them",
+            "not saved: {}. `synod keyspace list` shows their state; add more nodes to --endpoints if others serve them",
             failed.join(", ")
         ))
     }
 
-    /// The keyspaces besides `default` that any of the nodes knows, but those that are deleted or follow a live etcd.
+    /// Returns the keyspaces other than `default` that any node knows, except those that are deleted or being migrated
+    /// from etcd.
     fn others(&self) -> Result<BTreeSet<String>, String> {
         let (mut names, mut reasons, nodes) = (BTreeSet::new(), Vec::new(), self.nodes());
         for (node, _) in nodes.iter().map(|node| parted(node)) {
@@ -197,11 +202,11 @@ impl Save {
         }
         if reasons.len() == nodes.len() {
             return Err(format!(
-                "no node tells which keyspaces there are: {}",
+                "cannot list the keyspaces: {}",
                 reasons.join("; ")
             ));
         }
-        // A name becomes a folder.
+        // Each name becomes a directory name, so it must be valid.
         names.retain(|name| check_name(name).is_ok());
         Ok(names)
     }

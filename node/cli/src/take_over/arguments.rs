@@ -1,4 +1,4 @@
-//! The command line of `synod take-over`.
+//! The arguments of `synod migrate`.
 
 use std::path::PathBuf;
 use std::sync::LazyLock;
@@ -16,14 +16,14 @@ use super::Aim;
 use crate::keyspace::Whom;
 use crate::quorum::danger::Accepted;
 
-/// The default timeouts for a node, and for a call to the old etcd, which is etcdctl's.
+/// The default timeouts for a request to a Synod node and to the old etcd. The latter is etcdctl's default.
 const NODE_TIMEOUT: Duration = Duration::from_secs(3);
 const ETCD_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The risks that an administrator may accept by name.
+/// A value of `--accept-risk` for a migration.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub(super) enum Risk {
-    /// One of the keyspace's quorum system.
+    /// A risk of the keyspace's quorum system.
     Quorum(Accepted),
     V2Data,
     LostWrites,
@@ -51,80 +51,85 @@ impl ValueEnum for Risk {
             ),
             Risk::NoAuthentication => (
                 "no-authentication",
-                "The copy of a lost etcd opens without users, for every client",
+                "The copy of a lost etcd opens with authentication disabled",
             ),
         };
         Some(PossibleValue::new(name).help(help))
     }
 }
 
-/// Moves a running etcd into a keyspace: copies it, follows it, and switches within about a second
+/// Migrates a running etcd into a keyspace: copies its data, follows its changes, and switches over in about a second
 #[derive(Debug, Args)]
 #[command(after_help = "\
-The command runs until it is stopped, and the same line goes on. Until the switch the keyspace refuses clients so that they take their
-next endpoint. The flags for TLS and users are etcdctl's, and are about the old etcd; its user needs the role root.
+Without --switch, the command replicates until it is stopped, and running it again resumes the migration. Until the \
+switch, the keyspace rejects clients so that they fail over to their next endpoint. The TLS and login flags are \
+those of etcdctl and apply to the old etcd, where the user needs the role root.
 
 Examples:
-  synod take-over https://10.9.0.1:2379 --cacert ca.crt --cert client.crt --key client.key --keyspace orders --home eu-west-1
-  synod take-over 10.9.0.1:2379 --keyspace orders --dry-run
-  synod take-over 10.9.0.1:2379 --keyspace orders-trial --trial
-  synod take-over 10.9.0.1:2379 --keyspace orders --switch
-  synod take-over 10.9.0.1:2379 --keyspace orders --give-up
-  synod take-over 10.9.0.1:2379 --keyspace orders --back
-  synod take-over 10.9.0.1:2379 --keyspace orders --switch --accept-risk lost-writes --users-from etcd.db
+  synod migrate https://10.9.0.1:2379 --cacert ca.crt --cert client.crt --key client.key --keyspace orders
+  synod migrate 10.9.0.1:2379 --keyspace orders --home eu-west-1 --dry-run
+  synod migrate 10.9.0.1:2379 --keyspace orders-trial --trial
+  synod migrate 10.9.0.1:2379 --keyspace orders --switch
+  synod migrate 10.9.0.1:2379 --keyspace orders --abort
+  synod migrate 10.9.0.1:2379 --keyspace orders --rollback
+  synod migrate 10.9.0.1:2379 --keyspace orders --switch --accept-risk lost-writes --users-from etcd.db
 
-Exit codes: 0 done; 1 something stops the move, or the switch was called off; 2 the command itself was wrong.")]
+Exit codes: 0 success; 1 the migration is blocked, or the switch was cancelled; 2 invalid usage.")]
 pub(crate) struct Arguments {
-    /// The old etcd's addresses for clients, with commas between. One is enough if the others are reached as they advertise
+    /// The client addresses of the old etcd, comma-separated. One is enough if the other members are reachable at their
+    /// advertised URLs
     #[arg(value_name = "URL", required = true, value_delimiter = ',', value_parser = url)]
     pub(super) urls: Vec<String>,
-    /// The keyspace that takes its place; it must be missing or empty
+    /// The keyspace that replaces the old etcd; must be missing or empty
     #[arg(long, value_name = "NAME", value_parser = name)]
     pub(super) keyspace: String,
-    /// The region where a new keyspace is led [default: where `default` is led]
+    /// The home region of a new keyspace [default: the region of the leader of `default`]
     #[arg(long, value_name = "REGION")]
     pub(super) home: Option<String>,
-    /// Its quorum system [default: as for `synod keyspace create`]
+    /// The quorum system of a new keyspace [default: as for `synod keyspace create`]
     #[arg(long, value_name = "SYSTEM")]
     pub(super) system: Option<String>,
-    /// Accepts a risk of that system or of the migration; may be repeated
+    /// Accepts a risk of that quorum system or of the migration; may be repeated
     #[arg(long = "accept-risk", value_name = "RISK", value_enum)]
     accept: Vec<Risk>,
-    /// Reads all keys, says what would stop the move, and changes nothing
+    /// Reads all keys and reports what would block the migration, without changing anything
     #[arg(long, conflicts_with = "give_up")]
     pub(super) dry_run: bool,
-    /// Opens the copy for a rehearsal, and leaves the old etcd as it is. Such a keyspace cannot be switched to
+    /// Opens the copy to test clients, and leaves the old etcd unchanged. A trial keyspace cannot be used for the real
+    /// switch
     #[arg(long, conflicts_with = "switch")]
     trial: bool,
-    /// Stops the old etcd's writes for good, and opens the keyspace
+    /// Permanently stops writes to the old etcd, and opens the keyspace to clients
     #[arg(long, conflicts_with = "give_up")]
     switch: bool,
-    /// Before the switch: lets the old etcd write, and deletes the copy
+    /// Before the switch: cancels the migration, lets the old etcd accept writes, and deletes the copy
     #[arg(long)]
     give_up: bool,
-    /// After the switch: stops the keyspace's writes, and sends its clients back to their old addresses, for an etcd made of its backup
+    /// After the switch: stops writes to the keyspace and sends its clients back to their old addresses, where you
+    /// restore an etcd from the keyspace's backup
     #[arg(long, conflicts_with_all = ["dry_run", "trial", "switch", "give_up"])]
     pub(super) back: bool,
-    /// Switches although no client has called the keyspace, or deletes it although some do
+    /// Switches even if no client has contacted the keyspace; with --abort, deletes the keyspace even if clients still
+    /// contact it
     #[arg(long)]
     pub(super) yes: bool,
-    /// Bytes a second that are read from the old etcd's keys, such as 20MiB [default: no limit]
+    /// Limits how many bytes per second are read from the old etcd, such as 20MiB [default: no limit]
     #[arg(long, value_name = "BYTES", value_parser = rate)]
     pub(super) rate: Option<usize>,
-    /// If the old etcd is lost: a backup of it (`etcdctl snapshot save`), from which the copy takes users and roles
+    /// If the old etcd is lost: a backup of it (`etcdctl snapshot save`) from which to take the users and roles
     #[arg(long, value_name = "FILE", requires = "switch")]
     pub(super) users_from: Option<PathBuf>,
-    /// If the old etcd is lost: the time to live of the leases to which keys are attached
+    /// If the old etcd is lost: the TTL to give the leases that have keys attached
     #[arg(long, value_name = "DURATION", value_parser = parse_duration, default_value = "60s")]
     pub(super) lease_ttl: Duration,
-    /// Timeout for each node and for each call to the old etcd, and the least time for which a switch may keep its fence up
-    /// [default: 3s for nodes, 5s for the old etcd]
+    /// Timeout for each request to a node or to the old etcd. It is also the minimum time that a switch may keep the
+    /// old etcd fenced [default: 3s for nodes, 5s for the old etcd]
     #[arg(long, value_parser = parse_duration)]
     timeout: Option<Duration>,
-    /// As --timeout, for the old etcd only
+    /// Like --timeout, but only for the old etcd
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     command_timeout: Option<Duration>,
-    /// As --command-timeout; the longer one counts
+    /// Like --command-timeout; the longer of the two applies
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     dial_timeout: Option<Duration>,
     #[command(flatten)]
@@ -135,11 +140,12 @@ pub(crate) struct Arguments {
     synod: Synod,
 }
 
-/// As [`Whom`], with other names for the flags that the old etcd has, too.
+/// The options for reaching Synod. Like [`Whom`], but the TLS flags have a prefix, because the plain ones apply to the
+/// old etcd.
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Synod")]
 struct Synod {
-    /// A node's HTTP address (listen.http), host:port; may be repeated
+    /// Admin addresses (listen.http) of Synod nodes, comma-separated
     #[arg(
         long = "endpoint",
         value_name = "HOST:PORT",
@@ -150,13 +156,13 @@ struct Synod {
     endpoints: Vec<String>,
     #[command(flatten)]
     operator: Operator,
-    /// As --cacert, for these nodes
+    /// Like --cacert, but for the Synod nodes
     #[arg(long, value_name = "FILE")]
     synod_cacert: Option<PathBuf>,
-    /// As --cert, for these nodes
+    /// Like --cert, but for the Synod nodes
     #[arg(long, value_name = "FILE", requires = "synod_key")]
     synod_cert: Option<PathBuf>,
-    /// As --key, for these nodes
+    /// Like --key, but for the Synod nodes
     #[arg(long, value_name = "FILE", requires = "synod_cert")]
     synod_key: Option<PathBuf>,
 }
@@ -183,7 +189,7 @@ impl Arguments {
         risks.collect()
     }
 
-    /// The timeout for a node.
+    /// Returns the timeout for a request to a Synod node.
     pub(super) fn timeout(&self) -> Duration {
         self.timeout.unwrap_or(NODE_TIMEOUT)
     }
@@ -219,12 +225,12 @@ fn url(text: &str) -> Result<String, ConnectError> {
 
 fn name(text: &str) -> Result<String, String> {
     if text == DEFAULT {
-        return Err("`default` has the list of keyspaces, and cannot be closed: choose another name".to_owned());
+        return Err("`default` stores the list of keyspaces, and cannot be a migration target: choose another name".to_owned());
     }
     check_name(text).map_err(String::from).map(|()| text.to_owned())
 }
 
 fn rate(text: &str) -> Result<usize, String> {
     let rate = Some(parse_bytes(text)?).filter(|rate| *rate >= 1024);
-    rate.ok_or_else(|| "the rate is at least 1KiB".to_owned())
+    rate.ok_or_else(|| "the rate must be at least 1KiB".to_owned())
 }

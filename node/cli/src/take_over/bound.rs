@@ -1,34 +1,35 @@
-//! The end of the range of keys in one read of the old etcd.
+//! Chooses the end of the key range for each read from the old etcd.
 //!
-//! etcd counts all keys of a range, however few it returns, and its writers wait meanwhile. If each read went to the last key, a round
-//! through a million keys would count a hundred million. So a read ends with the prefix of its first key, at a length that follows the keys.
+//! etcd counts all keys in a range, however few it returns, and blocks its writers while it counts. If every read
+//! extended to the last key, a scan of a million keys would count a hundred million. Each read is therefore limited to
+//! a prefix of its first key, and the prefix length adapts to the keys.
 
 use bytes::Bytes;
 
-/// The number of keys that a read may count.
+/// The number of keys that one read should count at most.
 const FEW: u64 = 20_000;
 
-/// The prefix gets shorter by one byte after so many empty reads in a row, and then faster.
+/// The prefix shrinks by one byte for each of this many consecutive empty reads, and exponentially after that.
 const SLOWLY: u32 = 3;
 
-/// At first a read has no end.
+/// The adaptive end of the next read's key range. Initially the range is unbounded.
 #[derive(Debug, Default)]
 pub(super) struct Bound {
     /// The length of the prefix.
     depth: usize,
-    /// The number of empty reads in a row.
+    /// The number of consecutive empty reads.
     empty: u32,
 }
 
 impl Bound {
-    /// The end of a read from `first` on; `None` if it goes to the last key.
+    /// Returns the range end for a read that starts at `first`, or `None` if the range is unbounded.
     pub(super) fn end(&self, first: &[u8]) -> Option<Bytes> {
         let prefix = &first[..self.depth.min(first.len())];
         let last = prefix.iter().rposition(|byte| *byte < u8::MAX)?;
         Some([&prefix[..last], &[prefix[last] + 1]].concat().into())
     }
 
-    /// A read has counted so many keys, and returned these as its first and its last.
+    /// Adapts the prefix to a read that counted `count` keys, and returned this first and last key.
     pub(super) fn note(&mut self, count: u64, returned: Option<(&[u8], &[u8])>) {
         let Some((first, last)) = returned else {
             self.depth = self
@@ -40,7 +41,7 @@ impl Bound {
         self.empty = 0;
         if count > FEW {
             let shared = first.iter().zip(last).take_while(|(a, b)| a == b).count();
-            // One byte more may leave a 256th of the keys, which is less than a page.
+            // One more byte may leave only a 256th of the keys, which is less than a page.
             self.depth = shared.max(self.depth + usize::from(count > 4 * FEW));
         }
     }
@@ -53,7 +54,7 @@ mod tests {
     const KEYS: u64 = 500_000;
     const LIMIT: usize = 2000;
 
-    /// Reads all keys in pages; returns the number of reads, and of the keys that they have counted.
+    /// Scans all keys in pages. Returns the number of reads, and the total number of keys that they counted.
     fn round(keys: &[Vec<u8>]) -> (usize, usize) {
         let (mut bound, mut next) = (Bound::default(), Some(Bytes::new()));
         let (mut seen, mut reads, mut counted) = (0, 0, 0);

@@ -1,4 +1,5 @@
-//! What stops a migration, found before anything is fenced. The dry run and the real run share these checks.
+//! Preflight checks, which find what would block a migration before anything is fenced. The dry run and the real run
+//! share them.
 
 use std::time::{Duration, Instant};
 
@@ -20,7 +21,7 @@ use super::{Aim, Move};
 use crate::copy::{ANSWER, Sender, Trouble, until};
 use crate::keyspace::Wanted;
 
-/// For how long a dry run repeats a call, for example during an election.
+/// How long a dry run retries a request, for example during an election.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The results of the checks.
@@ -31,7 +32,7 @@ pub(super) struct Findings {
 }
 
 impl Findings {
-    /// Prints the warnings, and fails with the obstacles.
+    /// Prints the warnings, and fails if there are obstacles.
     pub(super) fn conclude(self) -> Result<(), Trouble> {
         for warning in &self.warnings {
             println!("{}", line("warning", warning));
@@ -52,7 +53,7 @@ impl Findings {
 }
 
 impl Move<'_> {
-    /// The checks that read no keys.
+    /// Runs the checks that do not need to read keys.
     pub(super) fn check(&self, etcd: &Etcd, look: &Look, copied: Option<&Copied>) -> Findings {
         let (arguments, name) = (self.arguments, self.name);
         let mut findings = Findings {
@@ -60,7 +61,8 @@ impl Move<'_> {
             warnings: Vec::new(),
         };
         (findings.obstacles).extend(copied.and_then(|copied| self.mismatch(copied, look.revision)));
-        // A copy may begin before the nodes are restarted with an address, and before the clients of the v2 API are gone.
+        // Copying may start before the nodes are restarted with an address for the keyspace, and while v2 API clients
+        // still exist.
         let leads_to_switch = arguments.aim() == Aim::Switch || arguments.dry_run && arguments.aim() == Aim::Follow;
         check_members(etcd, look, &mut findings);
         self.check_address(leads_to_switch, &mut findings);
@@ -69,13 +71,14 @@ impl Move<'_> {
         }
         if arguments.aim() == Aim::Switch && !arguments.yes && self.clients().is_empty() {
             findings.obstacles.push(format!(
-                "no client has called {name} in the last minute. Give all clients the address of {name} beside the old ones, or add --yes"
+                "no client has called {name} in the last minute. Add the address of {name} to the endpoints of all clients, or add --yes"
             ));
         }
         findings
     }
 
-    /// Whether the node at this endpoint has an address for the keyspace; `None` from a node of version 0.2.0, which does not tell.
+    /// Returns whether the node at `endpoint` has a client address for the keyspace, or `None` if it does not report
+    /// that (version 0.2.0).
     pub(super) fn has_address(&self, endpoint: &str) -> Option<bool> {
         let page = get(endpoint, &format!("{ADDRESS}/{}", self.name), self.arguments.timeout());
         serde_json::from_str(&page.ok()?).ok()
@@ -97,7 +100,7 @@ impl Move<'_> {
         }
     }
 
-    /// What the fence does not stop.
+    /// Checks for writes that the fence would not stop.
     fn check_fence(&self, etcd: &Etcd, look: &Look, leads_to_switch: bool, findings: &mut Findings) {
         match etcd.v2_api(&look.answering()) {
             V2Api::Disabled => {}
@@ -125,7 +128,7 @@ impl Move<'_> {
         }
     }
 
-    /// `--dry-run`: also does what the real run does before its fence, without writing.
+    /// Runs `--dry-run`: everything that the real run does before the fence, but without writing.
     pub(super) fn rehearse(&self, etcd: &Etcd, copied: Option<&Copied>, mut findings: Findings) -> Result<(), Trouble> {
         let nodes_check = (self.live.nodes.iter()).all(|(endpoint, _)| self.has_address(endpoint).is_some());
         let mut results = vec![self.rehearse_source(etcd, &mut findings), feed::probe(etcd)];
@@ -145,7 +148,7 @@ impl Move<'_> {
             trouble => self.explain(trouble),
         }));
         findings.conclude()?;
-        let next = "nothing stops the move: the same line without --dry-run begins it";
+        let next = "nothing stops the move: run the command without --dry-run to start the migration";
         println!("{}", line("next", next));
         Ok(())
     }
@@ -171,7 +174,7 @@ impl Move<'_> {
         Ok(())
     }
 
-    /// Asks the keyspace whether it would take the steps of a copy.
+    /// Asks the keyspace whether it would accept copy steps.
     fn rehearse_steps(&self) -> Result<(), Trouble> {
         let mut sender = Sender::new(self.name, self.whom).map_err(Trouble::Final)?;
         let is_usable: bool = until(Instant::now() + RETRY_TIMEOUT, || sender.post(CHECK, "", ANSWER))?;
@@ -202,7 +205,7 @@ fn check_members(etcd: &Etcd, look: &Look, findings: &mut Findings) {
         )),
         Comparison::Different(each) => findings.obstacles.push(format!(
             "the members of the old etcd have different data: {each}. Find the one that differs with `etcdctl endpoint hashkv --cluster`, \
-             and remove or replace it. A copy that has begun may have its data: end that with --give-up"
+             and remove or replace it. A copy that has begun may have its data: cancel it with --abort"
         )),
     }
 }

@@ -1,4 +1,5 @@
-//! How a take-over ends: open, given up, handed back, or with a trouble and its next step.
+//! The ways in which a migration ends: the keyspace opens, the migration is aborted or rolled back, or it fails with an
+//! error.
 
 use std::time::Instant;
 
@@ -15,14 +16,14 @@ use crate::copy::{ANSWER, PATIENCE, PAUSE, Sender, Trouble, until};
 use crate::keyspace::seen_by;
 
 impl Move<'_> {
-    /// B11: first the log, then the fences.
+    /// Runs `--abort`. The abort is recorded in the log before the fences are lifted (B11).
     pub(super) fn give_up(&self, mut follower: Follower<'_>, copied: Option<&Copied>) -> Result<(), String> {
         let name = self.name;
         if copied.is_none() && self.keyspace().is_none_or(|keyspace| !keyspace.restoring) {
-            return Err(format!("{name} follows no etcd, so there is nothing to give up"));
+            return Err(format!("{name} is not being migrated, so there is nothing to abort"));
         }
         if copied.is_none() {
-            // The first command died before its first step.
+            // The first run exited before it proposed its first step.
             follower
                 .claim(&self.origin())
                 .map_err(|trouble| self.explain(trouble))?;
@@ -33,21 +34,22 @@ impl Move<'_> {
         }
         let lifted = until(Instant::now() + PATIENCE, || follower.lift_fences());
         lifted.map_err(|trouble| {
-            format!("{name} never opens, but the old etcd may still be fenced: {trouble}. Repeat the command")
+            format!("{name} will never open, but the old etcd may still be fenced: {trouble}. Repeat the command")
         })?;
         println!(
             "{}",
             line(
                 "copy",
-                &format!("given up: {name} never opens, and has no fence at the old etcd")
+                &format!("aborted: {name} will never open, and the old etcd is not fenced")
             )
         );
         let clients = self.clients();
         if !clients.is_empty() && !self.arguments.yes {
-            // They would not try their next endpoint after the error of a deleted keyspace.
+            // Keep the keyspace for now: clients would not fail over to their next endpoint on the error of a deleted
+            // keyspace.
             println!("{}", line("clients", &format!("at {name}: {}", listed(&clients))));
             let next =
-                format!("1. take the address of {name} from them   2. a minute later, the same line deletes the copy");
+                format!("1. remove the address of {name} from these clients   2. a minute later, run this command again to delete the copy");
             println!("{}", line("next", &next));
             return Ok(());
         }
@@ -56,7 +58,7 @@ impl Move<'_> {
         Ok(())
     }
 
-    /// `--back`.
+    /// Runs `--rollback`.
     pub(super) fn hand_back(&self) -> Result<(), String> {
         let name = self.name;
         if self.keyspace().is_none_or(|keyspace| keyspace.deleted.is_some()) {
@@ -66,10 +68,10 @@ impl Move<'_> {
         let revision = match until(Instant::now() + PATIENCE, || sender.post(BACK, "", ANSWER)) {
             Ok(revision) => HumanCount(revision),
             Err(Trouble::Final(reason)) => return Err(reason),
-            Err(trouble) => return Err(format!("{trouble}. {name} may still take writes: repeat the command")),
+            Err(trouble) => return Err(format!("{trouble}. {name} may still accept writes: repeat the command")),
         };
         let copy = format!(
-            "{name} has ended at revision {revision}; `etcdctl alarm disarm` at its address would open it again"
+            "{name} is frozen at revision {revision}; `etcdctl alarm disarm` at its address would open it again"
         );
         println!("{}", line("copy", &copy));
         self.warn_of_unfrozen_nodes();
@@ -81,7 +83,7 @@ impl Move<'_> {
         Ok(())
     }
 
-    /// Names the nodes that may not treat the keyspace as handed back.
+    /// Warns about the nodes that may not yet treat the keyspace as rolled back.
     fn warn_of_unfrozen_nodes(&self) {
         let (name, deadline) = (self.name, Instant::now() + CHECK);
         let has_applied = |endpoint: &str| loop {
@@ -109,7 +111,7 @@ impl Move<'_> {
             ),
             (
                 outdated,
-                "an older build, which lets leases expire, and sends a backup even if it is behind",
+                "an older version, which lets leases expire, and serves a backup even if it is behind",
             ),
         ] {
             if !nodes.is_empty() {
@@ -118,7 +120,7 @@ impl Move<'_> {
         }
     }
 
-    /// The last lines for a keyspace that was opened at `revision`.
+    /// Prints the final status and the next step for a keyspace that was opened at `revision`.
     pub(super) fn tell(
         &self,
         etcd: &Etcd,
@@ -161,13 +163,13 @@ impl Move<'_> {
         let running: Vec<&str> = etcd.present().into_iter().map(|member| etcd.url(member)).collect();
         let haste = opened.and_then(|opened| opened.shortest_lease);
         let haste = haste.map_or("now".to_owned(), |ttl| {
-            format!("now, for its shortest lease has {ttl} s")
+            format!("now, because its shortest lease has a TTL of {ttl} s")
         });
         let next = if running.is_empty() {
-            "no member of the old etcd answers: leave them off, and take their addresses from the clients".to_owned()
+            "no member of the old etcd answers: keep them stopped, and remove their addresses from the clients".to_owned()
         } else {
             format!(
-                "stop the old etcd {haste}, and leave it off. Old data is still read at {}",
+                "stop the old etcd {haste}, and keep it stopped. Stale data can still be read at {}",
                 running.join(", ")
             )
         };
@@ -175,30 +177,30 @@ impl Move<'_> {
         Ok(())
     }
 
-    /// A trouble with its next step.
+    /// Turns an error into a message that includes the next step.
     pub(super) fn explain(&self, trouble: Trouble) -> String {
         let name = self.name;
         match trouble {
             Trouble::Refused(Objection::NotEmpty) => {
-                format!("{name} has data, and an etcd moves only into an empty keyspace: choose another name")
+                format!("{name} has data, and a migration needs an empty keyspace: choose another name")
             }
             Trouble::Refused(Objection::OtherSource) => format!(
                 "{name} is the copy of another etcd, with another cluster id (see `synod keyspace list`): check the address, or choose another name"
             ),
             Trouble::Refused(Objection::Open) => format!(
-                "{name} is open, and may have writes that the old etcd lacks: leave that fenced. The way back begins with --back"
+                "{name} is open, and may have writes that the old etcd lacks: keep the old etcd fenced. To return to etcd, use --rollback"
             ),
             Trouble::Refused(Objection::Abandoned) => {
                 format!(
-                    "the take-over into {name} was given up: the same line with --give-up deletes the copy, and then it can begin anew"
+                    "the migration into {name} was aborted: run the command with --abort to delete the copy, and then start again"
                 )
             }
             Trouble::Refused(Objection::Diverged) => format!(
-                "the old etcd contradicts the history that {name} has of it: it was made anew or restored, or its members differ \
-                 (`etcdctl endpoint hashkv --cluster`). The same line with --give-up deletes the copy, and then it can begin anew"
+                "the old etcd contradicts the history that {name} has of it: it was recreated or restored, or its members differ \
+                 (`etcdctl endpoint hashkv --cluster`). Run the command with --abort to delete the copy, and then start again"
             ),
             Trouble::Final(reason) => reason,
-            trouble => format!("{trouble}. The old etcd is as it was: repeat the command"),
+            trouble => format!("{trouble}. The old etcd is unchanged: repeat the command"),
         }
     }
 }

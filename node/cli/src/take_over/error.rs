@@ -1,4 +1,4 @@
-//! Why a call to the old etcd failed, and what to do about it.
+//! Errors of requests to the old etcd, and the advice that goes with them.
 
 use std::fmt;
 use std::time::{Duration, Instant};
@@ -9,12 +9,12 @@ use tonic::{Code, Status};
 
 use crate::copy::{PAUSE, Trouble};
 
-/// Why a call to one member failed.
+/// An error of a request to one etcd member.
 #[derive(Debug, Error)]
 pub(super) enum CallError {
-    #[error("nothing listens there")]
+    #[error("connection refused")]
     Refused,
-    #[error("no answer within {0:?}")]
+    #[error("no response within {0:?}")]
     Timeout(Duration),
     /// The host has no address or no route.
     #[error("{0}")]
@@ -22,7 +22,7 @@ pub(super) enum CallError {
     /// The TLS handshake failed.
     #[error("{0}")]
     Tls(ConnectError),
-    /// The server accepted the connection, and ended it.
+    /// The server accepted the connection and then closed it.
     #[error("{0}")]
     Disconnected(String),
     #[error("{0}")]
@@ -31,16 +31,17 @@ pub(super) enum CallError {
     NotRoot(String),
     #[error("this member is a learner")]
     Learner,
-    /// The server lacks the call.
+    /// The server does not implement the request.
     #[error("{0}")]
     Unsupported(String),
-    /// Any other error of the server.
+    /// Any other error from the server.
     #[error("{0}")]
     Server(String),
 }
 
 impl From<Status> for CallError {
-    /// etcd's errors share few codes, so its own clients tell them by their texts, too.
+    /// Classifies a gRPC status. etcd's errors share few codes, so they must be told apart by their texts, as etcd's
+    /// own clients do.
     fn from(status: Status) -> CallError {
         if let Some(cause) = std::error::Error::source(&status) {
             return match ConnectError::find(cause).cloned() {
@@ -68,19 +69,20 @@ impl From<Status> for CallError {
 }
 
 impl CallError {
-    /// Whether only an administrator can end it.
+    /// Returns whether the error persists until an administrator acts.
     fn is_permanent(&self) -> bool {
         use CallError::{Learner, NotRoot, Unsupported, WrongPassword};
         matches!(self, WrongPassword(_) | NotRoot(_) | Learner | Unsupported(_))
     }
 
-    /// The next step, with a rank: the answer of a member says more than the silence of another.
+    /// Returns the next step and its rank; the lowest rank wins. An error response from one member is more informative
+    /// than a timeout at another.
     fn advice(&self) -> (u8, &'static str) {
         match self {
             CallError::WrongPassword(_) => (0, "Check --user and its password"),
             CallError::NotRoot(_) => (
                 1,
-                "The old etcd has users, and the command needs one with the role root: give --user, or a certificate with such a name",
+                "The old etcd has authentication enabled, and the command needs a user with the role root: give --user, or a certificate for such a user",
             ),
             CallError::Unsupported(_) => (
                 2,
@@ -90,7 +92,7 @@ impl CallError {
             CallError::Server(_) => (4, "Check the old etcd with `etcdctl endpoint health --cluster`"),
             CallError::Disconnected(_) => (
                 5,
-                "The old etcd may want TLS (https://), or a client's certificate (--cert, --key)",
+                "The old etcd may require TLS (https://), or a client certificate (--cert, --key)",
             ),
             CallError::Timeout(_) => (
                 6,
@@ -104,7 +106,7 @@ impl CallError {
     }
 }
 
-/// No member has answered a call: the URL of each, with its error.
+/// A request failed at every member. Holds each member's URL and error.
 #[derive(Debug, Default, Error)]
 pub(super) struct EtcdError(pub(super) Vec<(String, CallError)>);
 
@@ -126,26 +128,26 @@ impl EtcdError {
         self.0.iter().map(|(_, error)| error)
     }
 
-    /// Whether there is no sign of a server at any address.
+    /// Returns whether no server was reached at any address.
     pub(super) fn is_down(&self) -> bool {
         use CallError::{Refused, Timeout, Unreachable};
         self.errors()
             .all(|error| matches!(error, Refused | Timeout(_) | Unreachable(_)))
     }
 
-    /// Whether repeating the call is useless.
+    /// Returns whether retrying is pointless.
     pub(super) fn is_permanent(&self) -> bool {
         self.errors().any(CallError::is_permanent)
     }
 
-    /// The text, with the next step.
+    /// Formats the error, followed by the next step.
     pub(super) fn with_advice(&self) -> String {
         let advice = self.errors().map(CallError::advice).min();
         format!("{self}. {}", advice.map_or("", |(_, advice)| advice))
     }
 }
 
-/// Repeats a call while its error may pass, but begins no attempt after the deadline except the first.
+/// Retries `call` after transient errors until `deadline`. The first attempt is always made.
 pub(super) fn retry<A>(deadline: Instant, mut call: impl FnMut() -> Result<A, EtcdError>) -> Result<A, EtcdError> {
     loop {
         match call() {

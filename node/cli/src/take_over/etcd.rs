@@ -1,4 +1,4 @@
-//! Calls to the old etcd. They block, and may come from several threads.
+//! A blocking client for the old etcd, which several threads may share.
 
 use std::fs::File;
 use std::io::Write;
@@ -25,26 +25,26 @@ use tonic::{Code, Request, Status};
 use super::error::{CallError, EtcdError};
 use crate::copy::Trouble;
 
-/// The least timeout of a login, and of calls that go through many keys or leases.
+/// The minimum timeout for a login, and for requests that scan many keys or leases.
 const LONG: Duration = Duration::from_secs(30);
-/// Leases whose times are asked for at once.
+/// The number of lease TTLs that are requested concurrently.
 const LEASES_AT_ONCE: usize = 64;
 
 pub(super) type Caller = InterceptedService<Channel, Token>;
 
-/// The members of the old etcd.
+/// A client for all members of the old etcd.
 pub(super) struct Etcd {
     pub(super) runtime: Runtime,
-    /// The given ones first.
+    /// The members, starting with those given on the command line.
     members: Vec<Member>,
-    /// The one that is asked first.
+    /// The index of the member that is tried first.
     preferred: AtomicUsize,
-    /// Answers with another cluster id are errors; 0 until it is known.
+    /// The cluster ID, or 0 until it is known. A response with another cluster ID is an error.
     pub(super) cluster: u64,
     trust: Trust,
     user: Option<Credentials>,
     token: Token,
-    /// Timeout of a small call.
+    /// The timeout for a small request.
     timeout: RwLock<Duration>,
 }
 
@@ -54,7 +54,7 @@ struct Member {
     channel: Channel,
 }
 
-/// Adds the token of the last login to each call.
+/// An interceptor that adds the auth token of the last login to each request.
 #[derive(Clone, Default)]
 pub(super) struct Token(Arc<RwLock<Option<AsciiMetadataValue>>>);
 
@@ -67,23 +67,23 @@ impl Interceptor for Token {
     }
 }
 
-/// Changes whenever users or roles do; before etcd 3.5, only if their names do.
+/// A fingerprint that changes whenever users or roles change. Before etcd 3.5 it changes only with their names.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Stamp {
-    /// Whether users are switched on, and the number of their changes; `None` before etcd 3.5.
+    /// Whether authentication is enabled, and the auth revision. `None` before etcd 3.5.
     pub(super) status: Option<(bool, u64)>,
     pub(super) users: Vec<String>,
     pub(super) roles: Vec<String>,
 }
 
-/// The store after all writes that were acknowledged before it was read.
+/// A linearizable summary of the store: it reflects all writes that were acknowledged before it was read.
 pub(super) struct Last {
     pub(super) revision: i64,
     pub(super) keys: u64,
     pub(super) leases: Vec<i64>,
 }
 
-/// A request for all keys.
+/// Returns a range request for all keys.
 pub(super) fn all_keys() -> RangeRequest {
     RangeRequest {
         key: "\0".into(),
@@ -93,7 +93,7 @@ pub(super) fn all_keys() -> RangeRequest {
 }
 
 impl Etcd {
-    /// Has no members yet.
+    /// Creates a client without members.
     pub(super) fn new(trust: Trust, user: Option<Credentials>, timeout: Duration) -> std::io::Result<Etcd> {
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(1)
@@ -111,7 +111,7 @@ impl Etcd {
         })
     }
 
-    /// Connects at the first call.
+    /// Adds a member. The connection is opened on the first request.
     pub(super) fn add(&mut self, url: &str) -> Result<(), ConnectError> {
         let _within = self.runtime.enter();
         let server = ForeignServer::new(url, &self.trust, self.timeout())?;
@@ -120,7 +120,7 @@ impl Etcd {
         Ok(())
     }
 
-    /// Keeps the members at these indices, which then count from 0.
+    /// Keeps only the members at these indices, and renumbers them from 0.
     pub(super) fn retain(&mut self, kept: &[usize]) {
         let all = std::mem::take(&mut self.members).into_iter().enumerate();
         self.members = all
@@ -162,7 +162,7 @@ impl Etcd {
         InterceptedService::new(self.members[member].channel.clone(), self.token.clone())
     }
 
-    /// Calls one member, and logs in if it wants that.
+    /// Sends a request to one member, and logs in if the member requires that.
     pub(super) async fn at<A>(
         &self,
         member: usize,
@@ -184,7 +184,7 @@ impl Etcd {
         }
     }
 
-    /// Calls one member after the other, until one answers.
+    /// Tries each member in turn until one responds.
     pub(super) fn any<A>(
         &self,
         timeout: Duration,
@@ -205,7 +205,7 @@ impl Etcd {
         Err(EtcdError(errors))
     }
 
-    /// Calls these members at once; returns those that answer, each with its answer.
+    /// Sends a request to these members concurrently, and returns the successful responses.
     pub(super) fn each<A>(
         &self,
         members: &[usize],
@@ -219,21 +219,21 @@ impl Etcd {
             .collect()
     }
 
-    /// The revision in the header of an answer, if that is from this cluster.
+    /// Returns the revision in a response header, and fails if the response is from another cluster.
     pub(super) fn revision_in(&self, header: Option<ResponseHeader>) -> Result<i64, Status> {
         revision_in(self.cluster, header)
     }
 
-    /// The status at each address, of whichever cluster answers there.
+    /// Returns the status at each address, whichever cluster responds there.
     pub(super) fn roll_call(&self) -> Vec<Result<StatusResponse, CallError>> {
         let call = async |caller| MaintenanceClient::new(caller).status(rpc::StatusRequest {}).await;
-        // The first call also connects, for which etcdctl has a timeout of its own.
+        // The first request also connects, for which etcdctl allows a separate timeout.
         let calls = (0..self.members.len()).map(|member| self.at(member, 2 * self.timeout(), call));
         let answers = self.runtime.block_on(join_all(calls)).into_iter();
         answers.map(|answer| answer.map(tonic::Response::into_inner)).collect()
     }
 
-    /// The addresses at which a member of this cluster answers.
+    /// Returns the indices of the addresses at which a member of this cluster responds.
     pub(super) fn present(&self) -> Vec<usize> {
         let statuses = self.roll_call().into_iter().enumerate();
         let own = statuses.filter(|(_, status)| status.as_ref().is_ok_and(|it| self.revision_in(it.header).is_ok()));
@@ -257,7 +257,7 @@ impl Etcd {
         self.revision_in(answer.header).map(|_| answer)
     }
 
-    /// Reads keys; `None` if the member has compacted their revision, or not reached it.
+    /// Reads keys. Returns `None` if the member has compacted the requested revision, or has not reached it.
     pub(super) fn read(&self, request: &RangeRequest) -> Result<Option<RangeResponse>, EtcdError> {
         self.any(self.long_timeout(), async |caller| {
             match self.range(caller, request.clone()).await {
@@ -267,7 +267,7 @@ impl Etcd {
         })
     }
 
-    /// The revision after all acknowledged writes.
+    /// Returns the current revision, which covers all acknowledged writes.
     pub(super) fn revision(&self) -> Result<i64, EtcdError> {
         self.any(self.timeout(), async |caller| self.revision_at(caller).await)
     }
@@ -294,7 +294,7 @@ impl Etcd {
                     },
                 )
                 .await?;
-            // A member lists the leases that it has applied, so it must be the same one.
+            // A member lists only the leases that it has applied, so ask the member that served the linearizable read.
             Ok(Last {
                 revision: self.revision_in(counted.header)?,
                 keys: counted.count.cast_unsigned(),
@@ -307,7 +307,7 @@ impl Etcd {
         self.any(self.long_timeout(), leases_at)
     }
 
-    /// The leases with their granted seconds; 0 for those that have ended.
+    /// Returns each lease with its granted TTL in seconds, which is 0 if the lease has expired.
     pub(super) fn times(&self, leases: &[i64]) -> Result<Vec<(i64, i64)>, EtcdError> {
         let mut times = Vec::new();
         for some in leases.chunks(LEASES_AT_ONCE) {
@@ -325,7 +325,7 @@ impl Etcd {
         Ok(times)
     }
 
-    /// Only the role root may read it.
+    /// Returns the fingerprint of users and roles. This requires the role root.
     pub(super) fn stamp(&self) -> Result<Stamp, EtcdError> {
         self.any(self.timeout(), async |caller| {
             let client = || AuthClient::new(caller.clone());
@@ -352,10 +352,10 @@ impl Etcd {
             let part = self
                 .runtime
                 .block_on(async { tokio::time::timeout(self.long_timeout(), parts.message()).await });
-            match part.unwrap_or_else(|_| Err(Status::deadline_exceeded("it has stalled"))) {
+            match part.unwrap_or_else(|_| Err(Status::deadline_exceeded("the download has stalled"))) {
                 Ok(Some(part)) => file.write_all(&part.blob).map_err(|error| {
                     Trouble::Final(format!(
-                        "the old etcd's backup, which has its users, needs room in TMPDIR: {error}"
+                        "the old etcd's backup, which contains its users, needs free space in TMPDIR: {error}"
                     ))
                 })?,
                 Ok(None) => return Ok(()),
@@ -370,12 +370,12 @@ impl Etcd {
     }
 }
 
-/// The revision in the header of an answer, if that is from this cluster.
+/// Returns the revision in a response header, and fails if the response is from another cluster.
 pub(super) fn revision_in(cluster: u64, header: Option<ResponseHeader>) -> Result<i64, Status> {
     match header {
         Some(header) if header.cluster_id == cluster => Ok(header.revision),
         header => Err(Status::failed_precondition(format!(
-            "another etcd answers there: its cluster id is {:x}, not {cluster:x}",
+            "another etcd responds at this address: its cluster id is {:x}, not {cluster:x}",
             header.map_or(0, |header| header.cluster_id)
         ))),
     }
@@ -387,7 +387,8 @@ async fn leases_at(caller: Caller) -> Result<Vec<i64>, Status> {
     Ok(listed.leases.iter().map(|lease| lease.id).collect())
 }
 
-/// Whether a call failed for want of a valid token. Without one, the name in a certificate is the user.
+/// Returns whether a request failed for lack of a valid token. Without a token, etcd takes the user from the client
+/// certificate.
 fn wants_login(status: &Status) -> bool {
     let texts = ["auth token", "user name", "auth store is old", "permission denied"];
     texts.iter().any(|text| status.message().contains(text))

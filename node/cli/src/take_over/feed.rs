@@ -1,4 +1,4 @@
-//! The changes of the old etcd: one watch on all keys.
+//! The change feed of the old etcd: one watch on all keys.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -20,24 +20,24 @@ use super::error::CallError;
 use super::etcd::{Caller, Etcd, revision_in};
 use crate::copy::Trouble;
 
-/// Bounds of the changes that wait here. Beyond them, etcd keeps the rest.
+/// Limits for the buffered changes. Beyond them, backpressure leaves the rest in etcd.
 const WAITING_BYTES: usize = 32 << 20;
 const WAITING_ANSWERS: usize = 1 << 16;
 
-/// Maximum bytes of the numbers and lengths of one version in a step.
+/// The maximum encoding overhead of one version in a step, in bytes.
 const NUMBERS: usize = 64;
 
-/// Why a watch has ended.
+/// The reason why a watch has ended.
 pub(super) enum End {
-    /// etcd has compacted the next changes.
+    /// etcd has compacted the revisions that were due next.
     Compacted,
     Broken(String),
 }
 
-/// Whole revisions, and their share of [`WAITING_BYTES`].
+/// A batch of complete revisions with its share of [`WAITING_BYTES`], or the end of the watch.
 type Arrival = Result<(Vec<CopiedVersion>, OwnedSemaphorePermit), End>;
 
-/// A watch at one member. It ends when it is dropped.
+/// A watch at one member. Dropping it cancels the watch.
 pub(super) struct Feed {
     pub(super) member: usize,
     arrivals: mpsc::Receiver<Arrival>,
@@ -45,7 +45,7 @@ pub(super) struct Feed {
 }
 
 impl Feed {
-    /// From revision `start` on, without the first `known` changes of that.
+    /// Starts a watch at revision `start`, skipping the first `known` changes of that revision.
     pub(super) fn open(etcd: &Etcd, start: i64, known: u64) -> Feed {
         let (member, cluster) = (etcd.preferred(), etcd.cluster);
         let (caller, url) = (etcd.caller(member), etcd.url(member).to_owned());
@@ -54,13 +54,13 @@ impl Feed {
             let end = watch(caller, cluster, (start, known), &sender).await;
             let end =
                 end.unwrap_or_else(|status| End::Broken(format!("the watch at {url}: {}", CallError::from(status))));
-            // Without a receiver nobody wants to know.
+            // Sending fails only if the feed has been dropped.
             let _ = sender.send(Err(end)).await;
         });
         Feed { member, arrivals, task }
     }
 
-    /// The revisions that have arrived; waits for the first.
+    /// Returns the revisions that have arrived, waiting up to `wait` for the first one.
     pub(super) fn take(&mut self, etcd: &Etcd, wait: Duration) -> Result<VecDeque<CopiedVersion>, End> {
         let (mut arrivals, mut versions) = (Vec::new(), VecDeque::new());
         let arrived = self.arrivals.recv_many(&mut arrivals, WAITING_ANSWERS);
@@ -84,7 +84,7 @@ impl Drop for Feed {
     }
 }
 
-/// Checks that the old etcd begins a watch on all keys. Some gateways pass single calls, and no streams.
+/// Checks that the old etcd accepts a watch on all keys. Some gateways forward unary requests but no streams.
 pub(super) fn probe(etcd: &Etcd) -> Result<(), Trouble> {
     let begun = etcd.any(2 * etcd.timeout(), async |caller| {
         match begin(caller, 0).await?.message().await? {
@@ -92,7 +92,7 @@ pub(super) fn probe(etcd: &Etcd) -> Result<(), Trouble> {
             answer => Err(Status::aborted(answer.unwrap_or_default().cancel_reason)),
         }
     });
-    begun.map_err(|error| Trouble::Passing(format!("the old etcd begins no watch: {error}")))
+    begun.map_err(|error| Trouble::Passing(format!("cannot start a watch at the old etcd: {error}")))
 }
 
 async fn begin(caller: Caller, start: i64) -> Result<Streaming<WatchResponse>, Status> {
@@ -104,7 +104,7 @@ async fn begin(caller: Caller, start: i64) -> Result<Streaming<WatchResponse>, S
         ..WatchCreateRequest::default()
     }));
     let mut request = Request::new(stream::iter([WatchRequest { request_union }]).chain(stream::pending()));
-    // A member that is cut off ends the watch.
+    // This header makes a member that has lost its leader cancel the watch.
     request
         .metadata_mut()
         .insert("hasleader", "true".parse().expect("ASCII"));
@@ -138,7 +138,7 @@ async fn watch(
                 versions.push(version);
             }
         }
-        // The last revision of a fragment may go on in the next.
+        // The last revision of a fragment may continue in the next fragment.
         let open = versions
             .last()
             .filter(|_| answer.fragment)
@@ -149,13 +149,13 @@ async fn watch(
         if !whole.is_empty() {
             let bytes = whole.iter().map(size).sum::<usize>().min(WAITING_BYTES);
             let share = room.clone().acquire_many_owned(bytes as u32).await;
-            let _ = arrivals.send(Ok((whole, share.expect("it is never closed")))).await;
+            let _ = arrivals.send(Ok((whole, share.expect("the semaphore is never closed")))).await;
         }
     }
-    Err(Status::aborted("the member has ended it"))
+    Err(Status::aborted("the member closed the stream"))
 }
 
-/// A key in etcd's answer, or its deletion.
+/// Converts a put or a deletion from etcd into a copied version.
 pub(super) fn version(kv: KeyValue, is_put: bool) -> CopiedVersion {
     let put = is_put.then_some(CopiedPut {
         create_revision: kv.create_revision,
@@ -167,17 +167,18 @@ pub(super) fn version(kv: KeyValue, is_put: bool) -> CopiedVersion {
     CopiedVersion { key, revision, put }
 }
 
-/// Bytes of a version's key and value.
+/// Returns the size of a version's key and value.
 pub(super) fn payload(version: &CopiedVersion) -> usize {
     version.key.len() + version.put.as_ref().map_or(0, |put| put.value.len())
 }
 
-/// Maximum bytes of a version in a step.
+/// Returns the maximum encoded size of a version in a step.
 pub(super) fn size(version: &CopiedVersion) -> usize {
     payload(version) + NUMBERS
 }
 
-/// Removes the first versions, as long as they fit into `most` bytes and each `follows` the one before; at least one, if there is any.
+/// Removes and returns leading versions while they fit into `most` bytes and each one `follows` its predecessor. Takes
+/// at least one version unless the queue is empty.
 pub(super) fn portion(
     versions: &mut VecDeque<CopiedVersion>,
     most: usize,

@@ -1,9 +1,10 @@
 //! The fence: the alarms that stop the old etcd's writes.
 //!
-//! `CORRUPT` stops them. But etcd 3.4 and 3.5 enforce only the type of alarm whose count last left or reached zero (`Alarm` in
-//! `etcdserver/apply.go`), so the first `NOSPACE` after it would allow deletions again, and the end of the last one all writes. A put that
-//! exceeds the quota is enough for that. So the fence begins with a `NOSPACE` of its own, after which no other one changes anything.
-//! Both alarms have the turn as their member id.
+//! `CORRUPT` stops all writes. However, etcd 3.4 and 3.5 enforce only the alarm type whose count last left or reached
+//! zero (`Alarm` in `etcdserver/apply.go`). A first `NOSPACE` raised after `CORRUPT` would therefore allow deletions
+//! again, and clearing the last `NOSPACE` would allow all writes. One put that exceeds the quota is enough to cause
+//! this. The fence therefore raises its own `NOSPACE` first, after which other `NOSPACE` alarms change nothing. Both
+//! alarms use the mirror's turn number as their member ID.
 
 use futures_util::future::select_ok;
 use proto::etcdserverpb::alarm_request::AlarmAction;
@@ -18,17 +19,17 @@ use super::etcd::{Caller, Etcd};
 /// The alarms of a fence, in the order in which they are raised.
 pub(super) const FENCE: [AlarmType; 2] = [AlarmType::Nospace, AlarmType::Corrupt];
 
-/// The raised alarms.
+/// The active alarms of the old etcd.
 pub(super) struct Alarms(Vec<AlarmMember>);
 
 impl Alarms {
-    /// The member ids of the alarms of one type.
+    /// Returns the member IDs of the alarms of one type.
     pub(super) fn of(&self, kind: AlarmType) -> impl Iterator<Item = u64> {
         let alarms = self.0.iter().filter(move |alarm| alarm.alarm() == kind);
         alarms.map(|alarm| alarm.member_id)
     }
 
-    /// Whether an alarm of any type has such a member id.
+    /// Returns whether any alarm has a member ID that `matches`.
     pub(super) fn has(&self, matches: impl Fn(u64) -> bool) -> bool {
         self.0.iter().any(|alarm| matches(alarm.member_id))
     }
@@ -40,7 +41,7 @@ impl Etcd {
         self.any(self.timeout(), list).map(Alarms)
     }
 
-    /// Raises an alarm at these members at once, and prefers the first that confirms it.
+    /// Raises an alarm through these members concurrently, and prefers the first member that confirms it.
     pub(super) fn raise(&self, kind: AlarmType, id: u64, members: &[usize]) -> Result<(), EtcdError> {
         let calls = members.iter().map(|&member| {
             Box::pin(async move {
@@ -53,7 +54,7 @@ impl Etcd {
         Ok(())
     }
 
-    /// Disarms the alarms with such member ids; returns whether there were any.
+    /// Disarms the alarms whose member ID `matches`, and returns whether there were any.
     pub(super) fn disarm(&self, matches: impl Fn(u64) -> bool) -> Result<bool, EtcdError> {
         let alarms = self.alarms()?;
         for kind in FENCE.into_iter().rev() {
@@ -65,7 +66,8 @@ impl Etcd {
         Ok(alarms.has(matches))
     }
 
-    /// Whether etcd enforces `CORRUPT`, which its list of alarms does not tell. The test is the deletion of an empty range.
+    /// Returns whether etcd enforces `CORRUPT`, which the list of alarms does not show. The probe deletes an empty
+    /// range.
     pub(super) fn refuses_writes(&self) -> Result<bool, EtcdError> {
         self.any(self.timeout(), async |caller| {
             let request = DeleteRangeRequest {
@@ -82,7 +84,7 @@ impl Etcd {
     }
 }
 
-/// The answers of etcd 3.4 to this call name no cluster.
+/// Sends an alarm request. The cluster ID is not checked, because etcd 3.4 omits it from this response.
 async fn alarm(caller: Caller, action: AlarmAction, kind: AlarmType, id: u64) -> Result<Vec<AlarmMember>, Status> {
     let request = AlarmRequest {
         action: action.into(),

@@ -1,4 +1,4 @@
-//! Keeps a mirror at the old etcd's revision, in one turn.
+//! Keeps a mirror up to date with the old etcd. Only the command that holds the mirror's current turn may write to it.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
@@ -13,19 +13,20 @@ use super::feed::{End, Feed, payload, portion};
 use super::rounds::Rounds;
 use crate::copy::{ANSWER, PATIENCE, PAUSE, Sender, Trouble, terms};
 
-/// Interval of the looks at the old etcd's revision and alarms. Each is reported to the mirror.
+/// How often the old etcd's revision and alarms are checked. Each check is reported to the mirror.
 pub(super) const CHECK: Duration = Duration::from_secs(3);
 
-/// Interval in which changes are sent, unless somebody waits for them.
+/// How often buffered changes are sent, unless a switch is waiting for them.
 const GATHER: Duration = Duration::from_millis(50);
 
-/// A watch from further back costs the old etcd much memory, and a round less.
+/// The largest lag, in revisions, that a watch catches up. Beyond it, a watch costs the old etcd more memory than a
+/// scan.
 const FAR_BEHIND: i64 = 100_000;
 
-/// The number of watches in a row that may fail to bring a revision, before it counts as lost.
+/// After this many consecutive watches have failed to deliver a revision, the revision counts as lost.
 const STALLS: u32 = 3;
 
-/// Bytes that a put has besides its key and value, for `limits.max_request_bytes`.
+/// The size of a put beyond its key and value, as counted for `limits.max_request_bytes`.
 const PUT: usize = 16;
 
 pub(super) struct Follower<'a> {
@@ -35,26 +36,27 @@ pub(super) struct Follower<'a> {
     pub(super) largest: usize,
     /// Timeout for each step at each node.
     pub(super) timeout: Duration,
-    /// For how long a watch may be silent while somebody waits for its changes.
+    /// How long a watch may be silent while a switch is waiting for its changes.
     pub(super) silence: Duration,
-    /// The mirror after the last step with an answer.
+    /// The mirror's state after the last step that got a response.
     pub(super) mirror: Mirror,
     pub(super) revision: i64,
     /// The old etcd's newest known revision.
     pub(super) seen: i64,
     pub(super) rounds: Rounds,
-    /// What keeps it from following, and since when.
+    /// The error that currently blocks replication, and when it began.
     pub(super) trouble: Option<(String, Instant)>,
     feed: Option<Feed>,
-    /// The time of the last check, and the old etcd's revision then; `None` if a step may have taken effect unseen.
+    /// The time of the last check, and the old etcd's revision at that time. `None` if a step may have taken effect
+    /// without a response.
     checked: Option<(Instant, i64)>,
-    /// When the last change arrived, or the watch began.
+    /// When the last change arrived, or else when the watch started.
     fed: Instant,
     stalls: u32,
 }
 
 impl<'a> Follower<'a> {
-    /// It has no turn yet.
+    /// Creates a replicator that does not hold a turn yet.
     pub(super) fn new(etcd: &'a Etcd, sender: Sender<'a>, largest: usize, rounds: Rounds) -> Follower<'a> {
         Follower {
             etcd,
@@ -74,7 +76,7 @@ impl<'a> Follower<'a> {
         }
     }
 
-    /// Approximate size of a step.
+    /// Returns the approximate size of one step.
     pub(super) fn step_bytes(&self) -> usize {
         self.largest.min(PIECE_BYTES)
     }
@@ -90,7 +92,7 @@ impl<'a> Follower<'a> {
         Ok(())
     }
 
-    /// Proposes a step that ends the present turn, whoever has it.
+    /// Proposes a step that ends the current turn, whichever command holds it.
     pub(super) fn end_turn(&mut self, step: &MirrorStep) -> Result<(), Trouble> {
         let begun = Instant::now();
         self.forget();
@@ -108,12 +110,12 @@ impl<'a> Follower<'a> {
         }
     }
 
-    /// Begins a turn of its own.
+    /// Starts a new turn that this command holds.
     pub(super) fn claim(&mut self, origin: &Origin) -> Result<(), Trouble> {
         self.end_turn(&MirrorStep::Claim(origin.clone()))
     }
 
-    /// Follows for a moment. The error is never a passing one.
+    /// Runs one iteration of replication. Transient errors are recorded and never returned.
     pub(super) fn tick(&mut self) -> Result<(), Trouble> {
         let ticked = self.check().and_then(|()| {
             if self.is_page_due() {
@@ -131,11 +133,11 @@ impl<'a> Follower<'a> {
         Ok(())
     }
 
-    /// Notes a trouble after which it can go on; returns whether there was none.
+    /// Records a recoverable error, and returns whether `result` was a success. Other errors are returned.
     fn bear(&mut self, result: Result<(), Trouble>) -> Result<bool, Trouble> {
         match result {
             Ok(()) => return Ok(true),
-            // A step whose answer was lost has taken effect.
+            // An earlier step took effect although its response was lost.
             Err(Trouble::Refused(Objection::Misplaced)) => {}
             Err(Trouble::Passing(reason)) => {
                 let since = self.trouble.take().map_or_else(Instant::now, |(_, since)| since);
@@ -151,7 +153,7 @@ impl<'a> Follower<'a> {
         (self.feed, self.checked) = (None, None);
     }
 
-    /// Sends changes and nothing else, until the mirror has this revision; returns false if it is too late.
+    /// Sends only changes until the mirror has reached `revision`. Returns false if the deadline passes first.
     pub(super) fn catch_up(&mut self, revision: i64, deadline: Instant) -> Result<bool, Trouble> {
         self.seen = self.seen.max(revision);
         self.fed = Instant::now();
@@ -180,7 +182,8 @@ impl<'a> Follower<'a> {
         Ok(())
     }
 
-    /// From time to time: learns both revisions, removes the fences of commands that have died, and replaces a watch that hangs.
+    /// Periodically refreshes both revisions, lifts the fences that dead commands left behind, and replaces a stalled
+    /// watch.
     fn check(&mut self) -> Result<(), Trouble> {
         let before = match self.checked {
             Some((time, _)) if time.elapsed() < CHECK => return Ok(()),
@@ -199,10 +202,10 @@ impl<'a> Follower<'a> {
         self.compact()
     }
 
-    /// B11.
+    /// Lifts the fences of turns that have ended (B11).
     pub(super) fn lift_fences(&self) -> Result<(), Trouble> {
         if self.etcd.disarm(|alarm| self.mirror.has_outlived(alarm))? {
-            eprintln!("the fence of an unfinished switch is removed from the old etcd");
+            eprintln!("removed the fence of an unfinished switch from the old etcd");
         }
         Ok(())
     }
@@ -251,7 +254,7 @@ impl<'a> Follower<'a> {
         waiting.iter().try_for_each(|version| self.admit(version))?;
         self.seen = self.seen.max(waiting.back().map_or(0, |last| last.revision));
         while let Some(next) = waiting.front().map(|next| next.revision) {
-            // etcd's watch may lose revisions.
+            // etcd's watch may omit revisions.
             self.skip(next - 1)?;
             let versions = portion(&mut waiting, self.step_bytes(), |a, b| b.revision <= a.revision + 1);
             let revision = |version: &CopiedVersion| version.revision;
@@ -271,7 +274,7 @@ impl<'a> Follower<'a> {
     }
 }
 
-/// Checks that the mirror can take a version. What goes through the log has the limit of a put.
+/// Checks that the mirror can store a version. Data that goes through the log has the same size limit as a put.
 pub(super) fn fits(version: &CopiedVersion, largest: usize) -> Result<(), String> {
     if !version.is_possible(i64::MAX) {
         let key = shown(&version.key);

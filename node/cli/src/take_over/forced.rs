@@ -1,7 +1,8 @@
-//! Opens the copy of an etcd that is lost for good.
+//! Opens the copy of an etcd that is permanently lost.
 //!
-//! The mirror's rules stay as they are. The command skips to a revision beyond all that clients may have seen, and has the mirror compared
-//! with its own keys: the first round makes the history begin there, and the second one is equal (B10).
+//! This needs no exception from the mirror's rules. The command skips to a revision beyond any that clients may have
+//! seen, and compares the mirror with its own keys: the first scan makes the history start at that revision, and the
+//! second finds no differences (B10).
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -24,14 +25,14 @@ use crate::copy::{ANSWER, PATIENCE, Sender, Trouble, terms, until};
 /// How far the revision is raised, as after the restore of an old backup.
 const REVISION_BUMP: i64 = 1_000_000_000;
 
-/// A command that follows reports to the mirror within this time, if it reaches the old etcd.
+/// A replicating command that still reaches the old etcd reports to the mirror within this time.
 const FOLLOWER_TIMEOUT: Duration = CHECK.saturating_mul(2);
 
-/// The way out, for errors about an old etcd that does not work.
-pub(super) const FORCE_HINT: &str = "If the old etcd is lost for good, stop what is left of it; then --switch --accept-risk lost-writes opens the copy as it is";
+/// The advice that is appended to errors about an unavailable old etcd.
+pub(super) const FORCE_HINT: &str = "If the old etcd is permanently lost, stop what is left of it; then --switch --accept-risk lost-writes opens the copy as it is";
 
 impl Move<'_> {
-    /// `--switch` when no given address answers, as `error` says.
+    /// Runs `--switch` after every given address has failed with `error`.
     pub(super) fn open_without_etcd(&self, copied: &Copied, mirror: &Mirror, error: &EtcdError) -> Result<(), Trouble> {
         let (arguments, name) = (self.arguments, self.name);
         if let Some(reason) = self.mismatch(copied, copied.revision) {
@@ -66,12 +67,12 @@ impl Move<'_> {
         }
         let mut follower = Follower::new(&etcd, sender, self.largest, self.rounds());
         follower.seen = mirror.sighting.revision;
-        // Before the first change, because a node of version 0.2.0 lacks the page.
+        // Fail before the first change if a node runs version 0.2.0, which lacks this route.
         follower.own_page()?;
         if arguments.dry_run {
             println!(
                 "{}",
-                line("next", &format!("the same line without --dry-run opens {name}"))
+                line("next", &format!("run the command without --dry-run to open {name}"))
             );
             return Ok(());
         }
@@ -90,7 +91,7 @@ impl Move<'_> {
         match until(Instant::now() + PATIENCE, || {
             follower.send(MirrorStep::Open { at, inventory })
         }) {
-            // The answer to an earlier attempt was lost.
+            // `Objection::Open` means that an earlier attempt succeeded and its response was lost.
             Ok(()) | Err(Trouble::Refused(Objection::Open)) => {}
             Err(trouble) => return Err(trouble),
         }
@@ -99,16 +100,16 @@ impl Move<'_> {
             HumanCount(at.cast_unsigned()),
             if auth_enabled { "enabled" } else { "disabled" }
         );
-        let next = "never start the old etcd again, because it has no fence. Take its addresses from the clients";
+        let next = "never start the old etcd again, because it has no fence. Remove its addresses from the clients";
         println!("{}\n{}", line("copy", &copy), line("next", next));
         Ok(())
     }
 
-    /// Refuses unless the administrator has accepted each loss by name.
+    /// Fails unless the administrator has explicitly accepted each risk.
     fn check_risks(&self, copied: &Copied, mirror: &Mirror, error: &EtcdError) -> Result<(), Trouble> {
         let arguments = self.arguments;
         let mut state = format!(
-            "{} has revision {}, and last heard from the old etcd {} ago",
+            "{} has revision {}, and last had contact with the old etcd {} ago",
             self.name,
             HumanCount(copied.revision.cast_unsigned()),
             TakeOver::age(mirror.sighting.time)
@@ -128,16 +129,16 @@ impl Move<'_> {
             return Ok(());
         }
         Err(Trouble::Final(format!(
-            "{}.\nIf the old etcd is lost for good, the copy can open as it is. Add:\n  {}",
+            "{}.\nIf the old etcd is permanently lost, the copy can open as it is. Add:\n  {}",
             error.with_advice(),
             risks.join("\n  ")
         )))
     }
 
-    /// Whether another command still reaches the old etcd, perhaps by another route.
+    /// Returns whether another command still reaches the old etcd, perhaps by another route.
     fn is_followed(&self, sender: &Sender<'_>, before: &Mirror) -> bool {
         let begun = Instant::now();
-        // Its last changes may arrive a moment after the old etcd has died.
+        // That command's last changes may arrive shortly after the old etcd has failed.
         while begun.elapsed() < FOLLOWER_TIMEOUT {
             std::thread::sleep(CHECK / 6);
             let copied = terms(&sender.endpoints, self.arguments.timeout())
@@ -153,13 +154,13 @@ impl Move<'_> {
 }
 
 impl Follower<'_> {
-    /// The mirror's own keys, from where its round goes on.
+    /// Reads a page of the mirror's own keys, starting where its current scan continues.
     fn own_page(&mut self) -> Result<MirrorPage, Trouble> {
         let first = serde_json::to_string(&self.mirror.round.next).expect("bytes are JSON");
         until(Instant::now() + PATIENCE, || self.sender.post(PAGE, &first, ANSWER))
     }
 
-    /// Proposes a step; if that has taken effect before, learns the mirror's progress instead.
+    /// Proposes a step. If the step has already taken effect, refreshes the mirror's state instead.
     fn send_once(&mut self, step: &MirrorStep) -> Result<(), Trouble> {
         until(Instant::now() + PATIENCE, || match self.send(step.clone()) {
             Err(Trouble::Refused(Objection::Misplaced)) => self.send(MirrorStep::Report),
@@ -167,7 +168,7 @@ impl Follower<'_> {
         })
     }
 
-    /// Raises the revision, and runs rounds until one is equal; returns the leases of the keys.
+    /// Raises the revision, and scans until a scan finds no differences. Returns the leases that have keys attached.
     fn compare_with_itself(&mut self) -> Result<BTreeSet<i64>, Trouble> {
         let (after, revision) = (self.revision, self.revision.saturating_add(REVISION_BUMP));
         self.send_once(&MirrorStep::Skip { after, revision })?;

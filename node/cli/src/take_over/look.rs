@@ -1,4 +1,4 @@
-//! The first look at both sides, and what would stop a move.
+//! Discovers the old etcd's members and state, and finds what would block a migration.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -17,34 +17,35 @@ use super::etcd::{Etcd, Stamp};
 use super::fence::Alarms;
 use super::switch::foreign_alarm;
 
-/// For how long the first calls are repeated: the old etcd may be electing a leader.
+/// How long the first requests are retried, because the old etcd may be electing a leader.
 const ELECTION: Duration = Duration::from_secs(4);
 
-/// Room on each disk, in multiples of the data: the journal and the store have it for a while, and the store rewrites its files.
+/// The required free space on each disk, as a multiple of the data size. The journal and the store both hold the data
+/// for a while, and the store rewrites its files.
 const ROOM: u64 = 3;
 
-/// The old etcd when the command began.
+/// The state of the old etcd when the command started.
 pub(super) struct Look {
     status: StatusResponse,
     /// The number of voting members.
     pub(super) voters: usize,
-    /// Those that answer.
+    /// The index and status of each member that responded.
     pub(super) statuses: Vec<(usize, StatusResponse)>,
     pub(super) revision: i64,
     pub(super) alarms: Alarms,
     stamp: Stamp,
 }
 
-/// Why the given addresses lead to no etcd.
+/// An error while first contacting the given addresses.
 #[derive(Debug, Error)]
 pub(super) enum GreetingError {
-    #[error("{0} and {1} are two etcds: each needs a keyspace and a command of its own")]
+    #[error("{0} and {1} belong to different etcd clusters: migrate each into its own keyspace")]
     TwoClusters(String, String),
     #[error("{}", .0.with_advice())]
     Unanswered(EtcdError),
 }
 
-/// Learns the cluster id at the given addresses; returns the status at one of them.
+/// Learns the cluster ID from the given addresses, and returns the status at one of them.
 pub(super) fn greet(etcd: &mut Etcd) -> Result<StatusResponse, GreetingError> {
     let (mut first, mut errors) = (None::<(usize, StatusResponse)>, Vec::new());
     for (member, answer) in etcd.roll_call().into_iter().enumerate() {
@@ -64,8 +65,8 @@ pub(super) fn greet(etcd: &mut Etcd) -> Result<StatusResponse, GreetingError> {
     Ok(status)
 }
 
-/// Adds the other voting members at the addresses that they advertise, and prefers one that does not lead. Returns the number of all
-/// voting members, and the status of each that answers.
+/// Adds the other voting members at their advertised addresses, and prefers a member that is not the leader. Returns
+/// the number of voting members, and the status of each one that responds.
 pub(super) fn find_members(etcd: &mut Etcd) -> Result<(usize, Vec<(usize, StatusResponse)>), EtcdError> {
     let mut voters: Vec<Member> = etcd.member_list()?;
     voters.retain(|member| !member.is_learner);
@@ -74,14 +75,15 @@ pub(super) fn find_members(etcd: &mut Etcd) -> Result<(usize, Vec<(usize, Status
     let known: Vec<u64> = statuses.iter().flatten().map(id).collect();
     let unknown: Vec<&Member> = voters.iter().filter(|member| !known.contains(&member.id)).collect();
     for member in &unknown {
-        // The socket of another machine is of no use here.
+        // A Unix socket on another machine is unreachable from here.
         let mut urls = member.client_ur_ls.iter().filter(|url| !url.starts_with("unix"));
         let _ = urls.find(|url| etcd.add(url).is_ok());
     }
     if !unknown.is_empty() {
         statuses = etcd.roll_call();
     }
-    // An advertised address such as localhost means another server here, and a learner serves few calls.
+    // An advertised address such as localhost may lead to a different server from here, and a learner serves few
+    // requests.
     let is_useless = |status: &StatusResponse| cluster_of(status) != etcd.cluster || status.is_learner;
     let statuses = statuses.into_iter().map(Result::ok).enumerate();
     let (kept, statuses): (Vec<_>, Vec<_>) = statuses
@@ -103,7 +105,7 @@ fn cluster_of(status: &StatusResponse) -> u64 {
     status.header.map_or(0, |header| header.cluster_id)
 }
 
-/// Refuses an old etcd that is a keyspace of this cluster.
+/// Fails if the supposed old etcd is a keyspace of this cluster.
 pub(super) fn check_foreign(
     status: &StatusResponse,
     live: &Live,
@@ -142,7 +144,7 @@ impl Look {
         })
     }
 
-    /// The members that answer, each at one address.
+    /// Returns one address index for each member that responded.
     pub(super) fn answering(&self) -> Vec<usize> {
         let id = |status: &StatusResponse| status.header.map_or(0, |header| header.member_id);
         let by_id: BTreeMap<u64, usize> = self
@@ -153,7 +155,7 @@ impl Look {
         by_id.into_values().collect()
     }
 
-    /// The major and minor version of the oldest member that answers.
+    /// Returns the major and minor version of the oldest member that responded.
     pub(super) fn oldest_version(&self) -> Option<(u32, u32)> {
         let versions = self.statuses.iter().filter_map(|(_, status)| {
             let mut numbers = status.version.split('.').map(|number| number.parse().ok());
@@ -162,18 +164,19 @@ impl Look {
         versions.min()
     }
 
-    /// etcd 3.4 does not tell whether authentication is enabled, so there any user counts.
+    /// Returns whether authentication is enabled. etcd 3.4 does not report this, so there the existence of any user
+    /// counts.
     pub(super) fn has_authentication(&self) -> bool {
         !self.stamp.users.is_empty() && self.stamp.status.is_none_or(|(enabled, _)| enabled)
     }
 
-    /// What stops a move into a keyspace that has this mirror already, or none.
+    /// Returns what blocks a migration into a keyspace. `mirror` is the keyspace's existing mirror, if it has one.
     pub(super) fn obstacles(&self, mirror: Option<&Mirror>, live: &Live) -> Vec<String> {
         let is_foreign = |alarm: &u64| mirror.is_none_or(|mirror| !mirror.has_fence(*alarm));
         let foreign = self.alarms.of(AlarmType::Corrupt).find(is_foreign);
         let mut obstacles: Vec<String> = foreign.map(foreign_alarm).into_iter().collect();
         let data = self.bytes();
-        // A copy that has begun takes some of the room itself.
+        // A copy that is in progress already occupies part of the space.
         let wanted = if mirror.is_some() { data } else { ROOM * data };
         for (_, node) in &live.nodes {
             let (name, disk, quota) = (&node.name, node.disk, node.store_quota_bytes);
@@ -213,7 +216,7 @@ impl fmt::Display for Look {
             (true, _) => "alarm CORRUPT",
         };
         let users = match self.stamp.users.len() {
-            _ if !self.has_authentication() => "users off".to_owned(),
+            _ if !self.has_authentication() => "authentication disabled".to_owned(),
             1 => "1 user".to_owned(),
             users => format!("{users} users"),
         };

@@ -1,4 +1,4 @@
-//! Checks of the old etcd's single members: equal data, proxies, and the v2 API.
+//! Checks of the old etcd's individual members: data consistency, gRPC proxies, and the v2 API.
 
 use std::time::Duration;
 
@@ -10,23 +10,23 @@ use proto::etcdserverpb::{HashKvRequest, MemberListRequest, StatusResponse};
 use super::etcd::Etcd;
 use crate::copy::PAUSE;
 
-/// Timeout of a hash, for which a member reads its whole database.
+/// Timeout for a hash request, for which a member reads its whole database.
 const HASH_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// The result of comparing members.
+/// The result of comparing the members' data.
 pub(super) enum Comparison {
-    /// So many have the same data; the others could not be compared.
+    /// This many members have the same data. The others could not be compared.
     Equal(usize),
-    /// What each member has.
+    /// The members differ. The text lists each member's revision or hash.
     Different(String),
 }
 
-/// What a member serves on the v2 API.
+/// The state of a member's v2 API.
 #[derive(Copy, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum V2Api {
     Disabled,
     Empty,
-    /// It has keys, or wants a password to list them.
+    /// The API has keys, or requires a password to list them.
     InUse,
 }
 
@@ -41,7 +41,8 @@ impl Etcd {
     pub(super) fn compare(&self, members: &[usize]) -> Comparison {
         let revisions = || self.each(members, self.timeout(), async |caller| self.revision_at(caller).await);
         let mut verdict = Comparison::Equal(1);
-        // A compaction may come between the calls. An idle etcd may be compacted at its newest revision, which only "now" can hash.
+        // A compaction may happen between the requests. An idle etcd may be compacted at its newest revision, which can
+        // only be hashed as revision 0.
         for at_present in [false, true, false] {
             let first = revisions();
             let Some(newest) = first
@@ -80,7 +81,7 @@ impl Etcd {
         Comparison::Different(each.collect::<Vec<_>>().join(", "))
     }
 
-    /// Up to a revision; 0 is the present one of each member.
+    /// Returns each member's hash up to `revision`; 0 means the member's current revision.
     fn hashes(&self, members: &[usize], revision: i64) -> Vec<(usize, StoreHash)> {
         self.each(members, self.timeout().max(HASH_TIMEOUT), async |caller| {
             let answer = MaintenanceClient::new(caller)
@@ -95,8 +96,9 @@ impl Etcd {
         })
     }
 
-    /// Whether `etcd grpc-proxy` answers at this address. It passes on the status of a member, but lists itself as the only one, without
-    /// an id. One that advertises no address passes on the list, too, and is known by its HTTP pages.
+    /// Returns whether `etcd grpc-proxy` serves this address. A proxy forwards a member's status, but lists itself as
+    /// the only member, without an ID. A proxy that advertises no address forwards the member list too, and is
+    /// recognized by its HTTP routes.
     pub(super) fn is_proxy(&self, member: usize, status: &StatusResponse) -> bool {
         let id = status.header.map_or(0, |header| header.member_id);
         let lists = self.each(&[member], self.timeout(), async |caller| {
@@ -110,7 +112,7 @@ impl Etcd {
             || matches!(page("/version"), Some((404, _))) && matches!(page("/health"), Some((200 | 503, _)))
     }
 
-    /// The most that one of these members serves.
+    /// Returns the highest level of v2 API use among these members.
     pub(super) fn v2_api(&self, members: &[usize]) -> V2Api {
         let pages = members.iter().map(|member| self.server(*member).get("/v2/keys"));
         let states = self

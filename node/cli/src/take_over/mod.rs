@@ -1,12 +1,12 @@
-//! `synod take-over`: moves a running etcd into a keyspace.
+//! `synod migrate`: migrates a running etcd into a keyspace.
 //!
 //! ```text
-//! old etcd ─ watch ─▶ feed ───▶ follower ─▶ POST /v1/copy ─▶ the keyspace's log: a mirror
-//!          ─ ranges ▶ rounds ──┘   └─▶ switch: fence, last revision, leases, Open
+//! old etcd ─ watch ─▶ feed ───▶ replicator ─▶ POST /v1/copy ─▶ the keyspace's log: a mirror
+//!          ─ ranges ▶ scan ─────┘   └─▶ switch: fence, last revision, leases, Open
 //! ```
 //!
-//! The command keeps nothing: the mirror has the progress, and its rules (B6 to B11) make late and rival steps harmless. So the command may
-//! be killed anywhere, and run again on any node.
+//! The command is stateless. The mirror stores the progress, and its rules (B6 to B11) make late and concurrent steps
+//! harmless. The command may therefore be killed at any point, and run again against any node.
 
 mod arguments;
 mod bound;
@@ -50,7 +50,7 @@ use look::{GreetingError, Look};
 use report::line;
 use rounds::Rounds;
 
-/// What the command is to achieve.
+/// The mode that the command-line flags select.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
 enum Aim {
     Follow,
@@ -59,19 +59,19 @@ enum Aim {
     GiveUp,
 }
 
-/// Both sides, as the command finds them.
+/// One run of the command, with the state of the Synod cluster at its start.
 struct Move<'a> {
     arguments: &'a Arguments,
     name: &'a str,
     whom: &'a Whom,
-    /// The nodes, in `default`.
+    /// The status of the nodes in the keyspace `default`.
     live: Live,
     keyspaces: Vec<KeyspaceStatus>,
     /// The cluster's `limits.max_request_bytes`.
     largest: usize,
     /// The accepted risks of the keyspace's quorum system.
     quorum_risks: Vec<Accepted>,
-    /// The user at the old etcd.
+    /// The credentials for the old etcd.
     user: Option<Credentials>,
 }
 
@@ -93,13 +93,13 @@ impl<'a> Move<'a> {
         (nodes.endpoints.iter_mut()).for_each(|endpoint| *endpoint = parted(endpoint).0.to_owned());
         let largest = terms(&nodes.endpoints, nodes.timeout)?.max_request_bytes;
         let mut live = Live::ask_all(&nodes)?;
-        // A node that is cut off has an old state, so the most current one is asked first.
+        // A partitioned node has stale state, so ask the most current node first.
         live.nodes
             .sort_by_key(|(_, node)| std::cmp::Reverse((node.is_led(), node.applied)));
         Ok(Move {
             keyspaces: seen_by(&live.nodes[0].0, nodes.timeout)?,
             quorum_risks: arguments.quorum_risks(),
-            // `--back` does not call the old etcd, so it asks for no password.
+            // `--rollback` does not contact the old etcd, so it must not prompt for a password.
             user: if arguments.back {
                 None
             } else {
@@ -127,7 +127,7 @@ impl<'a> Move<'a> {
         if let Some(copied) = &copied {
             if self.is_handed_back() {
                 return Err(format!(
-                    "{0} has sent its clients back to etcd. To move that etcd in again, first `synod keyspace delete {0}` and `synod keyspace purge {0}`",
+                    "{0} was rolled back to etcd. To migrate that etcd again, first run `synod keyspace delete {0}` and `synod keyspace purge {0}`",
                     self.name
                 ));
             }
@@ -135,7 +135,7 @@ impl<'a> Move<'a> {
                 return Err(self.explain(Trouble::Refused(Objection::OtherSource)));
             }
             if copied.open {
-                // The old etcd should be off by now.
+                // The old etcd should be stopped by now, so ignore errors.
                 let _ = greeting.is_ok() && look::find_members(&mut etcd).is_ok();
                 etcd.cluster = copied.source;
                 let is_trial = copied.mirror.as_ref().is_some_and(|mirror| mirror.origin.trial);
@@ -165,7 +165,7 @@ impl<'a> Move<'a> {
         self.migrate(&etcd, &look, copied.as_ref())
     }
 
-    /// Goes on with an old etcd that works, and a keyspace that is not open.
+    /// Continues the migration, given a working old etcd and a keyspace that is not open yet.
     fn migrate(&self, etcd: &Etcd, look: &Look, copied: Option<&Copied>) -> Result<(), String> {
         let (arguments, aim) = (self.arguments, self.arguments.aim());
         let explain = |trouble| self.explain(trouble);
@@ -184,7 +184,7 @@ impl<'a> Move<'a> {
         let mirror = usable.and_then(|copied| copied.mirror.as_ref());
         if mirror.is_some_and(|mirror| look.alarms.has(|alarm| mirror.has_fence(alarm))) {
             match follower.claim(&self.origin()) {
-                // The switch that has raised the fence has just ended.
+                // The switch that raised the fence has just finished.
                 Err(Trouble::Refused(Objection::Open)) => return self.run(),
                 claimed => claimed.map_err(explain)?,
             }
@@ -195,7 +195,7 @@ impl<'a> Move<'a> {
             self.wanted().create(self.whom)?;
         }
         let opened = self.pursue(&mut follower).map_err(|trouble| self.explain(trouble))?;
-        // Another command may have opened it.
+        // Another command may have opened the keyspace, so read the revision from the nodes.
         let terms = terms(&follower.sender.endpoints, arguments.timeout());
         let revision = terms
             .ok()
@@ -204,7 +204,7 @@ impl<'a> Move<'a> {
         self.tell(etcd, aim == Aim::Trial, revision.max(follower.revision), opened)
     }
 
-    /// The old etcd at these addresses, with the flags of the command line.
+    /// Creates a client for the old etcd at `urls`, with the TLS and login flags of the command line.
     fn connect(&self, urls: &[String]) -> Result<Etcd, Trouble> {
         let arguments = self.arguments;
         let (trust, user) = (arguments.trust.clone().or_environment(), self.user.clone());
@@ -247,15 +247,15 @@ impl<'a> Move<'a> {
         self.keyspace().is_some_and(|keyspace| keyspace.handed_back)
     }
 
-    /// The keyspace's mirror, if it has one; an error if it can never get one.
+    /// Returns the state of the keyspace's mirror if it has one. Fails if the keyspace can never be a migration target.
     fn copied(&self) -> Result<Option<Copied>, String> {
         let (name, Some(keyspace)) = (self.name, self.keyspace()) else {
             return Ok(None);
         };
         if keyspace.deleted.is_some() {
             return Err(format!(
-                "{name} is deleted. `synod keyspace undelete {name}` has it back, and `synod keyspace purge {name}` frees its name. If it \
-                 was deleted in the middle of a switch, undelete it and give up, so that the old etcd takes writes again"
+                "{name} is deleted. `synod keyspace undelete {name}` restores it, and `synod keyspace purge {name}` frees its name. If it \
+                 was deleted in the middle of a switch, undelete it and use --abort, so that the old etcd accepts writes again"
             ));
         }
         let nodes = self.live.nodes.iter().map(|(node, _)| in_keyspace(node, name));
@@ -269,7 +269,7 @@ impl<'a> Move<'a> {
         }
     }
 
-    /// Why this command cannot go on with a mirror that is there.
+    /// Returns the reason why this command cannot continue with the existing mirror, if there is one.
     fn mismatch(&self, copied: &Copied, revision: i64) -> Option<String> {
         let (name, mirror) = (self.name, copied.mirror.as_ref()?);
         match (mirror.origin.trial, self.arguments.aim() == Aim::Trial) {
@@ -283,7 +283,7 @@ impl<'a> Move<'a> {
         }
     }
 
-    /// The clients that have called the keyspace at any node lately.
+    /// Returns the clients that have recently contacted the keyspace at any node.
     fn clients(&self) -> BTreeSet<IpAddr> {
         let nodes = self.live.nodes.iter();
         let endpoints = nodes.filter_map(|(endpoint, _)| in_keyspace(endpoint, self.name).ok());

@@ -1,4 +1,4 @@
-//! What no watch tells, as far as it is read before the fence: users, leases, and how fast the old etcd answers.
+//! Reads, before the fence goes up, what a watch does not deliver: users, leases, and the old etcd's latency.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -12,33 +12,33 @@ use super::error::{EtcdError, retry};
 use super::etcd::{Etcd, Stamp};
 use crate::copy::{Trouble, until};
 
-/// For how long a switch waits for both sides before it begins.
+/// How long a switch waits for both sides to be ready before it starts.
 pub(super) const WAIT: Duration = Duration::from_secs(30);
 
-/// The time limit of the fence, in timeouts of its calls.
+/// The time limit of the fence, as a multiple of the request timeout.
 pub(super) const FENCE_TIMEOUTS: u32 = 5;
 
-/// The least timeout of a call under the fence. It is short, because a member that has lost its leader holds calls while the others
-/// could answer.
+/// The minimum timeout for a request while the fence is up. It is short, because a member that has lost its leader
+/// blocks requests that the other members could serve.
 const MIN_CALL_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The number of calls in a row under the fence, roughly.
+/// The approximate number of sequential requests while the fence is up.
 const FENCED_CALLS: u32 = 8;
 
 pub(super) struct Prepared {
     pub(super) stamp: Stamp,
     pub(super) accounts: AccountSteps,
-    /// The granted seconds of leases.
+    /// The granted TTL of each lease, in seconds.
     pub(super) times: BTreeMap<i64, i64>,
-    /// The members that answer.
+    /// The members that respond.
     pub(super) members: Vec<usize>,
-    /// The time that one call takes.
+    /// The latency of one request.
     latency: Duration,
-    /// The timeout of each call under the fence.
+    /// The timeout for each request while the fence is up.
     pub(super) call_timeout: Duration,
 }
 
-/// The users and roles as steps, and their part of the inventory.
+/// The steps that copy the users and roles, and their part of the inventory.
 #[derive(Default)]
 pub(super) struct AccountSteps {
     pub(super) steps: Vec<MirrorStep>,
@@ -46,7 +46,8 @@ pub(super) struct AccountSteps {
 }
 
 impl Prepared {
-    /// `leased` has a key of each lease that keys name. `largest` is the cluster's `limits.max_request_bytes`.
+    /// Reads the data from the old etcd. `leased` maps each lease that has keys attached to one of those keys.
+    /// `largest` is the cluster's `limits.max_request_bytes`.
     pub(super) fn read(etcd: &Etcd, leased: &BTreeMap<i64, Bytes>, largest: usize) -> Result<Prepared, Trouble> {
         let deadline = || Instant::now() + WAIT;
         let leases = retry(deadline(), || etcd.leases())?;
@@ -57,14 +58,14 @@ impl Prepared {
             )));
         }
         let mut times: BTreeMap<_, _> = retry(deadline(), || etcd.times(&leases))?.into_iter().collect();
-        // The id of a lease that has ended may be granted again.
+        // Forget expired leases, because their IDs may be granted again.
         times.retain(|_, ttl| *ttl > 0);
         let (stamp, accounts) = until(deadline(), || read_accounts(etcd))?;
         let members = until(deadline(), || {
             let members = Some(etcd.present()).filter(|members| !members.is_empty());
             members.ok_or_else(|| Trouble::Passing("no member of the old etcd answers".to_owned()))
         })?;
-        // One measurement may include a failover.
+        // Take the faster of two measurements, because one may include a failover.
         let latency = retry(deadline(), || Ok(measure_latency(etcd)?.min(measure_latency(etcd)?)))?;
         Ok(Prepared {
             stamp,
@@ -76,7 +77,7 @@ impl Prepared {
         })
     }
 
-    /// A warning, if writes will pause for long.
+    /// Returns a warning if the switch will pause writes for long.
     pub(super) fn slowness(&self) -> Option<String> {
         let pause = FENCED_CALLS * self.latency;
         (pause > MIN_CALL_TIMEOUT).then(|| {
@@ -90,7 +91,7 @@ impl Prepared {
 }
 
 impl AccountSteps {
-    /// Fills each step up to `largest` bytes.
+    /// Packs the users and roles into steps of at most `largest` bytes.
     pub(super) fn of(accounts: Accounts, largest: usize) -> Result<AccountSteps, Trouble> {
         let inventory = Inventory {
             accounts: (accounts.users.len() + accounts.roles.len()) as u64,
@@ -132,7 +133,8 @@ impl AccountSteps {
     }
 }
 
-/// The slower one of a call through etcd's log, and half of the two calls that count its keys and leases.
+/// Measures the latency of one request. It is the slower of a request through etcd's log, and the mean of the two
+/// requests that count keys and list leases.
 fn measure_latency(etcd: &Etcd) -> Result<Duration, EtcdError> {
     let begun = Instant::now();
     etcd.alarms()?;
@@ -141,7 +143,8 @@ fn measure_latency(etcd: &Etcd) -> Result<Duration, EtcdError> {
     Ok(through_log.max((begun.elapsed() - through_log) / 2))
 }
 
-/// A key whose lease does not exist, as some bugs of etcd leave them. The mirror would not open with it (B10).
+/// Finds a key whose lease does not exist, which some etcd bugs leave behind. The mirror would refuse to open with such
+/// a key (B10).
 fn find_orphan(etcd: &Etcd, leased: &BTreeMap<i64, Bytes>, leases: &[i64]) -> Result<Option<(i64, Bytes)>, EtcdError> {
     let leases: BTreeSet<&i64> = leases.iter().collect();
     for (lease, key) in leased.iter().filter(|(lease, _)| !leases.contains(lease)) {
@@ -152,7 +155,7 @@ fn find_orphan(etcd: &Etcd, leased: &BTreeMap<i64, Bytes>, leases: &[i64]) -> Re
             })?;
             Ok::<_, EtcdError>(answer.is_some_and(|answer| answer.kvs.iter().any(|kv| kv.lease == *lease)))
         };
-        // Usually the lease has just ended, and its keys with it.
+        // Check again, because usually the lease has just expired and its keys are gone too.
         if is_attached()? && !etcd.last()?.leases.contains(lease) && is_attached()? {
             return Ok(Some((*lease, key.clone())));
         }
@@ -160,14 +163,14 @@ fn find_orphan(etcd: &Etcd, leased: &BTreeMap<i64, Bytes>, leases: &[i64]) -> Re
     Ok(None)
 }
 
-/// The users and roles, and a stamp from before.
+/// Returns the users and roles, with a fingerprint that was taken before they were read.
 fn read_accounts(etcd: &Etcd) -> Result<(Stamp, Accounts), Trouble> {
     let stamp = etcd.stamp()?;
     if stamp.users.is_empty() && stamp.roles.is_empty() {
         return Ok((stamp, Accounts::default()));
     }
     let file = tempfile::NamedTempFile::new();
-    let file = file.map_err(|error| Trouble::Final(format!("no file can be made in TMPDIR: {error}")))?;
+    let file = file.map_err(|error| Trouble::Final(format!("cannot create a file in TMPDIR: {error}")))?;
     etcd.save(file.as_file())?;
     let accounts = Accounts::read(file.path()).map_err(|reason| format!("the old etcd's backup: {reason}"));
     let accounts = accounts.map_err(Trouble::Passing)?;

@@ -1,4 +1,4 @@
-//! The last lines of the command: how far it is, and what comes next.
+//! Prints the status lines of a migration: its progress, its clients, and the next step.
 
 use std::collections::BTreeSet;
 use std::io::IsTerminal;
@@ -12,27 +12,28 @@ use status::TakeOver;
 use super::Aim;
 use super::follower::Follower;
 
-/// Intervals of the lines: on a terminal, where they replace the last ones; elsewhere while they differ; and while nothing happens.
+/// How often the status is printed: on a terminal, where it is redrawn in place; otherwise while data is being copied
+/// or compared; and while the copy is in sync.
 const REDRAW: Duration = Duration::from_millis(250);
 const BUSY: Duration = Duration::from_secs(10);
 const CALM: Duration = Duration::from_secs(600);
 
-/// A trouble is told if it lasts that long.
+/// An error is shown only once it has lasted this long.
 const BLIP: Duration = Duration::from_secs(2);
 
-/// The number of clients that are named.
+/// The maximum number of clients to list.
 const NAMED: usize = 12;
 
 pub(super) struct Report<'a> {
     aim: Aim,
-    /// The clients that have called the keyspace lately; another thread asks for them.
+    /// The clients that have recently contacted the keyspace. Another thread updates the set.
     clients: &'a Mutex<BTreeSet<IpAddr>>,
     terminal: Option<ProgressBar>,
-    /// When the lines were shown, and what they said besides numbers and times.
+    /// When the status was last printed, and its content without numbers and times.
     shown: Option<(Instant, String)>,
 }
 
-/// A line with its label.
+/// Formats a status line with its label.
 pub(super) fn line(label: &str, text: &str) -> String {
     format!("{label:<10} {text}")
 }
@@ -65,13 +66,13 @@ impl<'a> Report<'a> {
         };
         let trouble = follower.trouble.as_ref().filter(|(_, since)| since.elapsed() > BLIP);
         let next = match (trouble, self.aim, mirror.equal) {
-            (Some((reason, _)), ..) => format!("this must work again, and is tried all the time: {reason}"),
+            (Some((reason, _)), ..) => format!("retrying until this error is resolved: {reason}"),
             (_, Aim::Switch, _) => "the switch, as soon as the copy is ready".to_owned(),
             (_, Aim::Trial, _) => format!("{name} opens for the trial, as soon as the copy is ready"),
-            (_, _, None) => "let this run; if it is stopped, the same line goes on".to_owned(),
+            (_, _, None) => "keep this command running; if it stops, run it again to resume".to_owned(),
             (_, _, Some(_)) => {
                 format!(
-                    "1. give all clients the address of {name} beside the old ones   2. the same line with --switch"
+                    "1. add the address of {name} to the endpoints of all clients   2. run this command with --switch"
                 )
             }
         };
@@ -97,7 +98,7 @@ impl<'a> Report<'a> {
         }
     }
 
-    /// Makes room for other lines.
+    /// Clears the status, so that other output can follow.
     pub(super) fn end(&mut self) {
         if let Some(terminal) = &self.terminal {
             terminal.set_message("");
@@ -109,7 +110,7 @@ impl<'a> Report<'a> {
 fn progress(follower: &Follower<'_>) -> String {
     let (mirror, revision) = (&follower.mirror, HumanCount(follower.revision.cast_unsigned()));
     let place = match follower.seen - follower.revision {
-        ..=0 => format!("in step at revision {revision}"),
+        ..=0 => format!("in sync at revision {revision}"),
         behind => format!("at revision {revision}, {} behind", HumanCount(behind.cast_unsigned())),
     };
     let (keys, passed) = (HumanCount(mirror.keys), HumanCount(mirror.round.keys));

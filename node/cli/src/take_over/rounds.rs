@@ -1,4 +1,4 @@
-//! The rounds through all keys of the old etcd, and the compactions that they allow.
+//! Scans all keys of the old etcd to copy or verify them, and compacts the mirror as far as the scans allow.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
@@ -18,43 +18,43 @@ use crate::copy::{PAUSE, Trouble};
 const PAGE_KEYS: usize = 5000;
 const PAGE_BYTES: usize = 8 << 20;
 
-/// Seconds from an equal round to the next.
+/// The pause after a scan that found no differences, in seconds.
 const BETWEEN: u64 = 600;
 
-/// A comparison that nobody waits for pauses this many times as long as it works.
+/// A background comparison pauses this many times as long as it has worked.
 const REST: u32 = 4;
 
-/// Interval of the looks at the old etcd's compacted revision.
+/// How often the old etcd's compacted revision is checked.
 const COMPACTION: Duration = Duration::from_secs(60);
 
-/// The pace of the rounds.
+/// Reads the old etcd's keys in pages, and paces the scans.
 pub(super) struct Rounds {
     /// The number of keys in the next read.
     limit: usize,
     bound: Bound,
-    /// Bytes a second.
+    /// The rate limit, in bytes per second.
     rate: Option<usize>,
-    /// Somebody waits for an equal round.
+    /// Whether a switch or trial is waiting for a scan without differences.
     hurry: bool,
-    /// The next round begins without a pause.
+    /// Whether the next scan starts without a pause.
     is_wanted: bool,
     /// The earliest time of the next read.
     next: Instant,
-    /// The mirror is compacted here or later.
+    /// A lower bound of the mirror's compacted revision.
     compacted: i64,
     next_compaction: Instant,
-    /// The number of the old etcd's keys, at the last read without an end.
+    /// The number of keys in the old etcd, as of the last unbounded read.
     pub(super) total: u64,
-    /// One key of each lease that keys of the last round are attached to.
+    /// For each lease seen in the last scan, one key that is attached to it.
     pub(super) leased: BTreeMap<i64, Bytes>,
 }
 
-/// Keys of the old etcd.
+/// One page of the old etcd's keys.
 pub(super) struct Page {
     pub(super) versions: VecDeque<CopiedVersion>,
-    /// The beginning of the next page.
+    /// The first key of the next page.
     pub(super) end: Option<Bytes>,
-    /// The number of keys from the first on, if etcd has counted them.
+    /// The number of keys from this page to the end, if etcd has counted them.
     left: Option<u64>,
 }
 
@@ -74,12 +74,13 @@ impl Rounds {
         }
     }
 
-    /// Has one more round begin, and all go at full speed.
+    /// Requests one more scan, and removes the pauses from all scans.
     pub(super) fn hurry(&mut self) {
         (self.hurry, self.is_wanted) = (true, true);
     }
 
-    /// Reads the keys from `first` on at a revision, 0 for the present one; `None` if the member does not have that revision.
+    /// Reads a page of keys starting at `first`, at `revision` (0 means the current one). Returns `None` if the member
+    /// does not have that revision.
     pub(super) fn read(&mut self, etcd: &Etcd, first: &Bytes, revision: i64) -> Result<Option<Page>, Trouble> {
         std::thread::sleep(self.next.saturating_duration_since(Instant::now()));
         let (begun, all, end) = (Instant::now(), all_keys(), self.bound.end(first));
@@ -91,7 +92,7 @@ impl Rounds {
             serializable: true,
             ..all
         };
-        // The page may have been too large.
+        // After an error, fall back to one key per page, because the page may have been too large.
         let read = etcd.read(&request).inspect_err(|_| self.limit = 1);
         let Some(answer) = read? else { return Ok(None) };
         let versions: VecDeque<_> = answer.kvs.into_iter().map(|kv| version(kv, true)).collect();
@@ -99,7 +100,7 @@ impl Rounds {
             self.leased.clear();
         }
         for version in versions.iter().filter(|version| version.lease() != 0) {
-            // A copy, because the key shares its memory with the whole page.
+            // Copy the key, because it shares its allocation with the whole page.
             let key = || Bytes::copy_from_slice(&version.key);
             self.leased.entry(version.lease()).or_insert_with(key);
         }
@@ -125,22 +126,22 @@ impl Rounds {
 }
 
 impl Follower<'_> {
-    /// Whether the last round was equal, and the next is not due.
+    /// Returns whether the last scan found no differences and the next one is not due yet.
     pub(super) fn is_compared(&self) -> bool {
         let is_fresh = |equal: u64| TakeOver::now().abs_diff(equal) < BETWEEN;
         !self.rounds.is_wanted && self.mirror.round.next.is_empty() && self.mirror.equal.is_some_and(is_fresh)
     }
 
-    /// Pages are read between revisions.
+    /// Returns whether the next page is due. Pages are read only between complete revisions.
     pub(super) fn is_page_due(&self) -> bool {
         self.mirror.part == 0 && !self.is_compared() && Instant::now() >= self.rounds.next
     }
 
-    /// Reads the next keys of the round at the mirror's revision, and has them copied or compared.
+    /// Reads the next page of the scan at the mirror's revision, and copies or compares it.
     pub(super) fn page(&mut self) -> Result<(), Trouble> {
         let (begun, at) = (Instant::now(), self.revision);
         let Some(mut page) = self.rounds.read(self.etcd, &self.mirror.round.next, at)? else {
-            // The watch brings a later revision.
+            // Wait for the watch to deliver a later revision.
             self.rounds.next = begun + PAUSE;
             return Ok(());
         };
@@ -165,7 +166,7 @@ impl Follower<'_> {
         Ok(())
     }
 
-    /// Only keys that the mirror lacks go through the log.
+    /// Compares a batch with the mirror, and sends the keys through the log only if they are missing or differ.
     fn pass(&mut self, extent: Extent, versions: Vec<CopiedVersion>) -> Result<(), Trouble> {
         if self.mirror.covers(&extent.first) {
             match self.send(MirrorStep::Compare(extent.clone(), Fingerprint::of(&versions))) {
@@ -176,13 +177,14 @@ impl Follower<'_> {
         self.send(MirrorStep::Page(extent, versions))
     }
 
-    /// Compacts the mirror where the old etcd is compacted, as far as B9 allows. No event tells that revision.
+    /// Compacts the mirror to the old etcd's compacted revision, as far as B9 allows. No watch event reports that
+    /// revision, so it is found by binary search.
     pub(super) fn compact(&mut self) -> Result<(), Trouble> {
         if Instant::now() < self.rounds.next_compaction {
             return Ok(());
         }
         self.rounds.next_compaction = Instant::now() + COMPACTION;
-        // Linearizable, so that no member lacks a revision because it is behind.
+        // The read is linearizable, so that a lagging member is not mistaken for a compacted one.
         let read = |revision| {
             let (range_end, count_only) = (Bytes::new(), true);
             self.etcd.read(&RangeRequest {
@@ -201,14 +203,14 @@ impl Follower<'_> {
             return Ok(());
         }
         match self.send(MirrorStep::Compact(revision)) {
-            // An earlier command has done it.
+            // An earlier run has already compacted the mirror.
             Err(Trouble::Refused(Objection::Misplaced)) => Ok(()),
             compacted => compacted,
         }
     }
 }
 
-/// The first revision from `low` on that is kept, but `high` at most.
+/// Returns the first revision in `low..=high` that is not compacted, or `high` if there is none.
 fn first_kept(mut low: i64, mut high: i64, is_kept: impl Fn(i64) -> Result<bool, Trouble>) -> Result<i64, Trouble> {
     while low < high {
         let middle = low + (high - low) / 2;

@@ -1,4 +1,5 @@
-//! Opens the keyspace: behind a fence in the order that [`Switch`] gives, or beside the old etcd for a trial.
+//! Opens the keyspace, either behind a fence in the order that [`Switch`] defines, or next to the running etcd for a
+//! trial.
 
 use std::time::{Duration, Instant};
 
@@ -12,23 +13,24 @@ use super::prepared::{AccountSteps, FENCE_TIMEOUTS, Prepared, WAIT};
 use super::report::Report;
 use crate::copy::{PAUSE, Trouble, until};
 
-/// Bytes of a lease in a step, at most.
+/// The maximum encoded size of a lease in a step.
 const LEASE_BYTES: usize = 20;
 
-/// A keyspace was opened.
+/// The result of a successful switch.
 #[derive(Default)]
 pub(super) struct Opened {
-    /// For how long no store took writes.
+    /// How long neither store accepted writes.
     pub(super) paused: Duration,
-    /// In seconds.
+    /// The shortest lease TTL, in seconds.
     pub(super) shortest_lease: Option<i64>,
 }
 
 impl Follower<'_> {
-    /// Opens the keyspace in place of the old etcd. After an error the old etcd takes writes, unless the error says otherwise.
+    /// Opens the keyspace in place of the old etcd. After an error the old etcd accepts writes again, unless the error
+    /// says otherwise.
     pub(super) fn switch(&mut self, report: &mut Report<'_>) -> Result<Opened, Trouble> {
         let mut prepared = self.prepare(report)?;
-        // A terminal that closes must not leave the fence up.
+        // Ignore SIGHUP, so that closing the terminal does not leave the fence up.
         let _ = signal_hook::flag::register(signal_hook::consts::SIGHUP, std::sync::Arc::default());
         report.end();
         self.timeout = CHECK.max(prepared.call_timeout);
@@ -61,7 +63,7 @@ impl Follower<'_> {
                 Err(Trouble::Final(reason)) if next == step => return Err(stuck(&reason)),
                 Err(trouble) if next == step => {
                     if told.replace(step) != Some(step) {
-                        eprintln!("the old etcd may be fenced, and the command keeps trying to end that: {trouble}");
+                        eprintln!("the old etcd may be fenced, retrying until that is resolved: {trouble}");
                     }
                     std::thread::sleep(PAUSE);
                 }
@@ -72,10 +74,11 @@ impl Follower<'_> {
         }
     }
 
-    /// Opens the keyspace at a revision that the old etcd has just had.
+    /// Opens the keyspace for a trial, at a recent revision of the old etcd.
     pub(super) fn open_trial(&mut self, report: &mut Report<'_>) -> Result<(), Trouble> {
         let mut prepared = self.prepare(report)?;
-        // A key's lease is in the list from before its revision or in that from after, unless it has lived for a moment only.
+        // A key's lease is in the list read before its revision or in the list read after it, unless the lease was very
+        // short-lived.
         let mut leases = self.etcd.leases()?;
         self.catch_up(self.etcd.revision()?, Instant::now() + WAIT)?;
         leases.extend(self.etcd.leases()?);
@@ -87,7 +90,7 @@ impl Follower<'_> {
         self.send(MirrorStep::Open { at, inventory })
     }
 
-    /// Follows until all keys were equal once more, the mirror has the users, and it is in step.
+    /// Replicates until one more scan has found no differences, the mirror has the users, and the mirror has caught up.
     fn prepare(&mut self, report: &mut Report<'_>) -> Result<Prepared, Trouble> {
         self.rounds.hurry();
         self.follow_until(report, Follower::is_compared)?;
@@ -95,7 +98,7 @@ impl Follower<'_> {
         let prepared = std::thread::scope(|scope| {
             let reading = scope.spawn(|| Prepared::read(etcd, &leased, largest));
             self.follow_until(report, |_| reading.is_finished())?;
-            reading.join().expect("it does not panic")
+            reading.join().expect("the reader thread does not panic")
         })?;
         self.send_accounts(&prepared.accounts)?;
         let in_step = prepared.call_timeout;
@@ -129,7 +132,7 @@ impl Follower<'_> {
         Ok(())
     }
 
-    /// B11: the fence is confirmed only when the old etcd has refused a write.
+    /// Raises the fence. The fence counts as confirmed only once the old etcd has rejected a write (B11).
     fn fence(&self, turn: u64, members: &[usize], deadline: Instant) -> Result<(), Trouble> {
         for alarm in FENCE {
             retry(deadline, || self.etcd.raise(alarm, turn, members))?;
@@ -141,7 +144,7 @@ impl Follower<'_> {
         Err(Trouble::Passing(reason.to_owned()))
     }
 
-    /// Behind the fence: brings the mirror to the old etcd's end; returns its `Open`.
+    /// With the fence up, brings the mirror to the old etcd's final revision, and returns the `Open` step.
     fn drain(&mut self, prepared: &mut Prepared, deadline: Instant) -> Result<MirrorStep, Trouble> {
         let etcd = self.etcd;
         let last = retry(deadline, || etcd.last())?;
@@ -160,7 +163,7 @@ impl Follower<'_> {
                 "somebody has disarmed an alarm of the fence".to_owned(),
             ));
         }
-        // The fence does not stop changes of users.
+        // The fence does not stop changes to users and roles.
         if retry(deadline, || etcd.stamp())? != prepared.stamp {
             return Err(Trouble::Passing(
                 "the old etcd's users or roles have just changed".to_owned(),
@@ -183,7 +186,7 @@ impl Follower<'_> {
         Ok(MirrorStep::Open { at, inventory })
     }
 
-    /// Returns what the mirror must have then, besides its keys.
+    /// Sends the leases `ids`, and returns the inventory that the mirror must then have, apart from its keys.
     fn send_leases(&mut self, prepared: &mut Prepared, ids: &[i64], deadline: Instant) -> Result<Inventory, Trouble> {
         let times = &mut prepared.times;
         let new: Vec<i64> = ids.iter().copied().filter(|id| !times.contains_key(id)).collect();
@@ -197,7 +200,7 @@ impl Follower<'_> {
         })
     }
 
-    /// Each lease has its id and its granted seconds.
+    /// Sends leases, each given as its ID and its granted TTL in seconds.
     pub(super) fn send_lease_times(&mut self, leases: &[(i64, i64)], deadline: Instant) -> Result<(), Trouble> {
         let mut steps = leases.chunks(self.step_bytes() / LEASE_BYTES);
         steps.try_for_each(|leases| until(deadline, || self.send(MirrorStep::Leases(leases.to_vec()))))
@@ -208,7 +211,7 @@ impl Follower<'_> {
         self.send(MirrorStep::Claim(self.mirror.origin.clone()))
     }
 
-    /// The fence was sent to all members, and a slow one may still raise it.
+    /// Lifts the fence, and checks again later, because a slow member may still apply the request that raised it.
     fn lift(&self, turn: u64) -> Result<(), Trouble> {
         let is_own = |alarm| alarm == turn || self.mirror.has_fence(alarm) && alarm < turn;
         self.etcd.disarm(is_own)?;
@@ -229,24 +232,24 @@ fn outcome(result: &Result<(), Trouble>) -> Outcome {
 }
 
 fn undone(failure: Option<Trouble>) -> Trouble {
-    let reason = match failure.expect("only a failure leads back") {
+    let reason = match failure.expect("a switch is undone only after a failure") {
         Trouble::Refused(Objection::Incomplete) => "the copy has other keys or leases than the old etcd".to_owned(),
         trouble => trouble.to_string(),
     };
     Trouble::Final(format!(
-        "the switch is called off, and its fence is removed: {reason}. Nothing is lost: repeat the command"
+        "the switch is cancelled, and its fence is removed: {reason}. Nothing is lost: repeat the command"
     ))
 }
 
 fn stuck(reason: &str) -> Trouble {
     Trouble::Final(format!(
-        "{reason}. The old etcd is still fenced, and takes no writes: mend that, and repeat the command with --switch or --give-up"
+        "{reason}. The old etcd is still fenced, and accepts no writes: fix the cause, and repeat the command with --switch or --abort"
     ))
 }
 
 pub(super) fn foreign_alarm(id: u64) -> String {
     format!(
-        "the old etcd has the alarm CORRUPT for the member {id:x}, which is no fence of this keyspace. If it was moved into another keyspace, \
-         use that one. Otherwise find out why, and end the alarm with `etcdctl alarm disarm`"
+        "the old etcd has the alarm CORRUPT for the member {id:x}, which is not a fence of this keyspace. If it was migrated into another keyspace, \
+         use that one. Otherwise find out why, and clear the alarm with `etcdctl alarm disarm`"
     )
 }

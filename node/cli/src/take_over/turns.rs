@@ -1,4 +1,4 @@
-//! One command follows at a time: the newest. Others stand by, and go on when it has stopped.
+//! Coordinates concurrent commands. Only the newest one replicates; the others stand by, and resume when it stops.
 
 use std::sync::Mutex;
 use std::sync::mpsc::{RecvTimeoutError, sync_channel};
@@ -14,11 +14,11 @@ use super::{Aim, Move};
 use crate::copy::{Trouble, terms};
 use crate::keyspace::seen_by;
 
-/// For how long the command with the turn may be silent before one that stands by takes over.
+/// How long the active command may be silent before a standby takes over.
 const ABSENCE: Duration = Duration::from_secs(12);
 
 impl Move<'_> {
-    /// Follows until the keyspace is open; returns how, if this command has switched.
+    /// Replicates until the keyspace is open. Returns the summary of the switch if this command performed it.
     pub(super) fn pursue(&self, follower: &mut Follower<'_>) -> Result<Option<Opened>, Trouble> {
         let (aim, clients) = (self.arguments.aim(), Mutex::new(self.clients()));
         let origin = self.origin();
@@ -45,7 +45,7 @@ impl Move<'_> {
         }
     }
 
-    /// Follows, or stands by while another command does, until that must end.
+    /// Replicates, or stands by while another command does, and returns the error that ends this.
     fn follow(&self, follower: &mut Follower<'_>, origin: &Origin, report: &mut Report<'_>) -> Trouble {
         let mut looked = Instant::now();
         loop {
@@ -56,7 +56,7 @@ impl Move<'_> {
                     "{}",
                     line(
                         "copy",
-                        "another command has taken over; this one goes on if that one stops"
+                        "another command has taken over; this one resumes if that one stops"
                     )
                 );
                 ticked = self
@@ -74,7 +74,7 @@ impl Move<'_> {
         }
     }
 
-    /// Returns when the mirror has not changed for a while.
+    /// Waits until the mirror has not changed for [`ABSENCE`].
     fn stand_by(&self, endpoints: &[String]) -> Result<(), Trouble> {
         let (mut last, mut changed) = (None, Instant::now());
         while changed.elapsed() < ABSENCE {
@@ -98,7 +98,7 @@ impl Move<'_> {
         Ok(())
     }
 
-    /// Ends the command if a node says that the keyspace is deleted.
+    /// Fails if a node reports that the keyspace is deleted.
     fn check_present(&self) -> Result<(), Trouble> {
         let mut lists = self
             .live
@@ -113,7 +113,7 @@ impl Move<'_> {
             return Ok(());
         }
         Err(Trouble::Final(format!(
-            "{} was deleted, so the take-over has ended",
+            "{} was deleted, so the migration has ended",
             self.name
         )))
     }
